@@ -28,7 +28,30 @@ pub fn check_against(parsed: &Parsed, cluster: &ClusterName, members: &[NodeName
             findings.warning_near(&mention.span, message, mention.value.as_str(), valid);
         }
     }
+    check_synchronous_replicas(parsed, members, &mut findings);
     findings.into_list()
+}
+
+/// Warns if a database has fewer replicas than its commits are configured to wait for.
+fn check_synchronous_replicas(parsed: &Parsed, members: &[NodeName], findings: &mut Findings<'_>) {
+    for (index, wanted) in &parsed.synchronous_replicas {
+        let (Some(group), Value::Number(count)) = (parsed.spec.groups.get(*index), &wanted.value) else {
+            continue;
+        };
+        let may_own =
+            |node: &&NodeName| group.possible_owners.is_empty() || group.possible_owners.contains(node);
+        let limit = group.policy.clones.and_then(|clones| clones.max).map_or(usize::MAX, |max| max as usize);
+        let instances = members.iter().filter(may_own).count().min(limit);
+        if usize::try_from(*count).is_ok_and(|count| count > 0 && count >= instances) {
+            let message = format!(
+                "`synchronous_replicas` is {count}, which requires {} nodes, but group `{}` has {instances}; commits \
+                 wait only for the replicas that exist",
+                count.saturating_add(1),
+                group.name
+            );
+            findings.warning(&wanted.span, message);
+        }
+    }
 }
 
 /// Reports features that the cluster's protocol version does not support: as a warning if older nodes ignore the

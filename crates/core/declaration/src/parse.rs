@@ -8,7 +8,7 @@ use crate::nesting::find_excessive_nesting;
 use crate::place::{Located, Span};
 use crate::read::{self, LocatedAgent, LocatedGroup, LocatedNode, LocatedType, Section};
 use crate::syntax::{SyntaxDiagnosis, diagnose};
-use model::desired::{ClusterSpec, GroupSpec, TypeSpec};
+use model::desired::{ClusterSpec, GroupSpec, TypeSpec, Value};
 use model::{AbsolutePath, ClusterName, GroupName, NodeName, TypeName};
 use std::collections::BTreeSet;
 use toml::de::DeTable;
@@ -53,6 +53,8 @@ pub struct Parsed {
     pub(crate) agents: Vec<LocatedAgent>,
     /// Every group that has primaries.
     pub(crate) roles: Vec<LocatedRoles>,
+    /// Every value of the parameter `synchronous_replicas`, with the index of its group.
+    pub(crate) synchronous_replicas: Vec<(usize, Located<Value>)>,
     /// Every plug-in type with its library path.
     pub(crate) types: Vec<(Located<TypeName>, AbsolutePath)>,
 }
@@ -142,6 +144,7 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
         groups.iter().flat_map(|group| &group.resources).filter_map(|resource| resource.agent.clone());
     let agents = agents.collect();
     let roles = groups.iter().filter_map(LocatedRoles::from_group).collect();
+    let synchronous_replicas = read::find_synchronous_replicas(&groups);
     let cluster = cluster?;
     let types = types.into_iter().map(name_and_library).collect::<Option<Vec<_>>>()?;
     let spec = ClusterSpec {
@@ -167,6 +170,7 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
         mentions,
         agents,
         roles,
+        synchronous_replicas,
         types,
     })
 }

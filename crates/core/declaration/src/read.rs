@@ -32,6 +32,7 @@ pub(crate) use hooks::{checks, notify};
 pub(crate) use keys::TOP_LEVEL;
 pub(crate) use node::{LocatedNode, nodes};
 pub(crate) use parameters::report_key_under_parameters;
+pub(crate) use postgresql::find_synchronous_replicas;
 pub(crate) use resource::{LocatedAgent, LocatedResource, common_keys};
 pub(crate) use rule::LocatedRule;
 pub(crate) use section::Section;

@@ -124,3 +124,15 @@ fn policies_page_documents_every_key() {
         found.iter().filter(|key| !rows.iter().any(|row| row.contains(&format!("`{key}`")))).collect();
     assert!(missing.is_empty(), "docs/policies.md does not document {missing:?}");
 }
+
+#[test]
+fn more_synchronous_replicas_than_nodes_are_reported() {
+    let text = "[cluster]\nname = 'c'\n[[group]]\nname = 'db'\n[[group.resource]]\nname = 'pg'\n\
+                type = 'postgresql'\ndata_directory = '/srv/db'\nsynchronous_replicas = 2\n";
+    let parsed = parse(text).expect("a valid configuration");
+    let nodes = ["n1", "n2", "n3"].map(|name| name.parse().expect("a name"));
+    assert_eq!(declaration::check_against(&parsed, &parsed.cluster, &nodes), []);
+    let found = declaration::check_against(&parsed, &parsed.cluster, &nodes[..2]);
+    assert_eq!((found.len(), found[0].severity, found[0].line), (1, Severity::Warning, 9));
+    assert!(found[0].message.contains("requires 3 nodes, but group `db` has 2"), "{found:?}");
+}

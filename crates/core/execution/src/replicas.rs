@@ -72,6 +72,7 @@ impl<'a> ReplicatedGroup<'a> {
     pub(crate) fn restrict_promotions(&self, view: &mut GroupView) {
         let has_primary =
             view.copies.iter().any(|instance| instance.primary && instance.is_running(self.spec));
+        let mut reports = Vec::new();
         for instance in &mut view.copies {
             let id = self.state.node_named(&instance.node).map(|(id, _)| id);
             let Some(own) = self.candidates.iter().find(|own| Some(own.node) == id && own.is_expected) else {
@@ -94,8 +95,9 @@ impl<'a> ReplicatedGroup<'a> {
                     .vetoes
                     .insert(instance.node.clone(), self.describe_veto(&instance.node, &veto, has_primary));
             }
-            view.replication.problems.extend(describe_problem(&instance.node, own.report, has_primary));
+            reports.extend(own.report.map(|report| (instance.node.clone(), report)));
         }
+        view.replication.problems = describe_problems(&reports, has_primary);
         if self.spec.promotes_stale() && self.record.identity.is_some() {
             let ranked = rank_stale_replicas(&self.record, &self.candidates).into_iter();
             view.replication.last_resort = ranked.filter_map(|node| node_name(self.state, node)).collect();
@@ -170,23 +172,46 @@ impl<'a> ReplicatedGroup<'a> {
     }
 }
 
-/// The reason why an instance does not replicate as it should.
-fn describe_problem(
-    node: &NodeName,
-    report: Option<&ReplicationReport>,
-    has_primary: bool,
-) -> Option<String> {
-    let report = report?;
-    let activity = match report.state {
-        _ if report.problem.is_some() => {
-            return report.problem.as_ref().map(|problem| format!("on {node}, {problem}"));
-        }
-        _ if !has_primary => return None,
-        ReplicationState::Streaming | ReplicationState::Primary => return None,
-        ReplicationState::Cloning => "is being cloned",
-        ReplicationState::Rewinding => "is being rewound",
-        ReplicationState::Recovering => "is starting",
-        _ => "is not connected to the primary",
+/// The reasons why instances do not replicate as they should. Nodes with the same problem share an entry.
+fn describe_problems(reports: &[(NodeName, &ReplicationReport)], has_primary: bool) -> Vec<String> {
+    let describe = |(node, report): &(NodeName, &ReplicationReport)| {
+        let Some(problem) = &report.problem else {
+            let activity = describe_activity(report.state).filter(|_| has_primary)?;
+            return Some(format!("the replica on {node} {activity}"));
+        };
+        let affected = reports.iter().filter(|(_, other)| other.problem == report.problem);
+        let affected: Vec<&str> = affected.map(|(node, _)| node.as_str()).collect();
+        (affected.first() == Some(&node.as_str()))
+            .then(|| format!("on {}, {problem}", affected.join(" and ")))
     };
-    Some(format!("the replica on {node} {activity}"))
+    reports.iter().filter_map(describe).collect()
+}
+
+/// `None` if an instance in this state replicates.
+fn describe_activity(state: ReplicationState) -> Option<&'static str> {
+    match state {
+        ReplicationState::Streaming | ReplicationState::Primary => None,
+        ReplicationState::Cloning => Some("is being cloned"),
+        ReplicationState::Rewinding => Some("is being rewound"),
+        ReplicationState::Recovering => Some("is starting"),
+        _ => Some("is not connected to the primary"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn common_problem_is_described_once() {
+        let report =
+            |problem: &str| ReplicationReport { problem: Some(problem.to_owned()), ..Default::default() };
+        let (typo, full) = (report("a setting is unknown"), report("the disk is full"));
+        let reports =
+            [("n1", &typo), ("n2", &full), ("n3", &typo)].map(|(node, own)| (node.parse().unwrap(), own));
+        assert_eq!(
+            describe_problems(&reports, true),
+            ["on n1 and n3, a setting is unknown", "on n2, the disk is full"]
+        );
+    }
 }

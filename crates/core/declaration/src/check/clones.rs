@@ -25,6 +25,7 @@ pub(super) fn check(groups: &[LocatedGroup], links: &Links<'_>, findings: &mut F
     }
     for (index, group) in groups.iter().enumerate() {
         check_primary_references(group, findings);
+        check_database_address(index, groups, links, findings);
         if let Some(clones) = &group.policy.clones {
             check_instance_counts(group, clones, findings);
             check_exclusive_resources(group, findings);
@@ -127,6 +128,29 @@ fn check_colocation(
             group_name(groups, link.to)
         );
         findings.warning(link.span, message);
+    }
+}
+
+/// Warns if a group runs with any instance of a database, and no group follows its primary.
+fn check_database_address(
+    index: usize,
+    groups: &[LocatedGroup],
+    links: &Links<'_>,
+    findings: &mut Findings<'_>,
+) {
+    let group = &groups[index];
+    for link in links.runs_with[index].iter().filter(|link| !link.primary && group.policy.clones.is_none()) {
+        let is_database =
+            groups[link.to].spec.as_ref().is_some_and(|spec| spec.replicated_resource().is_some());
+        if is_database && !links.runs_with.iter().flatten().any(|other| other.to == link.to && other.primary)
+        {
+            let name = group_name(groups, link.to);
+            let message = format!(
+                "{} may run with a read-only replica of `{name}`; to follow the primary, write `{name}:primary`",
+                group.label()
+            );
+            findings.warning(link.span, message);
+        }
     }
 }
 

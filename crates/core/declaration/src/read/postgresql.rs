@@ -1,8 +1,8 @@
 //! The rules for groups with a resource of type `postgresql`.
 
-use super::{LocatedClones, LocatedResource, placing::LocatedGroupPolicy};
+use super::{LocatedClones, LocatedGroup, LocatedResource, placing::LocatedGroupPolicy};
 use crate::findings::Findings;
-use crate::place::excerpt;
+use crate::place::{Located, excerpt};
 use model::desired::{Clones, POSTGRESQL, PostgresqlSetting, Value};
 
 /// The first words that a record in `pg_hba.conf` can have.
@@ -43,6 +43,18 @@ pub(super) fn complete_group(
     clones.value.primaries = 1;
     policy.value.clones = Some(clones.value);
     check_lists(server, findings);
+}
+
+/// The values of `synchronous_replicas`, each with the index of its group.
+pub(crate) fn find_synchronous_replicas(groups: &[LocatedGroup]) -> Vec<(usize, Located<Value>)> {
+    let find_value = |(index, group): (usize, &LocatedGroup)| {
+        let is_server =
+            |resource: &&LocatedResource| resource.spec.iter().any(|spec| spec.kind.as_str() == POSTGRESQL);
+        let server = group.resources.iter().find(is_server)?;
+        let (_, value) = server.parameters.iter().find(|(name, _)| name == "synchronous_replicas")?;
+        Some((index, value.clone()))
+    };
+    groups.iter().enumerate().filter_map(find_value).collect()
 }
 
 fn check_lists(server: &LocatedResource, findings: &mut Findings<'_>) {

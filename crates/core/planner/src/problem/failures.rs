@@ -20,6 +20,9 @@ pub(crate) struct RestartLimitReached {
 /// The minimum and maximum retry delay if the configuration sets no limit. Between these bounds, the delay equals the
 /// duration of the current series of failures.
 const RETRY_DELAY_RANGE_MS: (u64, u64) = (2_000, 300_000);
+/// The maximum retry delay of a replicated database. No other node can replace the instance: it may hold the only
+/// current data, or be the only replica.
+const REPLICATED_RETRY_DELAY_MAX_MS: u64 = 10_000;
 
 /// The number of unexpired failures of a resource on a node, and the expiry time of the oldest.
 fn count_unexpired(
@@ -135,7 +138,9 @@ fn next_retry_ms(problem: &Problem<'_>, group: &Group<'_>, resource: ResourceIx,
     // A gap of more than twice the maximum delay starts a new series of failures.
     let is_same = |pair: &&[u64]| pair[1] - pair[0] <= 2 * RETRY_DELAY_RANGE_MS.1;
     let since = times.windows(2).rev().take_while(is_same).last().map_or(last, |pair| pair[0]);
-    last.saturating_add((last - since).clamp(RETRY_DELAY_RANGE_MS.0, RETRY_DELAY_RANGE_MS.1))
+    let is_replicated = group.spec.replicated_resource().is_some();
+    let delay_max_ms = if is_replicated { REPLICATED_RETRY_DELAY_MAX_MS } else { RETRY_DELAY_RANGE_MS.1 };
+    last.saturating_add((last - since).clamp(RETRY_DELAY_RANGE_MS.0, delay_max_ms))
 }
 
 /// Whether a resource needs no further action on a node: it is running, or its policy accepts its current state.

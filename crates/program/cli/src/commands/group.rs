@@ -174,8 +174,10 @@ async fn set_desired_state(
     }
     let desired = if online { GroupState::Online } else { GroupState::Offline };
     let has_desired_state = |groups: &[GroupStatus]| {
-        find_group(groups, name)
-            .is_some_and(|group| group.state == desired && (online || group.owner.is_none()))
+        find_group(groups, name).is_some_and(|group| {
+            group.state == desired
+                && if online { !groups::lacks_primary(group) } else { group.owner.is_none() }
+        })
     };
     let other = if online { "offline" } else { "online" };
     let undo = format!("steadfast group {other} {name}");

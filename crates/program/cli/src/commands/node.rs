@@ -5,6 +5,8 @@ use super::waiting::{Subject, WaitOptions, dry_run, wait};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
+use crate::paint::sanitize;
+use crate::render::groups::lacks_primary;
 use crate::render::nodes;
 use api::{GroupState, GroupStatus};
 use model::NodeName;
@@ -146,6 +148,7 @@ async fn change_availability(
         };
         return dry_run(context, Subject::Node(name), change).await;
     }
+    let served = if verb == "drain" { context.groups().await.unwrap_or_default() } else { Vec::new() };
     let changed = context.client()?.node_action(name, verb).await?;
     context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
     if options.no_wait || verb != "drain" {
@@ -156,12 +159,19 @@ async fn change_availability(
     let is_drained = |groups: &[GroupStatus]| {
         !groups.iter().any(|group| is_on_node(group) || group.state == GroupState::Pending)
     };
-    wait(
-        context,
-        &changed,
-        |group| is_on_node(group) || group.state == GroupState::Pending,
-        is_drained,
-        Some(&format!("steadfast node resume {name}")),
-    )
-    .await
+    let undo = format!("steadfast node resume {name}");
+    let watched = |group: &GroupStatus| is_on_node(group) || group.state == GroupState::Pending;
+    let exit = wait(context, &changed, watched, is_drained, Some(&undo)).await?;
+    let current = context.groups().await.unwrap_or_default();
+    for group in current.iter().filter(|group| exit == Exit::Done && was_stopped_by_drain(&served, group)) {
+        let reason = sanitize(&group.reason);
+        context.out.message(&format!("warning: group {} is down: {reason}. To undo: `{undo}`", group.name));
+    }
+    Ok(exit)
+}
+
+/// Whether a group provided its service before the drain, and no longer does.
+fn was_stopped_by_drain(before: &[GroupStatus], group: &GroupStatus) -> bool {
+    let is_serving = |group: &GroupStatus| group.state == GroupState::Online && !lacks_primary(group);
+    !is_serving(group) && before.iter().any(|old| old.name == group.name && is_serving(old))
 }

@@ -9,10 +9,10 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::offline::{InitialState, Scenario};
-use crate::render::groups::owners_with_roles;
+use crate::render::groups::{lacks_primary, owners_with_roles};
 use crate::render::plan::plans as render;
 use api::client::Client;
-use api::{Changed, EventQuery, GroupState, GroupStatus, PlanInputsQuery};
+use api::{Changed, EventQuery, GroupState, GroupStatus, PlanInputsQuery, ReplicaState, ReplicaStatus};
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::EventRecord;
 use model::{GroupName, NodeName};
@@ -118,7 +118,7 @@ pub(crate) async fn wait(
                     changed_at = Instant::now();
                 }
             }
-            let pending = groups.iter().any(|group| watched(group) && group.state == GroupState::Pending);
+            let pending = groups.iter().any(|group| watched(group) && is_in_transition(group));
             if done(&groups) {
                 return Ok(Exit::Done);
             }
@@ -136,6 +136,13 @@ pub(crate) async fn wait(
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether the group is changing by itself. A database without a primary may still be replaying its log.
+fn is_in_transition(group: &GroupStatus) -> bool {
+    let is_starting = |replica: &ReplicaStatus| replica.state == ReplicaState::Recovering;
+    group.state == GroupState::Pending
+        || (lacks_primary(group) && group.replication.iter().flatten().any(is_starting))
 }
 
 fn show_progress(context: &mut Context<'_>, line: &str) {
@@ -204,7 +211,9 @@ fn stall_error(
     let mut first = None;
     let failure = groups.iter().filter(|group| watched(group)).fold(failure, |failure, group| {
         first.get_or_insert_with(|| group.name.clone());
-        let failure = failure.because(format!("{} is {}: {}", group.name, group.state, group.reason));
+        let state =
+            if lacks_primary(group) { "has no primary".to_owned() } else { format!("is {}", group.state) };
+        let failure = failure.because(format!("{} {state}: {}", group.name, group.reason));
         let in_group = |resource: &str| resource.split('/').next() == Some(group.name.as_str());
         let in_group = failed.iter().filter(|(_, (resource, _))| in_group(resource));
         in_group.fold(failure, |failure, (node, (resource, problem))| {

@@ -22,16 +22,23 @@ pub(crate) fn list(groups: &[GroupStatus], width: Option<u16>) -> String {
 
 fn group_state(group: &GroupStatus) -> String {
     match group.degraded {
+        _ if group.state == GroupState::Online && lacks_primary(group) => tone("no primary", Tone::Bad),
         Some(_) if group.state == GroupState::Online => tone("degraded", Tone::Warning),
         _ => colour_state(&group.state),
     }
+}
+
+/// Whether the group is a replicated database that accepts no writes, because none of its instances is the primary.
+pub(crate) fn lacks_primary(group: &GroupStatus) -> bool {
+    let is_tracked = group.replication.iter().flatten().any(|replica| replica.in_sync.is_some());
+    is_tracked && group.primaries.as_ref().is_some_and(Vec::is_empty)
 }
 
 /// Renders the details of one group.
 pub(crate) fn show(group: &GroupStatus, width: Option<u16>) -> String {
     let mut lines = vec![
         ("group", sanitize(&group.name)),
-        ("state", colour_state(&group.state)),
+        ("state", group_state(group)),
         ("owner", or_dash(owners_with_roles(group).as_deref())),
         ("generation", group.generation.to_string()),
         ("reason", sanitize(&group.reason)),

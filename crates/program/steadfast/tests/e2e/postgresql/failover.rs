@@ -2,6 +2,7 @@
 
 use super::{DATA_DIR, Shop, configuration, kept_dirs, power_off, power_on, run_script};
 use crate::e2e::cluster::eventually;
+use crate::e2e::components::shelf::not_ready;
 
 /// A switchover, then the loss of the new primary. Each former primary must rejoin by itself.
 fn assert_failovers_lose_nothing(shop: &Shop) {
@@ -99,6 +100,8 @@ fn stale_replica_waits_for_the_primary_or_for_consent() {
 
     let command = format!("group promote db --on {}", others[0].name());
     assert_ne!(others[0].run(&command).code, Some(0));
+    assert!(others[0].ok("group show db").contains("no primary"));
+    others[0].run("group online db").refused(&["db has no primary", "--accept-data-loss"]);
     others[0].ok(&format!("{command} --accept-data-loss"));
     eventually("a write", || shop.insert_row());
     power_on(primary);
@@ -221,4 +224,49 @@ fn replica_that_receives_no_heartbeats_is_promoted() {
         first.until("it reports no quorum", |status| !status.quorum.has);
         run_script(second, &format!("kill -9 $(head -n 1 {DATA_DIR}/postmaster.pid)"));
     });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn switchover_does_not_wait_for_a_hung_spare_replica() {
+    // Without a timeout, only the cluster can end the WAL sender of that replica.
+    let Some(shop) = Shop::start(test_name!(), 3, "settings = ['wal_sender_timeout = 0']") else { return };
+    let (primary, replica) = shop.wait_until_protected();
+    let spare = shop.cluster.others(primary).into_iter().find(|node| node.name() != replica.name()).unwrap();
+    run_script(spare, "pkill -STOP -f 'postgres: .*walreceive[r]'");
+    shop.write_during(|| drop(primary.ok(&format!("group move db --to {}", replica.name()))));
+    let log = run_script(primary, "cat /run/steadfast/*/log/db+postgres*");
+    assert!(log.contains("received fast shutdown") && !log.contains("received immediate shutdown"), "{log}");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn only_current_instance_restarts_after_many_crashes() {
+    let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
+    let (primary, replica) = shop.wait_until_protected();
+    shop.write_during(|| power_off(replica));
+    for _ in 0..5 {
+        shop.write_during(|| {
+            drop(run_script(primary, &format!("kill -9 $(head -n 1 {DATA_DIR}/postmaster.pid)")))
+        });
+    }
+    let drained = primary.run(&format!("node drain {}", primary.name()));
+    assert!(drained.stderr.contains("warning: group db is down"), "{}", drained.stderr);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn standby_without_an_extension_library_is_not_ready() {
+    let Some(shop) = Shop::start(test_name!(), 3, "") else { return };
+    let (primary, replica) = shop.wait_until_protected();
+    eventually("a baseline", || primary.run("baseline capture").code == Some(0));
+    run_script(replica, "rm /usr/lib/postgresql/*/lib/hstore.so");
+    eventually("the missing library to be reported", || {
+        not_ready(primary, replica.name()).iter().any(|entry| entry.reason.contains("hstore.so"))
+    });
+    // The other replica takes its place in the in-sync set, and is the successor.
+    shop.wait_until_stale(replica);
+    let (_, successor) = shop.wait_until_protected();
+    shop.write_during(|| power_off(primary));
+    assert_eq!(shop.query_node(successor, "SELECT pg_is_in_recovery()").as_deref(), Some("f"));
 }

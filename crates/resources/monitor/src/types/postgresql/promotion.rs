@@ -93,6 +93,7 @@ impl Supervised {
     }
 
     async fn initialize_database(&mut self, deadline: Duration) -> Attempt<()> {
+        self.channel.send_report(self.create_report(ReplicationState::Recovering));
         self.host = Host::resolve(&self.spec, &self.context).await?;
         self.host.with_data_dir(data_dir::discard_staging).await?;
         let job = self.host.tool_job("initdb").arg("-D").arg(data_dir::staging_dir(&self.host.data_dir));
