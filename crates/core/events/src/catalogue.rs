@@ -47,7 +47,7 @@ macro_rules! catalogue {
             impl From<$type> for $crate::Draft {
                 fn from(event: $type) -> Self {
                     let fields = [
-                        $( (stringify!($field).to_owned(), $crate::draft::field(&event.$field)), )*
+                        $( (stringify!($field).to_owned(), $crate::draft::field(stringify!($field), &event.$field)), )*
                     ];
                     Self { entry: $type::ENTRY, fields: fields.into_iter().collect(), revision: None }
                 }

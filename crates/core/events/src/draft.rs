@@ -54,7 +54,10 @@ impl Draft {
 
 /// Serializes a field to JSON and truncates it. If serialization fails (it does for none of the current
 /// field types), the error message becomes the value.
-pub(crate) fn field<T: Serialize>(value: &T) -> Value {
+pub(crate) fn field<T: Serialize>(name: &str, value: &T) -> Value {
     let json = serde_json::to_value(value).unwrap_or_else(|error| Value::String(error.to_string()));
-    render::truncate_value(json)
+    match json {
+        Value::String(text) if render::is_output_field(name) => Value::String(render::truncate_start(&text)),
+        json => render::truncate_value(json),
+    }
 }

@@ -56,6 +56,9 @@ fn fill_placeholders(entry: &Entry, text: &str, fields: &Map<String, Value>) -> 
 fn format_field(declared: Option<&Field>, value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => declared.and_then(|field| field.absent).unwrap_or("unknown").to_owned(),
+        Some(value) if declared.is_some_and(|field| is_output_field(field.name)) => {
+            truncate_start(&escape(&to_plain_text(value)))
+        }
         Some(value) => truncate_text(&escape(&to_plain_text(value))),
     }
 }
@@ -91,6 +94,19 @@ fn truncate_text(text: &str) -> String {
     match text.char_indices().nth(FIELD_CHARS_MAX) {
         None => text.to_owned(),
         Some((end, _)) => format!("{}…", &text[..end]),
+    }
+}
+
+/// Whether a field holds the output of a program. Such a field keeps its end, where the cause of a failure is.
+pub(crate) fn is_output_field(name: &str) -> bool {
+    matches!(name, "output" | "printed")
+}
+
+/// Keeps the last [`FIELD_CHARS_MAX`] characters.
+pub(crate) fn truncate_start(text: &str) -> String {
+    match text.char_indices().nth_back(FIELD_CHARS_MAX - 1) {
+        Some((start @ 1.., _)) => format!("…{}", &text[start..]),
+        _ => text.to_owned(),
     }
 }
 

@@ -60,6 +60,26 @@ fn long_values_are_truncated_in_record() {
     assert!(serde_json::to_string(&record).unwrap().len() < 4_000);
 }
 
+#[test]
+fn failure_event_keeps_the_end_of_the_output() {
+    let failed = events::ResourceFailed {
+        resource: "web/app".to_owned(),
+        kind: "process".parse().expect("a valid type name"),
+        occasion: "online".to_owned(),
+        problem: "exited".to_owned(),
+        output: Some(format!("{}FATAL: no space left", "é\n".repeat(2_000))),
+    };
+    let record = Draft::from(failed).into_record(1, node("n1"), Timestamp::from_unix_ms(0));
+    let output = record.fields["output"].as_str().expect("a string");
+    assert!(output.starts_with('…') && output.ends_with("é\nFATAL: no space left"), "{output}");
+    assert_eq!(output.chars().count(), 501);
+    assert!(
+        record.text.contains("Output: …") && record.text.ends_with("é\\nFATAL: no space left"),
+        "{}",
+        record.text
+    );
+}
+
 fn hostile_value() -> impl Strategy<Value = Value> {
     let text = prop_oneof![
         "\\PC*",
