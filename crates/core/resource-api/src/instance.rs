@@ -27,6 +27,12 @@ impl ResourceId {
         format!("{}+{}", self.group, self.resource)
     }
 
+    /// The file that holds the output of the resource's program or agent. Its backup has the additional extension `.1`.
+    #[must_use]
+    pub fn log_file(&self, run_dir: &Path) -> PathBuf {
+        run_dir.join("log").join(self.file_name())
+    }
+
     /// The systemd slice in which a unit of this resource runs. Dashes are escaped because they denote nested slices.
     #[must_use]
     pub fn slice_name(&self) -> String {

@@ -15,6 +15,7 @@
 //! Agents are deliberately run without a shell and without parameter defaults: only configured parameters are passed,
 //! and agents apply their own defaults.
 
+mod action_log;
 mod agent;
 mod catalogue;
 mod clones;

@@ -12,6 +12,7 @@ mod process_set;
 mod program;
 mod user;
 
+pub(super) use log::Log;
 pub(super) use program::{Children, Program};
 pub(super) use user::{Account, local as local_account, lookup_account};
 

@@ -1,5 +1,6 @@
 //! Implements a resource type and its resources by running an OCF agent.
 
+use super::action_log::ActionLog;
 use super::catalogue::{Catalogue, InstalledAgent};
 use super::clones;
 use super::code;
@@ -9,7 +10,7 @@ use super::metadata::Metadata;
 use super::redis::Redis;
 use super::tools::{self, ToolServer};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
-use process::{Cgroup, Job, SpawnError};
+use process::{Cgroup, Job, RunResult, SpawnError};
 use resource_api::instance::as_text;
 use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb, Verdict};
 use rustix::process::Signal;
@@ -61,6 +62,7 @@ impl ResourceType for Agent {
             context: context.clone(),
             working_level_index: Mutex::new(None),
             redis: Redis::for_instance(instance, context),
+            log: ActionLog::new(instance.id.log_file(&context.place.run_dir)),
         }))
     }
 }
@@ -73,6 +75,7 @@ struct AgentResource {
     /// Index into the agent's check levels (deepest first) of the level that has succeeded.
     working_level_index: Mutex<Option<usize>>,
     redis: Option<Arc<Redis>>,
+    log: ActionLog,
 }
 
 impl Resource for AgentResource {
@@ -226,16 +229,32 @@ impl AgentResource {
             pid_file: Some(runs.join(id.file_name())),
             ..Job::new(&self.named.file).arg(action)
         };
-        let outcome = match process::run_until(&job, until - REPORT_MARGIN.min(deadline / 10)).await {
-            Ok(ended) => code::action_outcome(request.verb, action, promotable, &ended),
-            Err(error @ SpawnError::Run { .. }) => Outcome::failed(Failure::NotInstalled, error.to_string()),
-            Err(error) => Outcome::failed(Failure::Generic, error.to_string()),
-        };
+        let run = process::run_until(&job, until - REPORT_MARGIN.min(deadline / 10)).await;
+        let outcome = self.evaluate_run(request.verb, action, promotable, run);
         if let (Verb::Offline, true, Some(cgroup)) = (request.verb, outcome.is_success(), cgroup) {
             // Removal fails while the cgroup still contains processes.
             let _ = cgroup.remove();
         }
         outcome
+    }
+
+    /// Converts the result of an action into an outcome, and logs it.
+    fn evaluate_run(
+        &self,
+        verb: Verb,
+        action: &str,
+        promotable: bool,
+        run: Result<RunResult, SpawnError>,
+    ) -> Outcome {
+        match run {
+            Ok(ended) => {
+                let outcome = code::action_outcome(verb, action, promotable, &ended);
+                self.log.record_action(verb, action, &ended, &outcome);
+                outcome
+            }
+            Err(error @ SpawnError::Run { .. }) => Outcome::failed(Failure::NotInstalled, error.to_string()),
+            Err(error) => Outcome::failed(Failure::Generic, error.to_string()),
+        }
     }
 
     /// Checks the parameters against the metadata first: agents ignore unknown ones and rarely name an invalid one.

@@ -57,7 +57,7 @@ fn exit_verdict(verb: Verb, promotable: bool, code: i32) -> Verdict {
 }
 
 /// Returns the meaning of an exit code according to the OCF standard.
-fn describe_exit_code(code: i32) -> &'static str {
+pub(super) fn describe_exit_code(code: i32) -> &'static str {
     match code {
         0 => "success",
         1 => "generic error",

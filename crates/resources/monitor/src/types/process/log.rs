@@ -6,7 +6,7 @@
 //! The program continues to append. Output from the few microseconds between the copy and the truncation is lost.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -25,12 +25,12 @@ const FAST_SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The log of a resource.
 #[derive(Debug, Clone)]
-pub(super) struct Log {
+pub(in crate::types) struct Log {
     file: PathBuf,
 }
 
 impl Log {
-    pub(super) fn new(file: PathBuf) -> Self {
+    pub(in crate::types) fn new(file: PathBuf) -> Self {
         Self { file }
     }
 
@@ -48,6 +48,14 @@ impl Log {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
+    }
+
+    /// Appends text to a log that no program has open. A full log is first moved to the backup file.
+    pub(in crate::types) fn append_text(&self, text: &str) -> io::Result<()> {
+        if !self.file.exists() || self.length() > RETAINED_BYTES {
+            self.rotate()?;
+        }
+        File::options().create(true).append(true).open(&self.file)?.write_all(text.as_bytes())
     }
 
     /// Truncates the log if it is too large. Returns the time until the next check.
@@ -93,8 +101,11 @@ impl Log {
         Ok(bytes)
     }
 
+    /// Omits the partial first line, in which the rest of a secret would not be recognized and masked.
     fn back_up_tail(&self) -> io::Result<()> {
-        fs::write(self.backup_path(), self.read_last_bytes(RETAINED_BYTES)?)
+        let tail = self.read_last_bytes(RETAINED_BYTES)?;
+        let start = tail.iter().position(|byte| *byte == b'\n').map_or(0, |newline| newline + 1);
+        fs::write(self.backup_path(), &tail[if start < tail.len() { start } else { 0 }..])
     }
 
     fn backup_path(&self) -> PathBuf {
@@ -128,5 +139,14 @@ mod tests {
         assert_eq!(log.tail(), "\u{fffd}\n");
         log.rotate().unwrap();
         assert_eq!((log.tail().as_str(), fs::read(log.backup_path()).unwrap().len()), ("", 2));
+    }
+
+    #[test]
+    fn backup_begins_with_a_complete_line() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = Log::new(dir.path().join("g+a"));
+        fs::write(log.path(), "a password\n".repeat(LOG_MAX_BYTES as usize / 10)).unwrap();
+        log.enforce_size_limit();
+        assert!(fs::read(log.backup_path()).unwrap().starts_with(b"a password\n"));
     }
 }

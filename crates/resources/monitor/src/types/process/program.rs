@@ -88,7 +88,7 @@ impl Program {
         Self {
             id: id.clone(),
             identity: IdentityFile::new(place.run_dir.join(kind).join(id.file_name())),
-            log: Log::new(place.run_dir.join("log").join(id.file_name())),
+            log: Log::new(id.log_file(&place.run_dir)),
             processes: ProcessSet::new(id, place),
             children: children.clone(),
             stop_timeout,
