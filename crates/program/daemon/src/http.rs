@@ -2,7 +2,7 @@
 
 pub mod body;
 pub mod caller;
-mod compute;
+pub(crate) mod compute;
 pub mod connection_limit;
 mod console_certificate;
 mod event_tails;
@@ -15,6 +15,7 @@ mod origin;
 pub mod problem;
 pub mod routes;
 mod session;
+mod unread_body;
 mod watcher;
 
 use axum::body::Body;
@@ -36,6 +37,7 @@ pub fn router(node: Arc<Node>, components: component_manager::Node) -> Router {
         .layer(Extension(components))
         .layer(Extension(Arc::new(session::SignInCodes::default())))
         .layer(axum::middleware::from_fn_with_state(node.clone(), origin::check_origin))
+        .layer(axum::middleware::from_fn(unread_body::discard_unread_body))
         .with_state(node)
 }
 
