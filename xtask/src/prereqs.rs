@@ -25,8 +25,9 @@ enum Marker {
 
 /// Debian and Ubuntu have all these packages in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Marker); 45] = [
+const PACKAGES: [(&str, Marker); 47] = [
     ("aide", Marker::Program("aide")),
+    ("ansible-core", Marker::Program("ansible-playbook")),
     ("apache2-bin", Marker::Program("apache2")),
     ("bind9", Marker::Program("named")),
     ("bind9-dnsutils", Marker::Program("nsupdate")),
@@ -61,6 +62,7 @@ const PACKAGES: [(&str, Marker); 45] = [
     ("patroni", Marker::Program("patroni")),
     ("postgresql", Marker::Versioned("postgresql", "bin/initdb")),
     ("python3", Marker::Program("python3")),
+    ("python3-apt", Marker::File("lib/python3/dist-packages/apt/__init__.py")),
     ("python3-etcd", Marker::File("lib/python3/dist-packages/etcd/__init__.py")),
     ("python3-jsonschema", Marker::File("lib/python3/dist-packages/jsonschema/__init__.py")),
     ("redis-server", Marker::Program("redis-server")),

@@ -46,6 +46,7 @@ pub(crate) fn run(tier: Tier, args: &[&str]) -> Result<(), Failure> {
     if tier == Tier::Full {
         variables.push((FULL_RUN, "1".into()));
         variables.extend(object_store().map(|program| (S3_SERVER, program.into())));
+        variables.extend(openapi_validator().map(|program| (OPENAPI_VALIDATOR, program.into())));
         variables.extend(postgresql_versions().map(|dirs| (POSTGRESQL_BINS, dirs)));
     }
     run_tests(tier, args, variables)
@@ -122,6 +123,18 @@ fn object_store() -> Option<PathBuf> {
         return None;
     }
     Some(install_conda_package("seaweedfs", "weed")?.join("weed"))
+}
+
+/// The variable that names the program `openapi-spec-validator`.
+const OPENAPI_VALIDATOR: &str = "STEADFAST_OPENAPI_VALIDATOR";
+
+/// `openapi-spec-validator` from conda-forge. Debian 12 has no validator for OpenAPI 3.1.
+fn openapi_validator() -> Option<PathBuf> {
+    const PROGRAM: &str = "openapi-spec-validator";
+    if std::env::var_os(OPENAPI_VALIDATOR).is_some() {
+        return None;
+    }
+    Some(install_conda_package(PROGRAM, PROGRAM)?.join(PROGRAM))
 }
 
 /// The oldest supported and the newest version of PostgreSQL, from conda-forge.

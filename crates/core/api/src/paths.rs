@@ -36,6 +36,10 @@ pub const MAINTENANCE: &str = "/v1/maintenance";
 pub const EVENTS: &str = "/v1/events";
 /// GET with [`crate::EventQuery`]: server-sent events, one [`model::stored::EventRecord`] each.
 pub const EVENTS_STREAM: &str = "/v1/events/stream";
+/// GET `{group}` with [`crate::LogQuery`]: [`crate::Logs`].
+pub const LOGS: &str = "/v1/logs";
+/// GET with [`crate::ReportQuery`]: a gzip-compressed tar archive.
+pub const REPORT: &str = "/v1/report";
 /// GET with [`crate::TypeQuery`]: [`crate::Types`]. GET `{name}`: [`crate::ResourceTypeInfo`].
 pub const TYPES: &str = "/v1/types";
 /// GET with [`crate::PlanQuery`]: the plan, as `steadfast plan --json` prints it.

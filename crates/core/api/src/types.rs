@@ -5,11 +5,13 @@ mod apply;
 mod bundles;
 mod components;
 mod events;
+mod logs;
 mod plan;
 mod preview;
 mod problem;
 mod protection;
 mod replication;
+mod report;
 mod resource_types;
 mod rollouts;
 mod status;
@@ -30,11 +32,13 @@ pub use components::{
     ObservedUsage, OrderInfo, SignatureInfo, SignedText, SignerInfo, SignerRequest, SubjectInfo, WaiverInfo,
 };
 pub use events::{EventQuery, Events, UnresponsiveNode};
+pub use logs::{LogLine, LogQuery, Logs};
 pub use plan::{PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery};
 pub use preview::{Destination, GroupEffect, GroupOutcome, Intent, Preview};
 pub use problem::{Problem, ProblemKind};
 pub use protection::{LossOutcome, NodeLoss, Protection, ProtectionMechanism, ProtectionState};
 pub use replication::{PromoteRequest, ReplicaRole, ReplicaState, ReplicaStatus};
+pub use report::{REPORT_MISSING_PREFIX, REPORT_README, ReportQuery, report_name};
 pub use resource_types::{ParameterInfo, ResourceTypeInfo, TypeOnNode, TypeQuery, Types};
 pub use rollouts::{
     RolloutNode, RolloutNodeState, RolloutRequest, RolloutStarted, RolloutState, RolloutStatus,

@@ -46,7 +46,7 @@ pub(crate) enum Command {
     /// certificate is issued by the cluster CA; compare the fingerprint before you accept it. If the node's port is
     /// unreachable, forward the local socket with `ssh -L 7480:/run/steadfast/steadfast.sock root@NODE` and open
     /// http://localhost:7480/console/
-    Console,
+    Console(crate::commands::Format),
     Apply(apply::Args),
     /// Print the cluster configuration exactly as it was last applied
     Export,
@@ -96,6 +96,8 @@ pub(crate) enum Command {
     Preview(preview::Args),
     Check(check::Args),
     Events(events::Args),
+    Logs(crate::commands::logs::Args),
+    Report(crate::commands::report::Args),
     Explain(explain::Args),
     Doctor(doctor::Args),
     /// Create, list and revoke credentials for remote access
@@ -165,6 +167,25 @@ mod tests {
     #[test]
     fn command_definitions_are_consistent() {
         Cli::command().debug_assert();
+    }
+
+    /// Lists the visible commands that have no subcommands and no `--json`.
+    fn commands_without_json(command: &clap::Command, path: &str) -> Vec<String> {
+        if !command.has_subcommands() {
+            let has_json = command.get_arguments().any(|arg| arg.get_long() == Some("json"));
+            return if has_json { Vec::new() } else { vec![path.trim().to_owned()] };
+        }
+        let visible = command.get_subcommands().filter(|sub| !sub.is_hide_set());
+        visible.flat_map(|sub| commands_without_json(sub, &format!("{path} {}", sub.get_name()))).collect()
+    }
+
+    #[test]
+    fn every_changing_command_has_json() {
+        let servers = ["run", "witness run", "demo"];
+        let read_only = ["export", "bundle verify", "guard check", "completion", "man"];
+        let mut missing = commands_without_json(&Cli::command(), "");
+        missing.retain(|path| !servers.contains(&path.as_str()) && !read_only.contains(&path.as_str()));
+        assert!(missing.is_empty(), "flatten `Format` into the arguments of {missing:?}");
     }
 
     #[test]

@@ -21,6 +21,7 @@ pub(crate) mod guard;
 pub(crate) mod import;
 pub(crate) mod init;
 pub(crate) mod join;
+pub(crate) mod logs;
 pub(crate) mod maintenance;
 pub(crate) mod man;
 pub(crate) mod node;
@@ -29,6 +30,7 @@ pub(crate) mod plan;
 pub(crate) mod preview;
 pub(crate) mod quorum;
 pub(crate) mod repair;
+pub(crate) mod report;
 pub(crate) mod resource;
 pub(crate) mod rollout;
 pub(crate) mod run;
@@ -43,6 +45,8 @@ use crate::args::Command;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
+use crate::out::Out;
+use crate::paint::sanitize;
 use std::time::Duration;
 
 /// Runs a parsed command.
@@ -50,7 +54,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
     match command {
         Command::Init(args) => init::run(args, context).await,
         Command::Join(args) => join::run(args, context).await,
-        Command::Console => console::run(context).await,
+        Command::Console(format) => console::run(format, context).await,
         Command::Token(command) => token::run(command, context).await,
         Command::Status(args) => status::run(args, context).await,
         Command::Apply(args) => apply::run(args, context).await,
@@ -63,6 +67,8 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
         Command::Maintenance(args) => maintenance::run(args, context).await,
         Command::Type(command) => types::run(command, context).await,
         Command::Events(args) => events::run(args, context).await,
+        Command::Logs(args) => logs::run(args, context).await,
+        Command::Report(args) => report::run(args, context).await,
         Command::Plan(args) => plan::run(&args, context).await,
         Command::Preview(args) => preview::run(args, context).await,
         Command::Session(command) => session::run(command, context).await,
@@ -91,11 +97,26 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
 }
 
 /// The output format.
-#[derive(Debug, Clone, Copy, clap::Args)]
+#[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub(crate) struct Format {
     /// Print the output as JSON
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+impl Format {
+    /// Prints the result of a change: as JSON, or as a message with the new revision.
+    pub(crate) fn print_change(self, changed: &api::Changed, out: &mut Out) -> Result<(), CliError> {
+        if !self.json {
+            out.message(&format!("{} (revision {})", sanitize(&changed.text), changed.revision));
+        }
+        self.print_if_json(changed, out)
+    }
+
+    /// Prints `result` if JSON was requested. For commands that otherwise print only messages.
+    pub(crate) fn print_if_json(self, result: &impl serde::Serialize, out: &mut Out) -> Result<(), CliError> {
+        if self.json { out.json(result) } else { Ok(()) }
+    }
 }
 
 /// Parses a non-zero duration argument such as `15m` or `1h`.

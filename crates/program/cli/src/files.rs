@@ -95,11 +95,11 @@ impl NewFiles {
     }
 
     /// Writes and syncs `contents` in the order of the names given to `create`, and returns the paths.
-    pub(crate) fn fill(mut self, contents: &[&str]) -> Result<Vec<PathBuf>, CliError> {
+    pub(crate) fn fill(mut self, contents: &[impl AsRef<[u8]>]) -> Result<Vec<PathBuf>, CliError> {
         let files = std::mem::take(&mut self.files);
         for ((path, file), content) in files.iter().zip(contents) {
             let mut file = file;
-            file.write_all(content.as_bytes())
+            file.write_all(content.as_ref())
                 .and_then(|()| file.sync_all())
                 .map_err(|error| CliError::new(format!("cannot write {}", path.display())).because(error))?;
         }

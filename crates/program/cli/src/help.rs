@@ -16,7 +16,10 @@ const DESCRIPTION_COLUMN: usize = 15;
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Set up a cluster", &["demo", "run", "init", "token", "join", "witness", "quorum"]),
     ("Configure", &["apply", "export", "import", "type", "attribute", "notify"]),
-    ("Inspect", &["status", "console", "events", "explain", "doctor", "check", "plan", "preview"]),
+    (
+        "Inspect",
+        &["status", "console", "events", "logs", "explain", "doctor", "report", "check", "plan", "preview"],
+    ),
     ("Operate", &["group", "resource", "node", "maintenance", "cluster"]),
     ("Manage components", &["component", "baseline", "repair", "bundle", "rollout", "guard"]),
     ("Control access", &["credential", "session"]),

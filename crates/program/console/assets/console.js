@@ -21,6 +21,8 @@
 
   const banner = document.getElementById("gone");
   const isLive = document.querySelector("main").hasAttribute("data-live");
+  // A page whose content is not part of the cluster status is fetched again on every message.
+  const isPolled = document.querySelector("[data-poll]") !== null;
   const rules = { createHTML: (text) => text };
   const ownPages = window.trustedTypes?.createPolicy("own-pages", rules) ?? rules;
   let [lastMessageAt, lastFetchAt] = [Date.now(), Date.now()];
@@ -89,7 +91,7 @@
       lastMessageAt = Date.now();
       setDisconnected(false);
       const isOutdated = lastMessageAt - lastFetchAt > REFRESH_INTERVAL_MS;
-      if (data === "refused" || (data === "changed" && isLive) || isOutdated) refresh();
+      if (data === "refused" || (data === "changed" && isLive) || isPolled || isOutdated) refresh();
     };
   };
 

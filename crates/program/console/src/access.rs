@@ -44,6 +44,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Markup {
             (table(&["User", "From", "Node", "Since"], sessions))
             p .verbs { (frame.button(Verb::EndSessions, "", "End all sessions")) }
         }))
+        (crate::logs::report_link(frame))
         section {
             h2 { "Recent user actions" }
             (crate::events::event_rows(snapshot.events.iter().rev().filter(is_user_action).take(30)))

@@ -32,6 +32,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupStatus, outlook: &G
             @if snapshot.group_view(group).is_some_and(|view| view.maintenance) {
                 (frame.button(Verb::MaintenanceOff, if snapshot.in_maintenance { "" } else { name }, "End maintenance"))
             } @else { (frame.button(Verb::MaintenanceOn, name, "Begin maintenance")) }
+            (crate::logs::logs_link(frame, name, ""))
             @if frame.allows_administration() { a href=(build_url("/console/configuration", &[("groups", name)])) { "Configure" } }
         }
         (card("Placement", &table(&["Node", "Role", "Reason", ""], verdicts)))
@@ -135,6 +136,7 @@ fn resource_row(
     let buttons = html! {
         @if failures > 0 || mark == Mark::Bad { (frame.button(Verb::Clear, &path, "Clear")) }
         @if mark == Mark::Good { (frame.button(Verb::Restart, &path, "Restart")) }
+        (crate::logs::logs_link(frame, &group.name, &resource.name))
     };
     vec![html! { (resource.name) }, html! { (resource.kind) }, state, buttons]
 }

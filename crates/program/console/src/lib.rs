@@ -4,6 +4,7 @@
 //! * [`Snapshot`]: the state of the cluster at one point in time, which most pages show.
 //! * [`overview`], [`group`], [`node`], [`events`], [`components`], [`rollout`], [`what_if`], [`access`],
 //!   [`configuration`]: one page each. [`metrics`]: the same state for Prometheus.
+//! * [`logs`]: the output of a group's resources.
 //! * [`verb`]: the preview of a change, and its outcome. [`sign_in`]: the sign-in page.
 //!
 //! All text passes through `maud`, which escapes it. Every page works without JavaScript; the script adds live updates.
@@ -16,6 +17,7 @@ mod formatting;
 pub mod frame;
 pub mod group;
 mod headline;
+pub mod logs;
 pub mod marks;
 mod matrix;
 pub mod metrics;

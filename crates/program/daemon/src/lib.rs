@@ -19,6 +19,7 @@ mod component_host;
 pub mod fuzzing;
 pub mod http;
 mod limits;
+mod logs;
 
 use component_manager::{components, guard, rollouts};
 use model::stored::SoftwareVersion;

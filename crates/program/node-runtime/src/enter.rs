@@ -6,11 +6,13 @@
 mod admit;
 mod form;
 mod join;
+mod repeat;
 mod tokens;
 
 pub use admit::admit;
 pub use form::form;
 pub use join::{admission_problem, join};
+pub use repeat::{confirm_formed, confirm_joined, is_issued_by_cluster_of};
 pub use tokens::{
     DEFAULT_TOKEN_TTL, TokenOptions as TokenWanted, create as create_token, list as list_tokens,
 };

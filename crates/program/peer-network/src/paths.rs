@@ -54,6 +54,10 @@ pub const TRY_VOTE_PLACE: &str = "/peer/v1/try-vote-place";
 pub const PREPARE_FENCE: &str = "/peer/v1/prepare-fence";
 /// Queries the peer's event log.
 pub const EVENTS: &str = "/peer/v1/events";
+/// Returns the output of resources on the peer. Daemons of protocol 2 do not serve it.
+pub const LOGS: &str = "/peer/v1/logs";
+/// Returns the peer's part of a support report. Request: [`api::ReportQuery`]. Daemons of protocol 2 do not serve it.
+pub const SUPPORT_REPORT: &str = "/peer/v1/support-report";
 /// Returns the peer's current planner input, or that of a recorded plan. Request: [`api::PlanInputsQuery`]. Response:
 /// [`api::PlanInputs`].
 pub const PLAN_INPUTS: &str = "/peer/v1/plan-inputs";

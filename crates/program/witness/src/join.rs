@@ -9,7 +9,7 @@ use membership::voters::VOTERS_MAX;
 use model::stored::{Identity, JoinRequest, JoinToken, PROTOCOL, ProtocolRange, SoftwareVersion};
 use model::{Endpoint, Secret};
 use node_data::{DataDir, clock, identity};
-use node_runtime::enter::admission_problem;
+use node_runtime::enter::{admission_problem, is_issued_by_cluster_of};
 use node_runtime::problems::internal;
 use peer_network::admission;
 use peer_network::tls::authority;
@@ -35,6 +35,11 @@ pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Resul
     let token: JoinToken = command.token.parse().map_err(|error: model::stored::TokenError| {
         invalid(&error).next("on a node of the cluster: steadfast token create --witness")
     })?;
+    if command.if_not_member
+        && let Some(response) = confirm_joined(witness, &token)
+    {
+        return Ok(response);
+    }
     let (name, key) = (&witness.config.node, &witness.join_identity.key);
     let request = JoinRequest {
         token: token.id,
@@ -55,7 +60,24 @@ pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Resul
     let membership = create_membership(witness, identity).await?;
     let voter = wait_for_log(&membership).await?;
     let (cluster, node) = (response.cluster_name.to_string(), name.to_string());
-    Ok(JoinResponse { cluster, node, voter, warnings: response.warnings })
+    Ok(JoinResponse { cluster, node, voter, warnings: response.warnings, changed: true })
+}
+
+/// Returns the response to a repeated join, if this witness is a member of the cluster that issued the token.
+fn confirm_joined(witness: &Witness, token: &JoinToken) -> Option<JoinResponse> {
+    let membership = witness.all_memberships().into_iter().find(|membership| {
+        is_issued_by_cluster_of(token, &membership.identity)
+            && !matches!(membership.acceptance(), Acceptance::Rejected(_))
+    })?;
+    Some(JoinResponse {
+        cluster: membership.identity.cluster_name.to_string(),
+        node: witness.config.node.to_string(),
+        voter: membership
+            .engine()
+            .is_some_and(|engine| engine.raft_status().voters.contains(&membership.id())),
+        warnings: Vec::new(),
+        changed: false,
+    })
 }
 
 /// Creates the directory of a new membership and starts it. The files of an earlier membership in the same cluster are

@@ -84,7 +84,7 @@ impl Cluster {
             cluster.wait_for_status(index, "the first answer", |_| true).await?;
         }
         let first = cluster.daemons[0].client();
-        let request = InitRequest { name: "bench".to_owned() };
+        let request = InitRequest { name: "bench".to_owned(), if_not_member: false };
         first.init(&request).await.with_context(|| "forming the cluster".to_owned())?;
         if profile != "default" {
             let text = format!("[cluster]\nname = \"bench\"\nprofile = \"{profile}\"\n");
@@ -95,7 +95,11 @@ impl Cluster {
             let request = TokenRequest { node: None, ttl_s: None, witness: false };
             let made =
                 first.token_create(&request).await.with_context(|| "making a join token".to_owned())?;
-            let request = JoinCommand { address: cluster.daemons[0].address.clone(), token: made.token };
+            let request = JoinCommand {
+                address: cluster.daemons[0].address.clone(),
+                token: made.token,
+                if_not_member: false,
+            };
             let joined = cluster.daemons[index].client().join(&request).await;
             joined.with_context(|| format!("joining {}", cluster.daemons[index].name))?;
         }

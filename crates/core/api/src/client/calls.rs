@@ -270,6 +270,17 @@ impl Client {
         Ok(EventStream::new(self.open_stream(request).await?))
     }
 
+    /// Returns the output of a group's resources from all responding nodes.
+    pub async fn logs(&self, group: &GroupName, query: &crate::LogQuery) -> Result<crate::Logs, ClientError> {
+        self.call(ApiRequest::get(with_query(&format!("{}/{group}", paths::LOGS), query), CLUSTER_TIMEOUT))
+            .await
+    }
+
+    /// Returns a support report, as a gzip-compressed tar archive.
+    pub async fn support_report(&self, query: crate::ReportQuery) -> Result<bytes::Bytes, ClientError> {
+        self.download_bytes(ApiRequest::get(with_query(paths::REPORT, &query), DESCRIBE_TIMEOUT)).await
+    }
+
     /// Lists the resource types of all responding nodes, including their metadata if `described` is set.
     pub async fn types(&self, described: bool) -> Result<Types, ClientError> {
         self.call(ApiRequest::get(format!("{}?described={described}", paths::TYPES), DESCRIBE_TIMEOUT)).await

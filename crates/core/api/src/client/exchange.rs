@@ -73,6 +73,16 @@ impl Client {
         decode_response(&place, status, &body)
     }
 
+    /// Sends a request and returns the complete response body, which need not be JSON.
+    pub(super) async fn download_bytes(&self, request: ApiRequest) -> Result<Bytes, ClientError> {
+        let request = ApiRequest { accept: "*/*", ..request };
+        let (place, status, body) = self.try_targets(&request, Self::send_and_read_body).await?;
+        if status.is_success() {
+            return Ok(body);
+        }
+        Err(decode_response::<Problem>(&place, status, &body).map_or_else(|error| error, ClientError::from))
+    }
+
     /// Sends a request and returns the response as soon as its headers have arrived.
     pub(super) async fn open_stream(
         &self,

@@ -9,6 +9,9 @@ use utoipa::ToSchema;
 pub struct InitRequest {
     /// The cluster name.
     pub name: String,
+    /// Succeed without a change if this node is already a member of a cluster of this name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub if_not_member: bool,
 }
 
 /// The result of creating a cluster.
@@ -17,14 +20,22 @@ pub struct InitRequest {
 pub struct InitResponse {
     /// The cluster name.
     pub cluster: String,
-    /// The name of the first node.
+    /// The name of this node.
     pub node: String,
     /// The address that new nodes use to join.
     pub address: String,
-    /// A join token that is valid for one node.
-    pub token: String,
+    /// A join token that is valid for one node. Null only if `changed` is false.
+    pub token: Option<String>,
     /// The expiry time of the token (RFC 3339).
-    pub token_expires: String,
+    pub token_expires: Option<String>,
+    /// False if `if_not_member` was set and the cluster already existed.
+    #[serde(default = "changed_by_default")]
+    pub changed: bool,
+}
+
+/// Versions before 0.3.0 omit `changed`, and succeed only if they made a change.
+fn changed_by_default() -> bool {
+    true
 }
 
 /// A request to join this node to a cluster.
@@ -34,6 +45,10 @@ pub struct JoinCommand {
     pub address: String,
     /// The join token.
     pub token: String,
+    /// Succeed without a change if this node is already a member of the cluster that issued the token. The token may
+    /// then be used or expired.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub if_not_member: bool,
 }
 
 /// The result of a join: this node is now a full member.
@@ -48,6 +63,9 @@ pub struct JoinResponse {
     pub voter: bool,
     /// Problems that did not prevent the join but should be fixed, such as an unreachable network.
     pub warnings: Vec<String>,
+    /// False if `if_not_member` was set and this node was already a member.
+    #[serde(default = "changed_by_default")]
+    pub changed: bool,
 }
 
 /// A request to create a join token.

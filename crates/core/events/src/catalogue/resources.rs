@@ -87,8 +87,8 @@ catalogue! {
     } => "Resource {resource} of type {kind} failed ({occasion}): {problem}[ Output: {output}]"
     cause: "The resource's service exited, does not respond, or could not be brought online or offline. The error and \
             the output come from the resource type.",
-    remedy: "`steadfast status` shows the current state of the group. `steadfast type test TYPE` tests the resource \
-             type in isolation.";
+    remedy: "`steadfast logs GROUP/RESOURCE` shows more output, and `steadfast status` the current state of the group. \
+             `steadfast type test TYPE` tests the resource type in isolation.";
 
     1146 MonitorDied "MONITOR_DIED" Error {
         /// the resource types or plug-in that the monitor runs

@@ -32,16 +32,18 @@ pub(crate) struct Target {
     /// Node that the attribute belongs to [default: the whole cluster]
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
+    #[command(flatten)]
+    format: Format,
 }
 
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
-    let (Target { name, node }, value) = match command {
+    let (Target { name, node, format }, value) = match command {
         Command::List(format) => return list(format, context).await,
         Command::Set { target, value } => (target, Some(value)),
         Command::Unset(target) => (target, None),
     };
     let done = context.client()?.set_attribute(&Attribute { name, value, node }).await?;
-    context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
+    format.print_change(&done, context.out)?;
     Ok(Exit::Done)
 }
 

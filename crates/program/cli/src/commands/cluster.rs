@@ -27,7 +27,7 @@ pub(crate) enum Command {
     /// in the cluster. The command is safe to repeat.
     Upgrade {
         /// Restart the nodes but keep the protocol version, so that a downgrade remains possible
-        #[arg(long, conflicts_with = "json")]
+        #[arg(long)]
         keep_protocol: bool,
         /// Also restart nodes whose groups cannot run elsewhere; these groups are down during the restart
         #[arg(long)]
@@ -57,6 +57,9 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     report_unchecked_nodes(&client, &programs, context).await?;
     if keep_protocol {
         context.out.message("the protocol version is unchanged; to finish, run `steadfast cluster upgrade`");
+        let restarted = programs.iter().filter(|program| program.replaced).map(|program| &program.node);
+        format
+            .print_if_json(&serde_json::json!({ "restarted": restarted.collect::<Vec<_>>() }), context.out)?;
         return Ok(Exit::Done);
     }
     let upgraded = client.upgrade().await?;

@@ -24,6 +24,8 @@ pub(crate) enum Command {
         /// Credential name
         #[arg(value_name = "NAME")]
         name: CredentialName,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
@@ -52,6 +54,8 @@ pub(crate) struct Create {
     /// Validity period, such as 90d [default: until revoked]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
+    #[command(flatten)]
+    format: Format,
 }
 
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
@@ -66,9 +70,9 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             let width = context.out.width();
             context.out.data(&render_credentials(&credentials, width))?;
         }
-        Command::Revoke { name } => {
+        Command::Revoke { name, format } => {
             let done = context.client()?.credential_revoke(&name).await?;
-            context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
+            format.print_change(&done, context.out)?;
         }
     }
     Ok(Exit::Done)
@@ -91,10 +95,17 @@ async fn create(args: Create, context: &mut Context<'_>) -> Result<Exit, CliErro
     let out = &mut *context.out;
     match files {
         Some(files) => {
-            for path in files.fill(&contents)? {
-                out.message(&format!("wrote {}", path.display()));
+            let paths: Vec<_> =
+                files.fill(&contents)?.iter().map(|path| path.display().to_string()).collect();
+            for path in &paths {
+                out.message(&format!("wrote {path}"));
             }
+            // The secret stays in the files.
+            let result =
+                serde_json::json!({ "name": created.name, "expires": created.expires, "files": paths });
+            args.format.print_if_json(&result, out)?;
         }
+        None if args.format.json => out.json(&created)?,
         None => {
             out.data(&format!("{}\n", contents[1]))?;
             out.message(

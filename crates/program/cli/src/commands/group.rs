@@ -79,10 +79,10 @@ pub(crate) enum Command {
 
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     match command {
-        Command::Move { name, cancel: true, .. } => {
+        Command::Move { name, cancel: true, options, .. } => {
             let request = MoveRequest { cancel: true, ..MoveRequest::default() };
             let done = context.client()?.group_move(&name, &request).await?;
-            context.out.message(&format!("{} (revision {})", done.text, done.revision));
+            options.format.print_change(&done, context.out)?;
             Ok(Exit::Done)
         }
         Command::Move { name, to, options, .. } => move_group(&name, to, options, context).await,
@@ -112,10 +112,10 @@ async fn move_group(
         let request_move = |view: &mut planner::View| {
             assume_move_requested(view.groups.entry(name.clone()).or_default(), to);
         };
-        return dry_run(context, Subject::Group(name), request_move).await;
+        return dry_run(context, Subject::Group(name), options.format, request_move).await;
     }
     let changed = Changed { text: format!("group {name} will move to {to}"), ..changed };
-    context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
+    options.format.print_change(&changed, context.out)?;
     if options.no_wait {
         return Ok(Exit::Done);
     }
@@ -142,9 +142,9 @@ async fn promote_instance(
         let allow = |view: &mut planner::View| {
             assume_promotable(view.groups.entry(name.clone()).or_default(), &request.on);
         };
-        return dry_run(context, Subject::Group(name), allow).await;
+        return dry_run(context, Subject::Group(name), options.format, allow).await;
     }
-    context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
+    options.format.print_change(&changed, context.out)?;
     if options.no_wait {
         return Ok(Exit::Done);
     }
@@ -165,10 +165,10 @@ async fn set_desired_state(
         let apply_request = |view: &mut planner::View| {
             view.groups.entry(name.clone()).or_default().wanted_offline = !online;
         };
-        return dry_run(context, Subject::Group(name), apply_request).await;
+        return dry_run(context, Subject::Group(name), options.format, apply_request).await;
     }
     let changed = context.client()?.set_group_online(name, online).await?;
-    context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
+    options.format.print_change(&changed, context.out)?;
     if options.no_wait {
         return Ok(Exit::Done);
     }

@@ -46,6 +46,8 @@ pub(crate) enum Command {
         /// Validity period of the override
         #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = duration)]
         how_long: Duration,
+        #[command(flatten)]
+        format: Format,
     },
     /// Write apt preferences that prevent apt from selecting blocked versions
     ///
@@ -54,6 +56,8 @@ pub(crate) enum Command {
         /// Print only errors
         #[arg(long)]
         quiet: bool,
+        #[command(flatten)]
+        format: Format,
     },
     /// Build the shield package, which conflicts with blocked versions so that dpkg itself rejects them
     ///
@@ -65,6 +69,8 @@ pub(crate) enum Command {
         /// Write the package to this file
         #[arg(long, value_name = "FILE", required_unless_present = "install")]
         out: Option<PathBuf>,
+        #[command(flatten)]
+        format: Format,
     },
     /// Run the pre-installation hook (internal; called by package managers)
     #[command(hide = true)]
@@ -79,9 +85,13 @@ pub(crate) fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, C
     match command {
         Command::Status(format) => status(&dir, format, context),
         Command::Check { files } => check(&dir, &files, context),
-        Command::Allow { package, reason, how_long } => allow(&dir, &package, reason, how_long, context),
-        Command::Pins { quiet } => system::pins(&dir, quiet, context),
-        Command::Shield { install, out } => system::shield(&dir, install, out.as_deref(), context),
+        Command::Allow { package, reason, how_long, format } => {
+            allow(&dir, &package, reason, how_long, format, context)
+        }
+        Command::Pins { quiet, format } => system::pins(&dir, quiet, format, context),
+        Command::Shield { install, out, format } => {
+            system::shield(&dir, install, out.as_deref(), format, context)
+        }
         Command::Hook { .. } => Err(CliError::usage("this hook can be called only by a package manager")),
     }
 }
@@ -180,6 +190,7 @@ fn allow(
     package: &str,
     reason: String,
     how_long: Duration,
+    format: Format,
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     let policy = load_policy(dir)?;
@@ -209,6 +220,7 @@ fn allow(
         GuardNote { at: now, installer: "steadfast".to_owned(), what: GuardDeed::Allowed(permit.clone()) };
     dir.write_note(&note).map_err(failed)?;
     context.out.message(&format!("{package} may be installed on this node until {}.", permit.until));
+    format.print_if_json(&permit, context.out)?;
     if system::installed_shield(Path::new("/")).is_some() {
         context
             .out

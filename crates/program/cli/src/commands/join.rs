@@ -1,5 +1,6 @@
 //! `steadfast join`: adds this node to a cluster.
 
+use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -30,14 +31,28 @@ pub(crate) struct Args {
     /// Join token, or `-` to read it from standard input, which keeps it out of the process list
     #[arg(long, value_name = "TOKEN", allow_hyphen_values = true)]
     token: String,
+    /// Succeed without a change if this node is already a member of the cluster that issued the token, which may then
+    /// be used or expired
+    #[arg(long)]
+    if_not_member: bool,
+    #[command(flatten)]
+    format: Format,
 }
 
 pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let client = context.client()?;
     let token = resolve_token(args.token, context)?;
-    let command = JoinCommand { address: args.address.to_string(), token };
+    let command = JoinCommand { address: args.address.to_string(), token, if_not_member: args.if_not_member };
     let done = wait_for_join(&client, &command, context).await?;
     let out = &mut *context.out;
+    args.format.print_if_json(&done, out)?;
+    if !done.changed {
+        out.message(&format!(
+            "{} is already a member of cluster {}; nothing was changed",
+            done.node, done.cluster
+        ));
+        return Ok(Exit::Done);
+    }
     let role = if done.voter { "as a voter" } else { "as a learner; `steadfast status` shows when it votes" };
     out.message(&format!("{} joined cluster {} {role}", done.node, done.cluster));
     for warning in &done.warnings {

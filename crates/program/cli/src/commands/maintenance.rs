@@ -1,5 +1,6 @@
 //! `steadfast maintenance`: turns maintenance mode on or off.
 
+use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -18,6 +19,8 @@ pub(crate) struct Args {
     /// Apply to this group only [default: the whole cluster]
     #[arg(value_name = "GROUP")]
     group: Option<GroupName>,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// The requested state of maintenance mode.
@@ -32,6 +35,6 @@ pub(crate) enum Switch {
 pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let on = matches!(args.switch, Switch::On);
     let done = context.client()?.set_maintenance(args.group.as_ref(), on).await?;
-    context.out.message(&format!("{} (revision {})", done.text, done.revision));
+    args.format.print_change(&done, context.out)?;
     Ok(Exit::Done)
 }

@@ -56,6 +56,8 @@ pub(crate) enum Command {
         /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
+        #[command(flatten)]
+        format: Format,
     },
     /// Test a fence device: drain its node, fence it, verify the reboot, and resume the node
     ///
@@ -72,6 +74,8 @@ pub(crate) enum Command {
         /// Maximum time to wait for the node to return
         #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = super::duration)]
         timeout: std::time::Duration,
+        #[command(flatten)]
+        format: Format,
     },
     /// Permanently remove a node from the cluster
     ///
@@ -81,6 +85,8 @@ pub(crate) enum Command {
         /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
@@ -107,21 +113,21 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::Resume { name, options } => {
             return change_availability(&name, "resume", options, context).await;
         }
-        Command::ConfirmDown { name } => {
+        Command::ConfirmDown { name, format } => {
             let done = client.node_action(&name, "confirm-down").await?;
-            context.out.message(&format!("{} (revision {})", done.text, done.revision));
+            format.print_change(&done, context.out)?;
         }
-        Command::Fence { name, device, timeout } => {
+        Command::Fence { name, device, timeout, format } => {
             let (device, timeout_s) = (device.map(|path| path.to_string()), Some(timeout.as_secs()));
             context.out.message(&format!(
                 "requesting a fence test of {name}; a successful test includes its reboot"
             ));
             let done = client.fence_node(&name, &api::FenceRequest { device, timeout_s }).await?;
-            context.out.message(&format!("{} (revision {})", done.text, done.revision));
+            format.print_change(&done, context.out)?;
         }
-        Command::Evict { name } => {
+        Command::Evict { name, format } => {
             let done = client.evict(&name).await?;
-            context.out.message(&format!("{} (revision {})", done.text, done.revision));
+            format.print_change(&done, context.out)?;
         }
     }
     Ok(Exit::Done)
@@ -144,10 +150,10 @@ async fn change_availability(
                 node.standing = availability;
             }
         };
-        return dry_run(context, Subject::Node(name), change).await;
+        return dry_run(context, Subject::Node(name), options.format, change).await;
     }
     let changed = context.client()?.node_action(name, verb).await?;
-    context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
+    options.format.print_change(&changed, context.out)?;
     if options.no_wait || verb != "drain" {
         return Ok(Exit::Done);
     }

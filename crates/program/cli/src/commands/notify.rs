@@ -1,5 +1,6 @@
 //! `steadfast notify`: tests the delivery of event notifications.
 
+use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -12,14 +13,17 @@ pub(crate) enum Command {
     Test {
         /// Name of the recipient in the cluster configuration
         name: model::HookName,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
 pub(crate) async fn run(
-    Command::Test { name }: Command,
+    Command::Test { name, format }: Command,
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     let sent = context.client()?.test_notification(&name).await?;
     context.out.message(&sanitize(&sent.text));
+    format.print_if_json(&sent, context.out)?;
     Ok(Exit::Done)
 }

@@ -25,11 +25,13 @@ pub(crate) enum Command {
         /// For a cloud witness, a file on every node (mode 0600) with the lines `access_key = …` and `secret_key = …`
         #[arg(long, value_name = "FILE")]
         credentials: Option<String>,
+        #[command(flatten)]
+        format: Format,
     },
     /// Show the tiebreaker and whether it is responding
     Show(Format),
     /// Remove the tiebreaker
-    Clear,
+    Clear(Format),
     /// Force quorum on the surviving nodes after a permanent loss of the majority
     ///
     /// Use this command only for disaster recovery: changes that were stored only on the lost nodes are lost. Power
@@ -47,23 +49,25 @@ pub(crate) enum Command {
         /// Power off the lost nodes with their fence devices and leave them off; an alternative to --will-be-wiped
         #[arg(long)]
         fence: bool,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
-    let done = match command {
-        Command::Force { lost, will_be_wiped, fence } => {
+    let (done, format) = match command {
+        Command::Force { lost, will_be_wiped, fence, format } => {
             let names = |nodes: Vec<NodeName>| nodes.into_iter().map(Into::into).collect();
             let request = QuorumForce { lost: names(lost), will_be_wiped: names(will_be_wiped), fence };
-            context.client()?.quorum_force(&request).await?
+            (context.client()?.quorum_force(&request).await?, format)
         }
-        Command::Set { place, credentials } => {
-            context.client()?.set_tiebreaker(&TiebreakerRequest { place, credentials }).await?
+        Command::Set { place, credentials, format } => {
+            (context.client()?.set_tiebreaker(&TiebreakerRequest { place, credentials }).await?, format)
         }
-        Command::Clear => context.client()?.clear_tiebreaker().await?,
+        Command::Clear(format) => (context.client()?.clear_tiebreaker().await?, format),
         Command::Show(format) => return show(context, format).await,
     };
-    context.out.message(&format!("{} (revision {})", done.text, done.revision));
+    format.print_change(&done, context.out)?;
     Ok(Exit::Done)
 }
 

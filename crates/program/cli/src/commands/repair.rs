@@ -43,8 +43,11 @@ pub(crate) async fn start_rollout(
     let started = context.client()?.rollout_start(request).await?;
     let width = context.out.width();
     context.out.message(&sanitize(&started.text));
+    options.format.print_if_json(&started, context.out)?;
     if options.dry_run {
-        context.out.data(&render::nodes(&started.nodes, width))?;
+        if !options.format.json {
+            context.out.data(&render::nodes(&started.nodes, width))?;
+        }
         return Ok(if started.nodes.is_empty() { Exit::Done } else { Exit::WouldChange });
     }
     match started.id {

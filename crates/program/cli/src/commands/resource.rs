@@ -26,18 +26,24 @@ pub(crate) enum Command {
         /// Resource name, or GROUP/RESOURCE if the name is ambiguous
         #[arg(value_name = "RESOURCE")]
         name: String,
+        #[command(flatten)]
+        format: Format,
     },
     /// Clear the failures of a resource, so that it is retried on all eligible nodes
     Clear {
         /// Resource name, or GROUP/RESOURCE if the name is ambiguous
         #[arg(value_name = "RESOURCE")]
         name: String,
+        #[command(flatten)]
+        format: Format,
     },
     /// Restart a resource and its dependents on their current node
     Restart {
         /// Resource name, or GROUP/RESOURCE if the name is ambiguous
         #[arg(value_name = "RESOURCE")]
         name: String,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
@@ -60,14 +66,14 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     match command {
         Command::List(Format { json: true }) => context.out.json(&all)?,
         Command::List(_) => context.out.data(&groups::resources(&all, width))?,
-        Command::Fail { name } => {
-            send_action(find_resource(&all, &name)?, ResourceVerb::Fail, context).await?;
+        Command::Fail { name, format } => {
+            send_action(find_resource(&all, &name)?, ResourceVerb::Fail, format, context).await?;
         }
-        Command::Clear { name } => {
-            send_action(find_resource(&all, &name)?, ResourceVerb::Clear, context).await?;
+        Command::Clear { name, format } => {
+            send_action(find_resource(&all, &name)?, ResourceVerb::Clear, format, context).await?;
         }
-        Command::Restart { name } => {
-            send_action(find_resource(&all, &name)?, ResourceVerb::Restart, context).await?;
+        Command::Restart { name, format } => {
+            send_action(find_resource(&all, &name)?, ResourceVerb::Restart, format, context).await?;
         }
         Command::Show { name, format } => {
             let found = find_resource(&all, &name)?;
@@ -84,11 +90,12 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
 async fn send_action(
     found: &ResourceEntry<'_>,
     verb: ResourceVerb,
+    format: Format,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     let done = context.client()?.resource_action(found.group, &found.resource.name, verb).await?;
     context.out.message(&done.text);
-    Ok(())
+    format.print_if_json(&done, context.out)
 }
 
 fn list_resources<'a>(groups: &'a [GroupStatus]) -> Vec<ResourceEntry<'a>> {

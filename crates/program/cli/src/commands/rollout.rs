@@ -31,15 +31,17 @@ pub(crate) enum Command {
         format: Format,
     },
     /// Pause the rollout after the current node is finished
-    Pause,
+    Pause(Format),
     /// Resume the rollout, and retry a node that failed
     Resume {
         /// Do not wait for the rollout to finish
         #[arg(long)]
         no_wait: bool,
+        #[command(flatten)]
+        format: Format,
     },
     /// Abort the rollout and restore the previous files on the current node
-    Abort,
+    Abort(Format),
 }
 
 /// The options for starting a rollout.
@@ -54,6 +56,8 @@ pub(crate) struct RolloutOptions {
     /// Show which nodes would change, and in what order, without changing them; exit with code 3 if there are any
     #[arg(long)]
     pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) format: Format,
 }
 
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
@@ -69,10 +73,10 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
                 (false, None) => context.out.message("no rollout has been started yet"),
             }
         }
-        Command::Pause => send_control("pause", context).await?,
-        Command::Abort => send_control("abort", context).await?,
-        Command::Resume { no_wait } => {
-            send_control("resume", context).await?;
+        Command::Pause(format) => send_control("pause", format, context).await?,
+        Command::Abort(format) => send_control("abort", format, context).await?,
+        Command::Resume { no_wait, format } => {
+            send_control("resume", format, context).await?;
             if !no_wait {
                 return follow(context).await;
             }
@@ -81,10 +85,10 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     Ok(Exit::Done)
 }
 
-async fn send_control(verb: &str, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn send_control(verb: &str, format: Format, context: &mut Context<'_>) -> Result<(), CliError> {
     let changed = context.client()?.rollout_control(verb).await?;
     context.out.message(&sanitize(&changed.text));
-    Ok(())
+    format.print_if_json(&changed, context.out)
 }
 
 /// Prints progress until the rollout ends.

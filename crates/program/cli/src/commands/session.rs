@@ -13,7 +13,7 @@ pub(crate) enum Command {
     /// List the sessions that may still be active
     List(Format),
     /// End all sessions, which signs out every browser
-    EndAll,
+    EndAll(Format),
 }
 
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
@@ -29,9 +29,9 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             });
             context.out.data(&table(&["USER", "FROM", "NODE", "SINCE"], rows.collect(), width))?;
         }
-        Command::EndAll => {
+        Command::EndAll(format) => {
             let done = client.end_sessions().await?;
-            context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
+            format.print_change(&done, context.out)?;
         }
     }
     Ok(Exit::Done)

@@ -26,6 +26,8 @@ pub(crate) enum Command {
         /// Create a token that admits only a witness, so that the witness machine never holds a token for a node
         #[arg(long)]
         witness: bool,
+        #[command(flatten)]
+        format: Format,
     },
     /// List the join tokens, without their secrets
     List(Format),
@@ -34,10 +36,13 @@ pub(crate) enum Command {
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let client = context.client()?;
     match command {
-        Command::Create { node, ttl, witness } => {
+        Command::Create { node, ttl, witness, format } => {
             let ttl_s = ttl.map(|ttl| ttl.as_secs());
             let request = TokenRequest { node: node.clone().map(Into::into), ttl_s, witness };
             let created = client.token_create(&request).await?;
+            if format.json {
+                return context.out.json(&created).map(|()| Exit::Done);
+            }
             context.out.data(&format!("{}\n", created.token))?;
             let any_holder = if witness { "one witness" } else { "one node" };
             let node = node.map_or_else(|| any_holder.to_owned(), |node| node.to_string());

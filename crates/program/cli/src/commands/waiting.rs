@@ -4,7 +4,7 @@
 //! not a client is waiting. Waiting therefore only polls the groups, several times a second, until they reach the
 //! requested state or progress stalls. Ctrl-C stops the polling, not the operation.
 
-use super::plan;
+use super::{Format, plan};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -16,6 +16,7 @@ use api::{Changed, EventQuery, GroupState, GroupStatus, PlanInputsQuery};
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::EventRecord;
 use model::{GroupName, NodeName};
+use planner::json_output::PlanOutput;
 use planner::{Action, GroupView, View};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub(crate) struct WaitOptions {
     /// Show the planned steps and their reasons without making changes; exit with code 3 if there are any
     #[arg(long)]
     pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) format: Format,
 }
 
 /// The group or node that a request refers to.
@@ -69,6 +72,7 @@ impl Subject<'_> {
 pub(crate) async fn dry_run(
     context: &mut Context<'_>,
     subject: Subject<'_>,
+    format: Format,
     change: impl FnOnce(&mut View),
 ) -> Result<Exit, CliError> {
     let inputs = context.client()?.plan_inputs(&PlanInputsQuery::default()).await?;
@@ -80,7 +84,10 @@ pub(crate) async fn dry_run(
     let scenario = Scenario { spec: inputs.spec, view, start, hypotheses: suppose, remarks: String::new() };
     let plans = plan::compute_plans(&scenario);
     let width = context.out.width();
-    context.out.data(&render(&scenario, &plans, width))?;
+    match format.json {
+        true => context.out.json(&PlanOutput::new(&scenario.spec, &plans))?,
+        false => context.out.data(&render(&scenario, &plans, width))?,
+    }
     let changes = plans.iter().any(|plan| !plan.steps.is_empty());
     Ok(if changes { Exit::WouldChange } else { Exit::Done })
 }

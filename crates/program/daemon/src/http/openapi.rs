@@ -1,5 +1,8 @@
 //! Generates the OpenAPI document from the routes, and checks it against the committed file that nodes serve.
 
+mod completion;
+mod tests;
+
 use super::routes::{
     admin, apply, assessment, attributes, baseline, bundles, components, credentials, events, groups, nodes,
     notifications, plan, preview, promotion, resources, restarts, rollouts, sessions, status, third_vote,
@@ -16,6 +19,8 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         version = "1",
         license(name = "MIT OR Apache-2.0", identifier = "MIT OR Apache-2.0")
     ),
+    // utoipa collects the schemas of bodies, but not those of parameters.
+    components(schemas(api::ResourceVerb)),
     paths(
         status::status,
         status::openapi,
@@ -78,6 +83,8 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         assessment::verdicts,
         assessment::check,
         assessment::diagnose,
+        super::routes::logs::show_logs,
+        super::routes::report::create_report,
         assessment::changes,
         status::metrics,
         restarts::programs,
@@ -103,6 +110,7 @@ fn build_document() -> utoipa::openapi::OpenApi {
     {
         operation.parameters.get_or_insert_default().push(condition.clone().into());
     }
+    completion::complete_document(&mut document);
     document
 }
 

@@ -13,12 +13,14 @@ pub mod events;
 mod execution;
 pub mod fencing;
 pub mod groups;
+pub mod logs;
 pub mod nodes;
 pub mod notifications;
 mod peers;
 pub mod plan;
 pub mod preview;
 pub mod promotion;
+pub mod report;
 pub mod resources;
 pub mod restarts;
 pub mod rollouts;
@@ -129,6 +131,8 @@ fn assessment_routes() -> Router<Arc<Node>> {
         .route(paths::VERDICTS, get(assessment::verdicts))
         .route(paths::CHECK, get(assessment::check))
         .route(paths::DOCTOR, get(assessment::diagnose))
+        .route("/v1/logs/{group}", get(logs::show_logs))
+        .route(paths::REPORT, get(report::create_report))
         .route(paths::CHANGES, get(assessment::changes))
         .route(paths::METRICS, get(status::metrics))
         .route(paths::STATUS, get(status::status))
@@ -162,6 +166,8 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::FREE_SPACE, post(peers::free_space))
         .route(peer_paths::TRY_VOTE_PLACE, post(third_vote::test_location))
         .route(peer_paths::EVENTS, post(peers::list_events))
+        .route(peer_paths::LOGS, post(logs::logs_of_this_node))
+        .route(peer_paths::SUPPORT_REPORT, post(report::report_of_this_node))
         .route(peer_paths::PLAN_INPUTS, post(peers::plan_inputs))
         .route(peer_paths::PLANS, post(peers::list_plans))
         .route(peer_paths::TYPES, post(peers::list_types))

@@ -41,8 +41,9 @@ pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<I
         cluster: name.to_string(),
         node: node.name().to_string(),
         address: created.address,
-        token: created.token,
-        token_expires: created.expires,
+        token: Some(created.token),
+        token_expires: Some(created.expires),
+        changed: true,
     })
 }
 

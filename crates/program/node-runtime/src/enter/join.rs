@@ -47,6 +47,7 @@ pub async fn join(node: &Arc<Node>, address: Endpoint, token: &str) -> Result<Jo
         node: node.name().to_string(),
         voter: node.raft_status().is_some_and(|raft_status| raft_status.voters.contains(&response.node)),
         warnings: response.warnings,
+        changed: true,
     })
 }
 

@@ -8,6 +8,7 @@ mod apply;
 mod connection;
 mod fake;
 mod following;
+mod json_changes;
 mod local;
 mod planning;
 mod reading;

@@ -29,6 +29,8 @@ pub(crate) enum Command {
         /// Directory in which to write the key files
         #[arg(long, value_name = "DIR", default_value = ".")]
         out: PathBuf,
+        #[command(flatten)]
+        format: Format,
     },
     Add(Add),
     /// List the enrolled signers
@@ -38,6 +40,8 @@ pub(crate) enum Command {
         /// Signer name
         #[arg(value_name = "NAME")]
         name: String,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
@@ -56,6 +60,8 @@ pub(crate) struct Add {
     /// Validity period, such as 365d [default: until the signer is removed]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// A signer's private key. The file format is `NAME SEED`.
@@ -89,11 +95,11 @@ impl SignerKey {
 pub(super) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let width = context.out.width();
     match command {
-        Command::New { name, out } => return generate_key_pair(&name, &out, context),
-        Command::Add(Add { name, public_key, ttl }) => {
+        Command::New { name, out, format } => return generate_key_pair(&name, &out, format, context),
+        Command::Add(Add { name, public_key, ttl, format }) => {
             let ttl_s = ttl.map(|ttl| ttl.as_secs());
             let done = context.client()?.signer_add(&SignerRequest { name, public_key, ttl_s }).await?;
-            context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
+            format.print_change(&done, context.out)?;
         }
         Command::List(format) => {
             let signers = context.client()?.signers().await?;
@@ -103,15 +109,20 @@ pub(super) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
                 context.out.data(&render_signers(&signers, width))?;
             }
         }
-        Command::Remove { name } => {
+        Command::Remove { name, format } => {
             let done = context.client()?.signer_remove(&name).await?;
-            context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
+            format.print_change(&done, context.out)?;
         }
     }
     Ok(Exit::Done)
 }
 
-fn generate_key_pair(name: &str, out: &Path, context: &mut Context<'_>) -> Result<Exit, CliError> {
+fn generate_key_pair(
+    name: &str,
+    out: &Path,
+    format: Format,
+    context: &mut Context<'_>,
+) -> Result<Exit, CliError> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '@');
     if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(is_plain) {
         return Err(CliError::usage(format!("invalid signer name `{name}`"))
@@ -127,10 +138,15 @@ fn generate_key_pair(name: &str, out: &Path, context: &mut Context<'_>) -> Resul
     let public_key = signature::public_key(&seed).map_err(|error| failed(&error))?;
     let (private, public) = (format!("{name}.key"), format!("{name}.pub"));
     let files = NewFiles::create(out, &[&private, &public])?;
-    let wrote = files.fill(&[&format!("{name} {seed}\n"), &format!("{public_key}\n")])?;
-    for path in wrote {
-        context.out.message(&format!("wrote {}", path.display()));
+    let wrote = files.fill(&[format!("{name} {seed}\n"), format!("{public_key}\n")])?;
+    let paths: Vec<_> = wrote.iter().map(|path| path.display().to_string()).collect();
+    for path in &paths {
+        context.out.message(&format!("wrote {path}"));
     }
+    format.print_if_json(
+        &serde_json::json!({ "name": name, "public_key": public_key, "files": paths }),
+        context.out,
+    )?;
     context.out.message(&format!("next: steadfast baseline signer add {name} --public-key {public_key}"));
     Ok(Exit::Done)
 }

@@ -4,7 +4,7 @@
 //! signature when the baseline is installed.
 
 use super::keys::SignerKey;
-use crate::commands::{duration, repair, rollout};
+use crate::commands::{Format, duration, repair, rollout};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -98,6 +98,8 @@ pub(crate) struct Sign {
     /// Private key file of a signer (can be repeated)
     #[arg(long, value_name = "FILE", required = true)]
     key: Vec<PathBuf>,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// The nodes from which a baseline is captured.
@@ -149,6 +151,8 @@ pub(crate) struct SigningOptions {
     /// Show the changes without applying them; exit with code 3 if there are any
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: Format,
 }
 
 fn parse_floor(text: &str) -> Result<FloorInfo, String> {
@@ -213,7 +217,12 @@ pub(super) async fn rollback(args: Rollback, context: &mut Context<'_>) -> Resul
         }
         DraftOutcome::Finished(exit) => return Ok(exit),
     };
-    let options = rollout::RolloutOptions { soak: args.soak, no_wait: args.no_wait, dry_run: false };
+    let options = rollout::RolloutOptions {
+        soak: args.soak,
+        no_wait: args.no_wait,
+        dry_run: false,
+        format: args.options.format,
+    };
     let request =
         RolloutRequest { target: Some(target), soak_s: options.soak.as_secs(), ..RolloutRequest::default() };
     repair::start_rollout(&request, &options, context).await
@@ -261,9 +270,15 @@ async fn draft_and_sign(
     {
         let current = draft.generation.saturating_sub(1);
         context.out.message(&format!("baseline {current} is already up to date; nothing was changed"));
+        options.format.print_if_json(&draft, context.out)?;
         return Ok(DraftOutcome::Finished(Exit::Done));
     }
-    context.out.data(&baseline::draft(&draft, width))?;
+    match options.format.json {
+        false => context.out.data(&baseline::draft(&draft, width))?,
+        true if options.dry_run || options.out.is_some() => context.out.json(&draft)?,
+        // The only document is the result of the installation.
+        true => {}
+    }
     if options.dry_run {
         context.out.message("nothing was changed");
         let changes = !draft.changes.is_empty() || !draft.lowered.is_empty();
@@ -294,7 +309,7 @@ async fn install(
 ) -> Result<Exit, CliError> {
     let request = BaselineInstall { signed, cluster_signs: !options.without_cluster };
     let done = context.client()?.baseline_install(&request).await?;
-    context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
+    options.format.print_change(&done, context.out)?;
     Ok(Exit::Done)
 }
 
@@ -341,5 +356,7 @@ pub(super) fn sign(args: &Sign, context: &mut Context<'_>) -> Result<Exit, CliEr
     write_baseline_file(&args.file, &signed)?;
     let names: Vec<String> = signed.signatures.iter().map(|signature| sanitize(&signature.signer)).collect();
     context.out.message(&format!("{} is signed by {}", args.file.display(), names.join(", ")));
+    let result = serde_json::json!({ "file": args.file.to_string_lossy(), "signers": names });
+    args.format.print_if_json(&result, context.out)?;
     Ok(Exit::Done)
 }

@@ -1,5 +1,6 @@
 //! `steadfast bundle build`: builds a signed bundle from a directory.
 
+use crate::commands::Format;
 use crate::commands::baseline::SignerKey;
 use crate::context::Context;
 use crate::exit::Exit;
@@ -33,6 +34,8 @@ pub(crate) struct Args {
     /// Creation time to record, in RFC 3339 format [default: now]
     #[arg(long, value_name = "TIME")]
     made: Option<Timestamp>,
+    #[command(flatten)]
+    format: Format,
 }
 
 pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
@@ -59,6 +62,8 @@ pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     let (files, packages) = (filled.bundle.files.len(), filled.bundle.packages.len());
     context.out.message(&format!("wrote {}: {files} files, {packages} packages", out.display()));
     context.out.message(&format!("next: steadfast bundle install {} --dry-run", out.display()));
+    let result = serde_json::json!({ "file": out.to_string_lossy(), "files": files, "packages": packages });
+    args.format.print_if_json(&result, context.out)?;
     Ok(Exit::Done)
 }
 

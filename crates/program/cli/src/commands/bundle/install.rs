@@ -45,8 +45,11 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         offered.signers.iter().map(|name| sanitize(name)).collect::<Vec<_>>().join(", ")
     ));
     let width = context.out.width();
-    context.out.data(&baseline::draft(&offered.draft, width))?;
+    if !args.options.format.json {
+        context.out.data(&baseline::draft(&offered.draft, width))?;
+    }
     if args.options.dry_run {
+        args.options.format.print_if_json(&offered, context.out)?;
         context.out.message("nothing was changed");
         return Ok(Exit::WouldChange);
     }
@@ -59,6 +62,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     let request = BundleInstall { bundle: offered.signed, target, soak_s: args.options.soak.as_secs() };
     let started = client.bundle_install(&request).await?;
     context.out.message(&sanitize(&started.text));
+    args.options.format.print_if_json(&started, context.out)?;
     match started.id {
         Some(_) if !args.options.no_wait => rollout::follow(context).await,
         _ => Ok(Exit::Done),

@@ -1,6 +1,7 @@
 //! The guard's integration with the configuration of apt and dpkg.
 
 use super::{load_policy, now};
+use crate::commands::Format;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -36,11 +37,16 @@ pub(super) fn installed_shield(root: &Path) -> Option<String> {
     dpkg.packages().iter().find(|package| package.name == shield::NAME).map(|package| package.version.clone())
 }
 
-pub(super) fn pins(dir: &GuardDir, quiet: bool, context: &mut Context<'_>) -> Result<Exit, CliError> {
+pub(super) fn pins(
+    dir: &GuardDir,
+    quiet: bool,
+    format: Format,
+    context: &mut Context<'_>,
+) -> Result<Exit, CliError> {
     let policy = match load_policy(dir) {
         Ok(policy) => policy,
         // This runs after every `apt update`, even on a node that is not yet a member.
-        Err(_) if quiet => return Ok(Exit::Done),
+        Err(_) if quiet && !format.json => return Ok(Exit::Done),
         Err(failure) => return Err(failure),
     };
     let written = pins::refresh(&policy.baseline);
@@ -52,6 +58,7 @@ pub(super) fn pins(dir: &GuardDir, quiet: bool, context: &mut Context<'_>) -> Re
     if let Some(count) = written.filter(|_| !quiet) {
         context.out.message(&format!("{}: {count} versions are excluded from apt", pins::FILE));
     }
+    format.print_if_json(&serde_json::json!({ "file": pins::FILE, "excluded": written }), context.out)?;
     Ok(Exit::Done)
 }
 
@@ -59,6 +66,7 @@ pub(super) fn shield(
     dir: &GuardDir,
     install: bool,
     out: Option<&Path>,
+    format: Format,
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     let policy = load_policy(dir)?;
@@ -68,14 +76,18 @@ pub(super) fn shield(
     let path = out.unwrap_or(&default_path);
     std::fs::write(path, package)
         .map_err(|error| CliError::new(format!("cannot write {}", path.display())).because(error))?;
+    let version = shield::version(&policy.baseline);
+    let result =
+        serde_json::json!({ "file": path.to_string_lossy(), "version": version, "installed": install });
     if !install {
+        format.print_if_json(&result, context.out)?;
         context.out.message(&format!("wrote {}; install it with dpkg -i", path.display()));
         return Ok(Exit::Done);
     }
     let run = Command::new("dpkg").arg("--install").arg(path).output();
     let run = run.map_err(|error| CliError::new("cannot run dpkg").because(error))?;
     if run.status.success() {
-        let version = shield::version(&policy.baseline);
+        format.print_if_json(&result, context.out)?;
         context
             .out
             .message(&format!("{} {version} is installed; dpkg now rejects older versions.", shield::NAME));

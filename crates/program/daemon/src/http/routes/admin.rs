@@ -37,7 +37,13 @@ pub async fn init(
     Body(request): Body<InitRequest>,
 ) -> ApiResult<InitResponse> {
     require_local(&connection)?;
-    Ok(Json(enter::form(&node, actor, parse(&request.name)?).await?))
+    let name = parse(&request.name)?;
+    if request.if_not_member
+        && let Some(response) = enter::confirm_formed(&node, &name).await?
+    {
+        return Ok(Json(response));
+    }
+    Ok(Json(enter::form(&node, actor, name).await?))
 }
 
 /// Joins this node to a cluster. Responds when the node is a full member.
@@ -50,7 +56,13 @@ pub async fn join(
     Body(request): Body<JoinCommand>,
 ) -> ApiResult<JoinResponse> {
     require_local(&connection)?;
-    Ok(Json(enter::join(&node, parse(&request.address)?, &request.token).await?))
+    let address = parse(&request.address)?;
+    if request.if_not_member
+        && let Some(response) = enter::confirm_joined(&node, &request.token).await?
+    {
+        return Ok(Json(response));
+    }
+    Ok(Json(enter::join(&node, address, &request.token).await?))
 }
 
 /// Upgrades the cluster to the newest protocol version that all members support. Older software is rejected afterwards.

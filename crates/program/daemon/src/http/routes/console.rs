@@ -5,6 +5,7 @@
 
 mod access;
 mod configuration;
+mod logs;
 mod pages;
 mod sign_in;
 mod verbs;
@@ -55,6 +56,8 @@ pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         .route("/console/", get(pages::overview))
         .route("/console/group/{name}", get(pages::group))
         .route("/console/node/{name}", get(pages::node))
+        .route("/console/logs/{group}", get(logs::logs_page))
+        .route("/console/report", get(logs::download_report))
         .route("/console/components", get(pages::components))
         .route("/console/rollout", get(pages::rollout))
         .route("/console/article/{id}", get(pages::article))

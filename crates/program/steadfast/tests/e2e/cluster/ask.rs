@@ -123,7 +123,7 @@ pub(crate) fn exchange_with_timeout(
     if response.is_empty() {
         return Ok(None);
     }
-    let response = String::from_utf8(response).unwrap();
+    let response = String::from_utf8_lossy(&response).into_owned();
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
     let status = status.unwrap_or_else(|| panic!("not an HTTP response: {response:?}"));

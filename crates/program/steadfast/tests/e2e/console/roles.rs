@@ -13,6 +13,8 @@ fn needed_role(method: &str, path: &str) -> usize {
     let has_any = |parts: &[&str]| parts.iter().any(|part| path.contains(part));
     match method {
         "GET" if has_any(&["export", "tokens", "credentials", "sessions"]) => 2,
+        "GET" if path == "/v1/report" => 2,
+        "GET" if path.starts_with("/v1/logs/") => 1,
         "GET" => 0,
         _ if path == "/v1/console" => 0,
         _ if path.ends_with("/promote") => 2,
@@ -83,6 +85,10 @@ fn every_route_checks_role_origin_host_and_revision() {
         let mut browser = Browser { node: n1, from: n1, cookie: String::new() };
         assert_eq!(browser.sign_in(token.trim()), 303);
         assert_eq!(browser.get("/console/").contains("Move…"), rank > 0);
+        assert_eq!(browser.get("/console/group/web").contains("/console/logs/web"), rank > 0);
+        let logs = browser.send("GET", "/console/logs/web?resource=&node=&lines=20&follow=true", "");
+        assert_eq!(logs.status, if rank > 0 { 200 } else { 403 }, "{logs:?}");
+        assert_eq!(browser.send("GET", "/console/report", "").status, if rank == 2 { 200 } else { 403 });
         for (method, path, needed) in [
             ("GET", "access", 2),
             ("GET", "configuration", 2),

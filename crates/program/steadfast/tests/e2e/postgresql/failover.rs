@@ -22,6 +22,13 @@ fn assert_failovers_lose_nothing(shop: &Shop) {
 #[ignore = "cargo xtask test"]
 fn database_survives_a_switchover_and_the_loss_of_its_primary() {
     let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
+    let logs = shop.cluster.node(1).ok("logs db");
+    for node in ["n1", "n2"] {
+        assert!(
+            logs.lines().any(|line| line.starts_with(node) && line.contains("starting PostgreSQL")),
+            "{logs}"
+        );
+    }
     assert_failovers_lose_nothing(&shop);
 }
 

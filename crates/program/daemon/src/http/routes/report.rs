@@ -1,0 +1,132 @@
+//! The support report: one archive with the state and the logs of all nodes.
+//!
+//! The report is built from an allowlist: API responses, the parsed node configuration, and logs. No file is copied from
+//! the data directory or `/etc`, and the cluster configuration appears only without its parameters and hooks. Every text
+//! is also masked. A part that cannot be retrieved is listed in `README.txt`, and never fails the report.
+
+mod archive;
+mod node_report;
+
+use super::logs::{call_for_large_json, describe_call_error, large_json};
+use super::{assessment, components, plan};
+use crate::http::body::{Body, Query};
+use crate::http::caller::{Administrator, AnyIncarnation, Viewer};
+use crate::http::compute;
+use crate::http::problem::{ApiError, ApiResult};
+use crate::logs::masking::Masker;
+use api::{ComponentsQuery, EventQuery, PlansQuery, Problem, ReportQuery};
+use archive::Archive;
+use axum::extract::State;
+use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use model::stored::MemberHint;
+use node_data::clock;
+use node_report::{EVENTS_MAX, NodeReport};
+use node_runtime::Node;
+use node_runtime::problems::internal;
+use peer_network::{CallError, paths};
+use serde::Serialize;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time allowed for each part of the report. All parts are retrieved concurrently.
+const PART_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns a support report from all nodes that respond, as a gzip-compressed tar archive. Requires the administrator
+/// role, but no quorum.
+#[utoipa::path(get, path = "/v1/report", params(("without_logs" = Option<bool>, Query)),
+    responses((status = 200, content_type = "application/gzip"), (status = "default", body = Problem)))]
+pub async fn create_report(
+    State(node): State<Arc<Node>>,
+    Extension(manager): Extension<component_manager::Node>,
+    Administrator(actor): Administrator,
+    Query(query): Query<ReportQuery>,
+) -> Result<Response, ApiError> {
+    // A report is held in memory, so only one is built at a time.
+    static IN_PROGRESS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _guard = IN_PROGRESS.lock().await;
+    let (state, viewer) = (|| State(node.clone()), || Viewer(actor.clone()));
+    let inputs = async {
+        let mut inputs = plan::leader_inputs(&node).await;
+        inputs.spec.remove_secrets();
+        Ok(Json(inputs))
+    };
+    let all_components = Query(ComponentsQuery::default());
+    let (nodes, inputs, plans, doctor, components) = tokio::join!(
+        collect_node_reports(&node, &manager, query),
+        retrieve_part(inputs),
+        retrieve_part(plan::list(state(), viewer(), Query(PlansQuery::default()))),
+        retrieve_part(assessment::diagnose(state(), Extension(manager.clone()), viewer())),
+        retrieve_part(components::list(state(), Extension(manager.clone()), viewer(), all_components)),
+    );
+    let (now, cluster_state, author) = (clock::wall(), node.state(), node.name().clone());
+    let name = api::report_name(now);
+    let disposition = format!("attachment; filename=\"{name}.tar.gz\"");
+    let built = compute::run_long(move || {
+        let mut archive = Archive::new(name, now, Masker::for_state(&cluster_state));
+        archive.add_part("plan-inputs.json", inputs)?;
+        archive.add_part("plans.json", plans)?;
+        archive.add_part("doctor.json", doctor)?;
+        archive.add_part("components.json", components)?;
+        for (name, report) in nodes {
+            report.add_to(&mut archive, &format!("nodes/{name}"))?;
+        }
+        archive.finish_with_readme(&author)
+    });
+    let bytes = built.await?.map_err(|error| internal("could not build the archive", &error))?;
+    let headers = [
+        (CONTENT_TYPE, "application/gzip"),
+        (CACHE_CONTROL, "no-store"),
+        (CONTENT_DISPOSITION, disposition.as_str()),
+    ];
+    Ok((headers, bytes).into_response())
+}
+
+/// Returns this node's part of a report to another node.
+pub(super) async fn report_of_this_node(
+    State(node): State<Arc<Node>>,
+    Extension(manager): Extension<component_manager::Node>,
+    _: AnyIncarnation,
+    Body(query): Body<ReportQuery>,
+) -> Result<Response, ApiError> {
+    large_json(NodeReport::collect_locally(&node, &manager, query).await).await
+}
+
+/// Awaits an API response. The error is the reason why it is missing.
+async fn retrieve_part<T: Serialize>(response: impl Future<Output = ApiResult<T>>) -> Result<T, String> {
+    match tokio::time::timeout(PART_TIMEOUT, Box::pin(response)).await {
+        Ok(Ok(Json(value))) => Ok(value),
+        Ok(Err(ApiError(problem))) => Err(problem.message),
+        Err(_) => Err(format!("no response within {}", model::HumanDuration(PART_TIMEOUT))),
+    }
+}
+
+async fn collect_node_reports(
+    node: &Arc<Node>,
+    manager: &component_manager::Node,
+    query: ReportQuery,
+) -> Vec<(String, NodeReport)> {
+    let others = node.other_nodes();
+    let requests = others
+        .iter()
+        .map(|other| async move { (other.name.to_string(), request_report(node, other, query).await) });
+    let (own, mut all) =
+        tokio::join!(NodeReport::collect_locally(node, manager, query), futures::future::join_all(requests));
+    all.push((node.name().to_string(), own));
+    all
+}
+
+/// Requests the part of another node, even if its heartbeats do not arrive. An earlier version returns only its events.
+async fn request_report(node: &Node, other: &MemberHint, query: ReportQuery) -> NodeReport {
+    let error = match call_for_large_json(node, other.id, paths::SUPPORT_REPORT, &query, PART_TIMEOUT).await {
+        Ok(report) => return report,
+        Err(error) => error,
+    };
+    let mut report = NodeReport { missing: vec![describe_call_error(&error)], ..NodeReport::default() };
+    if matches!(error, CallError::Refused(_)) {
+        let query = EventQuery { limit: Some(EVENTS_MAX), ..EventQuery::default() };
+        report.events = call_for_large_json(node, other.id, paths::EVENTS, &query, PART_TIMEOUT).await.ok();
+    }
+    report
+}

@@ -1,0 +1,154 @@
+//! Replaces the secrets that the cluster knows in the output of resources and in support reports.
+//!
+//! A parameter is not declared to be secret, so this module infers it from the name. It cannot know the secrets in a
+//! service's own files or data.
+
+use model::desired::{Channel, Value};
+use model::stored::ClusterState;
+use std::collections::BTreeSet;
+
+/// The text that replaces a secret, as in `model::Secret`.
+const MASK: &str = "(secret)";
+
+/// Shorter values are not masked, because they would match unrelated text.
+const SECRET_BYTES_MIN: usize = 4;
+
+/// A parameter, variable or option holds a secret if its name contains one of these words.
+const SECRET_WORDS: [&str; 5] = ["pass", "pwd", "secret", "token", "key"];
+
+/// Unless the name ends in one of these words, and so refers to the location of the secret.
+const LOCATION_WORDS: [&str; 3] = ["file", "path", "dir"];
+
+/// The secret values of a cluster.
+#[derive(Debug)]
+pub(crate) struct Masker {
+    /// Longest first, so that a secret that contains another is replaced as a whole.
+    secrets: Vec<String>,
+}
+
+impl Masker {
+    pub(crate) fn for_state(state: &ClusterState) -> Self {
+        let mut values: Vec<String> = Vec::new();
+        let resources = state.spec.groups.iter().flat_map(|group| &group.resources);
+        for (name, value) in resources.flat_map(|resource| &resource.parameters) {
+            match value {
+                Value::Flag(_) => {}
+                Value::List(items) if is_secret_name(name) => values.extend(items.iter().cloned()),
+                _ if is_secret_name(name) => values.push(resource_api::instance::as_text(value)),
+                Value::List(items) => values.extend(secrets_in_arguments(items)),
+                Value::Text(text) => values.extend(secrets_in_text(text)),
+                Value::Number(_) => {}
+            }
+        }
+        for recipient in &state.spec.notify {
+            match &recipient.channel {
+                Channel::Webhook(url) => values.push(url.clone()),
+                Channel::Command(arguments) => values.extend(secrets_in_arguments(arguments)),
+                Channel::Mail(_) => {}
+            }
+        }
+        values.extend(state.spec.checks.iter().flat_map(|check| secrets_in_arguments(&check.command)));
+        Self::from_values(&values)
+    }
+
+    fn from_values(values: &[String]) -> Self {
+        // Logs are masked line by line, so each line of a value is a secret of its own.
+        let lines = values.iter().flat_map(|value| value.lines()).map(str::trim);
+        let distinct: BTreeSet<&str> = lines.filter(|line| line.len() >= SECRET_BYTES_MIN).collect();
+        let mut secrets: Vec<String> = distinct.into_iter().map(str::to_owned).collect();
+        secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+        Self { secrets }
+    }
+
+    /// Replaces every secret in `text`. All resource output in logs and reports passes through this function.
+    pub(crate) fn mask_secrets(&self, text: String) -> String {
+        let replace = |text: String, secret: &String| match text.contains(secret.as_str()) {
+            true => text.replace(secret.as_str(), MASK),
+            false => text,
+        };
+        self.secrets.iter().fold(text, replace)
+    }
+
+    /// Masks every string in a JSON document.
+    pub(crate) fn mask_json(&self, value: &mut serde_json::Value) {
+        match value {
+            serde_json::Value::String(text) => *text = self.mask_secrets(std::mem::take(text)),
+            serde_json::Value::Array(items) => items.iter_mut().for_each(|item| self.mask_json(item)),
+            serde_json::Value::Object(fields) => fields.values_mut().for_each(|field| self.mask_json(field)),
+            _ => {}
+        }
+    }
+}
+
+fn is_secret_name(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    SECRET_WORDS.iter().any(|word| name.contains(word))
+        && !LOCATION_WORDS.iter().any(|word| name.ends_with(word))
+}
+
+/// Finds the secrets in a command line or an environment: `NAME=VALUE`, `--NAME VALUE`, and those within an item.
+fn secrets_in_arguments(items: &[String]) -> Vec<String> {
+    let is_secret_option =
+        |item: &str| item.starts_with('-') && !item.contains(['=', ' ']) && is_secret_name(item);
+    let after_option =
+        items.windows(2).filter(|pair| is_secret_option(&pair[0]) && !pair[1].starts_with('-'));
+    let assignments = items.iter().filter_map(|item| item.split_once('='));
+    let assigned = assignments.filter(|(name, _)| !name.contains(' ') && is_secret_name(name));
+    let mut secrets: Vec<String> = after_option.map(|pair| pair[1].clone()).collect();
+    secrets.extend(assigned.map(|(_, value)| value.to_owned()));
+    secrets.extend(items.iter().flat_map(|item| secrets_in_text(item)));
+    secrets
+}
+
+/// Finds `NAME=VALUE`, as in a connection string or a query, and the password in `SCHEME://USER:PASSWORD@HOST`.
+fn secrets_in_text(text: &str) -> Vec<String> {
+    let words = text.split([' ', '\n', ';', '&', '?']);
+    let assigned = words.filter_map(|word| word.split_once('=')).filter(|(name, _)| is_secret_name(name));
+    let in_urls = text.split("://").skip(1).filter_map(|rest| {
+        let (user_info, _) = rest.split(['/', ' ']).next()?.rsplit_once('@')?;
+        Some(user_info.split_once(':')?.1)
+    });
+    let values = assigned.map(|(_, value)| value.trim_matches(['\'', '"'])).chain(in_urls);
+    values.map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn masker_for(parameters: &serde_json::Value) -> Masker {
+        let resource =
+            json!({ "name": "app", "type": "dummy", "exclusive": "none", "parameters": parameters });
+        let webhook = json!({ "name": "chat", "channel": { "webhook": "https://chat.example/T0" }, "level": null,
+            "events": [], "groups": [] });
+        let spec = json!({ "groups": [{ "name": "web", "resources": [resource] }], "notify": [webhook] });
+        let spec = std::sync::Arc::new(serde_json::from_value(spec).unwrap());
+        Masker::for_state(&ClusterState { spec, ..ClusterState::default() })
+    }
+
+    #[test]
+    fn secrets_are_recognized_by_name_and_in_urls() {
+        let masker = masker_for(&json!({
+            "replication_passwd": "s-one", "pin_token": 123_456, "ssh_key": "s-two\ns-three",
+            "environment": ["API_KEY=s-four and more", "LEVEL=debug"],
+            "command": ["/bin/app", "--password", "s-five", "--token=s-one-longer", "--key-file", "/etc/k"],
+            "dsn": "host=db password='s-six'", "url": "https://user:s-seven@db/x?secret=s-eight&user=alice",
+            "password_file": "/etc/p", "pass": "abc", "use_password": true,
+        }));
+        let secrets = "s-one|123456|s-two|s-three|s-four and more|s-five|s-one-longer|s-six|s-seven|s-eight|\
+                       https://chat.example/T0";
+        for secret in secrets.split('|') {
+            assert_eq!(masker.mask_secrets(format!("<{secret}>")), "<(secret)>");
+        }
+        let public = "debug /bin/app /etc/k /etc/p alice abc true";
+        assert_eq!(masker.mask_secrets(public.to_owned()), public);
+    }
+
+    #[test]
+    fn secret_is_masked_in_json_although_json_escapes_it() {
+        let mut document = json!({ "events": [{ "text": "login with a\"b\\c failed", "seq": 1 }] });
+        masker_for(&json!({ "password": "a\"b\\c" })).mask_json(&mut document);
+        assert_eq!(document, json!({ "events": [{ "text": "login with (secret) failed", "seq": 1 }] }));
+    }
+}
