@@ -27,6 +27,7 @@
 mod bundle;
 mod command;
 mod component;
+mod config_version;
 mod event;
 mod fencing;
 mod group;
@@ -50,6 +51,7 @@ pub use component::{
     NodeInventory, NodeSubject, OrderRule, PackageScheme, PackageVersion, ReadinessDegree, ReadinessRecord,
     ReadinessVerdict, SignedBaseline, SignerRecord, Subject, SymbolSet, Waiver,
 };
+pub use config_version::{ConfigVersion, DeltaPart};
 pub use event::EventRecord;
 pub use fencing::{BootRecord, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord};
 pub use group::{

@@ -85,6 +85,7 @@ fn is_struct<T>() -> bool {
         "RolloutState",
         "RolloutChange",
         "Content",
+        "DeltaPart",
     ]
     .iter()
     .any(|e| name.ends_with(e))
@@ -110,6 +111,7 @@ types! {
     LeaseRequest LeaseGrant
     ClusterState ClusterRecord NodeRecord EvictedRecord TokenRecord Role CredentialKind CredentialRecord
     TypeProblem VotePlace
+    ConfigVersion DeltaPart
     FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
     GroupRecord CopyRecord CopyStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeMeans GateKind WatchdogRecord
     StorageReach

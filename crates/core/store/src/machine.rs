@@ -18,6 +18,7 @@
 mod admission;
 mod attributes;
 mod components;
+mod config_history;
 mod configure;
 mod credentials;
 mod desired_state;

@@ -56,6 +56,10 @@ pub struct ClusterState {
     /// The source text of the cluster configuration, byte for byte and with comments, as printed by `export`.
     #[serde(default)]
     pub declaration: Arc<str>,
+    /// The versions of the cluster configuration, oldest first; the last is the current one. Read them with
+    /// [`Self::config_history`]. The list is shared, so that a clone of the state copies one pointer. Since protocol 3.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub config_versions: Arc<Vec<Arc<super::ConfigVersion>>>,
     /// The owners and desired state of each group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<GroupName, GroupRecord>,

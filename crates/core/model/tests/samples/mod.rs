@@ -2,6 +2,7 @@
 
 mod bundles;
 mod components;
+mod config_versions;
 mod fencing;
 mod groups;
 mod guard;
@@ -455,6 +456,7 @@ impl Samples for ClusterState {
             credentials: BTreeMap::from([("ops".parse().unwrap(), CredentialRecord::samples().remove(0))]),
             spec: spec().into(),
             declaration: "[cluster]\nname = \"shop\"\n".into(),
+            config_versions: Default::default(),
             groups: groups::group_records(),
             last_generation: Generation(9),
             owned_as_of: Revision(41),

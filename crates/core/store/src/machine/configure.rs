@@ -1,6 +1,6 @@
 //! Replaces the cluster configuration.
 
-use super::{Accepted, CommandContext, CommandResult, needs, ownership};
+use super::{Accepted, CommandContext, CommandResult, config_history, needs, ownership};
 use events::{ConfigurationApplied, GateUnsafeForStorage};
 use model::desired::{ClusterSpec, Exclusive, Profile};
 use model::stored::{ClusterState, FormerResource, Rejection};
@@ -41,6 +41,9 @@ pub(super) fn configure(
     }
     needs::widen(state);
     ownership::prune_groups(state);
+    if state.supports_protocol(3) && *state.declaration != *new.text {
+        config_history::record_version(state, ctx, new.text, &summary);
+    }
     state.declaration = new.text.into();
     let mut accepted = Accepted::changed(ConfigurationApplied { by: ctx.actor_name(), summary });
     accepted.notices.extend(state.spec.unsafe_gates().map(|(group, resource, problem)| {
