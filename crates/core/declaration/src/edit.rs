@@ -33,7 +33,7 @@ pub enum Shape {
 /// A configuration that is being edited.
 #[derive(Debug)]
 pub struct Document {
-    toml: DocumentMut,
+    pub(crate) toml: DocumentMut,
     has_crlf: bool,
 }
 
@@ -101,6 +101,16 @@ impl Document {
         }
     }
 
+    /// Appends the groups of `other`, with their comments.
+    pub fn append_groups(&mut self, mut other: Self) {
+        let added = tables(other.toml.as_table_mut(), "group").map(std::mem::take).unwrap_or_default();
+        let Some(groups) = tables(self.toml.as_table_mut(), "group") else { return };
+        for mut group in added {
+            clear_positions(&mut group);
+            groups.push(group);
+        }
+    }
+
     /// Removes a node's section, a group or a resource.
     pub fn remove(&mut self, section: Section<'_>) {
         let root = self.toml.as_table_mut();
@@ -114,6 +124,18 @@ impl Document {
         };
         if let Some(tables) = tables {
             tables.retain(|table| !has_name(table, name));
+        }
+    }
+}
+
+/// Makes a table from another document, and its subtables, follow the table after which it is inserted.
+pub(crate) fn clear_positions(table: &mut Table) {
+    table.set_position(None);
+    for (_, item) in table.iter_mut() {
+        match item {
+            Item::Table(inner) => clear_positions(inner),
+            Item::ArrayOfTables(inner) => inner.iter_mut().for_each(clear_positions),
+            Item::None | Item::Value(_) => {}
         }
     }
 }

@@ -27,6 +27,8 @@ mod diff;
 pub mod edit;
 mod findings;
 mod invisible;
+mod locate;
+pub mod merge;
 mod nearest;
 mod nesting;
 mod parse;
@@ -42,6 +44,7 @@ pub use against::{check_against, check_protocol};
 pub use agents::{TypeDescriptions, check_agents, check_agents_offline};
 pub use diagnostic::{Diagnostic, Severity, render};
 pub use diff::{Change, ChangeKind, Diff, Item, KeyChange, diff, interruptions};
+pub use locate::{ResourceFinding, locate_findings};
 pub use nesting::find_excessive_nesting;
 pub use parse::{
     GROUPS_MAX, LIBRARIES_MAX, NODES_MAX, Parsed, RESOURCES_MAX, TEXT_BYTES_MAX, TYPES_MAX, parse,

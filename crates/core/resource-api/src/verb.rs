@@ -47,6 +47,10 @@ pub enum Verb {
 }
 
 impl Verb {
+    /// The argument of [`Self::Validate`] for new parameters of a resource that is still running with the old ones.
+    /// The call is made on a temporary resource, so the type must not reject what the running one occupies.
+    pub const CANDIDATE_ARGUMENT: &str = "candidate";
+
     /// All verbs.
     pub const ALL: [Self; 16] = [
         Self::Validate,

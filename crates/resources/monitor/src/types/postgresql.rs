@@ -103,6 +103,9 @@ struct Database {
 impl Database {
     async fn handle_request(&self, request: Request) -> Attempt<Outcome> {
         match request.verb {
+            Verb::Validate if request.arguments.contains_key(Verb::CANDIDATE_ARGUMENT) => {
+                preflight::check_candidate(&Host::resolve(&self.spec, &self.context).await?).await?;
+            }
             Verb::Validate => self.validate_node().await.map(drop)?,
             Verb::Probe => return Ok(self.current_state()),
             Verb::LooksAlive | Verb::IsAlive => return Ok(self.check_health().await),

@@ -102,6 +102,7 @@ impl ResourceType for WebSite {
             root,
             server_name,
             health,
+            health_path: path.to_owned(),
             expected,
             run_dir: context.place.run_dir.join("nginx").join(instance.id.file_name()),
             server: Server {
@@ -116,6 +117,7 @@ struct SiteResource {
     root: String,
     server_name: Option<String>,
     health: Url,
+    health_path: String,
     expected: ExpectedResponse,
     /// Directory for the configuration and nginx's runtime files.
     run_dir: PathBuf,
@@ -125,6 +127,9 @@ struct SiteResource {
 impl SiteResource {
     async fn handle_request(&self, request: Request) -> Outcome {
         match request.verb {
+            Verb::Validate if request.arguments.contains_key(Verb::CANDIDATE_ARGUMENT) => {
+                self.check_candidate().await.map_or_else(|why| why, |()| Outcome::done())
+            }
             Verb::Validate => self.check_prerequisites().await.map_or_else(|why| why, |_| Outcome::done()),
             Verb::Probe => self.server.program.probe(),
             Verb::Online => {
@@ -150,6 +155,15 @@ impl SiteResource {
         let user = user.as_ref().map(|(user, group)| (user.as_str(), group.as_str()));
         root_dir::check_accessible(Path::new(&self.root), user).await?;
         Ok(nginx)
+    }
+
+    /// Checks new parameters. In addition to the prerequisites, the page of the health check must exist.
+    async fn check_candidate(&self) -> Result<(), Outcome> {
+        self.check_prerequisites().await?;
+        match self.expected.status {
+            None | Some(200) => root_dir::check_health_page(&self.root, &self.health_path).await,
+            Some(_) => Ok(()),
+        }
     }
 
     /// Returns the path of the active configuration file.

@@ -34,6 +34,16 @@ pub(super) async fn check_node(spec: &Spec, host: &Host, program: &Program) -> A
     port::check_available((Ipv4Addr::UNSPECIFIED, spec.port).into(), &program.members())
 }
 
+/// Runs the checks that create nothing, and that are valid while the server runs with other parameters.
+pub(super) async fn check_candidate(host: &Host) -> Attempt<()> {
+    check_debian_cluster(host).await?;
+    let find_problem = |dir: &Path| match dir.parent().is_some_and(Path::exists) {
+        true => find_directory_problem(dir),
+        false => Ok(None),
+    };
+    host.with_data_dir(find_problem).await?.map_or(Ok(()), |problem| Err(failed(problem)))
+}
+
 /// A cluster that Debian starts at boot would accept writes behind the back of the real primary.
 async fn check_debian_cluster(host: &Host) -> Attempt<()> {
     let Some(dir) = host.debian_dir.clone() else { return Ok(()) };

@@ -1,4 +1,5 @@
-//! Checks that the root directory of a site exists and that the nginx workers can enter it.
+//! Checks that the root directory of a site exists, that the nginx workers can enter it, and that it has the page
+//! that health checks request.
 
 use crate::types::process::access::{AccessUser, find_inaccessible_dir, test_path};
 use resource_api::{Failure, Outcome};
@@ -25,4 +26,23 @@ pub(super) async fn check_accessible(root: &Path, user: Option<(&str, &str)>) ->
         "`root`: nginx runs as user `{name}`, who cannot enter {inaccessible}; allow all users with \
          `chmod o+x {inaccessible}`, or only that user with `setfacl -m u:{name}:x {inaccessible}`"
     )))
+}
+
+/// Checks that nginx has a file to serve for `health_path`. A path that nginx would decode first is not checked.
+pub(super) async fn check_health_page(root: &str, health_path: &str) -> Result<(), Outcome> {
+    if health_path.contains(['%', '?', '#']) {
+        return Ok(());
+    }
+    let path = format!("{}{health_path}", root.trim_end_matches('/'));
+    let names: &[&str] = if path.ends_with('/') { &["index.html", "index.htm"] } else { &[""] };
+    for name in names {
+        if test_path("-e", Path::new(&format!("{path}{name}")), AccessUser::Root).await? {
+            return Ok(());
+        }
+    }
+    let text = format!(
+        "{path}{} does not exist on this node, so the health check would fail; correct `root` or `health_path`",
+        names[0]
+    );
+    Err(Outcome::failed(Failure::Arguments, text))
 }

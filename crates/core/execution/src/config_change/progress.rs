@@ -1,0 +1,234 @@
+//! Determines on the leader whether the groups that a change affects are running, and when that result is final.
+
+use super::with_dependents;
+use crate::order::{Report, Reports};
+use crate::overview::node_name;
+use model::desired::{GroupSpec, OnFail, ResourceSpec};
+use model::stored::ClusterState;
+use model::{GroupName, Moment, NodeName, ResourceName, Revision, Timestamp};
+use planner::{Plan, State, View};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long all groups must run. A program with a wrong configuration typically exits a moment after its start.
+const DONE_CONFIRM_PERIOD: Duration = Duration::from_secs(3);
+
+/// How long a group must stay down with nothing planned. The leader may be about to clear its earlier failures.
+const BLOCKED_CONFIRM_PERIOD: Duration = Duration::from_secs(3);
+
+/// How long a failure must stay recorded. The leader clears a failure of the previous configuration within this time.
+const FAILED_CONFIRM_PERIOD: Duration = Duration::from_secs(1);
+
+/// The maximum number of messages from nodes in the reason of a blocked group.
+const MESSAGES_MAX: usize = 3;
+
+/// A request for the progress of a change. It is sent to the leader. Since protocol 3.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProgressQuery {
+    /// The revision of the change.
+    pub revision: Revision,
+    /// Failures before this time are ignored.
+    pub since: Timestamp,
+    /// The result of [`super::affected_groups`].
+    pub groups: BTreeMap<GroupName, BTreeSet<ResourceName>>,
+}
+
+/// The stage of a change in one group. The stage of the whole change is the maximum: a blocked group may be waiting for
+/// one that is pending.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Stage {
+    /// The group runs, or is not meant to run.
+    Done,
+    /// The group does not run, and nothing is planned for it.
+    Blocked,
+    /// Work is in progress.
+    Pending,
+    /// A resource has failed since the change.
+    Failed,
+}
+
+/// The progress of a change in one group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The group.
+    pub group: GroupName,
+    /// The stage.
+    pub stage: Stage,
+    /// A clause that explains the stage.
+    pub reason: String,
+}
+
+impl ProgressQuery {
+    /// Reports every group as pending for the same reason.
+    #[must_use]
+    pub fn all_pending(&self, reason: &str) -> Vec<Progress> {
+        let pending = |group: &GroupName| Progress {
+            group: group.clone(),
+            stage: Stage::Pending,
+            reason: reason.to_owned(),
+        };
+        self.groups.keys().map(pending).collect()
+    }
+
+    /// Evaluates each group. `view` must be built from `state` and `reports`, and `plan` from `view`.
+    #[must_use]
+    pub fn evaluate(
+        &self,
+        state: &ClusterState,
+        reports: &Reports,
+        view: &View,
+        plan: &Plan,
+    ) -> Vec<Progress> {
+        let mut nodes = Vec::new();
+        for node in view.nodes.iter().filter(|node| node.standing.is_available()) {
+            // An earlier report shows the resources as running although they have the previous parameters.
+            let report = state.node_named(&node.name).and_then(|(id, _)| reports.latest(id));
+            match report.filter(|report| report.revision.min(state.revision) >= self.revision) {
+                Some(report) => nodes.push((&node.name, report)),
+                None => return self.all_pending(&format!("{} has not applied the change yet", node.name)),
+            }
+        }
+        let offline = state.groups.iter().filter(|(_, record)| record.wanted_offline);
+        let offline = with_dependents(&state.spec, offline.map(|(name, _)| name.clone()).collect());
+        let observed = Observed { state, view, plan, nodes, offline, since: self.since };
+        let evaluate = |(group, changed): (&GroupName, &BTreeSet<ResourceName>)| {
+            let (stage, reason) = match state.spec.group(group) {
+                Some(spec) => observed.configured_group(spec, changed),
+                None => observed.removed_group(group),
+            };
+            Progress { group: group.clone(), stage, reason }
+        };
+        self.groups.iter().map(evaluate).collect()
+    }
+}
+
+struct Observed<'o> {
+    state: &'o ClusterState,
+    view: &'o View,
+    plan: &'o Plan,
+    /// The available nodes with their reports.
+    nodes: Vec<(&'o NodeName, &'o Report)>,
+    /// The groups that an administrator has set offline, and their dependents.
+    offline: BTreeSet<GroupName>,
+    since: Timestamp,
+}
+
+impl Observed<'_> {
+    fn removed_group(&self, group: &GroupName) -> (Stage, String) {
+        let remaining = self.nodes.iter().flat_map(|(node, report)| {
+            let resources = report.groups.get(group).into_iter().flat_map(|copy| &copy.resources);
+            resources.filter(|(_, resource)| resource.state.may_run()).map(move |(name, resource)| {
+                match resource.state {
+                    State::StopFailed => {
+                        (Stage::Failed, format!("{name} could not be stopped on {node}: {}", resource.text))
+                    }
+                    _ => (Stage::Pending, format!("waiting to stop {group}/{name} on {node}")),
+                }
+            })
+        });
+        remaining.max().unwrap_or_else(|| (Stage::Done, "stopped and removed".to_owned()))
+    }
+
+    fn configured_group(&self, spec: &GroupSpec, changed: &BTreeSet<ResourceName>) -> (Stage, String) {
+        let record = self.state.groups.get(&spec.name);
+        let in_maintenance = self.state.maintenance || self.state.spec.maintenance;
+        if in_maintenance || spec.policy.unmanaged || record.is_some_and(|record| record.maintenance) {
+            return (
+                Stage::Done,
+                "unmanaged or in maintenance mode; nothing was started or stopped".to_owned(),
+            );
+        }
+        let must_run = |resource: &&ResourceSpec| {
+            let policy = &resource.policy;
+            let is_needed = !policy.optional && policy.on_fail != OnFail::Ignore;
+            !policy.unmanaged && (is_needed || changed.contains(&resource.name))
+        };
+        let (needed, ignored): (Vec<_>, Vec<_>) = spec.resources.iter().partition(must_run);
+        let is_ignored = |name: &ResourceName| ignored.iter().any(|resource| resource.name == *name);
+        let mut failures = record.into_iter().flat_map(|record| &record.failures);
+        if let Some(failure) =
+            failures.find(|failure| failure.at >= self.since && !is_ignored(&failure.resource))
+        {
+            let node =
+                node_name(self.state, failure.node).map_or_else(String::new, |node| format!(" on {node}"));
+            return (Stage::Failed, format!("{} failed{node}: {}", failure.resource, failure.reason));
+        }
+        let mut steps = self.plan.steps.iter().filter(|step| step.group == spec.name);
+        match steps.find(|step| !step.resource.as_ref().is_some_and(is_ignored)) {
+            Some(step) => (Stage::Pending, format!("waiting to {}{}", step.summary(), self.messages(spec))),
+            None => self.settled_group(spec, &needed),
+        }
+    }
+
+    /// Evaluates a group for which nothing is planned.
+    fn settled_group(&self, spec: &GroupSpec, needed: &[&ResourceSpec]) -> (Stage, String) {
+        let copies = self.view.groups.get(&spec.name).into_iter().flat_map(|group| &group.copies);
+        let is_available = |name: &NodeName| self.nodes.iter().any(|(node, _)| *node == name);
+        let owned: Vec<_> = copies.filter(|copy| copy.owned && is_available(&copy.node)).collect();
+        let states =
+            owned.iter().flat_map(|copy| needed.iter().map(|resource| copy.resources.get(&resource.name)));
+        let states: BTreeSet<State> = states.map(|state| state.copied().unwrap_or(State::Offline)).collect();
+        if states.contains(&State::Starting) || states.contains(&State::Stopping) {
+            return (Stage::Pending, format!("a resource is starting or stopping{}", self.messages(spec)));
+        }
+        if owned.is_empty() || states.iter().any(|state| *state != State::Online) {
+            if self.offline.contains(&spec.name) {
+                return (
+                    Stage::Done,
+                    "not started: this group or one that it needs is set offline".to_owned(),
+                );
+            }
+            let planned = self.plan.report.groups.iter().find(|report| report.group == spec.name);
+            let reason = planned.map_or("the group is not running", |report| &report.reason);
+            return (Stage::Blocked, format!("{reason}{}", self.messages(spec)));
+        }
+        let problem = self.nodes.iter().find_map(|(node, report)| {
+            Some((node, report.groups.get(&spec.name)?.replication.as_ref()?.problem.as_ref()?))
+        });
+        if let Some((node, problem)) = problem {
+            return (Stage::Pending, format!("on {node}: {problem}"));
+        }
+        // An agent sets its promotion score in a health check, some time after the start.
+        if spec.has_primaries() && !owned.iter().any(|copy| copy.primary) {
+            return (Stage::Pending, "no instance has been promoted yet".to_owned());
+        }
+        let nodes: Vec<&str> = owned.iter().map(|copy| copy.node.as_str()).collect();
+        (Stage::Done, format!("online on {}", nodes.join(", ")))
+    }
+
+    /// The messages of the group's resources that are not running, each preceded by a semicolon.
+    fn messages(&self, spec: &GroupSpec) -> String {
+        let messages = self.nodes.iter().flat_map(|(node, report)| {
+            let resources = report.groups.get(&spec.name).into_iter().flat_map(|copy| &copy.resources);
+            let down =
+                resources.filter(|(_, resource)| !resource.state.is_serving() && !resource.text.is_empty());
+            down.map(move |(name, resource)| format!("; {name} on {node}: {}", resource.text))
+        });
+        messages.take(MESSAGES_MAX).collect()
+    }
+}
+
+/// Decides when the stage of a change is final.
+#[derive(Debug, Default)]
+pub struct ProgressTracker {
+    /// The stage of the whole change, and when it was first observed.
+    observed: Option<(Stage, Moment)>,
+}
+
+impl ProgressTracker {
+    /// Records an observation. Returns the stage of the whole change once it has lasted for its confirmation period.
+    pub fn final_stage(&mut self, now: Moment, groups: &[Progress]) -> Option<Stage> {
+        let Some(stage) = groups.iter().map(|group| group.stage).max() else { return Some(Stage::Done) };
+        self.observed = self.observed.filter(|(previous, _)| *previous == stage);
+        let (_, since) = *self.observed.get_or_insert((stage, now));
+        let period = match stage {
+            Stage::Done => DONE_CONFIRM_PERIOD,
+            Stage::Blocked => BLOCKED_CONFIRM_PERIOD,
+            Stage::Failed => FAILED_CONFIRM_PERIOD,
+            Stage::Pending => return None,
+        };
+        (now.since(since) >= period).then_some(stage)
+    }
+}
