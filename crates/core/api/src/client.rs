@@ -16,6 +16,7 @@
 //! See `calls` for the available requests and [`ClientError`] for the errors.
 
 mod calls;
+mod config_versions;
 mod connect;
 mod error;
 mod exchange;

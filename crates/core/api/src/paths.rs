@@ -16,6 +16,14 @@ pub const TOKENS: &str = "/v1/tokens";
 pub const APPLY: &str = "/v1/apply";
 /// GET: [`crate::Export`].
 pub const EXPORT: &str = "/v1/export";
+/// GET: a list of [`crate::ConfigVersionInfo`]. GET `{version}`: [`crate::ConfigText`].
+pub const CONFIG_VERSIONS: &str = "/v1/config/versions";
+/// GET with [`crate::ConfigDiffQuery`]: [`crate::ConfigDiff`].
+pub const CONFIG_DIFF: &str = "/v1/config/diff";
+/// POST [`crate::RollbackRequest`]: [`crate::ApplyResponse`].
+pub const CONFIG_ROLLBACK: &str = "/v1/config/rollback";
+/// POST [`crate::WaitRequest`]: [`crate::ChangeResult`].
+pub const CONFIG_WAIT: &str = "/v1/config/wait";
 /// GET: a list of [`crate::NodeStatus`]. GET `{name}`: one node. POST `{name}/evict`: [`crate::Changed`].
 pub const NODES: &str = "/v1/nodes";
 /// GET: a list of [`crate::GroupStatus`]. POST `{name}/online`, `{name}/offline`, `{name}/move`

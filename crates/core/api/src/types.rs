@@ -4,6 +4,7 @@ mod admin;
 mod apply;
 mod bundles;
 mod components;
+mod config_versions;
 mod events;
 mod logs;
 mod plan;
@@ -30,6 +31,10 @@ pub use components::{
     BaselineKind, BaselineQuery, BaselineSummary, ChangeDirection, ComponentChange, ComponentInfo,
     ComponentState, Components, ComponentsQuery, FileInfo, FindingInfo, FloorInfo, NodeComponents,
     ObservedUsage, OrderInfo, SignatureInfo, SignedText, SignerInfo, SignerRequest, SubjectInfo, WaiverInfo,
+};
+pub use config_versions::{
+    ChangeResult, ChangeState, ConfigDiff, ConfigDiffQuery, ConfigText, ConfigVersionInfo, GroupProgress,
+    RollbackRequest, RollbackResult, WaitRequest,
 };
 pub use events::{EventQuery, Events, UnresponsiveNode};
 pub use logs::{LogLine, LogQuery, Logs};

@@ -48,6 +48,9 @@ pub(crate) enum Command {
     /// http://localhost:7480/console/
     Console(crate::commands::Format),
     Apply(apply::Args),
+    /// List, compare and roll back the versions of the cluster configuration
+    #[command(subcommand)]
+    Config(crate::commands::config::Command),
     /// Print the cluster configuration exactly as it was last applied
     Export,
     Import(import::Args),

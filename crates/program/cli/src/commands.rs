@@ -8,6 +8,7 @@ pub(crate) mod check;
 pub(crate) mod cluster;
 pub(crate) mod completion;
 pub(crate) mod component;
+pub(crate) mod config;
 pub(crate) mod console;
 pub(crate) mod credential;
 pub(crate) mod demo;
@@ -58,6 +59,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
         Command::Token(command) => token::run(command, context).await,
         Command::Status(args) => status::run(args, context).await,
         Command::Apply(args) => apply::run(args, context).await,
+        Command::Config(command) => config::run(command, context).await,
         Command::Export => export::run(context).await,
         Command::Cluster(command) => cluster::run(command, context).await,
         Command::Quorum(command) => quorum::run(command, context).await,

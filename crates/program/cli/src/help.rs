@@ -15,7 +15,7 @@ const DESCRIPTION_COLUMN: usize = 15;
 /// Every visible top-level command, under its heading.
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Set up a cluster", &["demo", "run", "init", "token", "join", "witness", "quorum"]),
-    ("Configure", &["apply", "export", "import", "type", "attribute", "notify"]),
+    ("Configure", &["apply", "config", "export", "import", "type", "attribute", "notify"]),
     (
         "Inspect",
         &["status", "console", "events", "logs", "explain", "doctor", "report", "check", "plan", "preview"],
@@ -39,6 +39,7 @@ const EXAMPLES: [(&str, &[(&str, &str)]); 15] = [
         &[
             ("Show what would change", "apply -f cluster.toml --dry-run"),
             ("Apply it", "apply -f cluster.toml"),
+            ("Wait until it runs, and undo it if it fails", "apply -f cluster.toml --rollback-on-failure"),
         ],
     ),
     ("status", &[("Refresh continuously", "status --watch"), ("Print JSON for a script", "status --json")]),

@@ -1,10 +1,13 @@
 //! The Configuration page: the cluster configuration as lists with edit forms, and the tiebreaker.
 //!
 //! * [`fields`]: the keys of each form. [`form`]: the forms. [`review`]: the diff and the resulting plan.
+//! * [`service`]: the forms that add a whole service. [`versions`]: the history.
 
 pub mod fields;
 pub mod form;
 pub mod review;
+pub mod service;
+pub mod versions;
 
 use crate::Snapshot;
 use crate::formatting::build_url;
@@ -41,10 +44,12 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
             "Each form edits the cluster configuration. You review the diff and the plan before anything is applied."
         }
         p .verbs {
+            @if frame.has_quorum { a .button.primary href="/console/configuration/service" { "New service…" } }
             (edit_button(frame, "group", ["", ""], "Add a group"))
             (edit_button(frame, "cluster", ["", ""], "Cluster settings"))
             (frame.button(Verb::MaintenanceOn, "", "Begin maintenance"))
             a href="/console/configuration/text" { "Edit as text" }
+            a href="/console/configuration/versions" { "Versions" }
         }
         (group_filter(filter, groups.len(), spec.groups.len()))
         div { @for group in groups { (group_card(frame, group)) } }

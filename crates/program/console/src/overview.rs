@@ -32,7 +32,10 @@ fn first_group_card(frame: &Frame) -> Markup {
     let content = html! {
         p { "A group is a set of resources that run on one node and move together." }
         @if frame.allows_administration() {
-            p { a .button.primary href="/console/configuration/edit?section=group" { "Add a group…" } }
+            p .verbs {
+                a .button.primary href="/console/configuration/service" { "New service…" }
+                a .button href="/console/configuration/edit?section=group" { "Add a group…" }
+            }
         }
         p { "On the command line, write " code { "cluster.toml" } " and apply it:" }
         pre {

@@ -16,6 +16,11 @@ pub const GROUPS: &str = "/peer/v1/groups";
 /// The leader's probe of a voter. Request: `ProtectionHistory`. Response: `VoterFindings` (both in
 /// `execution::forecast`). Since protocol 3.
 pub const FAILOVER_PROBE: &str = "/peer/v1/failover-probe";
+/// Validates new parameters of resources that run on the peer. Since protocol 3.
+pub const VALIDATE_CHANGE: &str = "/peer/v1/validate-change";
+/// Queries the leader for the progress of a configuration change. Request: `ProgressQuery`. Response: a list of
+/// `Progress` (both in `execution::config_change`). Since protocol 3.
+pub const CHANGE_PROGRESS: &str = "/peer/v1/change-progress";
 /// Forwards an operation on a resource that runs on the peer.
 pub const RESOURCE: &str = "/peer/v1/resource";
 /// Sends a note from an agent on the calling node. Request: `resource_api::Note`.

@@ -88,7 +88,7 @@ impl Cluster {
         first.init(&request).await.with_context(|| "forming the cluster".to_owned())?;
         if profile != "default" {
             let text = format!("[cluster]\nname = \"bench\"\nprofile = \"{profile}\"\n");
-            let request = ApplyRequest { text, if_revision: None, dry_run: false };
+            let request = ApplyRequest { text, ..ApplyRequest::default() };
             first.apply(&request).await.with_context(|| format!("setting the profile `{profile}`"))?;
         }
         for index in 1..nodes {

@@ -19,7 +19,7 @@ fn declaration() -> String {
 
 /// Performs one write and returns its latency.
 pub(crate) async fn write(client: &Client) -> Result<Duration, BenchError> {
-    let request = ApplyRequest { text: declaration(), dry_run: false, if_revision: None };
+    let request = ApplyRequest { text: declaration(), ..ApplyRequest::default() };
     let begun = Instant::now();
     client.apply(&request).await.with_context(|| "applying a cluster configuration".to_owned())?;
     Ok(begun.elapsed())

@@ -23,11 +23,11 @@ use std::time::Duration;
 
 /// Timeout for reads that a node serves from memory. These take milliseconds, so ten seconds without a
 /// response indicate a frozen daemon, not a busy one.
-const READ_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for requests that are forwarded to the leader or to every node. A write without quorum is rejected
 /// immediately and an election takes less than a second; the 30 s allow for failing disks.
-const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout for creating or joining a cluster. A join waits until the new node has the complete database and is
 /// a voter, and the daemon aborts it after about a minute. This timeout covers a daemon that fails to do so.

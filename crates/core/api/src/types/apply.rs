@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// A request to apply a cluster configuration.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ApplyRequest {
     /// The content of the configuration file.
     pub text: String,
@@ -16,6 +16,9 @@ pub struct ApplyRequest {
     /// (for example, when a daemon starts) also increase the revision, but do not cause a conflict.
     #[serde(default)]
     pub if_revision: Option<u64>,
+    /// Do not validate changed resources on the nodes that run them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_validation: bool,
 }
 
 /// The changes that were applied, or would be applied in a dry run.

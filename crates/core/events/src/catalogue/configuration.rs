@@ -8,8 +8,20 @@ catalogue! {
         summary: String,
     } => "The cluster configuration was changed by {by}: {summary}."
     cause: "`steadfast apply` was run, or the equivalent API request was made.",
-    remedy: "No action is needed. `steadfast export` prints the cluster configuration. To undo the change, apply an \
-             earlier file.";
+    remedy: "No action is needed. `steadfast config history` lists the versions of the cluster configuration, and \
+             `steadfast config rollback` undoes the latest change.";
+
+    20616 ConfigurationRolledBack "CONFIGURATION_ROLLED_BACK" Warning {
+        /// the version that failed
+        version: u64,
+        /// the version that was restored
+        restored: u64,
+        /// why the change failed
+        problem: String,
+    } => "Version {version} of the cluster configuration failed, and version {restored} was restored: {problem}"
+    cause: "The change was applied with `--rollback-on-failure`, and a group that it affects failed or did not start \
+            before the timeout.",
+    remedy: "`steadfast config diff VERSION` shows the change that failed. Correct the file, and apply it again.";
 
     20602 ConfigurationRefused "CONFIGURATION_REFUSED" Warning {
         /// the user who submitted the configuration

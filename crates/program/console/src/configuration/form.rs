@@ -6,6 +6,7 @@ use crate::frame::{Frame, Section, card, notice, refusal_notice, table};
 use crate::marks::Mark;
 use api::{Diagnostic, Problem};
 use declaration::edit::Shape;
+use declaration::merge::Merged;
 use maud::{Markup, html};
 
 /// The number of fields that are always visible. Further fields are collapsed unless they are required or set.
@@ -82,7 +83,7 @@ pub fn section_form(
     frame.static_page(Some(Section::Configuration), &title, &main)
 }
 
-fn input(index: usize, field: &Field) -> Markup {
+pub(super) fn input(index: usize, field: &Field) -> Markup {
     let Field { key, value, is_required, .. } = field;
     let (id, help) = (format!("field-{index}"), format!("help-{index}"));
     html! {
@@ -109,10 +110,32 @@ fn input(index: usize, field: &Field) -> Markup {
 /// Renders the form that edits the cluster configuration as text.
 #[must_use]
 pub fn text_form(frame: &Frame, text: &str, revision: u64, problem: Option<&Problem>) -> Markup {
+    text_editor(frame, text, revision, &submission_errors(problem))
+}
+
+/// Renders the text editor after an edit could only partly be merged into the current version.
+#[must_use]
+pub fn conflict_form(frame: &Frame, merged: &Merged, revision: u64) -> Markup {
+    let explanation = "The text below is the current version with the rest of your change. The following parts of your \
+                       change are not in it. Add them again if they still apply.";
+    let notices = html! {
+        div role="alert" {
+            (notice(Mark::Warning, "Another user has changed the same settings.", explanation, &html! {}))
+        }
+        @for conflict in &merged.conflicts {
+            (card(&conflict.location, &html! {
+                @if conflict.edited.is_empty() { p { "You removed this." } } @else { pre { (conflict.edited) } }
+            }))
+        }
+    };
+    text_editor(frame, &merged.text, revision, &notices)
+}
+
+fn text_editor(frame: &Frame, text: &str, revision: u64, notices: &Markup) -> Markup {
     let main = html! {
         h1 { label for="text" { "Cluster configuration" } }
         p .lead { "This is the text that " code { "steadfast export" } " prints." }
-        (submission_errors(problem))
+        (notices)
         form method="post" action="/console/configuration/text" {
             input type="hidden" name="revision" value=(revision);
             // Browsers drop the first line break of a text area.
@@ -126,7 +149,7 @@ pub fn text_form(frame: &Frame, text: &str, revision: u64, problem: Option<&Prob
     frame.static_page(Some(Section::Configuration), "Cluster configuration", &main)
 }
 
-fn submission_errors(problem: Option<&Problem>) -> Markup {
+pub(super) fn submission_errors(problem: Option<&Problem>) -> Markup {
     html! { @match problem {
         Some(problem) if problem.diagnostics.is_empty() => (refusal_notice(problem)),
         Some(problem) => div role="alert" { (diagnostics(Mark::Bad, &problem.diagnostics)) },

@@ -1,7 +1,7 @@
 //! The review page for a configuration change: the diff, the plan, and the button that applies it.
 
 use super::form::diagnostics;
-use crate::frame::{Frame, Section, card};
+use crate::frame::{Frame, Section, card, notice};
 use crate::marks::Mark;
 use api::{ApplyResponse, GroupEffect};
 use maud::{Markup, html};
@@ -21,6 +21,10 @@ pub struct Review {
     pub response: ApplyResponse,
     /// The planned effect on each group.
     pub effects: Vec<GroupEffect>,
+    /// The cluster changed during the edit, and the edit was applied to the current version.
+    pub is_reapplied: bool,
+    /// Whether the cluster's protocol version supports waiting for a change.
+    pub can_wait: bool,
 }
 
 /// Renders the review page.
@@ -40,12 +44,14 @@ pub fn page(frame: &Frame, review: &Review) -> Markup {
     let main = html! {
         @if response.changed {
             h1 { "Apply this change?" }
+            @if review.is_reapplied { (reapplied_notice()) }
             (diagnostics(Mark::Warning, &response.warnings))
             (card("Changes", &render_diff(&review.before, &review.after)))
             (crate::verb::effects_card(&review.effects, &notes))
             form .confirm method="post" action="/console/configuration/apply" {
                 input type="hidden" name="revision" value=(response.revision);
                 input type="hidden" name="text" value=(review.encoded);
+                @if review.can_wait { (after_apply_choice()) }
                 button .primary type="submit" { "Apply the change" }
                 a href="/console/configuration" { "Cancel" }
             }
@@ -59,7 +65,25 @@ pub fn page(frame: &Frame, review: &Review) -> Markup {
     frame.static_page(Some(Section::Configuration), "Review", &main)
 }
 
-fn render_diff(before: &str, after: &str) -> Markup {
+fn reapplied_notice() -> Markup {
+    let text = "Nothing has been applied yet. The diff shows your change against the current version.";
+    html! { div role="alert" { (notice(Mark::Warning, "The cluster changed in the meantime.", text, &html! {})) } }
+}
+
+fn after_apply_choice() -> Markup {
+    html! {
+        label {
+            "Afterwards "
+            select name="then" {
+                option value="return" { "Do not wait" }
+                option value="wait" { "Wait until it runs" }
+                option value="roll-back" { "Wait, roll back on failure" }
+            }
+        }
+    }
+}
+
+pub(super) fn render_diff(before: &str, after: &str) -> Markup {
     let diff = TextDiff::configure().timeout(Duration::from_secs(1)).diff_lines(before, after);
     html! { @for hunk in diff.grouped_ops(3) {
         pre .diff { @for change in hunk.iter().flat_map(|operation| diff.iter_changes(operation)) {

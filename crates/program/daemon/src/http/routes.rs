@@ -7,6 +7,8 @@ pub mod attributes;
 pub mod baseline;
 pub mod bundles;
 pub mod components;
+pub mod config_versions;
+pub mod config_wait;
 pub mod console;
 pub mod credentials;
 pub mod events;
@@ -54,6 +56,7 @@ const PEER_MESSAGE_BYTES_MAX: usize = store::engine::MAX_MESSAGE_BYTES + (1 << 2
 pub(super) fn all_routes(node: &Arc<Node>) -> Router<Arc<Node>> {
     let api = administration_routes()
         .merge(assessment_routes())
+        .merge(config_routes())
         .merge(operations_routes())
         .layer(axum::middleware::from_fn(super::if_revision::serve_with_condition));
     Router::new()
@@ -116,6 +119,15 @@ fn administration_routes() -> Router<Arc<Node>> {
         .route("/v1/credentials/{name}", delete(credentials::revoke))
 }
 
+fn config_routes() -> Router<Arc<Node>> {
+    Router::new()
+        .route(paths::CONFIG_VERSIONS, get(config_versions::list_versions))
+        .route("/v1/config/versions/{version}", get(config_versions::show_version))
+        .route(paths::CONFIG_DIFF, get(config_versions::diff_versions))
+        .route(paths::CONFIG_ROLLBACK, post(config_versions::roll_back))
+        .route(paths::CONFIG_WAIT, post(config_wait::wait_for_change))
+}
+
 fn operations_routes() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::UPGRADE, get(restarts::programs).post(admin::upgrade))
@@ -147,6 +159,8 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::LINKS, post(execution::handle_link_probe))
         .route(peer_paths::GROUPS, post(execution::list_groups))
         .route(peer_paths::FAILOVER_PROBE, post(execution::failover_probe))
+        .route(peer_paths::VALIDATE_CHANGE, post(apply::validation::handle_validation))
+        .route(peer_paths::CHANGE_PROGRESS, post(config_wait::handle_progress_query))
         .route(peer_paths::RESOURCE, post(resources::handle_forwarded))
         .route(peer_paths::NOTE, post(execution::handle_note))
         .route(peer_paths::NOTES, post(execution::exchange_notes))

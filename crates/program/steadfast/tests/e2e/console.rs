@@ -1,6 +1,7 @@
 //! The web console without JavaScript: sign-in, pages, and changes through forms.
 
 mod chromium;
+mod editing;
 mod roles;
 
 use super::witness::{FILE, wait_online_on};

@@ -17,6 +17,7 @@ mod bundles;
 mod clock;
 mod clones;
 mod components;
+mod config_history;
 mod console;
 mod credentials;
 mod damaged_database;

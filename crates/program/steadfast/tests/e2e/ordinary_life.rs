@@ -262,7 +262,7 @@ impl<'c> Scenario<'c> {
             }
         };
         assert_ne!(wrong, right);
-        self.apply(&wrong);
+        self.node().run_with("apply --file - --skip-validation", &wrong).ok();
         std::thread::sleep(FAULT_DURATION);
         self.apply(&right);
         if operation == Operation::Typo { [group.to_owned()].into() } else { Groups::new() }

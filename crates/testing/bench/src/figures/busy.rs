@@ -42,7 +42,7 @@ async fn measure_stability(cluster: &mut Cluster, watched: Duration) -> Result<V
         format!("[[group]]\nname = \"g{number}\"\n[[group.resource]]\nname = \"d\"\ntype = \"dummy\"\n")
     };
     let text = format!("[cluster]\nname = \"bench\"\n{}", (1..=3).map(group).collect::<String>());
-    let request = ApplyRequest { text, if_revision: None, dry_run: false };
+    let request = ApplyRequest { text, ..ApplyRequest::default() };
     client.apply(&request).await.with_context(|| "applying three groups".to_owned())?;
     let online = |status: &Status| {
         status.groups.len() == 3 && status.groups.iter().all(|group| group.state == api::GroupState::Online)

@@ -60,7 +60,7 @@ async fn all_online(cluster: &mut Cluster, size: usize) -> Result<Measured, Benc
     let mut leader = Some(cluster.daemons[first].name.clone());
     let client = cluster.daemons[0].client();
     let begun = Instant::now();
-    let request = ApplyRequest { text: file(size), if_revision: None, dry_run: false };
+    let request = ApplyRequest { text: file(size), ..ApplyRequest::default() };
     client.apply(&request).await.with_context(|| format!("applying {size} groups"))?;
     let mut changes = 0;
     loop {

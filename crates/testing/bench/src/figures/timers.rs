@@ -68,7 +68,7 @@ async fn false_alarms(place: &BenchSettings) -> Result<(f64, String), BenchError
     };
     let groups: String = (1..=3).map(group).collect();
     let text = format!("[cluster]\nname = \"bench\"\nprofile = \"fast\"\n{groups}");
-    let request = ApplyRequest { text, if_revision: None, dry_run: false };
+    let request = ApplyRequest { text, ..ApplyRequest::default() };
     cluster.daemons[0].client().apply(&request).await.with_context(|| "applying three groups".to_owned())?;
     tokio::time::sleep(SETTLE).await;
     let owned = generations(&mut cluster).await?;

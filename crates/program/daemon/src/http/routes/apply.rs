@@ -1,5 +1,7 @@
 //! Routes that apply and export the cluster configuration.
 
+pub(super) mod validation;
+
 use crate::http::body::Body;
 use crate::http::caller::Administrator;
 use crate::http::problem::ApiResult;
@@ -25,11 +27,7 @@ pub async fn apply(
     Body(request): Body<ApplyRequest>,
 ) -> ApiResult<ApplyResponse> {
     let state = node.state();
-    let Some(cluster) = &state.cluster else {
-        let (text, next) = node_runtime::status::unavailable_reason(&node);
-        let problem = Problem::new(ProblemKind::NoCluster, text);
-        return Err(next.map_or_else(|| problem.clone(), |next| problem.clone().next(next)).into());
-    };
+    let cluster = state.cluster.as_ref().ok_or_else(|| no_cluster(&node))?;
     let parsed = parse_configuration(&request.text)
         .await?
         .map_err(|found| reject_invalid(&node, &actor, &request, &found))?;
@@ -43,13 +41,21 @@ pub async fn apply(
     if against.iter().any(|found| found.severity == Severity::Error) {
         return Err(reject_invalid(&node, &actor, &request, &against).into());
     }
-    let warnings = compared.warnings.iter().chain(&against).map(diagnostic_to_api).collect();
     let expected = request.if_revision.map(Revision);
     let writes = changed && !request.dry_run;
     if let Some(expected) = expected.filter(|expected| has_revision_moved(&state, *expected, writes)) {
         let moved = Rejection::RevisionMoved { expected, current: state.revision };
         return Err(node_runtime::problems::rejected(&moved).into());
     }
+    let validated = match changed && !request.skip_validation {
+        true => validation::validate_change(&node, &state, &spec, &request.text).await?,
+        false => Vec::new(),
+    };
+    if validated.iter().any(|found| found.severity == Severity::Error) {
+        return Err(reject_invalid(&node, &actor, &request, &validated).next(validation::NEXT_STEP).into());
+    }
+    let warnings =
+        compared.warnings.iter().chain(&against).chain(&validated).map(diagnostic_to_api).collect();
     let mut revision = state.revision;
     if writes {
         // The diff refers to the state that was read above. If the state has changed since, the write applies to the
@@ -63,6 +69,11 @@ pub async fn apply(
         forecast.iter().map(|(name, group)| (name.to_string(), to_api::protection_to_api(group))).collect();
     let (revision, diff, interrupts) = (revision.0, compared.diff, compared.interrupts);
     Ok(Json(ApplyResponse { revision, changed, diff, interrupts, takeovers, protection, warnings }))
+}
+
+pub(super) fn no_cluster(node: &Node) -> Problem {
+    let (text, next) = node_runtime::status::unavailable_reason(node);
+    Problem { next, ..Problem::new(ProblemKind::NoCluster, text) }
 }
 
 /// Whether the local state shows a change since revision `expected`. The local state may lag. It can show that the

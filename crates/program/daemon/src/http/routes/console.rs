@@ -1,14 +1,17 @@
 //! The routes of the web console. They supply this node's data to the pages in the `console` crate.
 //!
 //! * `pages`: read-only pages. `verbs`: previews and execution of changes.
-//! * `configuration`, `access`: pages for administrators. `sign_in`: the start and end of sessions.
+//! * `configuration`, `services`, `versions`, `access`: pages for administrators.
+//! * `sign_in`: the start and end of sessions.
 
 mod access;
 mod configuration;
 mod logs;
 mod pages;
+mod services;
 mod sign_in;
 mod verbs;
+mod versions;
 
 use crate::http::caller::{Administrator, Connection, Viewer, require_role};
 use crate::http::compute;
@@ -66,6 +69,11 @@ pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         .route("/console/what-if", get(pages::what_if))
         .route("/console/changes", get(pages::changes))
         .route("/console/do", get(verbs::preview).post(verbs::confirm))
+        .route("/console/configuration/service", get(services::list_services))
+        .route("/console/configuration/service/{name}", get(services::show_form).post(services::review_form))
+        .route("/console/configuration/versions", get(versions::list_versions))
+        .route("/console/configuration/versions/{version}", get(versions::show_version))
+        .route("/console/configuration/versions/{version}/rollback", get(versions::review_rollback))
         .route("/console/configuration/test/{name}", post(configuration::test_notification))
         .route("/console/access", get(access::list))
         .route("/console/access/credential", post(access::create_credential))

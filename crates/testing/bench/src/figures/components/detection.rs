@@ -183,7 +183,7 @@ async fn apply(client: api::client::Client, text: String, end: Arc<AtomicBool>) 
         if end.load(Ordering::Relaxed) {
             return;
         }
-        let request = ApplyRequest { text: format!("{text}# {number}\n"), dry_run: false, if_revision: None };
+        let request = ApplyRequest { text: format!("{text}# {number}\n"), ..ApplyRequest::default() };
         // A failed request only reduces the load.
         let _ = client.apply(&request).await;
         tokio::time::sleep(Duration::from_secs(1) / WRITES).await;

@@ -107,7 +107,7 @@ impl Fixture {
         let mut cluster = Cluster::form(place).await?;
         let client = cluster.daemons[0].client();
         let text = self.declaration(0);
-        let request = ApplyRequest { text, dry_run: false, if_revision: None };
+        let request = ApplyRequest { text, ..ApplyRequest::default() };
         client.apply(&request).await.with_context(|| "applying a declaration".to_owned())?;
         let draft_request = BaselineDraftRequest::new(BaselineKind::Capture);
         let draft =

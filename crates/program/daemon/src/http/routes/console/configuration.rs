@@ -1,6 +1,7 @@
 //! The Configuration page: a form edits the cluster configuration, a review shows the result, and `apply` stores it.
 //!
-//! The node stores no draft. The review form carries the new text and the revision that it is based on.
+//! The node stores no draft. Each form carries the revision that it is based on. If the configuration has changed
+//! since, the edit is merged into the current version and reviewed again.
 
 use super::pages::GroupFilter;
 use super::{Page, Visitor, html, not_found, redirect, status_of};
@@ -8,27 +9,32 @@ use crate::http::body::{Body, Query};
 use crate::http::compute;
 use crate::http::problem::ApiError;
 use crate::http::routes::apply::{self as applying, current_text};
+use crate::http::routes::config_versions::version_text;
+use crate::http::routes::config_wait::wait_for_change;
 use crate::http::routes::plan::leader_inputs;
 use crate::http::routes::preview::effects::{group_effects, mark_changed};
 use crate::http::routes::{notifications, types};
-use api::{ApplyRequest, GroupEffect, PlanInputs, Problem, ProblemKind, TypeQuery};
+use api::{ApplyRequest, GroupEffect, PlanInputs, Problem, ProblemKind, TypeQuery, WaitRequest};
 use axum::Json;
 use axum::extract::{Form, Path};
 use axum::http::StatusCode;
+use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use console::configuration::fields::{Field, SectionKind, Target, fields};
 use console::configuration::form;
 use console::configuration::review::{self, Review};
 use declaration::edit::{Document, Section, Shape};
+use declaration::merge::{Merged, merge_edit};
 use model::Revision;
 use model::desired::{ClusterSpec, ResourceSpec};
 use model::stored::ClusterState;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-const PAGE: &str = "Configuration";
+pub(super) const PAGE: &str = "Configuration";
 
-fn bad_request(text: impl Into<String>) -> Problem {
+pub(super) fn bad_request(text: impl Into<String>) -> Problem {
     Problem::new(ProblemKind::BadRequest, text)
 }
 
@@ -110,21 +116,28 @@ pub(super) async fn review_section(
         .get(".revision")
         .and_then(|text| text.parse().ok())
         .ok_or_else(|| bad_request("the form has no revision"))?;
-    let edit = {
+    let reviewed = async {
+        // The fields have the values of that version, so editing the current text would revert other users' changes.
+        let base = base_text(&state, revision).await?;
         let (state, target, fields) = (state.clone(), target.clone(), fields.clone());
-        move || edited_text(&state, &target, &fields, sent.contains_key(".remove"))
+        let edit = move || edited_text(&state, &base, &target, &fields, sent.contains_key(".remove"));
+        let draft = Draft { text: compute::run_short(edit).await??, revision, is_reapplied: false };
+        match rebase_draft(&visitor, draft).await {
+            Ok(draft) => review_page(&visitor, &draft).await,
+            Err(page) => Ok(*page),
+        }
     };
-    let reviewed = async { review_page(&visitor, compute::run_short(edit).await??, revision).await };
     reviewed.await.or_else(|ApiError(problem)| {
         Ok(html(
             status_of(&problem),
-            form::section_form(&visitor.frame(), &target, &fields, state.revision.0, Some(&problem)),
+            form::section_form(&visitor.frame(), &target, &fields, revision, Some(&problem)),
         ))
     })
 }
 
 fn edited_text(
     state: &ClusterState,
+    base: &str,
     target: &Target,
     fields: &[Field],
     removes: bool,
@@ -135,7 +148,7 @@ fn edited_text(
     if target.is_new() && section_exists(state, section) {
         return Err(bad_request(format!("`{name}` already exists; choose another name")));
     }
-    let mut document = Document::parse(&current_text(state)).map_err(bad_request)?;
+    let mut document = Document::parse(base).map_err(bad_request)?;
     if target.is_new() {
         document.set(section, "type", Shape::Text, &target.kind);
     }
@@ -157,6 +170,18 @@ pub(super) async fn text_form(visitor: Visitor) -> Page {
 pub(super) struct TextForm {
     revision: u64,
     text: String,
+    #[serde(default)]
+    then: AfterApply,
+}
+
+/// The choice on the review page of what follows the apply.
+#[derive(Default, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum AfterApply {
+    #[default]
+    Return,
+    Wait,
+    RollBack,
 }
 
 pub(super) async fn review_text(visitor: Visitor, Form(sent): Form<TextForm>) -> Page {
@@ -164,28 +189,88 @@ pub(super) async fn review_text(visitor: Visitor, Form(sent): Form<TextForm>) ->
     // Browsers send every line end as CR LF.
     let has_crlf = visitor.node.state().declaration.contains("\r\n");
     let text = if has_crlf { sent.text } else { sent.text.replace("\r\n", "\n") };
-    review_page(&visitor, text.clone(), sent.revision)
-        .await
-        .or_else(|ApiError(problem)| Ok(rejected_text_page(&visitor, &text, &problem)))
+    Ok(review_draft(&visitor, Draft { text, revision: sent.revision, is_reapplied: false }).await)
 }
 
-/// Shows the editor with a rejected text, so that no edits are lost. The next review uses the current revision.
-fn rejected_text_page(visitor: &Visitor, text: &str, problem: &Problem) -> axum::response::Response {
-    html(
-        status_of(problem),
-        form::text_form(&visitor.frame(), text, visitor.node.state().revision.0, Some(problem)),
-    )
+/// An edited configuration that has not been applied.
+pub(super) struct Draft {
+    pub(super) text: String,
+    /// The revision whose configuration was edited.
+    pub(super) revision: u64,
+    /// The edit was made to an earlier version, and merged into the one at `revision`.
+    pub(super) is_reapplied: bool,
 }
 
-async fn review_page(visitor: &Visitor, text: String, revision: u64) -> Page {
-    let before = current_text(&visitor.node.state());
-    let request = ApplyRequest { text: text.clone(), dry_run: true, if_revision: Some(revision) };
+/// Returns the configuration as of `revision`.
+async fn base_text(state: &Arc<ClusterState>, revision: u64) -> Result<String, Problem> {
+    let version = state.config_version_at(Revision(revision)).ok_or_else(|| {
+        let text = format!(
+            "the cluster has changed since revision {revision}, and the configuration of that time is not retained; \
+             copy your change, and make it again from the Configuration page"
+        );
+        Problem::new(ProblemKind::Conflict, text)
+    })?;
+    version_text(state, version.number).await
+}
+
+/// Merges a draft into the current version. If that fails, returns the editor with the reason.
+async fn rebase_draft(visitor: &Visitor, draft: Draft) -> Result<Draft, Box<Response>> {
+    let state = visitor.node.state();
+    if draft.revision >= state.requested.0 {
+        return Ok(draft);
+    }
+    let merged = async {
+        let (base, edited, current) =
+            (base_text(&state, draft.revision).await?, draft.text.clone(), current_text(&state));
+        compute::run_short(move || (base != current).then(|| merge_edit(&base, &edited, &current))).await
+    };
+    let revision = state.revision.0;
+    match merged.await {
+        Ok(None) => Ok(Draft { revision, ..draft }),
+        Ok(Some(Ok(Merged { text, conflicts }))) if conflicts.is_empty() => {
+            Ok(Draft { text, revision, is_reapplied: true })
+        }
+        Ok(Some(Ok(merged))) => Err(Box::new(html(
+            StatusCode::CONFLICT,
+            form::conflict_form(&visitor.frame(), &merged, revision),
+        ))),
+        // The review reports the syntax error with its position.
+        Ok(Some(Err(_))) => Ok(draft),
+        Err(problem) => Err(Box::new(rejected_text_page(visitor, &draft, &problem))),
+    }
+}
+
+/// Shows the review of a draft, or the editor if the draft is rejected.
+pub(super) async fn review_draft(visitor: &Visitor, draft: Draft) -> Response {
+    let draft = match rebase_draft(visitor, draft).await {
+        Ok(draft) => draft,
+        Err(page) => return *page,
+    };
+    let reviewed = review_page(visitor, &draft).await;
+    reviewed.unwrap_or_else(|ApiError(problem)| rejected_text_page(visitor, &draft, &problem))
+}
+
+/// Shows the editor with a rejected text, so that no edits are lost. The form keeps the draft's revision: with a later
+/// one, the text would revert the changes in between.
+fn rejected_text_page(visitor: &Visitor, draft: &Draft, problem: &Problem) -> Response {
+    html(status_of(problem), form::text_form(&visitor.frame(), &draft.text, draft.revision, Some(problem)))
+}
+
+pub(super) async fn review_page(visitor: &Visitor, draft: &Draft) -> Page {
+    let state = visitor.node.state();
+    let (before, text, can_wait) = (current_text(&state), draft.text.clone(), state.supports_protocol(3));
+    let if_revision = Some(draft.revision);
+    let request = ApplyRequest { text: text.clone(), dry_run: true, if_revision, skip_validation: false };
     let Json(response) =
         applying::apply(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
     let (inputs, frame) = (leader_inputs(&visitor.node).await, visitor.frame());
+    let is_reapplied = draft.is_reapplied;
     let page = move || {
         let (effects, encoded) = (file_effects(inputs, &text), URL_SAFE_NO_PAD.encode(&text));
-        review::page(&frame, &Review { before, after: text, encoded, response, effects })
+        review::page(
+            &frame,
+            &Review { before, after: text, encoded, response, effects, is_reapplied, can_wait },
+        )
     };
     Ok(html(StatusCode::OK, compute::run_short(page).await?))
 }
@@ -218,12 +303,28 @@ pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page 
     let text = URL_SAFE_NO_PAD.decode(&sent.text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let text =
         text.ok_or_else(|| bad_request("the form contains no valid text; reopen the Configuration page"))?;
-    let request = ApplyRequest { text: text.clone(), dry_run: false, if_revision: Some(sent.revision) };
-    match applying::apply(visitor.state(), user, Body(request)).await {
-        Ok(response) => visitor.node.catch_up(Revision(response.revision)).await,
-        Err(ApiError(problem)) => return Ok(rejected_text_page(&visitor, &text, &problem)),
+    let draft = Draft { text: text.clone(), revision: sent.revision, is_reapplied: false };
+    let request = ApplyRequest { text, if_revision: Some(sent.revision), ..ApplyRequest::default() };
+    let response = match applying::apply(visitor.state(), user, Body(request)).await {
+        Ok(Json(response)) => response,
+        Err(ApiError(problem)) if problem.kind == ProblemKind::Conflict => {
+            // The other change may not have reached this node yet.
+            visitor.node.catch_up(Revision(leader_inputs(&visitor.node).await.revision)).await;
+            let mut page = review_draft(&visitor, Draft { is_reapplied: true, ..draft }).await;
+            *page.status_mut() = StatusCode::CONFLICT;
+            return Ok(page);
+        }
+        Err(ApiError(problem)) => return Ok(rejected_text_page(&visitor, &draft, &problem)),
+    };
+    visitor.node.catch_up(Revision(response.revision)).await;
+    if sent.then == AfterApply::Return || !response.changed {
+        return Ok(redirect("/console/configuration"));
     }
-    Ok(redirect("/console/configuration"))
+    let rollback_on_failure = sent.then == AfterApply::RollBack;
+    let request = WaitRequest { revision: Some(response.revision), timeout_ms: None, rollback_on_failure };
+    let Json(result) =
+        wait_for_change(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
+    Ok(html(StatusCode::OK, console::configuration::versions::result_page(&visitor.frame(), &result)))
 }
 
 pub(super) async fn test_notification(visitor: Visitor, name: Path<String>) -> Page {

@@ -1,0 +1,212 @@
+//! Validates the resources that a change would restart, on the nodes that run them, before the change is stored.
+//!
+//! A rejected change never reaches the cluster database, so neither the running resource nor a later failover gets the
+//! wrong parameters. A node validates a temporary resource, which does not disturb the running one.
+
+use super::run_off_thread;
+use crate::http::body::Body;
+use crate::http::caller::Peer;
+use api::Problem;
+use axum::Json;
+use axum::extract::State;
+use declaration::{Diagnostic, ResourceFinding, Severity};
+use execution::config_change::{Candidate, find_candidates};
+use futures::StreamExt as _;
+use model::NodeId;
+use model::desired::{ClusterSpec, ResourceSpec};
+use model::stored::ClusterState;
+use node_runtime::Node;
+use peer_network::paths;
+use resource_api::{Checks, Failure, Instance, Outcome, ResourceId, Verb, Verdict};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The advice after a rejection.
+pub(super) const NEXT_STEP: &str = "correct the file, or repeat the command with --skip-validation";
+
+/// The time that a node has for all its resources. It must leave room for the write within the client's timeout.
+const NODE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The timeout of the request to a node: its own timeout, plus a margin.
+const PEER_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// The maximum number of concurrent validations on a node. Each may run an agent.
+const CONCURRENT_VALIDATIONS_MAX: usize = 4;
+
+/// New configurations of resources, sent to a node that may run them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::http) struct ValidationRequest {
+    resources: Vec<(ResourceId, ResourceSpec)>,
+}
+
+/// The result for one resource.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(in crate::http) enum Validation {
+    /// The configuration is valid, or the resource is not running on the node.
+    Accepted,
+    /// The resource type rejects the new configuration.
+    Rejected(String),
+    /// There is no result, for this reason.
+    Unknown(String),
+}
+
+/// Returns an error or warning for each changed resource that a node that runs it does not accept.
+pub(super) async fn validate_change(
+    node: &Arc<Node>,
+    state: &Arc<ClusterState>,
+    spec: &ClusterSpec,
+    text: &str,
+) -> Result<Vec<Diagnostic>, Problem> {
+    let (before, after) = (state.spec.clone(), spec.clone());
+    let candidates = run_off_thread(move || find_candidates(&before, &after)).await?;
+    let mut by_owner: BTreeMap<NodeId, Vec<&Candidate>> = BTreeMap::new();
+    for candidate in &candidates {
+        let owners =
+            state.groups.get(&candidate.id.group).into_iter().flat_map(|record| record.copies.keys());
+        for owner in owners.filter(|owner| node.id() == Some(**owner) || node.is_up(**owner)) {
+            by_owner.entry(*owner).or_default().push(candidate);
+        }
+    }
+    let requests = by_owner.iter().map(|(owner, candidates)| validate_on(node, *owner, candidates));
+    let findings: Vec<_> = futures::future::join_all(requests).await.into_iter().flatten().collect();
+    if findings.is_empty() {
+        return Ok(Vec::new());
+    }
+    let text = text.to_owned();
+    run_off_thread(move || declaration::locate_findings(&text, findings)).await
+}
+
+async fn validate_on(node: &Node, owner: NodeId, candidates: &[&Candidate]) -> Vec<ResourceFinding> {
+    let resources =
+        candidates.iter().map(|candidate| (candidate.id.clone(), candidate.spec.clone())).collect();
+    let request = ValidationRequest { resources };
+    let results = match node.id() == Some(owner) {
+        true => Ok(validate_locally(node, request).await),
+        false => node.call_json(owner, paths::VALIDATE_CHANGE, &request, PEER_TIMEOUT).await,
+    };
+    let results = results.unwrap_or_else(|error| {
+        let reason = format!("the node did not respond, or runs an older version ({error})");
+        vec![Validation::Unknown(reason); candidates.len()]
+    });
+    let owner = node.members.name(owner);
+    candidates
+        .iter()
+        .zip(results)
+        .filter_map(|(candidate, result)| to_finding(candidate, &owner, result))
+        .collect()
+}
+
+fn to_finding(candidate: &Candidate, owner: &str, result: Validation) -> Option<ResourceFinding> {
+    let id = candidate.id.clone();
+    let (severity, message) = match result {
+        Validation::Accepted => return None,
+        Validation::Rejected(reason) if candidate.is_conclusive => {
+            (Severity::Error, format!("{id} would not start on {owner} with the new configuration: {reason}"))
+        }
+        Validation::Rejected(reason) => (
+            Severity::Warning,
+            format!("{id} starts on {owner} only if the other changed resources resolve this: {reason}"),
+        ),
+        Validation::Unknown(reason) => {
+            (Severity::Warning, format!("{id} could not be validated on {owner}: {reason}"))
+        }
+    };
+    Some(ResourceFinding { id, severity, message })
+}
+
+/// Validates resources for another node. The results are in the order of the request.
+pub(in crate::http) async fn handle_validation(
+    State(node): State<Arc<Node>>,
+    _: Peer,
+    Body(request): Body<ValidationRequest>,
+) -> Json<Vec<Validation>> {
+    Json(validate_locally(&node, request).await)
+}
+
+async fn validate_locally(node: &Node, request: ValidationRequest) -> Vec<Validation> {
+    let (deadline, report) = (Instant::now() + NODE_TIMEOUT, node.running.report(0));
+    let validations = request.resources.into_iter().map(|(id, spec)| {
+        let reported =
+            report.as_ref().and_then(|report| report.groups.get(&id.group)?.resources.get(&id.resource));
+        let is_running = reported.is_some_and(|resource| resource.state.is_serving());
+        async move {
+            if is_running {
+                validate_resource(node, &id, &spec, deadline).await
+            } else {
+                Validation::Accepted
+            }
+        }
+    });
+    let validations: Vec<_> = validations.collect();
+    futures::stream::iter(validations).buffered(CONCURRENT_VALIDATIONS_MAX).collect().await
+}
+
+async fn validate_resource(
+    node: &Node,
+    id: &ResourceId,
+    spec: &ResourceSpec,
+    deadline: Instant,
+) -> Validation {
+    let outcome = call_validate(node, id, spec, deadline).await;
+    match outcome.verdict {
+        Verdict::Failed { failure: Failure::Unimplemented } => return Validation::Accepted,
+        Verdict::Failed { failure: Failure::TimedOut | Failure::Cancelled | Failure::NotLoadable } => {
+            return Validation::Unknown(outcome.to_string());
+        }
+        Verdict::Failed { .. } => {}
+        Verdict::Done | Verdict::Running { .. } | Verdict::NotRunning => return Validation::Accepted,
+    }
+    // Some agents fail every validation while their service runs, for example because its port is in use.
+    let state = node.state();
+    let resources = state.spec.group(&id.group).map_or(&[][..], |group| &group.resources[..]);
+    let current = resources.iter().find(|current| current.name == id.resource && current.kind == spec.kind);
+    let is_agent = spec.kind.as_str().starts_with("ocf:") || state.spec.library(&spec.kind).is_some();
+    if let Some(current) = current
+        && is_agent
+        && call_validate(node, id, current, deadline).await.verdict == outcome.verdict
+    {
+        return Validation::Unknown(format!("the current configuration fails validation too: {outcome}"));
+    }
+    Validation::Rejected(outcome.to_string())
+}
+
+/// Validates `spec` as a temporary resource in the group of `id`.
+async fn call_validate(node: &Node, id: &ResourceId, spec: &ResourceSpec, deadline: Instant) -> Outcome {
+    let timeout = deadline.saturating_duration_since(Instant::now());
+    if timeout.is_zero() {
+        return Outcome::failed(Failure::TimedOut, "the time for all changed resources was used up");
+    }
+    let name = format!("validate-{:016x}", u64::from_ne_bytes(node_data::clock::random()));
+    let resource = name.parse().expect("a word and hexadecimal digits form a resource name");
+    let temporary = TemporaryResource { node, id: ResourceId { group: id.group.clone(), resource } };
+    node.monitors.open(Instance {
+        id: temporary.id.clone(),
+        kind: spec.kind.clone(),
+        parameters: spec.parameters.clone(),
+        checks: Checks::default(),
+        // Otherwise validating a systemd unit would install its drop-in.
+        reserved: false,
+    });
+    let arguments = BTreeMap::from([(Verb::CANDIDATE_ARGUMENT.to_owned(), "true".to_owned())]);
+    node.monitors.call(&temporary.id, Verb::Validate, timeout, arguments).await
+}
+
+/// Closes a resource when dropped, which also happens if the client disconnects.
+struct TemporaryResource<'n> {
+    node: &'n Node,
+    id: ResourceId,
+}
+
+impl Drop for TemporaryResource<'_> {
+    fn drop(&mut self) {
+        self.node.monitors.close(&self.id);
+        if let Some(parent) = self.node.monitors.resources_cgroup() {
+            // An agent ran in this cgroup. Other types create none, and the kernel keeps one that has processes.
+            let _ = std::fs::remove_dir(parent.join(self.id.file_name()));
+        }
+    }
+}
