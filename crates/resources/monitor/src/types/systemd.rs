@@ -3,19 +3,19 @@
 //! * [`mod@unit`] validates unit names and maps unit states to resource states.
 //! * [`bus`] is the client for systemd's private socket, which works without a message bus.
 //! * [`service`] turns verbs into jobs and waits for their completion.
+//! * [`shutdown_order`] keeps systemd from stopping a unit before the cluster has moved it.
 //!
 //! [`permission`] ensures that only the cluster can start a unit that it manages. `validate` reports a socket-activated
 //! unit but does not reject it: the socket has no effect on a node where the unit may not run. systemd itself restarts
 //! a unit with `Restart=`, but that still counts as a resource failure, and `activating (auto-restart)` counts as not
-//! running.
+//! running. A restart that was requested, as with `systemctl restart`, is not a failure.
 //!
-//! Unlike Pacemaker, this module deliberately writes no drop-in that orders units before the daemon at shutdown; add
-//! `Before=steadfast.service` to the unit for that. Processes that a unit is configured to leave behind
-//! (`KillMode=process`) are not killed.
+//! Processes that a unit is configured to leave behind (`KillMode=process`) are not killed.
 
 mod bus;
 mod permission;
 mod service;
+mod shutdown_order;
 mod unit;
 
 use super::params;

@@ -6,8 +6,8 @@
 //!
 //! Like `systemctl` when run as root, the client uses systemd's private peer-to-peer socket. That works on a host
 //! without a message bus, before the bus is up, and while it restarts. General-purpose clients reject the messages on
-//! this socket, because they carry a sender that only a bus could vouch for, and a monitor needs only six calls and
-//! four signals.
+//! this socket, because they carry a sender that only a bus could vouch for, and a monitor needs only a few calls
+//! and signals.
 //!
 //! One connection serves all units of a monitor. One task reads from it and routes each response to its caller and each
 //! signal to the listeners of that unit, so that a thousand units do not wake each other. When systemd is re-executed,
@@ -17,6 +17,7 @@ mod handshake;
 mod message;
 mod wire;
 
+use super::unit::UnitState;
 use message::{FIXED_HEADER_BYTES, Kind, Message};
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -267,6 +268,22 @@ impl Connection {
         let args = [Arg::Text(interface), Arg::Text(property)];
         let value = self.call(path, PROPERTIES, "Get", &args).await?.pop();
         value.and_then(T::from).ok_or_else(|| BusError::UnexpectedResponse(property.to_owned()))
+    }
+
+    /// Reads the state of a unit and its pending job. Separate reads could straddle the end of the job.
+    pub(super) async fn unit_state(&self, unit: &str) -> Result<UnitState, BusError> {
+        const METHOD: &str = "ListUnitsByNames";
+        let unexpected = || BusError::UnexpectedResponse(METHOD.to_owned());
+        let response = self.call(MANAGER, INTERFACE, METHOD, &[Arg::List(unit)]).await?;
+        let [Value::Array(units)] = response.as_slice() else { return Err(unexpected()) };
+        let [Value::Struct(fields)] = units.as_slice() else { return Err(unexpected()) };
+        // Name, description, load state, active state, substate, followed unit, path, job ID, job type, job path.
+        let text = |index: usize| match fields.get(index) {
+            Some(Value::Text(_, text)) => Ok(text.clone()),
+            _ => Err(unexpected()),
+        };
+        let (load, active, sub, job) = (text(2)?, text(3)?, text(4)?, text(8)?);
+        Ok(UnitState { unit: unit.to_owned(), load, active, sub, job, ..UnitState::default() })
     }
 
     /// Returns systemd's unit search path, in order of precedence.

@@ -82,16 +82,23 @@ impl StartPermission {
     }
 
     /// Writes the drop-in that requires the permission and puts the unit into its slice. `dirs` is systemd's unit
-    /// search path, and `triggers` are the units that activate this one. Returns whether systemd must be reloaded.
-    pub(super) fn install_drop_in(&self, dirs: &[String], triggers: &[String]) -> io::Result<bool> {
+    /// search path, `triggers` are the units that activate this one, and `after` those that it is ordered after.
+    /// Returns whether systemd must be reloaded.
+    pub(super) fn install_drop_in(
+        &self,
+        dirs: &[String],
+        triggers: &[String],
+        after: &[String],
+    ) -> io::Result<bool> {
         let path = self.drop_in_path(dirs);
         // A socket that systemd opened belongs to systemd's cgroup, so a gate on the unit would not cover it.
         let has_gate = self.unit.ends_with(".service") && !is_socket_activated(triggers);
         let slice = if has_gate { format!("[Service]\nSlice={}\n", self.slice) } else { String::new() };
+        let order = super::shutdown_order::drop_in_line(after);
         let text = format!(
             "# Steadfast runs this unit on one node of its cluster, and lets nobody else start it: see `steadfast status`.\n\
              # This file goes when the cluster's file does not name the unit any more.\n\
-             [Unit]\nConditionPathExists={}\n{slice}",
+             [Unit]\nConditionPathExists={}\n{order}{slice}",
             self.condition_file().display()
         );
         if fs::read_to_string(&path).is_ok_and(|known| known == text) {

@@ -9,6 +9,7 @@
 
 use super::bus::{Arg, Bus, BusError, Connection, Property, Signal};
 use super::permission::StartPermission;
+use super::shutdown_order;
 use super::unit::{self, UnitState};
 use crate::kind::{Future, Request, Resource, unimplemented};
 use resource_api::{Failure, Outcome, Verb};
@@ -17,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const UNIT: &str = "org.freedesktop.systemd1.Unit";
 const SERVICE: &str = "org.freedesktop.systemd1.Service";
@@ -28,6 +29,8 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 const DEADLINE_MARGIN: Duration = Duration::from_millis(200);
 /// Interval at which `terminate` repeats SIGKILL.
 const KILL_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// A requested restart that takes longer is a failure. The unit's own timeouts normally end it earlier.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The resource of one unit.
 pub(super) struct Service {
@@ -86,12 +89,10 @@ impl Service {
         let (bus, path) = (&watch.connection, &watch.path);
         let dirs = bus.unit_dirs().await.map_err(refused)?;
         let triggers: Vec<String> = bus.get_property(path, UNIT, "TriggeredBy").await.map_err(refused)?;
-        match granted.and_then(|()| permission.install_drop_in(&dirs, &triggers)) {
+        let after: Vec<String> = bus.get_property(path, UNIT, "After").await.map_err(refused)?;
+        match granted.and_then(|()| permission.install_drop_in(&dirs, &triggers, &after)) {
             Ok(is_changed) => {
-                // An earlier attempt may have written the drop-in, and failed to reload.
-                if is_changed || bus.get_property(path, UNIT, "NeedDaemonReload").await.map_err(refused)? {
-                    bus.call_manager("Reload", &[]).await.map_err(refused)?;
-                }
+                self.load_drop_in(&watch, is_changed).await.map_err(refused)?;
                 let cgroup: String =
                     watch.optional_property(SERVICE, "ControlGroup").await.map_err(refused)?;
                 if let Err(error) = permission.write_note(&triggers, &cgroup) {
@@ -112,6 +113,31 @@ impl Service {
             }
         }
         self.is_required.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Makes systemd load the drop-in, and activates the target that orders the unit at shutdown.
+    async fn load_drop_in(&self, watch: &UnitWatch, is_changed: bool) -> Result<(), BusError> {
+        let bus = &watch.connection;
+        let target = shutdown_order::install_target();
+        // An earlier attempt may have written the drop-in, and failed to reload.
+        if is_changed
+            || matches!(target, Ok(true))
+            || bus.get_property(&watch.path, UNIT, "NeedDaemonReload").await?
+        {
+            bus.call_manager("Reload", &[]).await?;
+        }
+        let problem = match (target, shutdown_order::start_target(bus).await) {
+            (_, Ok(())) => return Ok(()),
+            (_, Err(error @ BusError::Disconnected(_))) => return Err(error),
+            (Err(error), _) => error.to_string(),
+            (_, Err(error)) => error.to_string(),
+        };
+        tracing::warn!(
+            unit = self.unit,
+            problem,
+            "at shutdown, systemd may stop the unit before it has moved"
+        );
         Ok(())
     }
 
@@ -159,11 +185,8 @@ impl Service {
     }
 
     async fn read_state(&self, watch: &UnitWatch) -> Result<UnitState, UnitError> {
-        let text = |property| watch.connection.get_property::<String>(&watch.path, UNIT, property);
         let state = async {
-            let (load, active, sub) =
-                (text("LoadState").await?, text("ActiveState").await?, text("SubState").await?);
-            let mut state = UnitState { unit: self.unit.clone(), load, active, sub, ..UnitState::default() };
+            let mut state = watch.connection.unit_state(&self.unit).await?;
             if !state.is_running() {
                 // Target units have neither property.
                 let interface = unit::type_interface(&self.unit);
@@ -181,7 +204,7 @@ impl Service {
         }
         match verb {
             Verb::Validate => self.validate().await,
-            Verb::Probe => Ok(self.wait_until_settled(&mut self.watch_unit().await?).await?.probe_outcome()),
+            Verb::Probe => self.probe().await,
             Verb::Online => self.online().await,
             Verb::Offline => self.offline().await,
             Verb::Terminate => self.terminate().await,
@@ -223,6 +246,16 @@ impl Service {
             }
             watch.next_signal().await?;
         }
+    }
+
+    async fn probe(&self) -> Result<Outcome, UnitError> {
+        let mut watch = self.watch_unit().await?;
+        // Only a watched unit is known to have been running before its start job.
+        let is_watched = self.cached_state.lock().unwrap_or_else(PoisonError::into_inner).is_some();
+        if is_watched && self.read_state(&watch).await?.is_restarting() {
+            return Ok(Outcome::running());
+        }
+        Ok(self.wait_until_settled(&mut watch).await?.probe_outcome())
     }
 
     async fn validate(&self) -> Result<Outcome, UnitError> {
@@ -335,8 +368,7 @@ impl Service {
             }
             // Request the stop first, so that systemd does not restart the killed unit. `KillUnit` fails if there is
             // nothing to kill; the state is then checked again.
-            let stop = watch.connection.call_manager_for_path("StopUnit", &job_args(&self.unit)).await;
-            stop.map_err(|error| self.classify_error(error))?;
+            self.enqueue_job(&watch, "StopUnit").await.map_err(|error| self.classify_error(error))?;
             let _ = watch
                 .connection
                 .call_manager("KillUnit", &[Arg::Text(&self.unit), Arg::Text("all"), Arg::Number(9)])
@@ -347,10 +379,19 @@ impl Service {
         }
     }
 
+    /// Enqueues a job, and returns its object path.
+    async fn enqueue_job(&self, watch: &UnitWatch, method: &str) -> Result<String, BusError> {
+        let job = watch.connection.call_manager_for_path(method, &job_args(&self.unit)).await?;
+        if method == "StopUnit" {
+            let before: Vec<String> = watch.optional_property(UNIT, "Before").await?;
+            shutdown_order::unblock_stop(&watch.connection, &self.unit, &before).await?;
+        }
+        Ok(job)
+    }
+
     /// Enqueues a job, waits for it to finish, and returns its result.
     async fn run_job(&self, watch: &mut UnitWatch, method: &str) -> Result<String, UnitError> {
-        let job = watch.connection.call_manager_for_path(method, &job_args(&self.unit)).await;
-        let job = job.map_err(|error| self.classify_error(error))?;
+        let job = self.enqueue_job(watch, method).await.map_err(|error| self.classify_error(error))?;
         loop {
             if let Signal::JobFinished(finished, result) = watch.next_signal().await?
                 && finished == job
@@ -360,17 +401,32 @@ impl Service {
         }
     }
 
-    /// Watches the unit until it stops running, and returns its state.
+    /// Watches the unit until it stops running other than for a requested restart, and returns its state.
     async fn wait_for_failure(&self) -> Result<Outcome, UnitError> {
         let mut watch = self.watch_unit().await?;
         let cached = CachedStateGuard(self);
+        let (mut known_restarts, mut deadline) = (None, None);
         loop {
-            let now = self.read_state(&watch).await?.health_outcome();
-            if !now.is_success() {
-                return Ok(now);
+            let state = self.read_state(&watch).await?;
+            // `Restart=` enqueues the same job as `systemctl restart`, but also increments this counter.
+            let restarts = watch.optional_property::<i32>(SERVICE, "NRestarts").await;
+            let restarts = restarts.map_err(|error| self.classify_error(error))?;
+            if state.is_running() {
+                (known_restarts, deadline) = (Some(restarts), None);
+                cached.set(Outcome::running());
+                watch.next_signal().await?;
+                continue;
             }
-            cached.set(now);
-            watch.next_signal().await?;
+            if !state.is_restarting() || known_restarts.is_some_and(|known| restarts > known) {
+                return Ok(state.health_outcome());
+            }
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + RESTART_TIMEOUT);
+            let Ok(signal) = timeout_at(deadline, watch.next_signal()).await else {
+                let limit = model::HumanDuration(RESTART_TIMEOUT);
+                let why = format!("the restart did not finish within {limit}: {}", state.describe());
+                return Ok(Outcome::failed(Failure::TimedOut, why));
+            };
+            signal?;
         }
     }
 
@@ -378,7 +434,11 @@ impl Service {
         let cached = self.cached_state.lock().unwrap_or_else(PoisonError::into_inner).clone();
         match cached {
             Some(cached) if verb == Verb::LooksAlive => Ok(cached),
-            _ => Ok(self.read_state(&self.watch_unit().await?).await?.health_outcome()),
+            _ => {
+                let state = self.read_state(&self.watch_unit().await?).await?;
+                // `wait_for_failure` reports a restart that fails or takes too long.
+                Ok(if state.is_restarting() { Outcome::running() } else { state.health_outcome() })
+            }
         }
     }
 }

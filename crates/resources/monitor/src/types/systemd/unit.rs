@@ -52,6 +52,8 @@ pub(super) struct UnitState {
     pub(super) load: String,
     pub(super) active: String,
     pub(super) sub: String,
+    /// The type of the pending job, such as `stop` or `restart`; empty if there is none.
+    pub(super) job: String,
     /// The `Result` property: the cause of the failure, or `success`.
     pub(super) result: String,
     /// The exit code or signal of its main process.
@@ -72,9 +74,16 @@ impl UnitState {
             && matches!(self.active.as_str(), "activating" | "deactivating" | "maintenance")
     }
 
-    /// Whether the unit is stopped and will not restart by itself.
+    /// Whether the unit is down because of a restart job, which becomes a start job once the unit has stopped.
+    pub(super) fn is_restarting(&self) -> bool {
+        !self.is_running()
+            && !self.sub.starts_with("auto-restart")
+            && matches!(self.job.as_str(), "restart" | "start")
+    }
+
+    /// Whether the unit is stopped and will not restart by itself or because of a pending job.
     pub(super) fn is_stopped(&self) -> bool {
-        !self.is_running() && matches!(self.active.as_str(), "inactive" | "failed")
+        !self.is_restarting() && matches!(self.active.as_str(), "inactive" | "failed")
     }
 
     /// Returns a failure if the unit file is missing, masked or invalid.
@@ -190,6 +199,15 @@ mod tests {
         assert!(parts.iter().all(|part| pulled.contains(part)), "{pulled}");
     }
 
+    /// A stop that ignored the job would report success, and systemd would then start the unit.
+    #[test]
+    fn unit_with_a_pending_start_job_is_not_stopped() {
+        let stopped = UnitState { active: "inactive".to_owned(), ..UnitState::default() };
+        assert!(stopped.is_stopped() && !stopped.is_restarting());
+        let queued = UnitState { job: "start".to_owned(), ..stopped };
+        assert!(!queued.is_stopped() && queued.is_restarting());
+    }
+
     #[test]
     fn auto_restarting_unit_is_not_running_and_reports_cause() {
         let state = UnitState {
@@ -197,10 +215,12 @@ mod tests {
             load: "loaded".to_owned(),
             active: "activating".to_owned(),
             sub: "auto-restart".to_owned(),
+            job: "restart".to_owned(),
             result: "signal".to_owned(),
             status: 9,
         };
         assert!(!state.is_transitioning() && !state.is_stopped() && !state.health_outcome().is_success());
+        assert!(!state.is_restarting(), "`Restart=` follows a failure");
         let text = state.health_outcome().text;
         assert!(["signal 9", "Restart=", "journalctl"].iter().all(|part| text.contains(part)), "{text}");
         let failed = UnitState { active: "failed".to_owned(), ..state };

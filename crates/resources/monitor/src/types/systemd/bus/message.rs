@@ -49,9 +49,10 @@ pub(super) fn encode_call(
     let mut body = Writer::default();
     let mut signature = String::new();
     for arg in args {
-        signature.push(match arg {
-            Arg::Text(_) => 's',
-            Arg::Number(_) => 'i',
+        signature.push_str(match arg {
+            Arg::Text(_) => "s",
+            Arg::List(_) => "as",
+            Arg::Number(_) => "i",
         });
         body.arg(*arg);
     }

@@ -25,6 +25,8 @@ pub(in super::super) enum Value {
     Flag(bool),
     /// An array. Its elements have one type.
     Array(Vec<Value>),
+    /// The fields of a struct.
+    Struct(Vec<Value>),
     /// A well-formed value of any other type.
     Other,
 }
@@ -34,6 +36,8 @@ pub(in super::super) enum Value {
 pub(in super::super) enum Arg<'a> {
     /// `s`.
     Text(&'a str),
+    /// `as`, with one element.
+    List(&'a str),
     /// `i`.
     Number(i32),
 }
@@ -71,6 +75,11 @@ impl Writer {
     pub(super) fn arg(&mut self, arg: Arg<'_>) {
         match arg {
             Arg::Text(text) => self.text(text),
+            Arg::List(text) => {
+                // The element consists of its length, its bytes and a terminator.
+                self.u32(length(text.as_bytes()).saturating_add(5));
+                self.text(text);
+            }
             Arg::Number(number) => self.u32(number.cast_unsigned()),
         }
     }
@@ -205,12 +214,13 @@ impl<'a> Reader<'a> {
             _ => {
                 self.align(8)?;
                 let mut inner = rest.get(..rest.len().saturating_sub(1)).unwrap_or_default();
+                let mut fields = Vec::new();
                 while !inner.is_empty() {
                     let (single_type, rest) = split_signature(inner, 0)?;
-                    self.value(single_type, depth + 1)?;
+                    fields.push(self.value(single_type, depth + 1)?);
                     inner = rest;
                 }
-                Value::Other
+                if *first == b'(' { Value::Struct(fields) } else { Value::Other }
             }
         })
     }
