@@ -40,6 +40,10 @@ pub const QUORUM_FORCE: &str = "/v1/quorum/force";
 pub const TIEBREAKER: &str = "/v1/quorum/third-vote";
 /// POST [`crate::MaintenanceRequest`]: [`crate::Changed`].
 pub const MAINTENANCE: &str = "/v1/maintenance";
+/// POST: [`crate::Changed`].
+pub const CLUSTER_STOP: &str = "/v1/cluster/stop";
+/// POST: [`crate::Changed`].
+pub const CLUSTER_START: &str = "/v1/cluster/start";
 /// GET with [`crate::EventQuery`]: [`crate::Events`].
 pub const EVENTS: &str = "/v1/events";
 /// GET with [`crate::EventQuery`]: server-sent events, one [`model::stored::EventRecord`] each.

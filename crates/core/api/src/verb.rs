@@ -20,6 +20,10 @@ pub enum Verb {
     MaintenanceOn,
     /// `steadfast maintenance off`.
     MaintenanceOff,
+    /// `steadfast cluster stop`.
+    ClusterStop,
+    /// `steadfast cluster start`.
+    ClusterStart,
     /// `steadfast resource clear`.
     Clear,
     /// `steadfast resource restart`.
@@ -119,7 +123,7 @@ impl Verb {
 }
 
 /// All verbs, in the order of [`Verb`].
-pub static VERBS: [VerbEntry; 26] = [
+pub static VERBS: [VerbEntry; 28] = [
     VerbEntry {
         verb: Verb::Move,
         role: Role::Operator,
@@ -167,6 +171,23 @@ pub static VERBS: [VerbEntry; 26] = [
         title: "End maintenance of {subject}",
         meaning: "Its resources are started, stopped and moved according to their policies again.",
         command: "maintenance off {subject}",
+    },
+    VerbEntry {
+        verb: Verb::ClusterStop,
+        role: Role::Operator,
+        subject: SubjectKind::Nothing,
+        title: "Stop the cluster",
+        meaning: "All groups are stopped in dependency order. They stay offline, even after a reboot, until the \
+                  cluster is started.",
+        command: "cluster stop",
+    },
+    VerbEntry {
+        verb: Verb::ClusterStart,
+        role: Role::Operator,
+        subject: SubjectKind::Nothing,
+        title: "Start the cluster",
+        meaning: "All groups are started, except those that were taken offline individually.",
+        command: "cluster start",
     },
     VerbEntry {
         verb: Verb::Clear,

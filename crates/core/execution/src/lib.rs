@@ -34,6 +34,7 @@ pub mod overview;
 pub mod protection;
 pub mod replicas;
 pub mod runner;
+pub mod shutdown;
 pub mod takeover_wait;
 
 pub use executor::{Dispatch, Executor, RequestKey};

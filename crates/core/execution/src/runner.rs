@@ -431,6 +431,13 @@ impl Runner {
         self.report_number += 1;
     }
 
+    /// Whether a resource is being stopped gracefully or demoted. Each such call has the resource's stop timeout.
+    #[must_use]
+    pub fn is_stopping(&self) -> bool {
+        let mut resources = self.groups.values().flat_map(|local| local.resources.values());
+        resources.any(|resource| matches!(resource.call, Some((_, Verb::Offline | Verb::Demote))))
+    }
+
     /// Whether no group is open on this node.
     #[must_use]
     pub fn is_all_closed(&self) -> bool {

@@ -193,6 +193,13 @@ fn replica_commands_and_records_round_trip() {
     check_samples("cluster-state-with-replicas", &[samples::replication::cluster_state()]);
 }
 
+#[test]
+fn cluster_stop_round_trips() {
+    let command = model::stored::Command::SetStopped { stopped: true };
+    assert_eq!(command.since_version(), 3);
+    check_samples("cluster-stop-command", &[command]);
+}
+
 /// `incarnations.json` lists the incarnations that have used a data directory.
 #[test]
 fn incarnation_list_round_trips() {

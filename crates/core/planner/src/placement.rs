@@ -197,7 +197,7 @@ fn predetermined_choice(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<Choice>
 /// The reason why a group must be offline regardless of the placement of other groups.
 fn offline_reason(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<PlacementReason> {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
-    if group.view.wanted_offline {
+    if problem.is_wanted_offline(ix) {
         return Some(PlacementReason::WantedOffline);
     }
     let is_exhausted = || {

@@ -28,6 +28,8 @@ use std::collections::BTreeMap;
 pub(crate) struct Problem<'a> {
     pub(crate) now: Now,
     pub(crate) maintenance: bool,
+    /// An administrator has stopped the cluster.
+    pub(crate) stopped: bool,
     pub(crate) nodes: IndexVec<NodeIx, Node<'a>>,
     pub(crate) groups: IndexVec<GroupIx, Group<'a>>,
     /// The names of the capacity measures that groups use. A measure is identified by its index here.
@@ -51,6 +53,11 @@ pub(crate) struct Node<'a> {
 }
 
 impl Problem<'_> {
+    /// Whether an administrator has taken the group offline, or stopped the cluster.
+    pub(crate) fn is_wanted_offline(&self, group: GroupIx) -> bool {
+        self.stopped || self.groups[group].view.wanted_offline
+    }
+
     /// The index of the named node.
     pub(crate) fn node_index(&self, name: &model::NodeName) -> Option<NodeIx> {
         // A linear search suffices: a cluster has tens of nodes, and the few callers look up each name once.

@@ -22,6 +22,9 @@ pub struct View {
     /// The state of each group. A configured group that is missing here runs nowhere and should be started.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<GroupName, GroupView>,
+    /// An administrator has stopped the cluster, so every group is to be offline.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
     /// The cluster still runs the protocol of its oldest members, so defaults changed by a later protocol do not apply.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub old_defaults: bool,
@@ -34,6 +37,14 @@ pub struct View {
     /// The conditions that a failover would meet. Only hypotheses read them.
     #[serde(default, skip_serializing_if = "FailoverConditions::is_unknown")]
     pub conditions: FailoverConditions,
+}
+
+impl View {
+    /// Whether an administrator has taken the group offline, or stopped the cluster.
+    #[must_use]
+    pub fn is_wanted_offline(&self, group: &GroupName) -> bool {
+        self.stopped || self.groups.get(group).is_some_and(|known| known.wanted_offline)
+    }
 }
 
 /// A point in time, with its date, weekday and hour in the cluster's local time.

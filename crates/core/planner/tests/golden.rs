@@ -87,6 +87,7 @@ fn sample() -> View {
         added: BTreeMap::new(),
     };
     View {
+        stopped: false,
         only_voter: None,
         conditions: Default::default(),
         now: Now::at(1_795_348_800_000, 3_600),

@@ -194,6 +194,7 @@ fn apply_command(state: &mut ClusterState, ctx: CommandContext, command: &Comman
         Command::SetGroup { group, change } => desired_state::set_group(state, &ctx, group, change),
         Command::SetNodeIntent { node, intent } => desired_state::set_intent(state, &ctx, node, *intent),
         Command::SetMaintenance { on } => Ok(desired_state::set_maintenance(state, &ctx, *on)),
+        Command::SetStopped { stopped } => Ok(desired_state::set_stopped(state, &ctx, *stopped)),
         Command::ReportMeans { node, means } => members::report_capabilities(state, *node, means),
         Command::SettleProfile { profile } => Ok(configure::settle_profile(state, *profile)),
         Command::CreateCredential { name, kind, role, expires } => {

@@ -6,6 +6,7 @@ pub(crate) mod baseline;
 pub(crate) mod bundle;
 pub(crate) mod check;
 pub(crate) mod cluster;
+mod cluster_stop;
 pub(crate) mod completion;
 pub(crate) mod component;
 pub(crate) mod config;
@@ -41,6 +42,7 @@ pub(crate) mod token;
 pub(crate) mod types;
 mod waiting;
 mod watch;
+mod working_dir;
 
 use crate::args::Command;
 use crate::context::Context;
@@ -52,6 +54,7 @@ use std::time::Duration;
 
 /// Runs a parsed command.
 pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    working_dir::check_command(&command, context).await?;
     match command {
         Command::Init(args) => init::run(args, context).await,
         Command::Join(args) => join::run(args, context).await,

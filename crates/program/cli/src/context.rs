@@ -52,6 +52,11 @@ impl<'a> Context<'a> {
         Ok(resolve_target(self.global, &settings::process_env)?.client()?.if_revision(self.if_revision()))
     }
 
+    /// Whether the settings select the daemon on this machine.
+    pub(crate) fn is_local(&self) -> bool {
+        matches!(resolve_target(self.global, &settings::process_env), Ok(Target::Socket(_)))
+    }
+
     /// The value of `--if-revision`.
     pub(crate) fn if_revision(&self) -> Option<u64> {
         self.global.if_revision

@@ -48,6 +48,8 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
             (edit_button(frame, "group", ["", ""], "Add a group"))
             (edit_button(frame, "cluster", ["", ""], "Cluster settings"))
             (frame.button(Verb::MaintenanceOn, "", "Begin maintenance"))
+            @if snapshot.status.stopped { (frame.button(Verb::ClusterStart, "", "Start the cluster")) }
+            @else { (frame.button(Verb::ClusterStop, "", "Stop the cluster")) }
             a href="/console/configuration/text" { "Edit as text" }
             a href="/console/configuration/versions" { "Versions" }
         }

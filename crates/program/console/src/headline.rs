@@ -140,6 +140,7 @@ fn forecast_summary(snapshot: &Snapshot) -> String {
     let losses: Vec<String> = down_by_node.into_iter().map(clause).collect();
     match losses.as_slice() {
         _ if groups.is_empty() => String::new(),
+        _ if snapshot.status.stopped => "The cluster is stopped.".to_owned(),
         _ if nodes.len() == 1 => "There is no other node that could take over.".to_owned(),
         _ if snapshot.in_maintenance => "Maintenance mode is on: no group would be taken over.".to_owned(),
         _ if quorum.votes > 1 && quorum.present == quorum.needed => {

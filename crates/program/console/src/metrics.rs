@@ -105,7 +105,7 @@ fn add_groups(out: &mut Exposition<'_>, status: &Status, state: &ClusterState) {
     status.groups.iter().for_each(|group| out.states(("group", &group.name), GroupState::ALL, group.state));
     out.gauge("group_wanted_online", "0 if a group was stopped on request.");
     for group in &state.spec.groups {
-        let is_desired_online = state.groups.get(&group.name).is_none_or(|record| !record.wanted_offline);
+        let is_desired_online = !state.is_wanted_offline(&group.name);
         out.sample(&[("group", group.name.as_str())], u8::from(is_desired_online));
     }
     out.gauge("group_failures", "Recent failures of a group's resources that are not cleared.");

@@ -18,6 +18,15 @@ pub(crate) fn notices(frame: &Frame, snapshot: &Snapshot) -> Markup {
     if let Some(next) = &status.standing.next {
         all.push(notice(Mark::Bad, &status.standing.text, &format!("Next: {next}"), &html! {}));
     }
+    if status.stopped {
+        let start = frame.button(Verb::ClusterStart, "", "Start the cluster");
+        all.push(notice(
+            Mark::Warning,
+            "The cluster is stopped",
+            "No group is started, even after a reboot.",
+            &start,
+        ));
+    }
     if snapshot.in_maintenance {
         let end = frame.button(Verb::MaintenanceOff, "", "End maintenance");
         all.push(notice(

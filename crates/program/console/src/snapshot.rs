@@ -62,7 +62,7 @@ impl Snapshot {
     }
 
     pub(crate) fn is_wanted_offline(&self, group: &GroupStatus) -> bool {
-        self.group_view(group).is_some_and(|view| view.wanted_offline)
+        self.status.stopped || self.group_view(group).is_some_and(|view| view.wanted_offline)
     }
 
     /// Returns the instance of a group that a lost node still owns.

@@ -68,9 +68,12 @@ pub enum StartError {
     Runtime(#[from] std::io::Error),
 }
 
-/// The timeout of a graceful shutdown. Acknowledged writes are always on disk, so exiting after the timeout loses no
-/// data; a service manager would kill the process in the same way.
+/// How long a graceful shutdown may make no progress. Acknowledged writes are always on disk, so exiting after the
+/// timeout loses no data; a service manager would kill the process in the same way.
 const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(150);
+
+/// The time that systemd is asked to wait after each sign of progress. Longer than [`SHUTDOWN_TIMEOUT`].
+const SYSTEMD_EXTENSION_US: u32 = 180_000_000;
 
 /// Runs the daemon until SIGTERM or SIGINT.
 #[must_use]
@@ -183,11 +186,23 @@ async fn shut_down_gracefully(node: &std::sync::Arc<Node>, reason: &str) {
     if reason != UPGRADE_RESTART {
         let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
     }
-    if tokio::time::timeout(SHUTDOWN_TIMEOUT, lifecycle::stop(node, reason)).await.is_err() {
-        tracing::error!(
-            "graceful shutdown did not finish within {}; exiting anyway, without loss of data",
+    tokio::select! {
+        () = lifecycle::stop(node, reason) => {}
+        () = extend_stop_timeout(node) => tracing::error!(
+            "graceful shutdown made no progress for {}; exiting anyway, without loss of data",
             model::HumanDuration(SHUTDOWN_TIMEOUT)
-        );
+        ),
+    }
+}
+
+/// Extends systemd's stop timeout while the shutdown makes progress. Returns once it has stalled.
+async fn extend_stop_timeout(node: &Node) {
+    loop {
+        let _ = sd_notify::notify(&[sd_notify::NotifyState::ExtendTimeoutUsec(SYSTEMD_EXTENSION_US)]);
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, node.shutdown.is_alive.notified()).await.is_err() {
+            return;
+        }
     }
 }
 

@@ -12,7 +12,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const SHARE_VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Transfers leadership to another node that is up. Returns whether the transfer succeeded.
+    /// Transfers leadership to another node that is up and not shutting down. Returns whether the transfer succeeded.
     pub async fn hand_over(&self, reason: &str) -> bool {
         let _membership_guard = self.membership_lock.lock().await;
         self.hand_over_while_locked(reason).await
@@ -44,7 +44,8 @@ impl Node {
     /// As [`Self::hand_over`], for a caller that holds `membership_lock`.
     pub(crate) async fn hand_over_while_locked(&self, reason: &str) -> bool {
         // Witnesses are not candidates, because a witness would immediately transfer leadership again.
-        self.transfer_to_first(self.other_nodes().iter().map(|other| other.id).collect(), reason).await
+        let others = self.other_nodes().into_iter().map(|other| other.id);
+        self.transfer_to_first(others.filter(|id| !self.leading.is_leaving(*id)).collect(), reason).await
     }
 
     async fn transfer_to_first(&self, candidates: Vec<NodeId>, reason: &str) -> bool {

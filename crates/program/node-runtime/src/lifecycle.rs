@@ -88,11 +88,13 @@ pub async fn stop(node: &Arc<Node>, reason: &str) {
     let left = running::shutdown::evacuate_groups(node).await;
     running::watchdog::shut_down(node).await;
     running::tickle::flush_connections(node).await;
+    running::shutdown::peers::wait_for_evacuations(node).await;
     node.is_exiting.store(true, std::sync::atomic::Ordering::Relaxed);
     if node.quorum().leader.is_some_and(|leader| Some(leader) == node.id()) {
         node.hand_over("its daemon is shutting down").await;
     }
     running::shutdown::give_up_vote(node).await;
+    running::shutdown::peers::wait_until_vote_is_unneeded(node).await;
     if left == running::shutdown::LeftRunning::Nothing {
         node.monitors.stop().await;
     }

@@ -61,6 +61,8 @@ pub struct Node {
     pub(crate) forecaster: crate::forecast::Forecaster,
     /// Set once, when a graceful shutdown begins and the groups are to leave this node.
     pub is_leaving: AtomicBool,
+    /// The progress of a graceful shutdown.
+    pub shutdown: crate::running::shutdown::ShutdownProgress,
     /// The member directory.
     pub members: MemberDirectory,
     /// The connections to the other members.
@@ -140,6 +142,7 @@ impl Node {
             leading: LeaderState::default(),
             forecaster: crate::forecast::Forecaster::default(),
             is_leaving: AtomicBool::new(false),
+            shutdown: crate::running::shutdown::ShutdownProgress::default(),
             members: MemberDirectory::default(),
             links: Links::new(own_ips, incarnation),
             join_key,

@@ -44,6 +44,7 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
         profile: state.spec.profile.to_string().as_str().into(),
         version: SoftwareVersion::current().to_string(),
         standing: membership_phase::membership_status(node, &quorum),
+        stopped: state.stopped,
         database: database_status(node),
         baseline: Baseline { generation: None, rollout: rollout_summary(&state) },
         nodes: state

@@ -87,5 +87,7 @@ pub const INCARNATION: &str = "x-steadfast-incarnation";
 pub const PROGRAM: &str = "/peer/v1/program";
 /// Makes the peer's daemon shut down gracefully and start the installed program.
 pub const RESTART: &str = "/peer/v1/restart";
+/// Returns the progress of the peer's graceful shutdown. Since protocol 3.
+pub const SHUTDOWN: &str = "/peer/v1/shutdown";
 /// Makes the peer deliver a test notification.
 pub const TEST_NOTIFICATION: &str = "/peer/v1/test-notification";

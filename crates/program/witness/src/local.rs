@@ -79,6 +79,7 @@ async fn status(
         profile: "".into(),
         version: SoftwareVersion::current().to_string(),
         standing: summary,
+        stopped: false,
         quorum: Quorum { has: false, votes: 0, needed: 0, present: 0, missing: Vec::new(), witness: None },
         database: Database {
             state: api::DatabaseState::Ok,

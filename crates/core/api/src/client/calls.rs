@@ -215,6 +215,12 @@ impl Client {
         self.call(ApiRequest::post(path, &MaintenanceRequest { on }, CLUSTER_TIMEOUT)).await
     }
 
+    /// Stops all groups, or lets them start again.
+    pub async fn set_cluster_stopped(&self, stopped: bool) -> Result<Changed, ClientError> {
+        let path = if stopped { paths::CLUSTER_STOP } else { paths::CLUSTER_START };
+        self.call(ApiRequest::post_empty(path, CLUSTER_TIMEOUT)).await
+    }
+
     /// Upgrades the cluster to the newest protocol version that every node supports.
     pub async fn upgrade(&self) -> Result<Upgraded, ClientError> {
         self.call(ApiRequest::post_empty(paths::UPGRADE, CLUSTER_TIMEOUT)).await

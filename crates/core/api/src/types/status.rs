@@ -26,6 +26,9 @@ pub struct Status {
     pub version: String,
     /// The membership status of the responding node.
     pub standing: MembershipStatus,
+    /// Whether the cluster was stopped with `steadfast cluster stop`. Absent if it was not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
     /// The quorum status.
     pub quorum: Quorum,
     /// The state of the responding node's copy of the cluster database.

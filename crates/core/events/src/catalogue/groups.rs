@@ -132,6 +132,20 @@ catalogue! {
     remedy: "While maintenance mode is on, nothing is restarted or taken over. Turn it off with `steadfast maintenance \
              off`.";
 
+    20928 ClusterStopRequested "CLUSTER_STOP_REQUESTED" Warning {
+        /// the user who stopped the cluster
+        by: String,
+    } => "The cluster was stopped by {by}: all groups are being taken offline."
+    cause: "`steadfast cluster stop` was run.",
+    remedy: "The groups stay offline, even after a reboot, until you run `steadfast cluster start`.";
+
+    20938 ClusterStartRequested "CLUSTER_START_REQUESTED" Information {
+        /// the user who started the cluster
+        by: String,
+    } => "The cluster was started by {by}: its groups are being brought online."
+    cause: "`steadfast cluster start` was run.",
+    remedy: "No action is needed. A group that was taken offline individually stays offline.";
+
     20907 NodeIntentChanged "NODE_INTENT_CHANGED" Information {
         /// the node
         node: NodeName,

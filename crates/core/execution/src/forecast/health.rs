@@ -62,8 +62,7 @@ pub(super) fn evaluate_health(
             false => Health::Down(reason.to_owned()),
         };
     }
-    let Some(clones) = group.policy.clones.filter(|_| !known.is_some_and(|known| known.wanted_offline))
-    else {
+    let Some(clones) = group.policy.clones.filter(|_| !view.is_wanted_offline(&group.name)) else {
         return Health::Healthy;
     };
     let (instances, primaries) =
@@ -99,9 +98,7 @@ fn describe_missing_primary(known: Option<&planner::GroupView>, reason: &str) ->
 
 /// Whether an administrator or a schedule keeps the group offline, directly or through a group that it depends on.
 fn is_intentionally_stopped(group: &GroupSpec, view: &View, design: &Design<'_>) -> bool {
-    let is_offline = |group: &GroupSpec| {
-        group.policy.unmanaged || view.groups.get(&group.name).is_some_and(|known| known.wanted_offline)
-    };
+    let is_offline = |group: &GroupSpec| group.policy.unmanaged || view.is_wanted_offline(&group.name);
     if is_offline(group) {
         return true;
     }

@@ -153,6 +153,7 @@ impl Inputs<'_> {
             now: environment.local_time(),
             nodes,
             groups,
+            stopped: state.stopped,
             old_defaults: !state.supports_protocol(2),
             witness,
             only_voter,

@@ -84,6 +84,10 @@ impl Runner {
                 return Err(OrderError::InvalidState(text));
             }
         }
+        // The leader may not know of the shutdown yet, and the daemon may already have stopped its groups.
+        if self.leaving {
+            return Err(OrderError::InvalidState("the daemon on this node is shutting down".to_owned()));
+        }
         if let Some(holder) = self.former_holder(&ownership.group, name) {
             return Err(OrderError::InvalidState(format!(
                 "{holder} was removed or reconfigured, but has not stopped on this node yet"

@@ -5,6 +5,7 @@ mod notes;
 mod reconfiguration;
 mod recovery;
 mod role_recovery;
+mod shutdown;
 mod virtual_ips;
 
 use super::*;
@@ -368,18 +369,6 @@ fn failure_is_reported_until_recorded_in_database() {
     node.runner.on_failure_recorded(&group("web"), &reported[0]);
     assert!(node.runner.report(0).groups[&group("web")].failures.is_empty());
     assert_eq!(node.state("d"), State::Failed);
-}
-
-#[test]
-fn exit_during_shutdown_is_not_failure() {
-    let spec = spec(&[("d", "dummy")]);
-    let mut node = TestNode::running(&spec);
-    node.runner.begin_shutdown();
-    let id = ResourceId { group: group("web"), resource: resource("d") };
-    node.runner.on_monitor_event(node.clock, &id, &Outcome::not_running());
-    node.execute_effects();
-    assert_eq!(node.actions, [""; 0]);
-    assert_eq!(node.state("d"), State::Offline);
 }
 
 #[test]

@@ -325,6 +325,11 @@ pub enum Command {
         /// If true, nothing is started, stopped or moved.
         on: bool,
     },
+    /// Stops all groups, or lets them start again. Since protocol 3.
+    SetStopped {
+        /// See [`super::ClusterState::stopped`].
+        stopped: bool,
+    },
     /// Reports the protection mechanisms of a member.
     ReportMeans {
         /// The node.
@@ -446,6 +451,7 @@ impl Command {
             Self::ConfirmConfiguration { .. }
             | Self::BeginRestartGrace { .. }
             | Self::EndRestartGrace { .. } => 3,
+            Self::SetStopped { .. } => 3,
             Self::ReportMeans { means, .. } if !means.socket_units.is_empty() => 3,
             Self::OwnAll { .. }
             | Self::IfUnchanged { .. }
@@ -496,6 +502,7 @@ impl Command {
             Self::SetNodeIntent { .. } => "drain, pause or resume a node",
             Self::SetGroup { .. } => "change the desired state of a group",
             Self::SetMaintenance { .. } => "turn maintenance mode on or off",
+            Self::SetStopped { .. } => "stop or start the cluster",
             Self::ReportMeans { .. } => "report a node's protection mechanisms",
             Self::ConfirmDown { .. } => "confirm that a node is down",
             Self::SettleProfile { .. } => "complete a profile change",

@@ -81,6 +81,9 @@ pub struct ClusterState {
     /// Maintenance mode: nothing is started, stopped or moved.
     #[serde(default, skip_serializing_if = "is_default")]
     pub maintenance: bool,
+    /// An administrator has stopped the cluster: all groups are to be offline. Since protocol 3.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stopped: bool,
     /// After a profile change, the profile with the longer lease. It is cleared once all leases of the previous profile
     /// have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -140,6 +143,12 @@ impl ClusterState {
     #[must_use]
     pub fn unchanged_since(&self, revision: Revision) -> bool {
         (self.requested..=self.revision).contains(&revision)
+    }
+
+    /// Whether an administrator has taken the group offline, or stopped the cluster.
+    #[must_use]
+    pub fn is_wanted_offline(&self, group: &GroupName) -> bool {
+        self.stopped || self.groups.get(group).is_some_and(|record| record.wanted_offline)
     }
 
     /// The groups that a node may run under its lease, with their generations.

@@ -25,8 +25,7 @@ pub(super) fn check_placement(spec: &ClusterSpec, view: &View, plan: &Plan, viol
         if is_frozen(spec, view, group) {
             continue;
         }
-        let known = group_view(view, &group.name);
-        if known.wanted_offline && !at.is_empty() {
+        if view.is_wanted_offline(&group.name) && !at.is_empty() {
             violations.push(format!("{} is placed although an administrator set it offline", group.name));
         }
         check_instance_count(group, at, violations);

@@ -60,7 +60,8 @@ impl<'p> PlacementPass<'p> {
             search_budget: super::search::PASS_EVALUATIONS_MAX,
         };
         for (ix, group) in problem.groups.iter() {
-            let must_stop = group.view.wanted_offline || crate::problem::stopping_resource(group).is_some();
+            let must_stop =
+                problem.is_wanted_offline(ix) || crate::problem::stopping_resource(group).is_some();
             for at in &current[ix] {
                 let is_moving_away = pass.move_target(ix).is_some_and(|move_target| {
                     move_target != at.node

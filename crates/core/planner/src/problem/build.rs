@@ -72,6 +72,7 @@ pub(crate) fn build_problem<'a>(spec: &'a ClusterSpec, view: &'a View) -> Proble
     let mut problem = Problem {
         now: view.now,
         maintenance: spec.maintenance,
+        stopped: view.stopped,
         nodes: IndexVec::new(nodes),
         groups: IndexVec::new(Vec::new()),
         measures: measures.clone(),

@@ -147,6 +147,7 @@ impl Decision<'_> {
     /// Explains briefly why the group is placed on no node.
     pub(super) fn explain_offline(&self, from: NodeIx) -> String {
         match self.placement.choices[self.ix].reason {
+            PlacementReason::WantedOffline if self.problem.stopped => "the cluster is stopped".to_owned(),
             PlacementReason::WantedOffline => "an administrator set the group offline".to_owned(),
             PlacementReason::StoppedBy(failed) => {
                 format!(

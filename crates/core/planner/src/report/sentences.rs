@@ -103,6 +103,9 @@ pub(super) fn describe_group(
             });
             self::describe_frozen(problem, ix, frozen) + &lost.unwrap_or_default()
         }
+        PlacementReason::WantedOffline if problem.stopped => {
+            "the cluster is stopped; to start it, run `steadfast cluster start`".to_owned()
+        }
         PlacementReason::WantedOffline => format!(
             "an administrator set the group offline; to start it, run `steadfast group online {}`",
             problem.groups[ix].name()

@@ -247,6 +247,7 @@ pub fn random_view(rng: &mut Rng, spec: &ClusterSpec, kind: ClusterShape) -> Vie
     });
     let mut view = View {
         conditions: Default::default(),
+        stopped: false,
         only_voter: None,
         now: Now { unix_ms: NOW_MS, hour: 12, ..Now::default() },
         nodes: nodes.collect(),

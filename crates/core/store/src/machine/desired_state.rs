@@ -137,6 +137,15 @@ pub(super) fn set_maintenance(state: &mut ClusterState, ctx: &CommandContext, on
     Accepted::changed(MaintenanceChanged { what: "the cluster".to_owned(), on, by: ctx.actor_name() })
 }
 
+pub(super) fn set_stopped(state: &mut ClusterState, ctx: &CommandContext, stopped: bool) -> Accepted {
+    let by = ctx.actor_name();
+    match (std::mem::replace(&mut state.stopped, stopped), stopped) {
+        (false, true) => Accepted::changed(events::ClusterStopRequested { by }),
+        (true, false) => Accepted::changed(events::ClusterStartRequested { by }),
+        _ => Accepted::unchanged(),
+    }
+}
+
 fn check_group_exists(state: &ClusterState, group: &GroupName) -> Result<(), Rejection> {
     let is_known = state.spec.group(group).is_some() || state.groups.contains_key(group);
     if is_known { Ok(()) } else { Err(Rejection::UnknownGroup { name: group.clone() }) }

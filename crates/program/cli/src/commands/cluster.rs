@@ -1,6 +1,7 @@
 //! `steadfast cluster`: operations on all members.
 
-use super::Format;
+use super::waiting::WaitOptions;
+use super::{Format, cluster_stop, working_dir};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -19,6 +20,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The `cluster` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
+    /// Stop all groups in dependency order, and keep them offline until `steadfast cluster start`
+    ///
+    /// The command returns when no group runs. The nodes can then be powered off in any order. The daemons keep
+    /// running, and the groups stay offline after a reboot. Unmanaged groups and groups in maintenance mode are not
+    /// stopped.
+    Stop(WaitOptions),
+    /// Start the groups again after `steadfast cluster stop`
+    ///
+    /// The command returns when the groups are online. Groups that were taken offline individually stay offline.
+    Start(WaitOptions),
     /// Perform a rolling restart of the nodes that have a new version installed, and finish the upgrade
     ///
     /// A node is restarted only while all other nodes are up, have caught up, and are ready to run its groups. The
@@ -38,7 +49,21 @@ pub(crate) enum Command {
 }
 
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
-    let Command::Upgrade { keep_protocol, interrupt, format } = command;
+    match command {
+        Command::Stop(options) => cluster_stop::run(true, options, context).await,
+        Command::Start(options) => cluster_stop::run(false, options, context).await,
+        Command::Upgrade { keep_protocol, interrupt, format } => {
+            upgrade(keep_protocol, interrupt, format, context).await
+        }
+    }
+}
+
+async fn upgrade(
+    keep_protocol: bool,
+    interrupt: bool,
+    format: Format,
+    context: &mut Context<'_>,
+) -> Result<Exit, CliError> {
     let client = context.client()?;
     let programs = match client.node_programs().await {
         Err(ClientError::Problem(problem)) if problem.kind == ProblemKind::NotFound => {
@@ -50,6 +75,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         response => response?,
     };
     for program in programs.iter().filter(|program| program.replaced) {
+        working_dir::check_drain(std::slice::from_ref(&program.node), context).await?;
         request_restart(&client, &program.node, interrupt, context).await?;
         wait_for_return(&client, &program.node).await?;
         context.out.message(&format!("{} is running the installed version", sanitize(&program.node)));

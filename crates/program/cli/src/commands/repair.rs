@@ -40,6 +40,9 @@ pub(crate) async fn start_rollout(
     options: &RolloutOptions,
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
+    if !options.dry_run {
+        super::working_dir::check_drain(&request.nodes, context).await?;
+    }
     let started = context.client()?.rollout_start(request).await?;
     let width = context.out.width();
     context.out.message(&sanitize(&started.text));

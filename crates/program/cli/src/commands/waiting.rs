@@ -44,9 +44,10 @@ pub(crate) struct WaitOptions {
     pub(crate) format: Format,
 }
 
-/// The group or node that a request refers to.
+/// The target of a request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Subject<'a> {
+    Cluster,
     Group(&'a GroupName),
     Node(&'a NodeName),
 }
@@ -54,6 +55,7 @@ pub(crate) enum Subject<'a> {
 impl Subject<'_> {
     fn ensure_exists(self, spec: &ClusterSpec, view: &View) -> Result<(), CliError> {
         let (kind, name, known): (_, _, Vec<_>) = match self {
+            Self::Cluster => return Ok(()),
             Self::Group(name) => {
                 ("group", name.as_str(), spec.groups.iter().map(|group| group.name.as_str()).collect())
             }
@@ -158,9 +160,12 @@ async fn roles_pending(client: &Client, watched: &BTreeMap<String, String>, idle
     let Ok(inputs) = client.plan_inputs(&PlanInputsQuery::default()).await else { return false };
     let awaits_score = |(name, group): (&GroupName, &GroupView)| {
         let move_target = group.copies.iter().find(|copy| group.asked.as_ref() == Some(&copy.node));
+        let lacks_primary = !group.copies.is_empty()
+            && !inputs.view.is_wanted_offline(name)
+            && group.copies.iter().all(|copy| !copy.primary);
         watched.contains_key(name.as_str())
             && inputs.spec.group(name).is_some_and(GroupSpec::has_primaries)
-            && move_target.is_some_and(|copy| !copy.primary && copy.promotion < Some(0))
+            && (lacks_primary || move_target.is_some_and(|copy| !copy.primary && copy.promotion < Some(0)))
     };
     if idle_for < PROMOTION_SCORE_TIMEOUT && inputs.view.groups.iter().any(awaits_score) {
         return true;

@@ -23,6 +23,8 @@ pub(super) struct Snapshot {
     /// The time at which the status was taken.
     #[serde(default)]
     pub(super) as_of: Option<String>,
+    #[serde(default)]
+    stopped: bool,
     nodes: Vec<Node>,
     #[serde(default)]
     groups: Vec<Group>,
@@ -209,7 +211,8 @@ impl Snapshot {
         }
         let only_voter =
             self.nodes.iter().find(|node| node.voter && self.quorum.votes == 1).map(|node| node.name.clone());
-        (View { nodes, groups, only_voter, witness: self.witness_addresses(), ..View::default() }, notes)
+        let (witness, stopped) = (self.witness_addresses(), self.stopped);
+        (View { nodes, groups, only_voter, witness, stopped, ..View::default() }, notes)
     }
 
     /// Returns the witness's address by network, or an empty map unless the witness is up.

@@ -25,6 +25,7 @@ pub(crate) fn no_cluster() -> Status {
         profile: api::TimerProfile::Default,
         version: "0.1.0".to_owned(),
         standing: membership,
+        stopped: false,
         quorum,
         database: Database {
             state: api::DatabaseState::None,

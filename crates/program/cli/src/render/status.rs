@@ -43,6 +43,9 @@ fn heading_lines(status: &Status) -> Vec<(&'static str, String)> {
         lines.push(("quorum", quorum(&status.quorum)));
         lines.push(("leader", super::or_dash(status.leader.as_deref())));
     }
+    if status.stopped {
+        lines.push(("groups", tone("stopped until `steadfast cluster start`", Tone::Warning)));
+    }
     if let Some(witness) = &status.quorum.witness {
         lines.push(("witness", sanitize(witness)));
     }

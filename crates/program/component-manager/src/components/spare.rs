@@ -28,7 +28,7 @@ pub fn groups_without_spare(state: &ClusterState) -> Vec<GroupWithoutSpare> {
 
 fn check_group(state: &ClusterState, group: &GroupSpec) -> Option<GroupWithoutSpare> {
     let record = state.groups.get(&group.name);
-    if record.is_some_and(|record| record.wanted_offline) {
+    if state.is_wanted_offline(&group.name) {
         return None;
     }
     let may_own =

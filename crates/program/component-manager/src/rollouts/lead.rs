@@ -140,7 +140,8 @@ fn select_trial(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> O
         turn.tries.iter().filter(|group| serving.contains(*group)).flat_map(kinds).collect();
     let proves_something = |group: &&GroupName| {
         let record = state.groups.get(*group);
-        let is_desired_online = record.is_none_or(|record| !record.wanted_offline && !record.maintenance);
+        let is_desired_online =
+            !state.is_wanted_offline(group) && record.is_none_or(|record| !record.maintenance);
         is_desired_online
             && !serving.contains(*group)
             && kinds(group).iter().any(|kind| !proven.contains(kind))

@@ -56,6 +56,8 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         promotion::promote,
         groups::maintenance,
         groups::maintenance_of_all,
+        super::routes::cluster_stop::stop_cluster,
+        super::routes::cluster_stop::start_cluster,
         resources::act,
         events::list,
         events::stream,

@@ -6,6 +6,7 @@ pub mod assessment;
 pub mod attributes;
 pub mod baseline;
 pub mod bundles;
+pub mod cluster_stop;
 pub mod components;
 pub mod config_versions;
 pub mod config_wait;
@@ -132,6 +133,8 @@ fn operations_routes() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::UPGRADE, get(restarts::programs).post(admin::upgrade))
         .route("/v1/nodes/{name}/restart", post(restarts::restart))
+        .route(paths::CLUSTER_STOP, post(cluster_stop::stop_cluster))
+        .route(paths::CLUSTER_START, post(cluster_stop::start_cluster))
         .route("/v1/nodes/{name}/fence", post(fencing::fence_node))
         .route(paths::ATTRIBUTES, get(attributes::list_attributes).post(attributes::set_attribute))
         .route("/v1/notify/{name}/test", post(notifications::test_notification))
@@ -171,6 +174,7 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::PROPOSE, post(peers::propose))
         .route(peer_paths::PROGRAM, post(restarts::program_of_this_node))
         .route(peer_paths::RESTART, post(restarts::restart_this_node))
+        .route(peer_paths::SHUTDOWN, post(cluster_stop::shutdown_status))
         .route(peer_paths::PREPARE_FENCE, post(fencing::prepare_this_node))
         .route(peer_paths::TEST_NOTIFICATION, post(notifications::test_from_this_node))
         .route(peer_paths::HELLO, post(peers::handle_hello))

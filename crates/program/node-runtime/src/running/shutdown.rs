@@ -6,6 +6,11 @@
 //!
 //! Groups in maintenance mode neither move nor stop. They keep running for a [`RestartGrace`], in which the next daemon
 //! adopts them.
+//!
+//! The shutdown has no fixed duration. Its timeouts do not run while a resource is being stopped, because each stop has
+//! its own timeout. Afterwards the daemon stays for as long as other nodes need its vote ([`peers`]).
+
+pub mod peers;
 
 use super::{now, watchdog, with_runner};
 use crate::WriteError;
@@ -15,19 +20,25 @@ use model::{Generation, GroupName};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use store::engine::RaftStatus;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-/// The time allowed for moving the groups, for which the service manager is asked to wait. A database may need a minute
-/// to shut down gracefully.
-pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(75);
+/// How long the daemon waits for the leader to stop the next resource, before it stops the remaining groups itself.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(75);
+
+/// Replaces [`DRAIN_TIMEOUT`] while no group can move. The leader then only adds the order between groups.
+const UNASSISTED_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The time in which the release of the stopped groups should be committed.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the leader may take to change the voters.
 const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time allowed for stopping the groups that did not move, for example because there is no quorum.
+/// The time allowed for terminating resources by force, after the last graceful stop has ended.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time in which the restart grace period must be recorded and applied here.
@@ -39,6 +50,14 @@ const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 type Ownerships = BTreeMap<GroupName, Generation>;
+
+/// The progress of a graceful shutdown.
+#[derive(Debug, Default)]
+pub struct ShutdownProgress {
+    /// Notified several times a second while the shutdown is in a wait that is certain to end.
+    pub is_alive: Notify,
+    is_evacuated: AtomicBool,
+}
 
 /// The groups that the daemon leaves behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,10 +88,18 @@ enum RestartGraceError {
 pub async fn evacuate_groups(node: &Arc<Node>) -> LeftRunning {
     node.is_leaving.store(true, Ordering::Relaxed);
     with_runner(node, |runner| runner.begin_shutdown());
+    let left = move_or_stop_groups(node).await;
+    node.shutdown.is_evacuated.store(true, Ordering::Relaxed);
+    left
+}
+
+async fn move_or_stop_groups(node: &Arc<Node>) -> LeftRunning {
     let in_maintenance = || with_runner(node, |runner| runner.open_in_maintenance()).unwrap_or_default();
-    let have_moved =
-        || is_empty_except(node, &in_maintenance()) || !node.quorum().has || no_other_node_is_up(node);
-    wait_until(node, DRAIN_TIMEOUT, have_moved).await;
+    let have_moved = || is_empty_except(node, &in_maintenance()) || !node.quorum().is_reachable();
+    let can_move = || node.quorum().has && !no_other_node_is_up(node);
+    let limit = || if can_move() { DRAIN_TIMEOUT } else { UNASSISTED_DRAIN_TIMEOUT };
+    // A group here stops only after its dependents on other nodes.
+    while !wait_for_stops(node, limit, have_moved).await && peers::is_any_stopping(node).await {}
     let exempt = in_maintenance();
     stop_all_except(node, &exempt).await;
     if exempt.is_empty() {
@@ -144,7 +171,32 @@ async fn is_system_stopping() -> bool {
 
 async fn stop_all_except(node: &Arc<Node>, exempt: &Ownerships) {
     with_runner(node, |runner| runner.close_all_except(now(), exempt));
-    wait_until(node, STOP_TIMEOUT, || is_empty_except(node, exempt)).await;
+    wait_for_stops(node, || STOP_TIMEOUT, || is_empty_except(node, exempt)).await;
+    // A group that is still recorded here could not start elsewhere without a takeover.
+    let is_released = || {
+        let held = node.id().map(|id| node.state().held_instances(id)).unwrap_or_default();
+        held.keys().all(|group| exempt.contains_key(group)) || !node.quorum().is_reachable()
+    };
+    wait_until(node, RELEASE_TIMEOUT, is_released).await;
+}
+
+fn is_stopping(node: &Node) -> bool {
+    node.running.lock().runner.as_ref().is_some_and(execution::Runner::is_stopping)
+}
+
+/// Waits until a condition holds, or no resource here has been stopping for `limit`. Returns whether it holds.
+async fn wait_for_stops(node: &Node, limit: impl Fn() -> Duration, holds: impl Fn() -> bool) -> bool {
+    let (mut changes, mut idle_since) = (node.running.changes.subscribe(), Instant::now());
+    while !holds() {
+        if is_stopping(node) {
+            idle_since = Instant::now();
+        } else if idle_since.elapsed() >= limit() {
+            return false;
+        }
+        node.shutdown.is_alive.notify_one();
+        let _ = timeout(POLL_INTERVAL, changes.changed()).await;
+    }
+    true
 }
 
 fn is_empty_except(node: &Node, exempt: &Ownerships) -> bool {

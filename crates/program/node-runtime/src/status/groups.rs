@@ -148,8 +148,9 @@ impl GroupInputs<'_> {
         resources: &[ResourceStatus],
     ) -> GroupState {
         // Without a plan, further steps cannot be ruled out.
-        let is_moving = self.plan.map_or(!record.wanted_offline, |_| self.moving.contains(&spec.name));
-        group_state(spec, record, resources, is_moving)
+        let is_wanted = !self.state.is_wanted_offline(&spec.name);
+        let is_moving = self.plan.map_or(is_wanted, |_| self.moving.contains(&spec.name));
+        group_state(spec, record, resources, is_wanted, is_moving)
     }
 
     fn resource_statuses(&self, spec: &GroupSpec) -> Vec<ResourceStatus> {
@@ -280,6 +281,7 @@ fn group_state(
     spec: &GroupSpec,
     record: &GroupRecord,
     resources: &[ResourceStatus],
+    is_wanted: bool,
     is_moving: bool,
 ) -> GroupState {
     let count = |state: ResourceState| resources.iter().filter(|resource| resource.state == state).count();
@@ -298,7 +300,7 @@ fn group_state(
         () if count(ResourceState::Online) > 0 => GroupState::Partial,
         () if count(ResourceState::Failed) > 0 => GroupState::Failed,
         // The group should be online, but is not running anywhere after earlier failures.
-        () if !record.wanted_offline && !record.failures.is_empty() => GroupState::Failed,
+        () if is_wanted && !record.failures.is_empty() => GroupState::Failed,
         () => GroupState::Offline,
     }
 }

@@ -8,7 +8,7 @@ use events::{GroupsLeftRunning, ResourceStoppedWithoutDaemon, WatchdogArmed};
 use lab::{Init, Network, WatchdogModel};
 
 /// Starts the daemon with the packaged systemd unit.
-fn start_unit(node: Node<'_>) {
+pub(super) fn start_unit(node: Node<'_>) {
     let command = format!("{} --config /steadfast/steadfast.toml run", env!("CARGO_BIN_EXE_steadfast"));
     let unit = include_str!("../../../../../packaging/steadfast.service");
     // Disable `StateDirectory`, which would be on the disk of the machine that runs the test.

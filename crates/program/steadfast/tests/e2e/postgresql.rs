@@ -4,6 +4,7 @@
 mod bad_data;
 mod failover;
 mod settings;
+mod shutdown;
 
 use crate::e2e::cluster::{Cluster, CommandOutput, Node, eventually, wait_for};
 use serde_json::Value;

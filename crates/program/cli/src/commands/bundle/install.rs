@@ -53,6 +53,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         context.out.message("nothing was changed");
         return Ok(Exit::WouldChange);
     }
+    crate::commands::working_dir::check_drain(&[], context).await?;
     let mut signed = SignedText { text: offered.draft.text, signatures: Vec::new() };
     for key in keys {
         let signature = key.sign(&signed.text)?;

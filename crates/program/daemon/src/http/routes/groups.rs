@@ -30,6 +30,7 @@ pub async fn online(
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
     let group = existing_group(&node, &name)?;
+    super::cluster_stop::require_started(&node, &name)?;
     let text = format!("group {group} is set to online");
     clear_failures(&node, &actor, &group).await?;
     let command = Command::SetGroup { group, change: GroupChange::Online };

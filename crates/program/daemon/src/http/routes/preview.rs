@@ -143,6 +143,7 @@ async fn other_effects(
     let conflict = |text: String| Err(Problem::new(ProblemKind::Conflict, text).into());
     match intent.verb {
         _ if !quorum.is_reachable() => Err(node.no_quorum(&quorum, false).into()),
+        Verb::Online => Ok(super::cluster_stop::require_started(node, &intent.subject).map(|()| Vec::new())?),
         Verb::Promote => Ok(vec![describe_promotion_loss(node, actor, intent).await?]),
         Verb::Evict => {
             Ok(nodes::require_quorum_after_eviction(node, &parse(&intent.subject)?).map(|()| Vec::new())?)

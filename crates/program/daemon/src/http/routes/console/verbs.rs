@@ -7,7 +7,7 @@ use crate::http::caller::{Administrator, Operator, require_role};
 use crate::http::problem::{ApiError, ApiResult};
 use crate::http::routes::preview::{self as previews, SOAK_S, baseline_draft, repair_request};
 use crate::http::routes::{
-    baseline, credentials, groups, nodes, promotion, resources, rollouts, sessions, third_vote,
+    baseline, cluster_stop, credentials, groups, nodes, promotion, resources, rollouts, sessions, third_vote,
 };
 use api::verb::Verb;
 use api::{
@@ -106,6 +106,8 @@ async fn make_change(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
             true => groups::maintenance_of_all(state, operator, maintenance).await,
             false => groups::maintenance(state, operator, subject, maintenance).await,
         },
+        Verb::ClusterStop => cluster_stop::stop_cluster(state, operator).await,
+        Verb::ClusterStart => cluster_stop::start_cluster(state, operator).await,
         Verb::Clear => resources::act(state, operator, resource(ResourceVerb::Clear)).await,
         Verb::Restart => resources::act(state, operator, resource(ResourceVerb::Restart)).await,
         Verb::Fail => resources::act(state, operator, resource(ResourceVerb::Fail)).await,

@@ -36,6 +36,7 @@ pub(super) fn with_group_effects(
         preview.command += &format!(" --on {on}");
         preview.to = Some(on.to_string());
     }
+    view.stopped = intent.verb == Verb::ClusterStop || (view.stopped && intent.verb != Verb::ClusterStart);
     simulate_group_change(state, &spec, &mut view, intent);
     simulate_node_change(&spec, &mut view, intent.verb, &intent.subject);
     preview.groups = group_effects(&spec, &view, |name| name.as_str() == group);

@@ -1,0 +1,100 @@
+//! Keeps a daemon that is shutting down in the cluster while other nodes need its vote.
+//!
+//! `execution::shutdown` makes the decision. Only the leader receives reports, so the nodes query each other directly.
+
+use super::{is_stopping, is_system_stopping};
+use crate::node::Node;
+use execution::shutdown::{ExitDecision, ShutdownPhase, ShutdownStatus, decide_exit};
+use model::NodeId;
+use peer_network::paths;
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How long a daemon whose exit ends the quorum waits for the owners of groups to begin their own shutdown.
+const SHUTDOWN_SKEW: Duration = Duration::from_secs(3);
+
+/// Replaces [`SHUTDOWN_SKEW`] while the machine shuts down. UPS software shuts machines down in stages.
+const SYSTEM_SHUTDOWN_SKEW: Duration = Duration::from_secs(30);
+
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// This node's response to a peer that is shutting down.
+pub fn own_status(node: &Node) -> ShutdownStatus {
+    let phase = match () {
+        () if node.shutdown.is_evacuated.load(Ordering::Relaxed) => ShutdownPhase::Evacuated,
+        () if node.is_leaving.load(Ordering::Relaxed) => ShutdownPhase::Evacuating,
+        () => ShutdownPhase::Running,
+    };
+    ShutdownStatus { phase, is_stopping: is_stopping(node) }
+}
+
+/// The status of the other members that are up, except a witness process; `None` if a node does not respond.
+async fn query_members(node: &Node) -> BTreeMap<NodeId, Option<ShutdownStatus>> {
+    let state = node.state();
+    let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id() && node.is_up(**id));
+    let queries = others.map(|(id, record)| async move {
+        if record.protocol.max < 3 {
+            return (*id, Some(ShutdownStatus::default()));
+        }
+        (*id, node.call_json(*id, paths::SHUTDOWN, &(), QUERY_TIMEOUT).await.ok())
+    });
+    let responses = futures::future::join_all(queries).await;
+    let tiebreaker = state.vote_place().filter(|(id, _)| node.is_up(*id));
+    responses.into_iter().chain(tiebreaker.map(|(id, _)| (id, Some(ShutdownStatus::default())))).collect()
+}
+
+/// Whether a resource is being stopped on another node.
+pub(super) async fn is_any_stopping(node: &Node) -> bool {
+    query_members(node).await.into_values().flatten().any(|status| status.is_stopping)
+}
+
+async fn current_decision(node: &Node) -> ExitDecision {
+    let statuses = query_members(node).await;
+    let phases = statuses.into_iter().map(|(id, status)| (id, status.map(|status| status.phase))).collect();
+    match node.raft_status().filter(|_| node.quorum().is_reachable()) {
+        Some(raft) => decide_exit(&node.state(), raft.node, &raft.voters, &phases),
+        None => ExitDecision::Exit,
+    }
+}
+
+/// Waits while another node needs this node's vote to stop its groups. That node's own timeouts bound the wait.
+///
+/// Returns a node that still needs the vote to run its groups.
+pub async fn wait_for_evacuations(node: &Node) -> Option<NodeId> {
+    let mut announced = None;
+    loop {
+        node.shutdown.is_alive.notify_one();
+        match current_decision(node).await {
+            ExitDecision::Exit => return None,
+            ExitDecision::WaitForShutdown(owner) => return Some(owner),
+            ExitDecision::WaitForEvacuation(other) if announced.replace(other) != Some(other) => {
+                tracing::info!("keeping quorum until {} has stopped its groups", node.members.name(other));
+            }
+            ExitDecision::WaitForEvacuation(_) => {}
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// As [`wait_for_evacuations`], and also waits briefly for nodes whose shutdown may be about to begin.
+pub async fn wait_until_vote_is_unneeded(node: &Node) {
+    let mut remaining = None;
+    while let Some(owner) = wait_for_evacuations(node).await {
+        let left = match remaining {
+            Some(left) => left,
+            None if is_system_stopping().await => SYSTEM_SHUTDOWN_SKEW,
+            None => SHUTDOWN_SKEW,
+        };
+        if left.is_zero() {
+            let name = node.members.name(owner);
+            return tracing::warn!("exiting although {name} may lose quorum, which stops its groups");
+        }
+        // Only these pauses count, so that the wait for an evacuation does not use up the time.
+        sleep(POLL_INTERVAL).await;
+        remaining = Some(left.saturating_sub(POLL_INTERVAL));
+    }
+}

@@ -1,0 +1,109 @@
+//! Restarts and shutdowns of clustered units under a real systemd, with the packaged unit of the daemon.
+
+// needs-packages-full: haproxy
+
+use crate::e2e::cluster::{Cluster, NAME, Node, eventually};
+use crate::e2e::cluster_stop::read_log;
+use crate::e2e::failover::wait_until_group_on;
+use crate::e2e::maintenance_restart::start_unit;
+use crate::e2e::reconfiguration::{systemctl, wait_until_gated, with_systemd};
+use events::ResourceFailed;
+use lab::Init;
+
+const HAPROXY: &str = "/lib/systemd/system/haproxy.service";
+
+/// `front` needs 5 s to stop, and uses the unit `back`.
+const FRONT: &str = r#"
+[[group.resource]]
+name = "front"
+type = "process"
+depends_on = ["unit"]
+command = ["/bin/sh", "-c", """
+trap 'sleep 5; echo front stopped >>/run/log; exit' TERM; echo ready >>/run/log
+while :; do sleep 1 & wait; done"""]
+"#;
+
+const BACK: &str =
+    "[Service]\nExecStart=/bin/sleep infinity\nExecStopPost=/bin/sh -c 'echo back stopped >>/run/log'\n";
+
+/// Forms a cluster in which n3 runs the unit `name`, and `more` resources.
+fn start_cluster<'c>(cluster: &'c Cluster, name: &str, unit: &str, more: &str) -> [Node<'c>; 3] {
+    let [n1, n2, n3, _] = cluster.all();
+    for node in [n1, n2, n3] {
+        node.write_file(&format!("{}/{name}.service", Init::UNITS), unit);
+        node.write_file(
+            &format!("{}/steadfast.service.d/test.conf", Init::UNITS),
+            "[Service]\nTimeoutStopSec=3\n",
+        );
+        start_unit(node);
+    }
+    n1.ok(&format!("init --name {NAME}"));
+    n2.join(n1);
+    n3.join(n1);
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    n1.apply(&format!(
+        "[cluster]\nname = \"shop\"\n[[group]]\nname = \"web\"\npreferred_owners = [\"n3\"]\n[[group.resource]]\n\
+         name = \"unit\"\ntype = \"systemd:{name}\"\nlooks_alive = \"200ms\"\nis_alive = \"300ms\"\n{more}"
+    ))
+    .ok();
+    wait_until_group_on(n1, "web", "n3");
+    [n1, n2, n3]
+}
+
+fn failures(node: Node<'_>) -> usize {
+    node.events_with_id(ResourceFailed::ENTRY.id).len()
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn systemctl_restart_of_haproxy_is_no_failure_but_a_crash_is() {
+    let Ok(unit) = std::fs::read_to_string(HAPROXY) else {
+        return lab::skip(test_name!(), "HAProxy is not installed");
+    };
+    let Some(cluster) = with_systemd(test_name!()) else { return };
+    let config = "frontend web\n mode http\n bind :8080\n timeout client 1s\n http-request deny\n";
+    cluster.nodes().for_each(|node| node.write_file("/etc/haproxy/haproxy.cfg", config));
+    // The hosts have no /dev/log. The delay makes health checks run during each restart.
+    let unit = unit.replace("\nBindReadOnlyPaths", "\n#") + "[Service]\nExecStartPre=/bin/sleep 2\n";
+    let [n1, _, n3] = start_cluster(&cluster, "haproxy", &unit, "");
+    let pid = || systemctl(n3, "show --value -p MainPID haproxy");
+    for verb in ["restart", "restart", "try-restart", "restart", "restart"] {
+        let before = pid();
+        systemctl(n3, &format!("{verb} haproxy"));
+        assert_ne!(pid(), before);
+    }
+    wait_until_group_on(n1, "web", "n3");
+    wait_until_gated(n1);
+    assert_eq!(failures(n3), 0);
+
+    systemctl(n3, "kill --signal=KILL haproxy");
+    eventually("the crash to count as a failure", || failures(n3) == 1);
+    eventually("the unit to run again", || pid().trim() != "0");
+    wait_until_group_on(n1, "web", "n3");
+
+    n3.write_file("/etc/haproxy/haproxy.cfg", "a typo\n");
+    assert!(!n3.host().command("systemctl").args(["restart", "haproxy"]).output().unwrap().status.success());
+    eventually("the failed restart to count as a failure", || failures(n3) > 1);
+}
+
+/// systemd would kill the daemon after 3 s, unless it extends the timeout.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn cluster_stops_units_in_order_when_the_daemon_or_the_system_shuts_down() {
+    let Some(cluster) = with_systemd(test_name!()) else { return };
+    let [n1, n2, n3] = start_cluster(&cluster, "back", BACK, FRONT);
+    let shutdown = "start --job-mode=replace-irreversibly shutdown.target";
+    for (owner, next, command) in [(n3, n2, "stop steadfast"), (n2, n3, shutdown)] {
+        n1.ok("node pause n1");
+        eventually("the service to be ready", || read_log(owner) == "ready\n");
+        systemctl(owner, command);
+        assert_eq!(read_log(owner), "ready\nfront stopped\nback stopped\n", "{command}");
+        assert_eq!(systemctl(owner, "show --value -p Result steadfast"), "success\n", "{command}");
+        wait_until_group_on(n1, "web", next.name());
+        if command != shutdown {
+            systemctl(owner, "start steadfast");
+            n1.until("the node is back", |status| status.nodes[2].state == api::NodeState::Up);
+        }
+    }
+    assert_eq!(n1.events(&format!("--id {}", ResourceFailed::ENTRY.id)), []);
+}
