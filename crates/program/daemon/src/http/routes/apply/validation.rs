@@ -204,6 +204,8 @@ struct TemporaryResource<'n> {
 impl Drop for TemporaryResource<'_> {
     fn drop(&mut self) {
         self.node.monitors.close(&self.id);
+        // Only an agent's validation is logged.
+        let _ = std::fs::remove_file(self.id.log_file(self.node.monitors.run_dir()));
         if let Some(parent) = self.node.monitors.resources_cgroup() {
             // An agent ran in this cgroup. Other types create none, and the kernel keeps one that has processes.
             let _ = std::fs::remove_dir(parent.join(self.id.file_name()));
