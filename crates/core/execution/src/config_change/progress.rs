@@ -90,8 +90,8 @@ impl ProgressQuery {
                 None => return self.all_pending(&format!("{} has not applied the change yet", node.name)),
             }
         }
-        let offline = state.groups.iter().filter(|(_, record)| record.wanted_offline);
-        let offline = with_dependents(&state.spec, offline.map(|(name, _)| name.clone()).collect());
+        let offline = state.spec.groups.iter().filter(|group| state.is_wanted_offline(&group.name));
+        let offline = with_dependents(&state.spec, offline.map(|group| group.name.clone()).collect());
         let observed = Observed { state, view, plan, nodes, offline, since: self.since };
         let evaluate = |(group, changed): (&GroupName, &BTreeSet<ResourceName>)| {
             let (stage, reason) = match state.spec.group(group) {
