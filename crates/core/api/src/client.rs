@@ -22,6 +22,7 @@ mod error;
 mod exchange;
 mod outgoing;
 mod query;
+mod recovery;
 mod sse;
 mod stream;
 mod tls;

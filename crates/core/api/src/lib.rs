@@ -13,6 +13,7 @@
 //!
 //! [`OPENAPI`] describes the same interface for programs. A test in the daemon checks it against the routes.
 
+pub mod backup_file;
 pub mod client;
 pub mod paths;
 pub mod types;

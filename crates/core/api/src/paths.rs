@@ -8,6 +8,12 @@ pub const STATUS: &str = "/v1/status";
 pub const INIT: &str = "/v1/init";
 /// POST [`crate::JoinCommand`]: [`crate::JoinResponse`].
 pub const JOIN: &str = "/v1/join";
+/// GET with [`crate::BackupQuery`]: a [backup file](crate::backup_file).
+pub const BACKUP: &str = "/v1/backup";
+/// POST the content of a backup file: [`crate::RestoreResponse`].
+pub const RESTORE: &str = "/v1/restore";
+/// POST [`crate::DiscoverRequest`]: a list of [`crate::DiscoveredAddress`].
+pub const DISCOVER: &str = "/v1/discover";
 /// POST: [`crate::ConsoleLink`].
 pub const CONSOLE: &str = "/v1/console";
 /// POST [`crate::TokenRequest`]: [`crate::TokenResponse`]. GET: a list of [`crate::TokenInfo`].

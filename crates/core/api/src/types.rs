@@ -11,6 +11,7 @@ mod plan;
 mod preview;
 mod problem;
 mod protection;
+mod recovery;
 mod replication;
 mod report;
 mod resource_types;
@@ -42,6 +43,7 @@ pub use plan::{PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary,
 pub use preview::{Destination, GroupEffect, GroupOutcome, Intent, Preview};
 pub use problem::{Problem, ProblemKind};
 pub use protection::{LossOutcome, NodeLoss, Protection, ProtectionMechanism, ProtectionState};
+pub use recovery::{BackupInfo, BackupQuery, DiscoverRequest, DiscoveredAddress, RestoreResponse};
 pub use replication::{PromoteRequest, ReplicaRole, ReplicaState, ReplicaStatus};
 pub use report::{REPORT_MISSING_PREFIX, REPORT_README, ReportQuery, report_name};
 pub use resource_types::{ParameterInfo, ResourceTypeInfo, TypeOnNode, TypeQuery, Types};

@@ -52,11 +52,18 @@ pub fn held_groups(state: &ClusterState, id: NodeId) -> Vec<(GroupName, Generati
     instances_on(state, id).map(|(group, copy)| (group.clone(), copy.generation)).collect()
 }
 
-/// The former members with this name that hold groups.
+/// The former members with this name that hold groups or, after a restore, may run any group.
 fn former_holders(state: &ClusterState, name: &NodeName) -> Vec<NodeId> {
     let named =
         state.evicted.iter().filter(|(_, evicted_node)| evicted_node.name == *name).map(|(id, _)| *id);
-    named.filter(|id| instances_on(state, *id).next().is_some()).collect()
+    let is_unconfirmed = |id: &NodeId| state.unconfirmed_old_nodes().any(|old| old == *id);
+    named.filter(|id| is_unconfirmed(id) || instances_on(state, *id).next().is_some()).collect()
+}
+
+/// The display names of the old nodes that a restored cluster waits for.
+#[must_use]
+pub fn unconfirmed_old_nodes(state: &ClusterState) -> Vec<NodeName> {
+    state.unconfirmed_old_nodes().filter_map(|id| display_name(state, id)).collect()
 }
 
 /// The name under which a former member is shown: its own name, or an alias if that name is ambiguous.

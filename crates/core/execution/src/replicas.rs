@@ -150,7 +150,7 @@ impl<'a> ReplicatedGroup<'a> {
             Veto::Record(RecordError::OtherIdentity) => risky("holds another database".to_owned()),
             Veto::Record(RecordError::RolledBack) => risky("has older data than it had before".to_owned()),
             Veto::Record(RecordError::Distrusted) => {
-                risky("may be stale, since quorum was forced".to_owned())
+                risky("may be stale, since quorum was forced or the cluster was restored".to_owned())
             }
             Veto::Record(_) => self.describe_stale_replica(node, &command, has_primary),
             Veto::AwaitsComparison(other) => {

@@ -24,6 +24,7 @@
 //!
 //! These types contain no logic beyond lookups. `store::machine` defines their semantics.
 
+mod backup;
 mod bundle;
 mod command;
 mod component;
@@ -44,6 +45,7 @@ mod storage;
 mod version;
 mod vote_place;
 
+pub use backup::{Backup, RestoreRecord};
 pub use bundle::{Bundle, BundledArchive, BundledFile, SignedBundle};
 pub use command::{Actor, Command, GroupChange, NewNode, NewOwner, Outcome, Proposal};
 pub use component::{

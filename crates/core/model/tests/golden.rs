@@ -115,6 +115,7 @@ types! {
     FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
     GroupRecord CopyRecord CopyStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeMeans GateKind WatchdogRecord
     StorageReach
+    Backup RestoreRecord
     RestartGrace
     ReplicaRecord DataIdentity LogPosition Lineage ReplicaRequest ReplicaChange ReplicationReport ReplicationState
     GroupChange
@@ -198,6 +199,13 @@ fn cluster_stop_round_trips() {
     let command = model::stored::Command::SetStopped { stopped: true };
     assert_eq!(command.since_version(), 3);
     check_samples("cluster-stop-command", &[command]);
+}
+
+#[test]
+fn restore_commands_round_trip() {
+    let commands = samples::backups::commands();
+    assert!(commands.iter().all(|command| command.since_version() == 3));
+    check_samples("restore-commands", &commands);
 }
 
 /// `incarnations.json` lists the incarnations that have used a data directory.

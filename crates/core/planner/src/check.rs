@@ -51,7 +51,8 @@ fn is_frozen(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
     let twice = group.policy.clones.is_none()
         && group.policy.found_twice == model::desired::MultipleActivePolicy::Block
         && known.copies.iter().filter(serves).count() > 1;
-    spec.maintenance || known.maintenance || group.policy.unmanaged || stuck || twice
+    let is_restoring = !view.unconfirmed_old_nodes.is_empty();
+    spec.maintenance || known.maintenance || group.policy.unmanaged || stuck || twice || is_restoring
 }
 
 /// Whether the instance's node is available, so that it can execute steps.

@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 /// The planner's input: the configuration and the view, with all names resolved.
 pub(crate) struct Problem<'a> {
     pub(crate) now: Now,
+    pub(crate) unconfirmed_old_nodes: &'a [model::NodeName],
     pub(crate) maintenance: bool,
     /// An administrator has stopped the cluster.
     pub(crate) stopped: bool,

@@ -34,6 +34,9 @@ pub struct View {
     /// The only voter, if the cluster has other nodes. They keep quorum for as long as they can reach it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_voter: Option<NodeName>,
+    /// After a restore from a backup, the old nodes that are not confirmed down. They freeze all groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed_old_nodes: Vec<NodeName>,
     /// The conditions that a failover would meet. Only hypotheses read them.
     #[serde(default, skip_serializing_if = "FailoverConditions::is_unknown")]
     pub conditions: FailoverConditions,

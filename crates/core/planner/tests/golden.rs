@@ -89,6 +89,7 @@ fn sample() -> View {
     View {
         stopped: false,
         only_voter: None,
+        unconfirmed_old_nodes: Vec::new(),
         conditions: Default::default(),
         now: Now::at(1_795_348_800_000, 3_600),
         nodes: std::iter::once(n1).chain(others).collect(),

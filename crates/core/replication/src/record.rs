@@ -6,6 +6,9 @@ use model::stored::{DataIdentity, LogPosition, ReplicaChange, ReplicaRecord, Rep
 /// The number of epochs that are skipped when quorum is forced, because the lost changes may have used some.
 const FORCED_QUORUM_EPOCH_GAP: u64 = 16;
 
+/// The number of further epochs that a restore skips, because the backup may be many promotions old.
+const RESTORE_EPOCH_GAP: u64 = 240;
+
 /// The reason why a change of the record is rejected. The messages are stored in rejections.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
@@ -24,8 +27,8 @@ pub enum RecordError {
     /// The node is behind the recorded position.
     #[error("the data of the node was rolled back")]
     RolledBack,
-    /// Quorum was forced.
-    #[error("the replica record may be out of date because quorum was forced")]
+    /// Quorum was forced, or the record is from a backup.
+    #[error("the replica record may be out of date because quorum was forced or the cluster was restored")]
     Distrusted,
 }
 
@@ -130,4 +133,12 @@ pub fn distrust(record: &mut ReplicaRecord) {
     (record.is_distrusted, record.consent, record.primary, record.lineage) = (true, None, None, None);
     record.epoch = record.epoch.saturating_add(FORCED_QUORUM_EPOCH_GAP);
     (record.version, record.token) = (record.version + 1, 0);
+}
+
+/// Adapts a record from a backup to a cluster with new nodes (rule 9). The identity is kept, so that no empty database
+/// is created without consent.
+pub fn reset_after_restore(record: &mut ReplicaRecord) {
+    distrust(record);
+    record.in_sync.clear();
+    record.epoch = record.epoch.saturating_add(RESTORE_EPOCH_GAP);
 }

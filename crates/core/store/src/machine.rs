@@ -30,6 +30,7 @@ mod ownership;
 mod recent;
 mod replicas;
 mod restart_grace;
+mod restore;
 mod rollouts;
 mod tokens;
 mod vote_places;
@@ -124,6 +125,9 @@ fn apply_command(state: &mut ClusterState, ctx: CommandContext, command: &Comman
     if let Command::Form { cluster, node } = command {
         return form::form(state, &ctx, cluster, node);
     }
+    if let Command::Restore { cluster, node, backup } = command {
+        return restore::form_from_backup(state, &ctx, cluster, node, backup);
+    }
     let cluster = state.cluster.as_ref().ok_or(Rejection::NotFormed)?.name.clone();
     match command {
         Command::IfUnchanged { revision, command } => match state.unchanged_since(*revision) {
@@ -131,8 +135,9 @@ fn apply_command(state: &mut ClusterState, ctx: CommandContext, command: &Comman
             false => Err(Rejection::RevisionMoved { expected: *revision, current: state.revision }),
         },
         Command::EndSessions {} => Ok(credentials::end_sessions(state, &ctx)),
-        // Not reached: `Form` is handled above.
-        Command::Form { .. } => Err(Rejection::AlreadyFormed),
+        // Not reached: both are handled above.
+        Command::Form { .. } | Command::Restore { .. } => Err(Rejection::AlreadyFormed),
+        Command::ConfirmOldNodeDown { node } => Ok(restore::confirm_old_node(state, &ctx, *node)),
         Command::Configure { cluster: given, spec, text, if_revision } => {
             let new = configure::NewConfiguration { cluster: given, spec, text, if_revision };
             configure::configure(state, &ctx, &cluster, &new)

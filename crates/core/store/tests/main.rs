@@ -4,4 +4,5 @@ mod copy_records;
 mod machine;
 mod ownership;
 mod replicas;
+mod restore;
 mod rollouts;

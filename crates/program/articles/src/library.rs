@@ -4,7 +4,7 @@ use crate::article::Article;
 use std::sync::LazyLock;
 
 /// The article files, ordered by id. A test compares this list with the directory.
-const FILES: [&str; 36] = [
+const FILES: [&str; 38] = [
     include_str!("../articles/0001-older-components.toml"),
     include_str!("../articles/0002-update-broke-it.toml"),
     include_str!("../articles/0003-withdrawn.toml"),
@@ -41,6 +41,8 @@ const FILES: [&str; 36] = [
     include_str!("../articles/0034-package-database.toml"),
     include_str!("../articles/0035-rollout-stopped.toml"),
     include_str!("../articles/0036-node-unreachable.toml"),
+    include_str!("../articles/0037-outdated-data-directory.toml"),
+    include_str!("../articles/0038-restore-unconfirmed.toml"),
 ];
 
 static ALL: LazyLock<Vec<Article>> = LazyLock::new(|| {

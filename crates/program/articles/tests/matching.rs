@@ -143,6 +143,8 @@ fn sample_failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
         ("SF-0034", vec![vec![Fact::new(Kind::Trouble, Some("n2"), "dpkg was interrupted")]]),
         ("SF-0035", alarms(&[21043])),
         ("SF-0036", alarms(&[20410, 20412])),
+        ("SF-0037", vec![vec![alarm(20219)], vec![event(20229, 3).with_field("member", "n4")]]),
+        ("SF-0038", alarms(&[20139])),
     ]
 }
 

@@ -60,6 +60,8 @@ pub(crate) enum Command {
     /// Configure the tiebreaker, or force quorum after a permanent loss of the majority
     #[command(subcommand)]
     Quorum(quorum::Command),
+    Backup(crate::commands::backup::Args),
+    Restore(crate::commands::restore::Args),
     /// List, drain, pause, resume, fence and evict nodes
     #[command(subcommand)]
     Node(node::Command),

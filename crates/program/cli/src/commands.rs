@@ -2,6 +2,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod attribute;
+pub(crate) mod backup;
 pub(crate) mod baseline;
 pub(crate) mod bundle;
 pub(crate) mod check;
@@ -34,6 +35,7 @@ pub(crate) mod quorum;
 pub(crate) mod repair;
 pub(crate) mod report;
 pub(crate) mod resource;
+pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod run;
 pub(crate) mod session;
@@ -66,6 +68,8 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
         Command::Export => export::run(context).await,
         Command::Cluster(command) => cluster::run(command, context).await,
         Command::Quorum(command) => quorum::run(command, context).await,
+        Command::Backup(args) => backup::run(args, context).await,
+        Command::Restore(args) => restore::run(args, context).await,
         Command::Node(command) => node::run(command, context).await,
         Command::Group(command) => group::run(command, context).await,
         Command::Resource(command) => resource::run(command, context).await,

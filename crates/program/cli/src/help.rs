@@ -20,7 +20,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         "Inspect",
         &["status", "console", "events", "logs", "explain", "doctor", "report", "check", "plan", "preview"],
     ),
-    ("Operate", &["group", "resource", "node", "maintenance", "cluster"]),
+    ("Operate", &["group", "resource", "node", "maintenance", "cluster", "backup", "restore"]),
     ("Manage components", &["component", "baseline", "repair", "bundle", "rollout", "guard"]),
     ("Control access", &["credential", "session"]),
     ("Get help", &["completion", "man"]),

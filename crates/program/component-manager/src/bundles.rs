@@ -89,7 +89,8 @@ pub async fn receive_bundle(
     }
     let before = current_baseline(node)?;
     let maker = Provenance {
-        cluster: before.cluster,
+        // After a restore, the current baseline still has the ID of the old cluster.
+        cluster: node.state().cluster.as_ref().map_or(before.cluster, |cluster| cluster.id),
         made: clock::wall(),
         by: actor.to_string(),
         reason: None,

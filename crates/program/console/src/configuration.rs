@@ -58,6 +58,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
         (card("Nodes and their fence devices", &table(&["Node", "Fence devices", ""], nodes)))
         (card("Notifications", &table(&["Name", "Channel", ""], spec.notify.iter().map(notify_row))))
         (card("Tiebreaker", &tiebreaker_section(frame, snapshot.status.quorum.witness.as_deref())))
+        (crate::recovery::recovery_cards(frame))
     };
     frame.live_page(Some(Section::Configuration), "Configuration", &main)
 }

@@ -24,6 +24,7 @@ pub mod metrics;
 pub mod node;
 pub mod notices;
 pub mod overview;
+pub mod recovery;
 pub mod rollout;
 pub mod sign_in;
 mod snapshot;

@@ -6,8 +6,8 @@ use api::{Changed, Problem, ProblemKind};
 use execution::former_members::{self, ConfirmDownError, DownMember};
 use execution::takeover_wait::compute_takeover_wait;
 use lease::Wait;
-use model::NodeName;
 use model::stored::{Actor, ClusterState, Command, Rejection};
+use model::{NodeId, NodeName};
 
 /// Resolves `name` to a member, and returns the member with its display name.
 fn resolve_member(
@@ -65,6 +65,9 @@ pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<
             node.write(actor, Command::ConfirmDown { node: display_name, incarnation: None }).await?;
         return Ok(Changed { revision: written.revision.0, text });
     };
+    if state.unconfirmed_old_nodes().any(|old| old == id) {
+        return confirm_old_node(node, actor, id, &display_name).await;
+    }
     // `ConfirmDown` selects a member by name. `Release` selects it by ID, and means the same in every protocol.
     let copies = former_members::held_groups(&state, id);
     let groups: Vec<&str> = copies.iter().map(|(group, _)| group.as_str()).collect();
@@ -74,4 +77,22 @@ pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<
     let text = format!("evicted node {display_name} is confirmed down; released groups: {groups}");
     node.log.raise(events::NodeConfirmedDown { node: display_name, groups, by });
     Ok(Changed { revision: written.revision.0, text })
+}
+
+/// Confirms that a node of the cluster from which this one was restored is down.
+async fn confirm_old_node(
+    node: &Node,
+    actor: Actor,
+    id: NodeId,
+    name: &NodeName,
+) -> Result<Changed, Problem> {
+    let revision = node.write(actor, Command::ConfirmOldNodeDown { node: id }).await?.revision;
+    node.catch_up(revision).await;
+    let remaining: Vec<String> =
+        former_members::unconfirmed_old_nodes(&node.state()).into_iter().map(Into::into).collect();
+    let outcome = match remaining.is_empty() {
+        true => "the restored cluster may now start its groups".to_owned(),
+        false => format!("the restored cluster still waits for {}", remaining.join(", ")),
+    };
+    Ok(Changed { revision: revision.0, text: format!("old node {name} is confirmed down; {outcome}") })
 }

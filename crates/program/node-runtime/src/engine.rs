@@ -295,7 +295,7 @@ async fn on_failure(node: &Arc<Node>, stopped: &EngineStopReason) {
 }
 
 /// The commands with which a node rejoins after its database has become unusable.
-fn rejoin_advice(node: &Node) -> String {
+pub(crate) fn rejoin_advice(node: &Node) -> String {
     let name = node.name();
     format!(
         "on a healthy member: `steadfast node evict {name}` and `steadfast token create --node {name}`; \

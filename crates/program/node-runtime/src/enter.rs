@@ -11,6 +11,7 @@ mod tokens;
 
 pub use admit::admit;
 pub use form::form;
+pub(crate) use form::form_from;
 pub use join::{admission_problem, join};
 pub use repeat::{confirm_formed, confirm_joined, is_issued_by_cluster_of};
 pub use tokens::{

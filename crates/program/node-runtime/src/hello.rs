@@ -74,13 +74,9 @@ enum HelloOutcome {
     NoResponse,
 }
 
-async fn send_hello(
-    node: &Node,
-    member: &MemberHint,
-    reported: &mut BTreeMap<NodeId, SoftwareVersion>,
-) -> HelloOutcome {
-    let Some(id) = node.id() else { return HelloOutcome::NoResponse };
-    let hello = Hello {
+/// The hello with which this daemon claims to be the node `id`.
+pub(crate) fn own_hello(node: &Node, id: NodeId) -> Hello {
+    Hello {
         node: id,
         incarnation: node.incarnation(),
         history: node.incarnation_history.clone(),
@@ -89,7 +85,16 @@ async fn send_hello(
         // node to stop participating; instead, the older node stops when its own hello is rejected.
         protocol: PROTOCOL,
         software: SoftwareVersion::current(),
-    };
+    }
+}
+
+async fn send_hello(
+    node: &Node,
+    member: &MemberHint,
+    reported: &mut BTreeMap<NodeId, SoftwareVersion>,
+) -> HelloOutcome {
+    let Some(id) = node.id() else { return HelloOutcome::NoResponse };
+    let hello = own_hello(node, id);
     let response = node.call_json::<HelloAnswer>(member.id, paths::HELLO, &hello, REQUEST_TIMEOUT).await;
     match response {
         Ok(HelloAnswer::Welcome { software, .. }) => {
@@ -102,13 +107,15 @@ async fn send_hello(
         Ok(HelloAnswer::Contested) => HelloOutcome::Rejected,
         Ok(HelloAnswer::Duplicate { first, seen_at }) => {
             let text = format!("another daemon is running with this node's identity, last seen {seen_at}");
-            record_duplicate_identity(node, id, &member.name, Some(first), seen_at, &text);
+            let event = events::DuplicateIdentityHere { told_by: member.name.clone(), seen_at };
+            record_duplicate_identity(node, id, &member.name, Some(first), event.into(), &text);
             HelloOutcome::Rejected
         }
         Ok(HelloAnswer::Stale) => {
             let text = "the data directory is outdated: the cluster knows a later incarnation of this node than \
-                        the directory does (was it restored from a backup, or cloned?)";
-            record_duplicate_identity(node, id, &member.name, None, "a later incarnation".to_owned(), text);
+                        the directory does (was it restored from a snapshot or a backup, or cloned?)";
+            let event = events::DataDirectoryOutdated { told_by: member.name.clone() };
+            record_duplicate_identity(node, id, &member.name, None, event.into(), text);
             HelloOutcome::Rejected
         }
         Ok(HelloAnswer::Incompatible { protocol, software }) => {
@@ -134,14 +141,14 @@ fn record_duplicate_identity(
     requester_id: NodeId,
     reported_by: &NodeName,
     first: Option<model::Incarnation>,
-    seen_at: String,
+    event: events::Draft,
     text: &str,
 ) {
     let found = Obstacle::Duplicate { reported_by: reported_by.clone(), first, text: text.to_owned() };
     if node.record_obstacle(requester_id, found, |obstacle| {
         matches!(obstacle, Obstacle::Duplicate { .. } | Obstacle::Evicted { .. })
     }) {
-        node.log.raise(events::DuplicateIdentityHere { told_by: reported_by.clone(), seen_at });
+        node.log.raise(event);
         node.engine_wakeup.notify_one();
     }
 }
@@ -192,7 +199,12 @@ pub fn handle_hello(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -
     let now = clock::moment();
     match node.incarnations(|incarnations| incarnations.claim(now, hello.node, hello.incarnation)) {
         Claim::Accepted => {
+            let has_moved = node.members.endpoints(hello.node) != hello.endpoints;
             node.members.set_announced_endpoints(hello.node, &hello.endpoints);
+            if has_moved {
+                // If this node has moved too, the peer cannot reach it until it receives a hello.
+                node.hello_wakeup.notify_one();
+            }
             node.sync_peer_table();
             if hello.software != ours && is_first_report(hello.node, &format!("version {}", hello.software)) {
                 report_version_mismatch(node, name, &hello.software);
@@ -205,7 +217,8 @@ pub fn handle_hello(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -
         Claim::Contested { .. } => HelloAnswer::Contested,
         Claim::Duplicate { first } => {
             if is_first_report(hello.node, &format!("duplicate {}", hello.incarnation)) {
-                report_duplicate(node, from, name, first, hello.incarnation);
+                let (second, from) = (hello.incarnation, from.to_string());
+                node.log.raise(events::DuplicateIdentity { node: name.clone(), first, second, from });
             }
             let ago = model::HumanDuration(node.last_seen(hello.node).unwrap_or_default());
             let at = node.members.endpoints(hello.node);
@@ -220,21 +233,13 @@ pub fn handle_hello(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -
 fn is_older_copy(node: &Node, state: &ClusterState, from: IpAddr, name: &NodeName, hello: &Hello) -> bool {
     let record = state.members().find(|(id, _)| *id == hello.node).map(|(_, record)| record);
     let accepted = record.and_then(|record| record.incarnation);
-    let Some(first) = accepted.filter(|accepted| !hello.history.contains(accepted)) else { return false };
+    if accepted.is_none_or(|accepted| hello.history.contains(&accepted)) {
+        return false;
+    }
     if is_first_report(hello.node, &format!("stale {}", hello.incarnation)) {
-        report_duplicate(node, from, name, first, hello.incarnation);
+        node.log.raise(events::OutdatedNodeRejected { member: name.clone(), from: from.to_string() });
     }
     true
-}
-
-fn report_duplicate(
-    node: &Node,
-    from: IpAddr,
-    name: &NodeName,
-    first: model::Incarnation,
-    second: model::Incarnation,
-) {
-    node.log.raise(events::DuplicateIdentity { node: name.clone(), first, second, from: from.to_string() });
 }
 
 /// Records `what` for this node, and returns whether it is new. Suppresses duplicate events from repeated hellos.

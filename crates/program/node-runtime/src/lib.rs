@@ -3,7 +3,7 @@
 //! * [`node`]: the state that all tasks share. [`lifecycle`] starts and stops the tasks, and [`tasks`] restarts them.
 //! * [`engine`]: runs the cluster database. `write` changes it from any node.
 //! * [`enter`]: forming and joining a cluster. [`hello`]: the identity handshake. [`heartbeat`]: failure detection.
-//!   [`upgrade`]: raising the protocol version.
+//!   [`upgrade`]: raising the protocol version. [`backup`]: backups and restores. [`discovery`]: new addresses.
 //! * [`planning`], [`leading`]: making and executing plans. [`leases`]: granting and renewing leases.
 //! * [`tiebreaker`]: tiebreakers without a process (file share, disk or cloud witness, or fence devices).
 //! * [`running`]: the resources of this node, its lease gate and its watchdog.
@@ -12,8 +12,10 @@
 //! Components are managed by the crate `component-manager`. The crate `daemon` connects it to this one, and contains
 //! the API server.
 
+pub mod backup;
 pub mod config;
 pub mod confirm_down;
+pub mod discovery;
 mod disk_watch;
 pub mod engine;
 mod engine_transport;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "cluster database", engine::run);
     tasks::keep_running(node, "hello handshake", hello::send_hellos);
+    tasks::keep_running(node, "member discovery", crate::discovery::find_moved_members);
     tasks::keep_running(node, "heartbeats", heartbeat::run);
     tasks::keep_running(node, "cluster membership", reconcile::reconcile_members);
     tasks::keep_running(node, "node record", reconcile::reconcile_own_record);

@@ -150,6 +150,25 @@ impl Links {
         }
     }
 
+    /// Returns the certificate fingerprint of the node or witness at `endpoint`.
+    ///
+    /// # Errors
+    /// Fails if nothing responds there, or the server has no certificate from the cluster CA.
+    pub async fn certificate_at(&self, endpoint: Endpoint, timeout: Duration) -> io::Result<String> {
+        let client = self.0.membership.read().unwrap_or_else(PoisonError::into_inner).client.clone();
+        let (client, cluster) = client.ok_or_else(|| io::Error::other("this node is not a member yet"))?;
+        let from = source_address_for(&self.0.local_ips, endpoint.0.ip());
+        let stream = match connect::open(client.clone(), endpoint, tls::SERVER_NAME, from, timeout).await {
+            // The TLS handshake failed. A witness presents its certificate only to clients that name their cluster.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                connect::open(client, endpoint, &tls::witness_name(cluster), from, timeout).await
+            }
+            result => result,
+        };
+        let certificate = connect::server_certificate(&stream?);
+        Ok(tls::fingerprint(&certificate.ok_or_else(|| io::Error::other("the server has no certificate"))?))
+    }
+
     async fn call_on_any_network(
         &self,
         to: &MemberHint,

@@ -55,6 +55,11 @@ impl ApiRequest {
         Self { method: Method::POST, file: Some(file), ..Self::get(path, response_timeout) }
     }
 
+    /// Creates a POST request whose body is sent unchanged.
+    pub(super) fn post_bytes(path: impl Into<String>, body: Bytes, response_timeout: Duration) -> Self {
+        Self { method: Method::POST, body, ..Self::get(path, response_timeout) }
+    }
+
     /// Creates a POST request without a body.
     pub(super) fn post_empty(path: impl Into<String>, response_timeout: Duration) -> Self {
         Self { method: Method::POST, ..Self::get(path, response_timeout) }

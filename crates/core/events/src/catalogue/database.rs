@@ -13,8 +13,17 @@ catalogue! {
             change. The daemon responds to requests, but this node does not participate in the cluster.",
     remedy: "The other nodes have the same data. On one of them, run `steadfast node evict NAME` for this node. Then, \
              on this node, stop the daemon, move `data_dir` aside (do not delete it), start the daemon, and run \
-             `steadfast join` with a token from `steadfast token create`. If this is the only node, restore the file \
-             from a backup.";
+             `steadfast join` with a token from `steadfast token create`. If this is the only node, run \
+             `steadfast restore` with a backup.";
+
+    20309 BackupCreated "BACKUP_CREATED" Information {
+        /// the revision of the cluster database
+        revision: u64,
+        /// the user who requested the backup
+        by: String,
+    } => "A backup of the cluster database at revision {revision} was created by {by}."
+    cause: "`steadfast backup` was run, or a backup was downloaded from the API or the web console.",
+    remedy: "No action is needed. The file contains secrets, so restrict access to it.";
 
     20301 DatabaseForeign "DATABASE_FOREIGN" Critical {
         /// the path of the database file

@@ -28,6 +28,38 @@ catalogue! {
     cause: "`steadfast init` was run.",
     remedy: "No action is needed. To add a node, run `steadfast token create`, then `steadfast join` on the new node.";
 
+    20109 ClusterRestored "CLUSTER_RESTORED" Information {
+        /// the cluster name
+        cluster: ClusterName,
+        /// the new cluster ID
+        cluster_id: ClusterId,
+        /// the first node
+        node: NodeName,
+        /// the user who restored the cluster
+        by: String,
+        /// the creation time of the backup
+        created: Timestamp,
+    } => "Cluster {cluster} ({cluster_id}) was restored on node {node} by {by}, from a backup created at {created}."
+    cause: "`steadfast restore` was run. The cluster has a new identity, and this node is its only member.",
+    remedy: "Join the other nodes, restore the application data, and confirm that the old nodes are down with \
+             `steadfast node confirm-down NODE`.";
+
+    20139 OldNodeUnconfirmed "OLD_NODE_UNCONFIRMED" Warning {
+        /// the old node
+        node: NodeName,
+    } => "The restored cluster starts no group until the old node {node} is confirmed down."
+    cause: "The node was a member when the backup was created. It may still be running the groups, and the restored \
+            cluster cannot detect or stop that.",
+    remedy: "Power off the old machine, and make sure that its daemon cannot start again. Then run `steadfast node \
+             confirm-down NODE`. The command applies to the old machine, even if a new node has the same name.";
+
+    20149 RestoreCompleted "RESTORE_COMPLETED" Information {
+        /// the user who confirmed the last old node
+        by: String,
+    } => "The last old node was confirmed down by {by}, so the restored cluster may start its groups."
+    cause: "`steadfast node confirm-down` was run for the last node of the cluster that was backed up.",
+    remedy: "No action is needed. `steadfast status` shows the groups.";
+
     1092 FormFailed "FORM_FAILED" Critical {
         /// the requested cluster name
         cluster: ClusterName,

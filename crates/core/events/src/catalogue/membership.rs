@@ -150,6 +150,28 @@ catalogue! {
     remedy: "Stop one of the two daemons. To turn this machine into a separate node, stop the daemon, empty its \
              `data_dir`, give it its own name and addresses in steadfast.toml, and join it to the cluster.";
 
+    20219 DataDirectoryOutdated "DATA_DIRECTORY_OUTDATED" Critical {
+        /// the member that rejected this daemon
+        told_by: NodeName,
+    } => "This daemon cannot participate in the cluster: node {told_by} reports that its data directory is outdated."
+    cause: "This machine or its data_dir was restored from a snapshot or a backup, or cloned, and the node has been \
+            started since that copy was made. The copy lacks the votes and changes that the node has acknowledged.",
+    remedy: "On a healthy member, run `steadfast node evict NAME` and `steadfast token create --node NAME`. Then run \
+             `steadfast join` on this machine. If this machine is a copy and the original still exists, stop this \
+             daemon instead.";
+
+    20229 OutdatedNodeRejected "OUTDATED_NODE_REJECTED" Error {
+        /// the node or witness
+        member: NodeName,
+        /// the source address of the rejected daemon
+        from: String,
+    } => "A daemon that claims to be {member} was rejected (from {from}), because its data directory is outdated."
+    cause: "The machine or its data_dir was restored from a snapshot or a backup, or cloned, and the member has been \
+            started since that copy was made. The copy lacks the votes and changes that the member has acknowledged.",
+    remedy: "Run `steadfast node evict NAME` and `steadfast token create --node NAME` (with `--witness` for a \
+             witness), then `steadfast join` on that machine. If the machine is a copy and the original still exists, \
+             stop the daemon on the copy instead.";
+
     20210 ConfirmationAwaited "CONFIRMATION_AWAITED" Critical {
         /// this node
         node: NodeName,

@@ -72,6 +72,7 @@ impl<'a> Design<'a> {
             witness: if has_tiebreaker { network() } else { BTreeMap::new() },
             only_voter: self.live.only_voter.clone().filter(|_| !has_tiebreaker),
             conditions: FailoverConditions::default(),
+            unconfirmed_old_nodes: Vec::new(),
             ..self.live.clone()
         };
         let is_available =

@@ -157,6 +157,7 @@ impl Inputs<'_> {
             old_defaults: !state.supports_protocol(2),
             witness,
             only_voter,
+            unconfirmed_old_nodes: crate::former_members::unconfirmed_old_nodes(state),
             ..View::default()
         }
     }

@@ -89,12 +89,26 @@ pub enum Command {
     },
     /// Invalidates all browser sessions. Since protocol 2.
     EndSessions {},
-    /// The first command of every cluster.
+    /// The first command of a cluster that is not restored from a backup.
     Form {
         /// The identity of the cluster.
         cluster: ClusterRecord,
         /// The first member, which is confirmed immediately.
         node: NewNode,
+    },
+    /// The first command of a cluster that is restored from a backup. Since protocol 3.
+    Restore {
+        /// The new identity of the cluster.
+        cluster: ClusterRecord,
+        /// The first member, which is confirmed immediately.
+        node: NewNode,
+        /// The backup.
+        backup: Box<super::Backup>,
+    },
+    /// Confirms that a node of the cluster that was backed up runs no resources. Since protocol 3.
+    ConfirmOldNodeDown {
+        /// The old node.
+        node: NodeId,
     },
     /// Replaces the whole cluster configuration.
     Configure {
@@ -466,6 +480,7 @@ impl Command {
             | Self::ChangeReplicas { .. }
             | Self::AllowPromotion { .. }
             | Self::DistrustReplicas {} => 3,
+            Self::Restore { .. } | Self::ConfirmOldNodeDown { .. } => 3,
             Self::CreateToken { witness: true, .. } => 2,
             Self::ReportMeans { means, .. } if means.storage.is_some() || means.units.is_some() => 2,
             _ => 1,
@@ -476,7 +491,7 @@ impl Command {
     #[must_use]
     pub fn verb(&self) -> &'static str {
         match self {
-            Self::Form { .. } => "form the cluster",
+            Self::Form { .. } | Self::Restore { .. } => "form the cluster",
             Self::Configure { .. } => "apply the cluster configuration",
             Self::CreateToken { .. } => "create a join token",
             Self::Admit { .. } => "admit a node",
@@ -504,7 +519,7 @@ impl Command {
             Self::SetMaintenance { .. } => "turn maintenance mode on or off",
             Self::SetStopped { .. } => "stop or start the cluster",
             Self::ReportMeans { .. } => "report a node's protection mechanisms",
-            Self::ConfirmDown { .. } => "confirm that a node is down",
+            Self::ConfirmDown { .. } | Self::ConfirmOldNodeDown { .. } => "confirm that a node is down",
             Self::SettleProfile { .. } => "complete a profile change",
             Self::Evict { .. } => "evict a node",
             Self::IfUnchanged { command, .. } => command.verb(),

@@ -35,7 +35,7 @@ pub struct ReplicaRecord {
     /// The node that an administrator has allowed to be promoted although writes may be lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consent: Option<NodeId>,
-    /// Quorum was forced, so the record may be out of date.
+    /// Quorum was forced or the cluster was restored from a backup, so the record may be out of date.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_distrusted: bool,
 }

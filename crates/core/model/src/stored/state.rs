@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The whole cluster database. Small by design (kilobytes to a few megabytes), so it is kept in
-/// memory and written as one snapshot.
+/// memory and written as one snapshot. A [`super::Backup`] contains all fields, and a restore keeps those that
+/// `store::machine::restore` does not reset.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterState {
     /// Absent until the founding command is applied.
@@ -40,6 +41,9 @@ pub struct ClusterState {
     /// Former members. Their certificates are rejected permanently.
     #[serde(default)]
     pub evicted: BTreeMap<NodeId, EvictedRecord>,
+    /// Present if the cluster was restored from a backup. Since protocol 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<super::RestoreRecord>,
     /// Join tokens. Used and expired ones are kept for a while, so that their rejection can be explained.
     #[serde(default)]
     pub tokens: BTreeMap<TokenId, TokenRecord>,

@@ -1,5 +1,6 @@
 //! Samples of every stored type: each variant, and each optional field both set and unset.
 
+pub(crate) mod backups;
 mod bundles;
 mod components;
 mod config_versions;
@@ -452,6 +453,7 @@ impl Samples for ClusterState {
                 (NodeId(10), NodeRecord { place: Some(vote_place()), ..NodeRecord::samples().remove(0) }),
             ]),
             evicted: BTreeMap::from([(NodeId(3), EvictedRecord::samples().remove(0))]),
+            restore: None,
             tokens: (1..).map(|byte| TokenId([byte; 8])).zip(TokenRecord::samples()).collect(),
             credentials: BTreeMap::from([("ops".parse().unwrap(), CredentialRecord::samples().remove(0))]),
             spec: spec().into(),

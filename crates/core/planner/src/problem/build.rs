@@ -71,6 +71,7 @@ pub(crate) fn build_problem<'a>(spec: &'a ClusterSpec, view: &'a View) -> Proble
     };
     let mut problem = Problem {
         now: view.now,
+        unconfirmed_old_nodes: &view.unconfirmed_old_nodes,
         maintenance: spec.maintenance,
         stopped: view.stopped,
         nodes: IndexVec::new(nodes),
@@ -229,6 +230,9 @@ fn find_orphans<'a>(spec: &GroupSpec, instance: &'a crate::view::InstanceView) -
 
 /// The reason why the cluster must take no action on a group, if there is one.
 fn freeze_reason(problem: &Problem<'_>, group: &Group<'_>) -> Option<FreezeReason> {
+    if !problem.unconfirmed_old_nodes.is_empty() {
+        return Some(FreezeReason::Restored);
+    }
     if problem.maintenance {
         return Some(FreezeReason::Cluster);
     }

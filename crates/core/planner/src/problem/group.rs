@@ -73,6 +73,8 @@ pub(crate) enum FreezeReason {
     Maintenance,
     /// The group is configured as unmanaged.
     Unmanaged,
+    /// The cluster was restored from a backup, and its old nodes may still be running.
+    Restored,
     /// This unmanaged resource runs on this node, and the group cannot move without it.
     UnmanagedResource(ResourceIx, NodeIx),
     /// This resource could not be stopped on this node.

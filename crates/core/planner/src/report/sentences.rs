@@ -336,6 +336,11 @@ fn describe_frozen(problem: &Problem<'_>, ix: GroupIx, frozen: FreezeReason) -> 
         FreezeReason::Cluster => "the cluster is in maintenance mode, so nothing is started, stopped or moved".to_owned(),
         FreezeReason::Maintenance => "the group is in maintenance mode, so it is not started, stopped or moved".to_owned(),
         FreezeReason::Unmanaged => "the group is configured as unmanaged".to_owned(),
+        FreezeReason::Restored => format!(
+            "the cluster was restored from a backup, and starts nothing until `steadfast node confirm-down` is run for \
+             the old nodes: {}",
+            problem.unconfirmed_old_nodes.iter().map(|node| node.as_str()).collect::<Vec<_>>().join(", ")
+        ),
         FreezeReason::UnmanagedResource(resource, node) => format!(
             "the unmanaged resource `{}` is running on {}, so the cluster takes no action on the group",
             name(resource),

@@ -249,6 +249,7 @@ pub fn random_view(rng: &mut Rng, spec: &ClusterSpec, kind: ClusterShape) -> Vie
         conditions: Default::default(),
         stopped: false,
         only_voter: None,
+        unconfirmed_old_nodes: Vec::new(),
         now: Now { unix_ms: NOW_MS, hour: 12, ..Now::default() },
         nodes: nodes.collect(),
         groups: BTreeMap::new(),

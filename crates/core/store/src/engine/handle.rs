@@ -210,7 +210,9 @@ impl<R: AsyncRuntime> Engine<R> {
     /// [`ProposeError`]. A change that the state machine rejects is an [`Outcome`], not an error.
     pub async fn propose(&self, proposal: Proposal, timeout: Duration) -> Result<Outcome, ProposeError> {
         let bytes = Versioned::encode(&proposal).len();
-        if bytes > MAX_PROPOSAL_BYTES {
+        // A restore contains a whole state. Like a snapshot, it is limited only by the message size.
+        let is_restore = matches!(proposal.command, model::stored::Command::Restore { .. });
+        if bytes > MAX_PROPOSAL_BYTES && !is_restore {
             return Err(ProposeError::TooLong(bytes));
         }
         match R::timeout(timeout, self.0.raft.client_write(proposal)).await {

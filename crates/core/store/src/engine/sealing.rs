@@ -62,7 +62,7 @@ impl Sealing {
     /// Derives the keys if `entry` is the command that forms the cluster.
     pub(crate) fn derive_keys_from_entry(&self, entry: &Entry) {
         if let Payload::Normal(proposal) = &entry.payload
-            && let Command::Form { cluster, .. } = &proposal.command
+            && let Command::Form { cluster, .. } | Command::Restore { cluster, .. } = &proposal.command
         {
             self.derive_keys(cluster.ca_key.expose_secret());
         }

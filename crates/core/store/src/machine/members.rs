@@ -31,7 +31,10 @@ pub(super) fn update(
         return Err(Rejection::UnknownNode { name });
     };
     let name = member.name.clone();
-    check_addresses_free(state, Some(node), report.endpoints)?;
+    // Members that have exchanged addresses would each wait for the other to give up its recorded one.
+    if !state.supports_protocol(3) {
+        check_addresses_free(state, Some(node), report.endpoints)?;
+    }
     check_protocol_compatible(state, Some(node), &name, report.protocol)?;
     let Some(member) = state.member_mut(node) else {
         return Err(Rejection::UnknownNode { name: name.to_string() });

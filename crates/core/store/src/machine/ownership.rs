@@ -38,6 +38,7 @@ pub(super) fn assign_all(
 fn check_owner(state: &ClusterState, new: &NewOwner) -> Result<(), Rejection> {
     let NewOwner { group, node, if_generation, .. } = new;
     let spec = state.spec.group(group).ok_or_else(|| Rejection::UnknownGroup { name: group.clone() })?;
+    super::restore::check_old_nodes_down(state, group)?;
     let refused = |why: String| Rejection::NotOwnable { group: group.clone(), why };
     if state.nodes.get(node).is_none_or(|member| !member.confirmed) {
         return Err(refused(format!("node number {node} is not a full member")));

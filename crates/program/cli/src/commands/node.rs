@@ -51,11 +51,24 @@ pub(crate) enum Command {
     /// Use this command when a lost node owns a group that no gate, watchdog or fence device protects. First make
     /// sure that the node is powered off or disconnected from its disks and networks. If it is still running, its
     /// groups may run on two nodes at once (split brain). If an evicted node of this name still holds groups, the
-    /// command applies to that node, even if a new node has joined under the same name.
+    /// command applies to that node, even if a new node has joined under the same name. After `steadfast restore`, it
+    /// likewise applies to the old node of this name.
     ConfirmDown {
         /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Find the other members after the addresses of all nodes have changed
+    ///
+    /// Run this command on one node, after the daemons have started with their new addresses. It needs no quorum.
+    /// The members are identified by their certificates, and learn each other's addresses from this node. The command
+    /// fails if no connection is established at one of the addresses, and is safe to repeat.
+    Discover {
+        /// One new address of each other node and of the witness: IP or IP:PORT
+        #[arg(value_name = "ADDRESS", required = true, value_parser = crate::settings::parse_address)]
+        addresses: Vec<model::Endpoint>,
         #[command(flatten)]
         format: Format,
     },
@@ -117,6 +130,9 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             let done = client.node_action(&name, "confirm-down").await?;
             format.print_change(&done, context.out)?;
         }
+        Command::Discover { addresses, format } => {
+            return discover_members(&addresses, format, context).await;
+        }
         Command::Fence { name, device, timeout, format } => {
             let (device, timeout_s) = (device.map(|path| path.to_string()), Some(timeout.as_secs()));
             context.out.message(&format!(
@@ -131,6 +147,25 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         }
     }
     Ok(Exit::Done)
+}
+
+async fn discover_members(
+    addresses: &[model::Endpoint],
+    format: Format,
+    context: &mut Context<'_>,
+) -> Result<Exit, CliError> {
+    let request = api::DiscoverRequest { addresses: addresses.iter().map(ToString::to_string).collect() };
+    let results = context.client()?.discover_members(&request).await?;
+    if format.json {
+        context.out.json(&results)?;
+    } else {
+        for api::DiscoveredAddress { address, member, problem } in &results {
+            let member = member.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+            let line = format!("{address}{member}: {}", problem.as_deref().unwrap_or("connected"));
+            context.out.message(&crate::paint::sanitize(&line));
+        }
+    }
+    Ok(if results.iter().all(|result| result.problem.is_none()) { Exit::Done } else { Exit::Failed })
 }
 
 async fn change_availability(

@@ -29,7 +29,7 @@ pub(crate) fn verified_baseline(
 ) -> Result<Arc<VerifiedBaseline>, String> {
     let (baseline, signers) =
         baselines::signature::verify(signed, &state.signers).map_err(|error| error.to_string())?;
-    if state.cluster.as_ref().is_none_or(|cluster| cluster.id != baseline.cluster) {
+    if !state.own_and_former_ids().any(|id| id == baseline.cluster) {
         return Err("the baseline belongs to another cluster".to_owned());
     }
     Ok(Arc::new(VerifiedBaseline { baseline, signers }))

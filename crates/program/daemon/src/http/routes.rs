@@ -23,6 +23,7 @@ mod peers;
 pub mod plan;
 pub mod preview;
 pub mod promotion;
+pub mod recovery;
 pub mod report;
 pub mod resources;
 pub mod restarts;
@@ -136,6 +137,9 @@ fn operations_routes() -> Router<Arc<Node>> {
         .route(paths::CLUSTER_STOP, post(cluster_stop::stop_cluster))
         .route(paths::CLUSTER_START, post(cluster_stop::start_cluster))
         .route("/v1/nodes/{name}/fence", post(fencing::fence_node))
+        .route(paths::BACKUP, get(recovery::download_backup))
+        .route(paths::RESTORE, post(recovery::restore_backup))
+        .route(paths::DISCOVER, post(recovery::discover_members))
         .route(paths::ATTRIBUTES, get(attributes::list_attributes).post(attributes::set_attribute))
         .route("/v1/notify/{name}/test", post(notifications::test_notification))
 }

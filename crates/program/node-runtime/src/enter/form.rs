@@ -6,8 +6,9 @@ use crate::problems::internal;
 use api::{InitResponse, Problem, ProblemKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use membership::timers::Timers;
 use model::stored::{
-    Actor, ClusterRecord, Command, Identity, MemberHint, NewNode, PROTOCOL, Proposal, SoftwareVersion,
+    Actor, Backup, ClusterRecord, Command, Identity, MemberHint, NewNode, PROTOCOL, Proposal, SoftwareVersion,
 };
 use model::{ClusterId, ClusterName, NodeId, RequestId, Secret};
 use node_data::clock;
@@ -19,9 +20,19 @@ use std::sync::Arc;
 /// # Errors
 /// Fails if this node is already a member, if its identity cannot be created, or if forming times out.
 pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<InitResponse, Problem> {
+    form_from(node, actor, name, None).await
+}
+
+/// As [`form`]. With a backup, the cluster starts with the state of that backup.
+pub(crate) async fn form_from(
+    node: &Arc<Node>,
+    actor: Actor,
+    name: ClusterName,
+    backup: Option<Box<Backup>>,
+) -> Result<InitResponse, Problem> {
     let _guard = node.bootstrap_lock.lock().await;
     require_no_membership(node)?;
-    let identity = create_first_identity(node, actor.clone(), &name).map_err(|error| {
+    let identity = create_first_identity(node, actor.clone(), &name, backup).map_err(|error| {
         let problem = error.to_string();
         node.log.raise(events::FormFailed { cluster: name.clone(), problem });
         internal("cannot create the cluster's certificates", &error)
@@ -29,13 +40,18 @@ pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<I
     install_identity(node, identity).await.inspect_err(|problem| {
         node.log.raise(events::FormFailed { cluster: name.clone(), problem: problem.message.clone() });
     })?;
-    let formed = wait_until(|| node.state().cluster.is_some() && node.quorum().has, COMPLETION_TIMEOUT).await;
-    if !formed {
+    let is_formed = || {
+        // If a backup has another profile, the engine restarts with its timers.
+        let has_timers = node.timers() == Timers::for_profile(node.state().spec.profile);
+        node.state().cluster.is_some() && has_timers && node.quorum().has
+    };
+    if !wait_until(is_formed, COMPLETION_TIMEOUT).await {
         let (text, _) = crate::status::unavailable_reason(node);
         let problem =
             Problem::new(ProblemKind::Unavailable, format!("the cluster is not formed yet: {text}"));
         return Err(problem.next("steadfast status"));
     }
+    discard_founding_backup(node);
     let created = tokens::create(node, actor, tokens::TokenOptions::default()).await?;
     Ok(InitResponse {
         cluster: name.to_string(),
@@ -47,7 +63,42 @@ pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<I
     })
 }
 
-fn create_first_identity(node: &Node, actor: Actor, name: &ClusterName) -> Result<Identity, tls::TlsError> {
+/// Removes the copy of a restored backup from the identity file, which is read at every start.
+fn discard_founding_backup(node: &Node) {
+    let Some(own) = node.identity.borrow().clone().filter(|_| node.state().restore.is_some()) else { return };
+    if let Err(error) = node_data::identity::store(&node.dir, &Identity { founding: None, ..(*own).clone() })
+    {
+        tracing::warn!(%error, "could not remove the backup from the identity file");
+    }
+}
+
+/// The first command of a cluster whose first member is `node`, with the given certificate fingerprint.
+fn founding_command(
+    node: &Node,
+    certificate: String,
+    cluster: ClusterRecord,
+    backup: Option<Box<Backup>>,
+) -> Command {
+    let node = NewNode {
+        name: node.name().clone(),
+        endpoints: node.config.endpoints.clone(),
+        certificate,
+        // A new cluster has no older member that the newest protocol would exclude.
+        protocol: PROTOCOL.newest(),
+        software: SoftwareVersion::current(),
+    };
+    match backup {
+        Some(backup) => Command::Restore { cluster, node, backup },
+        None => Command::Form { cluster, node },
+    }
+}
+
+fn create_first_identity(
+    node: &Node,
+    actor: Actor,
+    name: &ClusterName,
+    backup: Option<Box<Backup>>,
+) -> Result<Identity, tls::TlsError> {
     let authority = authority::create_ca(name)?;
     let key = node.join_key.key.clone();
     let request = authority::SigningRequest::parse(&authority::create_signing_request(&key, node.name())?)?;
@@ -55,25 +106,17 @@ fn create_first_identity(node: &Node, actor: Actor, name: &ClusterName) -> Resul
     let fingerprint = tls::fingerprint(&tls::parse_certificate(&certificate)?);
     let heartbeat_key = Secret::new(STANDARD.encode(clock::random::<32>()));
     let id = ClusterId(clock::random());
-    let first = NodeId(1);
-    let command = Command::Form {
-        cluster: ClusterRecord {
-            id,
-            name: name.clone(),
-            formed: clock::wall(),
-            ca_certificate: authority.certificate.clone(),
-            ca_key: authority.key,
-            heartbeat_key: heartbeat_key.clone(),
-        },
-        node: NewNode {
-            name: node.name().clone(),
-            endpoints: node.config.endpoints.clone(),
-            certificate: fingerprint.clone(),
-            // A new cluster has no older member that the newest protocol would exclude.
-            protocol: PROTOCOL.newest(),
-            software: SoftwareVersion::current(),
-        },
+    // The IDs of the old nodes are not reused, because the restored state refers to them.
+    let first = backup.as_ref().map_or(NodeId(1), |backup| backup.state.last_node.next());
+    let cluster = ClusterRecord {
+        id,
+        name: name.clone(),
+        formed: clock::wall(),
+        ca_certificate: authority.certificate.clone(),
+        ca_key: authority.key,
+        heartbeat_key: heartbeat_key.clone(),
     };
+    let command = founding_command(node, fingerprint.clone(), cluster, backup);
     // All attempts use the same request ID, so the cluster is formed only once.
     let founding = Proposal { request: RequestId(clock::random()), at: clock::wall(), actor, command };
     Ok(Identity {

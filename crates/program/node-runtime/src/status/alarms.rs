@@ -24,6 +24,7 @@ pub(super) fn collect_alarms(
     known: &ClusterGroups,
 ) -> Vec<Alarm> {
     let mut alarms = local_alarms(node, quorum);
+    alarms.extend(old_node_alarms(state));
     alarms.extend(member_alarms(node));
     alarms.extend(crate::running::watchdog::watchdog_alarms(node));
     alarms.extend(crate::tiebreaker::shared_disk_alarms(node));
@@ -89,6 +90,9 @@ fn obstacle_alarm(obstacle: &Obstacle) -> Option<(u32, String)> {
         Obstacle::Evicted { reported_by: told_by } => {
             (events::NotAMember::ENTRY.id, format!("evicted, according to {told_by}"))
         }
+        Obstacle::Duplicate { first: None, text, .. } => {
+            (events::DataDirectoryOutdated::ENTRY.id, text.clone())
+        }
         Obstacle::Duplicate { text, .. } => (events::DuplicateIdentityHere::ENTRY.id, text.clone()),
         Obstacle::Incompatible { reported_by: told_by, theirs, .. } => {
             let text = format!("incompatible with {told_by}, which supports protocol {theirs}");
@@ -133,6 +137,18 @@ fn member_alarms(node: &Node) -> Vec<Alarm> {
         }
     }
     alarms
+}
+
+/// The alarms for the old nodes that a restored cluster waits for.
+fn old_node_alarms(state: &ClusterState) -> impl Iterator<Item = Alarm> {
+    execution::former_members::unconfirmed_old_nodes(state).into_iter().map(|name| Alarm {
+        event: events::OldNodeUnconfirmed::ENTRY.id,
+        text: format!(
+            "the restored cluster starts no group until this old node is confirmed down; power it off, then run \
+             `steadfast node confirm-down {name}`"
+        ),
+        node: name.into(),
+    })
 }
 
 /// The alarm for a failed rollout, which waits for an administrator.

@@ -34,7 +34,7 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
         );
     };
     let cluster = &identity.cluster_name;
-    if let Some(description) = describe_obstacle(&node.obstacle.borrow(), cluster) {
+    if let Some(description) = describe_obstacle(node, cluster) {
         return description;
     }
     let state = node.state();
@@ -49,22 +49,36 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
         };
         return (Phase::Member, text, None);
     }
-    describe_waiting(node, quorum, cluster)
+    let (phase, text, next) = describe_waiting(node, quorum, cluster);
+    let has_moved = state.nodes.get(&identity.node).is_some_and(|own| own.endpoints != node.config.endpoints);
+    let next = next.map(|next| match has_moved {
+        true => format!(
+            "if the other members have new addresses too: steadfast node discover ADDRESS...; otherwise {next}"
+        ),
+        false => next,
+    });
+    (phase, text, next)
 }
 
 /// The phase, its description and the next command for a member with an obstacle.
-fn describe_obstacle(obstacle: &Obstacle, cluster: &ClusterName) -> Option<(Phase, String, Option<String>)> {
+fn describe_obstacle(node: &Node, cluster: &ClusterName) -> Option<(Phase, String, Option<String>)> {
     let command = |text: &str| Some(text.to_owned());
-    Some(match obstacle {
+    Some(match &*node.obstacle.borrow() {
         Obstacle::Evicted { reported_by: told_by } => {
             let text = format!("this node was evicted from cluster {cluster}, according to {told_by}");
             let next = "on a member: steadfast token create; on this node: steadfast join ADDRESS --token -";
             (Phase::Evicted, text, command(next))
         }
-        Obstacle::Duplicate { reported_by: told_by, text, .. } => {
+        Obstacle::Duplicate { reported_by: told_by, text, first } => {
             let text = format!("this daemon was rejected by {told_by}: {text}");
-            let next = "stop this daemon, or give it another name and data directory";
-            (Phase::Duplicate, text, command(next))
+            let next = match first {
+                Some(_) => "stop this daemon, or give it another name and data directory".to_owned(),
+                None => format!(
+                    "{}; if this machine is a copy and the original still exists, stop this daemon instead",
+                    crate::engine::rejoin_advice(node)
+                ),
+            };
+            (Phase::Duplicate, text, Some(next))
         }
         Obstacle::Incompatible { reported_by: told_by, theirs, software } => {
             let ours = model::stored::PROTOCOL;

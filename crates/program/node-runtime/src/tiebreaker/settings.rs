@@ -100,6 +100,7 @@ async fn set_fence(
     state: &ClusterState,
     place: VotePlace,
 ) -> Result<(Revision, String), Problem> {
+    crate::backup::require_old_nodes_down(state, "the fence devices")?;
     if let Some((_, record)) = state.nodes.iter().find(|(id, _)| !state.has_fence_device(**id)) {
         let text = format!("{} has no fence device, and both nodes need one", record.name);
         return Err(conflict_problem(text)
@@ -188,11 +189,18 @@ pub async fn test_location(node: &Node, place: &VotePlace) -> Result<MeasuredLat
 async fn write_first_record(node: &Node, state: &ClusterState, place: &VotePlace) -> Result<(), Problem> {
     let places = &node.tiebreaker.locations;
     let found = places.read(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)?;
-    let own = state.cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default();
-    let of_other = found.and_then(|record| vote_record_name(&record)).filter(|name| !name.starts_with(&own));
-    if of_other.is_some() {
-        let text = format!("{} is already the tiebreaker of another cluster", place.at);
-        return Err(conflict_problem(text).next("use a separate directory or object key for each cluster"));
+    if let Some(name) = found.and_then(|record| vote_record_name(&record)) {
+        let is_owner = |id: model::ClusterId| name.starts_with(&id.to_string());
+        if !state.own_and_former_ids().any(is_owner) {
+            let text = format!("{} is already the tiebreaker of another cluster", place.at);
+            return Err(
+                conflict_problem(text).next("use a separate directory or object key for each cluster")
+            );
+        }
+        // A trial restore must not take the tiebreaker from the cluster that is still in production.
+        if !state.cluster.as_ref().is_some_and(|cluster| is_owner(cluster.id)) {
+            crate::backup::require_old_nodes_down(state, &format!("the tiebreaker {}", place.at))?;
+        }
     }
     // The probe finds the form of conditional write that an object store expects.
     places.probe(place).await.map_err(conflict_problem)?;

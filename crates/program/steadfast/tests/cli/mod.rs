@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod apply;
+mod backups;
 mod connection;
 mod fake;
 mod following;

@@ -2,7 +2,10 @@
 
 use crate::e2e::cluster::{Node, eventually};
 use api::{NodeState, Phase};
-use events::{DaemonStarted, DuplicateIdentity, DuplicateIdentityHere};
+use events::{
+    DaemonStarted, DataDirectoryOutdated, DuplicateIdentity, DuplicateIdentityHere, Entry,
+    OutdatedNodeRejected,
+};
 
 /// Copies the data directory of `from` to `to`, as cloning its disk would; `to` keeps its own addresses. The daemon of
 /// `from` must be frozen or stopped, so that the copy is consistent.
@@ -15,14 +18,15 @@ fn clone_data_dir(from: Node<'_>, to: Node<'_>) {
     to.configure(&to.default_config().replace(&own_name, &format!("\"{}\"", from.name())));
 }
 
-/// Asserts that the clone reports that it is a duplicate, responds to requests, and does not participate.
-fn assert_clone_rejected(copy: Node<'_>, members: &[Node<'_>]) {
+/// Asserts that the clone reports that it is a duplicate, responds to requests, and does not participate. The
+/// events are those of the clone and of a member.
+fn assert_clone_rejected(copy: Node<'_>, members: &[Node<'_>], [own_event, member_event]: [&Entry; 2]) {
     let status = copy.until("a duplicate", |status| status.standing.phase == Phase::Duplicate);
     assert!(!status.quorum.has, "{status:?}");
     // The clone logs its events under the name of the original node.
-    assert!(!copy.events(&format!("--id {}", DuplicateIdentityHere::ENTRY.id)).is_empty());
+    assert!(!copy.events(&format!("--id {}", own_event.id)).is_empty());
     copy.run("token create").refused(&["this daemon was rejected by"]);
-    let has_reported = |member: &Node<'_>| !member.events_with_id(DuplicateIdentity::ENTRY.id).is_empty();
+    let has_reported = |member: &Node<'_>| !member.events_with_id(member_event.id).is_empty();
     eventually("a member to report the duplicate", || members.iter().any(has_reported));
     assert!(copy.daemon().is_running());
 }
@@ -41,7 +45,7 @@ fn clone_of_running_node_is_rejected_without_disruption() {
     let calm = cluster.stability_snapshot();
 
     copy.start();
-    assert_clone_rejected(copy, &[n1, n3]);
+    assert_clone_rejected(copy, &[n1, n3], [DuplicateIdentityHere::ENTRY, DuplicateIdentity::ENTRY]);
     cluster.wait_until_settled(&[n1, n2, n3]);
     calm.assert_undisturbed();
     n2.apply("[cluster]\nname = \"shop\"\n# by the one that was first\n").ok();
@@ -72,7 +76,7 @@ fn outdated_clone_is_rejected_while_original_is_down() {
     n1.until("n2 is down", |status| status.nodes[1].state == NodeState::Down);
 
     copy.start();
-    assert_clone_rejected(copy, &[n1, n3]);
+    assert_clone_rejected(copy, &[n1, n3], [DataDirectoryOutdated::ENTRY, OutdatedNodeRejected::ENTRY]);
     let status = copy.status();
     assert!(status.standing.text.contains("the data directory is outdated"), "{}", status.standing.text);
     assert_eq!(n1.status().nodes[1].state, NodeState::Down, "the clone must not count as the node");

@@ -2,6 +2,7 @@
 
 mod chromium;
 mod editing;
+mod recovery;
 mod roles;
 
 use super::witness::{FILE, wait_online_on};

@@ -358,3 +358,24 @@ fn fence_sbd_is_used_only_while_sbd_runs_on_the_target() {
     n2.host().kill().unwrap();
     assert!(n1.wait_for_event(events::NodeFenced::ENTRY).text.contains("fence_sbd"));
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn restored_cluster_uses_no_fence_device_until_the_old_nodes_are_down() {
+    let cluster = formed!(2);
+    let [n1, n2] = set_up_simulated_disk(&cluster, "fence_scsi");
+    let backup = n1.ok("backup -");
+    [n1, n2].into_iter().for_each(crate::e2e::backups::wipe_node);
+    n2.within(|| std::fs::remove_file("/root/key")).unwrap();
+    n2.start();
+    n2.run_with("restore -", &backup).ok();
+    n1.start();
+    n1.join(n2);
+    n1.run("node fence n2").refused(&["the old cluster may still use the fence devices"]);
+    n1.run("quorum set fence").refused(&["the old cluster may still use the fence devices"]);
+    n1.ok("node confirm-down n1");
+    assert!(!has_file(n2, "/root/key"), "the node has unfenced itself");
+    n1.ok("node confirm-down n2");
+    wait_for("web to be online on n2", || online_on(n1, "web").filter(|owner| owner == "n2"));
+    assert!(has_file(n2, "/root/key") && !has_file(n2, "/root/early"));
+}

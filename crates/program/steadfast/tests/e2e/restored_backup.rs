@@ -1,5 +1,6 @@
-//! A node's data directory is restored from a backup made during its current incarnation, so other nodes cannot
-//! distinguish this from a restart. The changes that it acknowledged after the backup must not be lost.
+//! A node's data directory is restored from a backup or a snapshot. If the copy is from its current incarnation, other
+//! nodes cannot distinguish this from a restart, and the changes that it acknowledged since must not be lost. An older
+//! copy is rejected, and the node must join again.
 
 use crate::e2e::cluster::{Node, eventually};
 
@@ -49,4 +50,35 @@ fn restored_node_does_not_elect_a_leader_that_lacks_its_acknowledged_changes() {
     cluster.wait_until_settled(&[n1, n2, n3]);
     assert_eq!(n3.ok("export"), FILE);
     assert!(!n2.ok("status").contains("lacks changes"));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn node_from_an_old_snapshot_is_advised_to_join_again_and_the_advice_works() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    let snapshot = back_up(n2);
+    n2.stop();
+    n2.start();
+    let started = n2.events_with_id(events::DaemonStarted::ENTRY.id).pop().unwrap();
+    let incarnation = started.fields["incarnation"].as_str().unwrap();
+    eventually("the other nodes to store the new incarnation", || {
+        [n1, n3].iter().all(|node| node.run("backup - --allow-stale").stdout.contains(incarnation))
+    });
+    n2.kill();
+    for (file, content) in snapshot {
+        n2.write_file(&n2.data_path(file), content);
+    }
+    n2.start();
+    let status = n2.until("it is rejected", |status| status.standing.phase == api::Phase::Duplicate);
+    let advice = status.standing.next.unwrap();
+    assert!(advice.contains("`steadfast node evict n2`") && advice.contains("`steadfast join"), "{advice}");
+    let is_diagnosed = |node: Node<'_>| node.run("doctor").stdout.contains("SF-0037");
+    eventually("the diagnosis on both sides", || is_diagnosed(n2) && is_diagnosed(n1));
+
+    cluster.wait_for_leader_among(&[n1, n3]);
+    n1.ok("node evict n2");
+    n2.join_with(n1, &n1.token("--node n2")).ok();
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    assert!(!is_diagnosed(n1));
 }

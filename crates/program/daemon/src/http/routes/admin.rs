@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Rejects remote callers. These operations change which cluster controls the node, so they require local access.
-fn require_local(connection: &Connection) -> Result<(), Problem> {
+pub(super) fn require_local(connection: &Connection) -> Result<(), Problem> {
     match connection {
         Connection::Local { .. } => Ok(()),
         Connection::Tls { .. } => Err(Problem::new(

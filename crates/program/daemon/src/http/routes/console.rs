@@ -8,6 +8,7 @@ mod access;
 mod configuration;
 mod logs;
 mod pages;
+mod recovery;
 mod services;
 mod sign_in;
 mod verbs;
@@ -75,6 +76,8 @@ pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         .route("/console/configuration/versions/{version}", get(versions::show_version))
         .route("/console/configuration/versions/{version}/rollback", get(versions::review_rollback))
         .route("/console/configuration/test/{name}", post(configuration::test_notification))
+        .route("/console/configuration/backup", post(recovery::download_backup))
+        .route("/console/configuration/discover", post(recovery::discover_members))
         .route("/console/access", get(access::list))
         .route("/console/access/credential", post(access::create_credential))
         .route("/console/access/token", post(access::create_token))

@@ -145,6 +145,10 @@ pub async fn run_device_checks(node: Arc<Node>) {
     loop {
         tokio::time::sleep(FIRST_CHECK_DELAY).await;
         let (checked, mut down) = (node.state(), node.leading.fences.lock().down.clone());
+        // Some devices accept only one session, which the old cluster of a restore may need.
+        if checked.awaits_old_nodes() {
+            continue;
+        }
         let interval = if check_all(&node, &checked).await { CHECK_INTERVAL } else { FAILED_CHECK_INTERVAL };
         let due = Instant::now() + interval - FIRST_CHECK_DELAY;
         while Instant::now() < due {

@@ -91,6 +91,7 @@ impl ManualFence {
         let unknown = || rejected(&Rejection::UnknownNode { name: name.to_string() });
         let (id, record) = state.node_named(&name).ok_or_else(unknown)?;
         let path = choose_device(&state, &name, device)?;
+        crate::backup::require_old_nodes_down(&state, "the fence devices")?;
         if id == me {
             let next = format!("on another node: steadfast node fence {name}");
             return Err(conflict_problem(format!("{name} cannot fence itself"), next));

@@ -63,7 +63,9 @@ pub async fn maintain_unfenced(node: Arc<Node>) {
         let paths = node.state().spec.fence_devices(node.name()).to_vec();
         let runs_sbd = !paths.is_empty() && runs_sbd().await;
         node.running.fence_target.runs_sbd.store(runs_sbd, Ordering::Relaxed);
-        let Some(me) = node.id().filter(|_| !paths.is_empty() && node.quorum().has) else {
+        // After a restore, `on` could reconnect an old node that the old cluster has fenced.
+        let may_unfence = node.quorum().has && !node.state().awaits_old_nodes();
+        let Some(me) = node.id().filter(|_| !paths.is_empty() && may_unfence) else {
             (due, failing_since) = (Instant::now(), None);
             continue;
         };

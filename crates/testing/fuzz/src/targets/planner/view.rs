@@ -28,6 +28,7 @@ pub(super) fn generate_view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
         conditions: Default::default(),
         stopped: false,
         only_voter: None,
+        unconfirmed_old_nodes: Vec::new(),
         now,
         nodes,
         groups: BTreeMap::new(),

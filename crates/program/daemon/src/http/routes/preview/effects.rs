@@ -118,6 +118,7 @@ pub(crate) fn mark_changed(view: &mut View, group: &GroupName, resource: &str) {
 
 fn simulate_node_change(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &str) {
     if verb == Verb::ConfirmDown {
+        view.unconfirmed_old_nodes.retain(|old| old.as_str() != name);
         let instances = view.groups.values_mut().flat_map(|group| &mut group.copies);
         instances
             .filter(|instance| instance.node.as_str() == name)

@@ -1,0 +1,252 @@
+//! The backup file, which is also the body of the backup response and of the restore request.
+//!
+//! It has two lines: a header, and a [`Backup`] as JSON. The length and the checksum cover the second line without its
+//! line ending, so a transfer that converts line endings does no harm.
+//!
+//! ```text
+//! steadfast-backup version=1 bytes=LENGTH sha256=HEX
+//! {"cluster":…}
+//! ```
+
+use model::stored::{Backup, PROTOCOL};
+
+/// The size limit of a backup file. A restore writes the backup as one log entry, which must fit into a Raft message
+/// even when it is encrypted for a witness.
+pub const BYTES_MAX: usize = 32 << 20;
+
+/// The first word of the file.
+const MAGIC: &str = "steadfast-backup";
+
+/// The format version that this software writes, and the newest that it reads.
+const FORMAT_VERSION: u32 = 1;
+
+/// The highest accepted revision, node ID and generation. It ensures that incrementing them cannot overflow.
+const COUNTER_MAX: u64 = 1 << 62;
+
+const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
+
+/// The signatures of gzip, xz, zstd and zip.
+const COMPRESSED_SIGNATURES: [&[u8]; 4] = [b"\x1f\x8b", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd", b"PK\x03\x04"];
+
+/// The reason why a backup file cannot be written or read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum BackupFileError {
+    /// The file has no contents.
+    #[error("the file is empty")]
+    Empty,
+    /// The file exceeds [`BYTES_MAX`].
+    #[error("the file is larger than {} MiB, the size limit of a backup", BYTES_MAX >> 20)]
+    TooLarge,
+    /// The file has no backup header.
+    #[error("the file is not a Steadfast backup: it does not begin with `{MAGIC}`")]
+    Foreign,
+    /// The file is an archive.
+    #[error("the file is compressed; decompress it first")]
+    Compressed,
+    /// A shell or an editor has changed the encoding.
+    #[error(
+        "the file is encoded in UTF-16, but a backup is UTF-8; convert it with `iconv -f UTF-16 -t UTF-8`"
+    )]
+    Utf16,
+    /// The format version is unknown.
+    #[error(
+        "the backup has format version {0}, but this software reads up to version {FORMAT_VERSION}; \
+         install a newer version of Steadfast"
+    )]
+    NewerFormat(u32),
+    /// The state may contain data that this software would drop.
+    #[error(
+        "the backup is from a cluster with protocol {0}, but this software supports up to protocol {max}; \
+         install a newer version of Steadfast",
+        max = PROTOCOL.max
+    )]
+    NewerProtocol(u32),
+    /// The end of the file is missing.
+    #[error("the backup is truncated: it has {found} of {expected} bytes of data")]
+    Truncated {
+        /// The length of the data.
+        found: usize,
+        /// The length according to the header.
+        expected: usize,
+    },
+    /// The header, the checksum or the data is invalid.
+    #[error("the backup is damaged: {0}")]
+    Damaged(String),
+}
+
+fn damaged(reason: impl ToString) -> BackupFileError {
+    BackupFileError::Damaged(reason.to_string())
+}
+
+fn sha256_hex(data: &[u8]) -> String {
+    let digest = ring::digest::digest(&ring::digest::SHA256, data);
+    digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Encodes a backup as a file.
+///
+/// # Errors
+/// Fails if the file would exceed [`BYTES_MAX`], so that every backup that is written can be restored.
+pub fn encode(backup: &Backup) -> Result<Vec<u8>, BackupFileError> {
+    let file = with_header(&serde_json::to_vec(backup).map_err(damaged)?);
+    if file.len() > BYTES_MAX { Err(BackupFileError::TooLarge) } else { Ok(file) }
+}
+
+fn with_header(data: &[u8]) -> Vec<u8> {
+    let header =
+        format!("{MAGIC} version={FORMAT_VERSION} bytes={} sha256={}\n", data.len(), sha256_hex(data));
+    [header.as_bytes(), data, b"\n"].concat()
+}
+
+/// Whether a file that begins with these bytes is a backup, intact or not.
+#[must_use]
+pub fn has_header(start: &[u8]) -> bool {
+    skip_preamble(start).starts_with(MAGIC.as_bytes())
+}
+
+fn skip_preamble(file: &[u8]) -> &[u8] {
+    file.strip_prefix(UTF8_BOM).unwrap_or(file).trim_ascii_start()
+}
+
+/// Verifies and decodes a backup file.
+///
+/// # Errors
+/// Fails if the file is not a backup, is truncated or damaged, or requires newer software.
+pub fn decode(file: &[u8]) -> Result<Backup, BackupFileError> {
+    /// The part that is read first, so that a newer state is reported as such even if it cannot be parsed.
+    #[derive(serde::Deserialize)]
+    struct Head {
+        protocol: u32,
+    }
+    let data = verified_data(file)?;
+    let Head { protocol } = serde_json::from_slice(data).map_err(damaged)?;
+    if protocol > PROTOCOL.max {
+        return Err(BackupFileError::NewerProtocol(protocol));
+    }
+    let backup: Backup = serde_json::from_slice(data).map_err(damaged)?;
+    let state = &backup.state;
+    let has_valid_ids = state.nodes.keys().chain(state.evicted.keys()).all(|id| *id <= state.last_node);
+    let highest_counter = state.revision.0.max(state.last_node.0).max(state.last_generation.0);
+    if state.nodes.is_empty() || !has_valid_ids || highest_counter > COUNTER_MAX {
+        return Err(damaged("it lists no nodes, or its node IDs or counters are out of range"));
+    }
+    Ok(backup)
+}
+
+/// Returns the JSON of a file whose length and checksum match its header.
+fn verified_data(file: &[u8]) -> Result<&[u8], BackupFileError> {
+    if file.len() > BYTES_MAX {
+        return Err(BackupFileError::TooLarge);
+    }
+    if !has_header(file) {
+        return Err(classify_foreign(file));
+    }
+    let mut lines = skip_preamble(file).splitn(2, |byte| *byte == b'\n');
+    let (header, data) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default().trim_ascii());
+    let header = std::str::from_utf8(header).unwrap_or_default();
+    let field = |key: &str| header.split_ascii_whitespace().find_map(|word| word.strip_prefix(key));
+    let invalid_header = || damaged("its first line is incomplete or invalid");
+    match field("version=").and_then(|version| version.parse().ok()) {
+        Some(FORMAT_VERSION) => {}
+        Some(0) | None => return Err(invalid_header()),
+        Some(version) => return Err(BackupFileError::NewerFormat(version)),
+    }
+    let expected: usize = field("bytes=").and_then(|bytes| bytes.parse().ok()).ok_or_else(invalid_header)?;
+    let checksum = field("sha256=").ok_or_else(invalid_header)?;
+    if data.len() < expected {
+        return Err(BackupFileError::Truncated { found: data.len(), expected });
+    }
+    if data.len() > expected {
+        return Err(damaged(format!("it has {} bytes of data instead of {expected}", data.len())));
+    }
+    if sha256_hex(data) != checksum {
+        return Err(damaged("its checksum does not match its data"));
+    }
+    Ok(data)
+}
+
+fn classify_foreign(file: &[u8]) -> BackupFileError {
+    match file {
+        _ if skip_preamble(file).is_empty() => BackupFileError::Empty,
+        _ if COMPRESSED_SIGNATURES.iter().any(|start| file.starts_with(start)) => BackupFileError::Compressed,
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => BackupFileError::Utf16,
+        _ => BackupFileError::Foreign,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    /// A file of format version 1. Every later version must read it, so it is never regenerated.
+    const GOLDEN: &str = include_str!("../tests/golden/shop.v1.backup");
+
+    fn golden_with(pointer: &str, value: Value) -> Vec<u8> {
+        let mut body: Value = serde_json::from_str(GOLDEN.lines().nth(1).unwrap()).unwrap();
+        *body.pointer_mut(pointer).unwrap() = value;
+        with_header(body.to_string().as_bytes())
+    }
+
+    #[test]
+    fn golden_backup_is_read_and_written_back() {
+        let backup = decode(GOLDEN.as_bytes()).unwrap();
+        assert_eq!((backup.name.as_str(), backup.state.nodes.len()), ("shop", 1));
+        assert_eq!(with_header(GOLDEN.lines().nth(1).unwrap().as_bytes()), GOLDEN.as_bytes());
+        assert_eq!(decode(&encode(&backup).unwrap()), Ok(backup));
+    }
+
+    #[test]
+    fn converted_line_endings_and_a_byte_order_mark_are_accepted() {
+        let expected = decode(GOLDEN.as_bytes()).unwrap();
+        let (crlf, bom) = (GOLDEN.replace('\n', "\r\n"), format!("\u{feff}{GOLDEN}"));
+        for file in [&crlf, &bom, GOLDEN.trim_end(), &format!("\n{GOLDEN}\n")] {
+            assert_eq!(decode(file.as_bytes()).as_ref(), Ok(&expected));
+        }
+    }
+
+    #[test]
+    fn every_truncation_and_every_changed_byte_is_detected() {
+        let file = GOLDEN.trim_end().as_bytes();
+        let data_start = GOLDEN.find('\n').unwrap() + 1;
+        for index in 0..file.len() {
+            let error = decode(&file[..index]).unwrap_err();
+            assert!(
+                index < data_start || matches!(error, BackupFileError::Truncated { .. }),
+                "{index}: {error}"
+            );
+            let mut changed = file.to_vec();
+            changed[index] ^= 1;
+            assert!(decode(&changed).is_err(), "byte {index}");
+        }
+    }
+
+    #[test]
+    fn unusable_files_are_rejected_with_their_cause() {
+        let cases: [(Vec<u8>, &str); 12] = [
+            (Vec::new(), "is empty"),
+            (b"[cluster]\nname = \"shop\"\n".into(), "not a Steadfast backup"),
+            (b"\x1f\x8b\x08".into(), "compressed"),
+            (b"\xff\xfes\0t\0".into(), "UTF-16"),
+            (vec![b's'; BYTES_MAX + 1], "larger than 32 MiB"),
+            (b"steadfast-backup version=2 cipher=x\n\xff".into(), "format version 2"),
+            (with_header(br#"{"protocol":99,"state":[]}"#), "protocol 99"),
+            (GOLDEN.repeat(2).into(), "bytes of data instead of"),
+            (GOLDEN.replace("shop", "shoq").into(), "checksum"),
+            (golden_with("/state/nodes", json!({})), "lists no nodes"),
+            (golden_with("/state/last_node", json!(0)), "out of range"),
+            (golden_with("/state/revision", json!(u64::MAX)), "out of range"),
+        ];
+        for (file, cause) in cases {
+            let error = decode(&file).unwrap_err().to_string();
+            assert!(error.contains(cause), "{cause}: {error}");
+        }
+    }
+
+    #[test]
+    fn backup_that_could_not_be_restored_is_not_written() {
+        let mut backup = decode(GOLDEN.as_bytes()).unwrap();
+        backup.state.declaration = "#".repeat(BYTES_MAX).into();
+        assert_eq!(encode(&backup), Err(BackupFileError::TooLarge));
+    }
+}

@@ -1,0 +1,105 @@
+//! `steadfast backup`: saves the cluster database to a file.
+
+use super::Format;
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::failure::CliError;
+use crate::files;
+use crate::paint::sanitize;
+use api::{BackupInfo, BackupQuery, backup_file};
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+/// The number of bytes that are read from an existing file to recognize a backup.
+const HEADER_BYTES_MAX: u64 = 256;
+
+/// Save the cluster database to a file, for `steadfast restore`
+///
+/// The backup contains the cluster configuration with its passwords, so only the owner can read the file. It contains
+/// no application data. An existing backup is replaced atomically; any other file is left unchanged.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Backup file to write, or - for standard output
+    file: PathBuf,
+    /// Back up this node's copy of the database, which needs no quorum and may lack the latest changes
+    #[arg(long)]
+    allow_stale: bool,
+    #[command(flatten)]
+    format: Format,
+}
+
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let is_stdout = args.file.as_os_str() == "-";
+    if is_stdout && (args.format.json || context.out.is_terminal()) {
+        return Err(CliError::usage("a backup is not written to a terminal, or together with --json")
+            .next("steadfast backup FILE"));
+    }
+    if !is_stdout {
+        require_replaceable(&args.file)?;
+    }
+    let file = context.client()?.download_backup(&BackupQuery { allow_stale: args.allow_stale }).await?;
+    let backup = backup_file::decode(&file)
+        .map_err(|error| CliError::new("cannot verify the backup that the node sent").because(error))?;
+    match is_stdout {
+        // A pipeline whose reader has exited has no backup, so a broken pipe is not a success here.
+        true => context.out.bytes(&file).map_err(|error| match error {
+            CliError::BrokenPipe => {
+                CliError::new("cannot write the backup").because("standard output is closed")
+            }
+            other => other,
+        })?,
+        false => replace_file(&args.file, &file).map_err(|error| write_error(&args.file).because(error))?,
+    }
+    let info = BackupInfo::from(&backup);
+    match args.format.json {
+        true => context.out.json(&info)?,
+        false => context.out.message(&format!("saved {}", describe_backup(&info))),
+    }
+    Ok(Exit::Done)
+}
+
+/// Summarizes a backup in one line.
+pub(super) fn describe_backup(info: &BackupInfo) -> String {
+    let BackupInfo { cluster, revision, created, by, .. } = info;
+    let (nodes, groups) = (info.nodes.join(", "), info.groups.len());
+    sanitize(&format!(
+        "a backup of cluster {cluster} at revision {revision}, created {created} by {by} (nodes: {nodes}; groups: \
+         {groups})"
+    ))
+}
+
+fn write_error(path: &Path) -> CliError {
+    CliError::new(format!("cannot write the backup to {}", path.display()))
+}
+
+/// Accepts a path that does not exist, an empty regular file, or an earlier backup.
+fn require_replaceable(path: &Path) -> Result<(), CliError> {
+    let is_replaceable = match std::fs::symlink_metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+        Err(error) => Err(error),
+        Ok(metadata) if !metadata.is_file() => {
+            let next = "specify a file name, or - for standard output";
+            return Err(write_error(path).because("it is not a regular file").next(next));
+        }
+        Ok(_) => File::open(path)
+            .and_then(|file| files::read_bounded(file, HEADER_BYTES_MAX))
+            .map(|start| start.is_empty() || backup_file::has_header(&start)),
+    };
+    match is_replaceable.map_err(|error| write_error(path).because(error))? {
+        true => Ok(()),
+        false => {
+            Err(write_error(path).because("the file exists and is not a backup").next("choose another name"))
+        }
+    }
+}
+
+/// Writes a file with mode 0600. After a failure or a crash, the path has either its old or its new contents.
+fn replace_file(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let mut file = tempfile::NamedTempFile::new_in(dir)?;
+    file.write_all(contents)?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    File::open(dir)?.sync_all()
+}

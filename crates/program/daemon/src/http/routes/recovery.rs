@@ -1,0 +1,82 @@
+//! Routes that back up and restore a cluster, and find members at new addresses.
+
+use super::admin::require_local;
+use super::apply::complete_declaration;
+use crate::http::body::{Body, Query, parse};
+use crate::http::caller::{Administrator, Connection};
+use crate::http::compute;
+use crate::http::problem::{ApiError, ApiResult};
+use api::backup_file;
+use api::{BackupQuery, DiscoverRequest, DiscoveredAddress, Problem, ProblemKind, RestoreResponse};
+use axum::extract::State;
+use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use model::Endpoint;
+use node_runtime::{Node, backup, discovery};
+use std::sync::Arc;
+
+/// Returns a backup file of the cluster database. It contains the cluster configuration and other secrets.
+#[utoipa::path(get, path = "/v1/backup", params(("allow_stale" = Option<bool>, Query)),
+    responses((status = 200, content_type = "application/octet-stream"), (status = "default", body = Problem)))]
+pub async fn download_backup(
+    State(node): State<Arc<Node>>,
+    Administrator(actor): Administrator,
+    Query(query): Query<BackupQuery>,
+) -> Result<Response, ApiError> {
+    let backup = backup::take_backup(&node, &actor, query.allow_stale).await?;
+    let revision = backup.state.revision.0;
+    let disposition = format!("attachment; filename=\"{}-{revision}.backup\"", backup.name);
+    let file = compute::run_long(move || backup_file::encode(&backup)).await?.map_err(|error| {
+        Problem::new(ProblemKind::Conflict, format!("cannot create a backup: {error}"))
+            .next("to save the cluster configuration only: steadfast export")
+    })?;
+    node.log.raise(events::BackupCreated { revision, by: actor.to_string() });
+    let headers = [
+        (CONTENT_TYPE, "application/octet-stream"),
+        (CONTENT_DISPOSITION, disposition.as_str()),
+        (CACHE_CONTROL, "no-store"),
+    ];
+    Ok((headers, file).into_response())
+}
+
+/// Forms a cluster with a new identity on this node, from a backup file. No group starts until every old node is
+/// confirmed down.
+#[utoipa::path(post, path = "/v1/restore",
+    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    responses((status = 200, body = RestoreResponse), (status = "default", body = Problem)))]
+pub async fn restore_backup(
+    State(node): State<Arc<Node>>,
+    Administrator(actor): Administrator,
+    Extension(connection): Extension<Connection>,
+    body: axum::body::Body,
+) -> ApiResult<RestoreResponse> {
+    require_local(&connection)?;
+    let file = axum::body::to_bytes(body, backup_file::BYTES_MAX).await.map_err(|error| {
+        let limit = backup_file::BYTES_MAX >> 20;
+        let text = format!("could not read the backup, whose size limit is {limit} MiB: {error}");
+        Problem::new(ProblemKind::BadRequest, text)
+    })?;
+    let backup = compute::run_long(move || backup_file::decode(&file)).await?.map_err(|error| {
+        Problem::new(ProblemKind::InvalidFile, format!("cannot restore the backup: {error}"))
+    })?;
+    let is_from_first_protocol = backup.protocol == 1;
+    let response = backup::restore_backup(&node, actor.clone(), backup).await?;
+    if is_from_first_protocol {
+        complete_declaration(&node, actor).await?;
+    }
+    Ok(Json(response))
+}
+
+/// Looks for members at new addresses, and responds when they are connected. It needs no quorum.
+#[utoipa::path(post, path = "/v1/discover", request_body = DiscoverRequest,
+    responses((status = 200, body = Vec<DiscoveredAddress>), (status = "default", body = Problem)))]
+pub async fn discover_members(
+    State(node): State<Arc<Node>>,
+    _: Administrator,
+    Body(request): Body<DiscoverRequest>,
+) -> ApiResult<Vec<DiscoveredAddress>> {
+    let addresses: Vec<Endpoint> =
+        request.addresses.iter().map(|text| parse(text)).collect::<Result<_, _>>()?;
+    Ok(Json(discovery::discover_members(&node, &addresses).await?))
+}

@@ -1,0 +1,61 @@
+//! Takes a backup of the cluster database, and forms a new cluster from one.
+
+use crate::node::Node;
+use crate::{enter, status};
+use api::{BackupInfo, Problem, ProblemKind, RestoreResponse};
+use execution::former_members::unconfirmed_old_nodes;
+use model::stored::{Actor, Backup, ClusterState, Command};
+use node_data::clock;
+use std::sync::Arc;
+
+/// The advice for a node that cannot verify that its database is current.
+const STALE_BACKUP_ADVICE: &str =
+    "use a node that has quorum; or, to back up this node's copy: steadfast backup FILE --allow-stale";
+
+/// Returns a backup that contains every change acknowledged before this call, unless `allow_stale` is set.
+///
+/// # Errors
+/// Fails if this node has no usable database or, without `allow_stale`, has no quorum.
+pub async fn take_backup(node: &Node, actor: &Actor, allow_stale: bool) -> Result<Backup, Problem> {
+    let id = node.member_id()?;
+    if !allow_stale {
+        // A command without effect serves as a read barrier. Every protocol version has this one.
+        let barrier = Command::Release { node: id, copies: Vec::new() };
+        let written = node.write(Actor::Node(node.name().clone()), barrier).await;
+        let revision = written.map_err(|error| Problem::from(error).next(STALE_BACKUP_ADVICE))?.revision;
+        node.catch_up(revision).await;
+        if node.state().revision < revision {
+            let text = format!("this node has not applied revision {revision} of the cluster database yet");
+            return Err(Problem::new(ProblemKind::Unavailable, text).next(STALE_BACKUP_ADVICE));
+        }
+    }
+    Backup::of_state(&node.state(), clock::wall(), actor.to_string())
+        .ok_or_else(|| Problem::new(ProblemKind::Unavailable, status::unavailable_reason(node).0))
+}
+
+/// Forms a cluster from a backup, with a new identity and this node as its only member.
+///
+/// # Errors
+/// As for [`enter::form`].
+pub async fn restore_backup(
+    node: &Arc<Node>,
+    actor: Actor,
+    backup: Backup,
+) -> Result<RestoreResponse, Problem> {
+    let info = BackupInfo::from(&backup);
+    let formed = enter::form_from(node, actor, backup.name.clone(), Some(Box::new(backup))).await?;
+    let unconfirmed = unconfirmed_old_nodes(&node.state()).into_iter().map(Into::into).collect();
+    Ok(RestoreResponse { backup: info, formed, unconfirmed })
+}
+
+/// Rejects an operation that could harm the old cluster while it may still be running. `shared` names the device or
+/// location that both clusters would use.
+pub(crate) fn require_old_nodes_down(state: &ClusterState, shared: &str) -> Result<(), Problem> {
+    if !state.awaits_old_nodes() {
+        return Ok(());
+    }
+    let text = format!("this cluster was restored from a backup, and the old cluster may still use {shared}");
+    let names: Vec<String> = unconfirmed_old_nodes(state).into_iter().map(Into::into).collect();
+    let next = format!("for each old node ({}): steadfast node confirm-down NODE", names.join(", "));
+    Err(Problem::new(ProblemKind::Conflict, text).next(next))
+}

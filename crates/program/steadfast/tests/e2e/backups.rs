@@ -1,0 +1,156 @@
+//! `backup` on one cluster, and `restore` onto other machines.
+
+use crate::e2e::cluster::{Node, eventually};
+use crate::e2e::failover::{online_on, wait_until_group_on};
+use crate::e2e::witness::FILE;
+use api::{RestoreResponse, backup_file};
+use std::os::unix::fs::PermissionsExt as _;
+
+const BACKUP_PATH: &str = "/steadfast/shop.backup";
+
+/// Starts the daemon, and restores a backup from its standard input.
+fn restore_on(node: Node<'_>, backup: &str) -> RestoreResponse {
+    node.start();
+    serde_json::from_str(&node.run_with("restore - --json", backup).ok()).unwrap()
+}
+
+/// Stops the daemon, and erases the data directory.
+pub(super) fn wipe_node(node: Node<'_>) {
+    node.stop();
+    node.within(|| std::fs::remove_dir_all(node.data_path("")).unwrap());
+}
+
+/// Waits until the cluster waits for exactly these old nodes, and asserts that it neither runs nor plans the group.
+fn assert_waits_for(node: Node<'_>, old_nodes: &[&str]) {
+    let status = node.until(&format!("it waits for {old_nodes:?}"), |status| {
+        let alarms = status.alarms.iter().filter(|alarm| alarm.event == events::OldNodeUnconfirmed::ENTRY.id);
+        alarms.map(|alarm| alarm.node.as_str()).eq(old_nodes.iter().copied())
+            && status.groups.iter().any(|group| group.reason.contains("restored from a backup"))
+    });
+    assert!(status.groups.iter().all(|group| group.owner.is_none()), "{status:?}");
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn restored_cluster_has_a_new_identity_and_starts_nothing_until_the_old_nodes_are_down() {
+    let cluster = formed!(2 of 3);
+    let [n1, n2, n3] = cluster.all();
+    n1.ok("credential create ops --role operator");
+    n2.apply(FILE).ok();
+    n2.ok(&format!("backup {BACKUP_PATH}"));
+    assert_eq!(n2.within(|| std::fs::metadata(BACKUP_PATH)).unwrap().permissions().mode() & 0o777, 0o600);
+    n2.run(&format!("restore {BACKUP_PATH}")).refused(&["already a member"]);
+    let backup = String::from_utf8(n2.read_file(BACKUP_PATH)).unwrap();
+    assert!(!backup.contains("PRIVATE KEY"));
+
+    let restored = restore_on(n3, &backup);
+    assert_eq!(restored.unconfirmed, ["n1", "n2"]);
+    assert!(restored.backup.remarks[0].contains("credential create ops --role operator"), "{restored:?}");
+    let (old, new) = (n1.identity(), n3.identity());
+    assert!(old.cluster != new.cluster && old.ca_certificate != new.ca_certificate);
+    assert_eq!((n3.ok("export").as_str(), n3.ok("credential list --json").trim()), (FILE, "[]"));
+    n3.run("maintenance off").ok();
+    n3.kill();
+    n3.start();
+    assert_waits_for(n3, &["n1", "n2"]);
+    eventually("the old cluster to run the group", || online_on(n1, "web").is_some());
+
+    // A new machine joins under the name of an old one.
+    wipe_node(n2);
+    n1.host().kill().unwrap();
+    n2.start();
+    n2.join_with(n3, restored.formed.token.as_ref().unwrap()).ok();
+    assert_waits_for(n2, &["n1", "n2-former-2"]);
+    assert!(n2.run("node confirm-down n2").exited(0).stderr.contains("still waits for n1"));
+    assert_waits_for(n3, &["n1"]);
+    assert!(n3.run("doctor").stdout.contains("steadfast node confirm-down n1"));
+    assert!(n3.ok("preview confirm-down n1").contains("web"));
+    n3.ok("node confirm-down n1");
+    eventually("the restored cluster to run the group", || online_on(n3, "web").is_some());
+    n2.wait_for_event(events::RestoreCompleted::ENTRY);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn restore_keeps_the_baseline_and_takes_over_the_tiebreaker_only_after_confirmation() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    n1.apply(FILE).ok();
+    wait_until_group_on(n1, "web", "n1");
+    n1.ok("baseline capture");
+    n1.write_file("/steadfast/vote/.keep", "");
+    n1.ok("quorum set dir:/steadfast/vote");
+    let backup = n1.ok("backup -");
+    n1.ok("group offline web");
+
+    // The machine is reused with a damaged database. Its event log has seen revisions that the backup lacks.
+    n1.stop();
+    n1.write_file(&n1.data_path("cluster.redb"), "damaged");
+    n1.start();
+    n1.until("the database is unusable", |status| status.standing.phase == api::Phase::DatabaseUnusable);
+    n1.run("backup - --allow-stale").exited(1);
+    let stderr = n1.run_with("restore -", &backup).exited(0).stderr;
+    assert!(
+        stderr.contains("dir:/steadfast/vote") && stderr.contains("confirm-down n1-former-1"),
+        "{stderr}"
+    );
+    n1.wait_for_event(events::ClusterRestored::ENTRY);
+    n1.wait_for_event(events::NodeMatchesBaseline::ENTRY);
+    assert_eq!(n1.status().baseline.generation, Some(1));
+    n1.run("quorum set dir:/steadfast/vote").refused(&["the old cluster"]);
+    n1.ok("node confirm-down n1");
+    n1.ok("quorum set dir:/steadfast/vote");
+    wait_until_group_on(n1, "web", "n1");
+    n1.apply(&FILE.replace("/bin/sh", "/bin/bash")).ok();
+    n1.ok("baseline capture --reason shell");
+    assert_eq!(n1.status().baseline.generation, Some(2));
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn backup_without_quorum_needs_an_option_and_a_large_backup_reaches_new_members() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    n1.apply(&FILE.replace("name = \"shop\"", "name = \"shop\"\nprofile = \"patient\"")).ok();
+    for node in [n2, n3] {
+        node.kill();
+        node.within(|| std::fs::remove_dir_all(node.data_path("")).unwrap());
+    }
+    n1.until("quorum is lost", |status| status.quorum.present == 1);
+    n1.run("backup -").refused(&["quorum", "--allow-stale"]);
+    let mut backup = backup_file::decode(n1.ok("backup - --allow-stale").as_bytes()).unwrap();
+    wipe_node(n1);
+
+    // This exceeds the size limit of an ordinary change.
+    backup.state.declaration = format!("{}#{}\n", backup.state.declaration, "x".repeat(9 << 20)).into();
+    let file = String::from_utf8(backup_file::encode(&backup).unwrap()).unwrap();
+    n2.start();
+    let truncated = n2.request_locally("POST", api::paths::RESTORE, &file[..1_000]);
+    assert!(truncated.status == 422 && truncated.problem().message.contains("truncated"), "{truncated:?}");
+    restore_on(n1, &file);
+    n2.join(n1);
+    assert!(n1.read_file(&n1.data_path("identity.json")).len() < 1 << 20);
+    crate::e2e::witness::add_witness(&cluster);
+    assert!(n2.ok("export") == *backup.state.declaration);
+    assert_eq!(n2.status().profile.as_str(), "patient");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn backup_of_a_cluster_with_the_previous_protocol_is_restored() {
+    let Some(released) = crate::e2e::mixed_versions::Released::find(test_name!()) else { return };
+    let cluster = hosts!(2);
+    let [n1, n2] = cluster.all();
+    n1.start_program(&released.program);
+    n1.ok("init --name shop");
+    n1.apply(FILE).ok();
+    n1.stop();
+    n1.start();
+    n1.until("quorum", |status| status.quorum.has);
+    let backup = n1.ok("backup -");
+    assert_eq!(backup_file::decode(backup.as_bytes()).unwrap().protocol, 2);
+    n1.stop();
+    restore_on(n2, &backup);
+    n2.ok("node confirm-down n1");
+    wait_until_group_on(n2, "web", "n2");
+}
