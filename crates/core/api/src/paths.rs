@@ -58,6 +58,8 @@ pub const EVENTS_STREAM: &str = "/v1/events/stream";
 pub const LOGS: &str = "/v1/logs";
 /// GET with [`crate::ReportQuery`]: a gzip-compressed tar archive.
 pub const REPORT: &str = "/v1/report";
+/// GET with [`crate::HistoryQuery`]: [`crate::History`].
+pub const HISTORY: &str = "/v1/history";
 /// GET with [`crate::TypeQuery`]: [`crate::Types`]. GET `{name}`: [`crate::ResourceTypeInfo`].
 pub const TYPES: &str = "/v1/types";
 /// GET with [`crate::PlanQuery`]: the plan, as `steadfast plan --json` prints it.

@@ -6,6 +6,7 @@ mod bundles;
 mod components;
 mod config_versions;
 mod events;
+mod history;
 mod logs;
 mod plan;
 mod preview;
@@ -37,7 +38,11 @@ pub use config_versions::{
     ChangeResult, ChangeState, ConfigDiff, ConfigDiffQuery, ConfigText, ConfigVersionInfo, GroupProgress,
     RollbackRequest, RollbackResult, WaitRequest,
 };
-pub use events::{EventQuery, Events, UnresponsiveNode};
+pub use events::{EventQuery, Events, UnresponsiveNode, is_about_node};
+pub use history::{
+    GroupCounters, GroupHistory, History, HistoryPeriod, HistoryQuery, Incident, IncidentCause,
+    IncidentPhase, PeriodKind, PhaseKind,
+};
 pub use logs::{LogLine, LogQuery, Logs};
 pub use plan::{PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery};
 pub use preview::{Destination, GroupEffect, GroupOutcome, Intent, Preview};

@@ -25,6 +25,7 @@
 //! * `notes`: start notes, which record the parameters with which resources were started.
 //! * `records`: this node's instances in the database. `maintenance`: groups that survive a daemon restart.
 //! * `watchdog`: the deadline until which the watchdog may be fed. `virtual_ips`: the state of each address.
+//! * `service`: whether each instance serves clients, for the outage history.
 
 mod calls;
 mod local;
@@ -36,11 +37,13 @@ mod opening;
 mod reconfiguration;
 mod records;
 mod role_recovery;
+mod service;
 #[cfg(test)]
 mod tests;
 mod virtual_ips;
 mod watchdog;
 
+pub use service::{Interruption, ServiceStatus};
 pub use virtual_ips::VirtualIpState;
 pub use watchdog::WatchdogDeadline;
 

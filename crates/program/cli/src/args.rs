@@ -100,6 +100,7 @@ pub(crate) enum Command {
     Plan(plan::Args),
     Preview(preview::Args),
     Check(check::Args),
+    History(crate::commands::history::Args),
     Events(events::Args),
     Logs(crate::commands::logs::Args),
     Report(crate::commands::report::Args),

@@ -21,6 +21,7 @@ pub(crate) mod export;
 mod follow;
 pub(crate) mod group;
 pub(crate) mod guard;
+pub(crate) mod history;
 pub(crate) mod import;
 pub(crate) mod init;
 pub(crate) mod join;
@@ -78,6 +79,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
         Command::Events(args) => events::run(args, context).await,
         Command::Logs(args) => logs::run(args, context).await,
         Command::Report(args) => report::run(args, context).await,
+        Command::History(args) => history::run(args, context).await,
         Command::Plan(args) => plan::run(&args, context).await,
         Command::Preview(args) => preview::run(args, context).await,
         Command::Session(command) => session::run(command, context).await,

@@ -18,7 +18,10 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Configure", &["apply", "config", "export", "import", "type", "attribute", "notify"]),
     (
         "Inspect",
-        &["status", "console", "events", "logs", "explain", "doctor", "report", "check", "plan", "preview"],
+        &[
+            "status", "console", "history", "events", "logs", "explain", "doctor", "report", "check", "plan",
+            "preview",
+        ],
     ),
     ("Operate", &["group", "resource", "node", "maintenance", "cluster", "backup", "restore"]),
     ("Manage components", &["component", "baseline", "repair", "bundle", "rollout", "guard"]),

@@ -10,6 +10,7 @@ pub(crate) mod components;
 pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod groups;
+pub(crate) mod history;
 pub(crate) mod nodes;
 pub(crate) mod plan;
 pub(crate) mod protection;

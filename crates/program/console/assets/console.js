@@ -17,6 +17,40 @@
   };
   signInByLink();
   addEventListener("hashchange", signInByLink);
+
+  // Formats a time as "2026-11-22 18:30:00" in the browser's time zone.
+  const formatLocal = (time) => {
+    const date = new Date(time);
+    if (Number.isNaN(date.getTime())) return "";
+    return new Date(date - date.getTimezoneOffset() * 60000).toISOString().slice(0, 19).replace("T", " ");
+  };
+
+  // Pages are rendered in UTC.
+  const showLocalTimes = (page) => {
+    for (const time of page.querySelectorAll("time[data-part]")) {
+      time.textContent = formatLocal(time.dateTime).slice(...time.dataset.part.split(",")) || time.textContent;
+      time.title = time.dateTime;
+    }
+    const parts = new Intl.DateTimeFormat("en", { timeZoneName: "short" }).formatToParts();
+    for (const zone of page.querySelectorAll(".zone")) zone.textContent = parts.find(({ type }) => type === "timeZoneName").value;
+    for (const input of page.querySelectorAll("input[data-time][value$=Z]")) {
+      input.defaultValue = formatLocal(input.defaultValue) || input.defaultValue;
+    }
+    // Local days begin at other events than days in UTC.
+    for (const heading of page.querySelectorAll(".events .day")) heading.remove();
+    const dayOf = (row) => row && formatLocal(row.querySelector("time").dateTime).slice(0, 10);
+    for (const row of page.querySelectorAll(".events > li")) {
+      if (dayOf(row) === dayOf(row.previousElementSibling)) continue;
+      row.before(Object.assign(page.createElement("li"), { className: "day", textContent: dayOf(row) }));
+    }
+  };
+  showLocalTimes(document);
+  document.addEventListener("formdata", ({ target, formData }) => {
+    for (const { name, value } of target.querySelectorAll("input[data-time]")) {
+      const [, day, time = "00:00"] = value.trim().match(/^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d(?::\d\d)?))?$/) ?? [];
+      if (day) formData.set(name, new Date(`${day}T${time}`).toJSON() ?? value);
+    }
+  }, true);
   if (!document.querySelector("nav")) return;
 
   const banner = document.getElementById("gone");
@@ -49,6 +83,7 @@
 
   const show = (page) => {
     const focused = document.activeElement;
+    showLocalTimes(page);
     if (banner.hidden) morph(banner.firstChild, page.getElementById("gone").firstChild);
     if (!isLive) return;
     document.title = page.title;
@@ -78,7 +113,7 @@
   const setDisconnected = (isDisconnected) => {
     banner.hidden = !isDisconnected;
     document.body.classList.toggle("stale", isDisconnected);
-    if (isDisconnected) banner.querySelector("time").textContent = new Date(lastMessageAt).toISOString().slice(11, 19);
+    if (isDisconnected) banner.querySelector("time").textContent = formatLocal(lastMessageAt).slice(11);
   };
 
   const listen = () => {

@@ -27,7 +27,12 @@ fn text_cells<const N: usize>(texts: [&str; N]) -> Vec<Markup> {
 #[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Markup {
     let sessions = access.sessions.iter().rev().map(|session| {
-        text_cells([&session.user, &session.from, &session.node, &date_and_time(&session.began)])
+        vec![
+            html! { (session.user) },
+            html! { (session.from) },
+            html! { (session.node) },
+            date_and_time(&session.began),
+        ]
     });
     let is_user_action = |event: &&EventRecord| {
         event.fields.get("by").and_then(|by| by.as_str()).is_some_and(|by| !by.starts_with("node "))
@@ -55,14 +60,14 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Markup {
 
 fn credentials_section(frame: &Frame, credentials: &[CredentialInfo]) -> Markup {
     let row = |credential: &CredentialInfo| {
-        let expires = credential.expires.as_deref().map_or_else(|| "never".to_owned(), date_and_time);
+        let expires = credential.expires.as_deref().map_or_else(|| html! { "never" }, date_and_time);
         let mut row = text_cells([
             credential.name.as_str(),
             credential.role.as_str(),
             &api::json_name(credential.form),
-            &expires,
             &credential.by,
         ]);
+        row.insert(3, expires);
         row.push(frame.button(Verb::Revoke, &credential.name, "Revoke"));
         row
     };
@@ -89,7 +94,12 @@ fn tokens_section(frame: &Frame, tokens: &[TokenInfo]) -> Markup {
         } else {
             "any node"
         });
-        text_cells([holder, token.state.as_str(), &date_and_time(&token.expires), &token.by])
+        vec![
+            html! { (holder) },
+            html! { (token.state.as_str()) },
+            date_and_time(&token.expires),
+            html! { (token.by) },
+        ]
     };
     html! {
         (table(&["For", "State", "Expires", "Created by"], tokens.iter().map(row)))

@@ -15,6 +15,9 @@ const RECENT_EVENTS_MAX: usize = 6;
 /// Renders the Events page with the results of a query.
 #[must_use]
 pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
+    let page_url = |before: Option<String>| {
+        api::client::with_query("/console/events", &EventQuery { before, limit: None, ..query.clone() })
+    };
     let main = html! {
         h1 { "Events" }
         form .search method="get" action="/console/events" {
@@ -22,16 +25,29 @@ pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
                 @for (value, word) in LEVELS { option value=(value) selected[query.level.as_deref() == Some(value)] { (word) } }
             } }
             label { "Group " input name="group" size="10" value=[&query.group]; }
-            label { "Node " input name="node" size="10" value=[&query.node]; }
+            label { "About node " input name="about" size="10" value=[&query.about]; }
+            label { "Logged by " input name="node" size="10" value=[&query.node]; }
+            label { "Text " input name="text" size="20" maxlength="200" value=[&query.text]; }
+            (crate::history::period_fields(query.since.as_deref(), query.until.as_deref()))
             button type="submit" { "Show" }
         }
         div { @for silent in &found.silent {
             p .quiet { (silent.node) " is unreachable; its latest events are missing." }
         } }
         @if found.events.is_empty() { p { "No matching events." } } @else { (event_rows(found.events.iter().rev())) }
-        p .quiet { "For older events, run " code { "steadfast events --since 7d" } }
+        p .verbs {
+            @if query.before.is_some() { a href=(page_url(None)) { "Newest events" } }
+            @if found.older.is_some() { a href=(page_url(found.older.clone())) { "Older events" } }
+        }
     };
-    frame.live_page(Some(Section::Events), "Events", &main)
+    // A search may read the whole log of every node, so it is not repeated at each change.
+    match [&query.text, &query.about, &query.since, &query.until, &query.before]
+        .iter()
+        .any(|field| field.is_some())
+    {
+        true => frame.static_page(Some(Section::Events), "Events", &main),
+        false => frame.live_page(Some(Section::Events), "Events", &main),
+    }
 }
 
 /// Renders the most recent events that satisfy `wanted`, and a link to the full list at `all`.
@@ -69,7 +85,7 @@ pub(crate) fn event_rows<'e>(events: impl Iterator<Item = &'e EventRecord>) -> M
             @if std::mem::replace(&mut day, date.to_owned()) != date { li .day { (date) } }
             @let about = event.group().map_or([("", ""); 2], |group| [("group", group), ("time", &time)]);
             li id={ "event-" (event.node) "-" (event.seq) } {
-                time datetime=(time) { (time_of_day(&time)) }
+                (time_of_day(&time))
                 (level_mark(&event.level).icon())
                 span {
                     span .unseen { (event.level) ": " } (render_inline_code(&event.text))

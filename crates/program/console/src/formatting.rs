@@ -8,9 +8,20 @@ pub(crate) fn render_inline_code(text: &str) -> Markup {
     html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
-/// Formats an RFC 3339 timestamp to the minute: `2026-11-22 18:30`.
-pub(crate) fn date_and_time(timestamp: &str) -> String {
-    timestamp.get(..16).unwrap_or(timestamp).replace('T', " ")
+/// Renders an RFC 3339 timestamp to the minute: `2026-11-22 18:30`.
+pub(crate) fn date_and_time(timestamp: &str) -> Markup {
+    time_element(timestamp, 0..16)
+}
+
+/// Renders an RFC 3339 timestamp to the second.
+pub(crate) fn precise_time(timestamp: &str) -> Markup {
+    time_element(timestamp, 0..19)
+}
+
+/// Renders the characters `part` of a timestamp in UTC. The script replaces them with those of the local time.
+fn time_element(timestamp: &str, part: std::ops::Range<usize>) -> Markup {
+    let text = timestamp.get(part.clone()).unwrap_or(timestamp).replace('T', " ");
+    html! { time datetime=(timestamp) data-part={ (part.start) "," (part.end) } { (text) } }
 }
 
 /// Builds a URL from a path and query parameters, omitting empty values.
@@ -31,9 +42,9 @@ pub(crate) fn format_max_delay(ms: u64) -> String {
     }
 }
 
-/// Extracts the time of day from an RFC 3339 timestamp.
-pub(crate) fn time_of_day(timestamp: &str) -> &str {
-    timestamp.get(11..19).unwrap_or(timestamp)
+/// Renders the time of day of an RFC 3339 timestamp.
+pub(crate) fn time_of_day(timestamp: &str) -> Markup {
+    time_element(timestamp, 11..19)
 }
 
 /// Joins names as `n1, n2 and n3`. More than five names are abbreviated.

@@ -14,6 +14,8 @@ pub enum Section {
     Overview,
     /// Failure simulations.
     WhatIf,
+    /// The outage history.
+    History,
     /// Events.
     Events,
     /// Components and rollouts.
@@ -114,12 +116,13 @@ impl Frame {
         let entries = [
             (Section::Overview, "/console/", "Overview"),
             (Section::WhatIf, "/console/what-if", "What if"),
+            (Section::History, "/console/history", "History"),
             (Section::Events, "/console/events", "Events"),
             (Section::Components, "/console/components", "Components"),
             (Section::Configuration, "/console/configuration", "Configuration"),
             (Section::Access, "/console/access", "Access"),
         ];
-        let entries = entries.into_iter().take(if self.role == Some(Role::Administrator) { 6 } else { 4 });
+        let entries = entries.into_iter().take(if self.role == Some(Role::Administrator) { 7 } else { 5 });
         html! {
             header {
                 strong { (name) }
@@ -132,7 +135,7 @@ impl Frame {
                 }
                 span .speaker {
                     (if self.has_quorum { Mark::Good } else { Mark::Bad }.icon())
-                    span { "served by " (self.node) ", " time { (time_of_day(&self.as_of)) } " UTC" }
+                    span { "served by " (self.node) ", " (time_of_day(&self.as_of)) " " span .zone { "UTC" } }
                 }
                 @if let Some(user) = &self.user {
                     form method="post" action="/console/sign-out" {
@@ -149,7 +152,7 @@ impl Frame {
         html! {
             div #gone role="alert" hidden {
                 p {
-                    strong { (self.node) " has not responded since " time {} " UTC." }
+                    strong { (self.node) " has not responded since " time {} "." }
                     " This page shows the state at that time."
                     @if !self.other_consoles.is_empty() {
                         " Continue on "

@@ -16,7 +16,13 @@ use planner::verdicts::NodeVerdict;
 
 /// Renders the group page.
 #[must_use]
-pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupStatus, outlook: &GroupOutlook) -> Markup {
+pub fn page(
+    frame: &Frame,
+    snapshot: &Snapshot,
+    group: &GroupStatus,
+    outlook: &GroupOutlook,
+    history: &api::History,
+) -> Markup {
     let name = &group.name;
     let location = group.owner.as_deref().map_or_else(String::new, |owner| format!(" on {owner}"));
     let verdicts = outlook.nodes.iter().map(|verdict| verdict_row(frame, snapshot, group, verdict));
@@ -24,6 +30,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupStatus, outlook: &G
     let main = html! {
         h1 { (name) " is " (group.state) (location) "." }
         p .lead { (render_inline_code(&group.reason)) }
+        (crate::history::current_state(history))
         @if let Some(reason) = &group.degraded { p { (Mark::Warning.with_label("degraded")) " " (render_inline_code(reason)) } }
         p .verbs {
             (frame.button(Verb::Move, name, "Move"))
@@ -41,6 +48,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupStatus, outlook: &G
         }
         @if group.owner.is_some() { (card("If a node is lost", &takeover_section(group, &outlook.takeover))) }
         (card("Resources", &table(&["Resource", "Type", "State", ""], resources)))
+        (crate::history::group_card(name, history))
         (recent_events(snapshot, |event| event.group() == Some(name), &build_url("/console/events", &[("group", name)])))
     };
     frame.live_page(Some(Section::Overview), name, &main)

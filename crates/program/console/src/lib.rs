@@ -3,7 +3,7 @@
 //! * [`frame`]: the layout shared by all pages.
 //! * [`Snapshot`]: the state of the cluster at one point in time, which most pages show.
 //! * [`overview`], [`group`], [`node`], [`events`], [`components`], [`rollout`], [`what_if`], [`access`],
-//!   [`configuration`]: one page each. [`metrics`]: the same state for Prometheus.
+//!   [`configuration`], [`history`]: one page each. [`metrics`]: the same state for Prometheus.
 //! * [`logs`]: the output of a group's resources.
 //! * [`verb`]: the preview of a change, and its outcome. [`sign_in`]: the sign-in page.
 //!
@@ -17,6 +17,7 @@ mod formatting;
 pub mod frame;
 pub mod group;
 mod headline;
+pub mod history;
 pub mod logs;
 pub mod marks;
 mod matrix;

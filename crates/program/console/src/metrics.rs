@@ -1,8 +1,8 @@
-//! Metrics in the Prometheus text format. All are gauges that reflect one node's view of the cluster.
+//! Metrics in the Prometheus text format. They reflect one node's view of the cluster.
 
 use api::{
-    GroupState, NodeState, ProtectionState, ReplicaRole, ReplicaState, ReplicaStatus, RolloutNodeState,
-    RolloutState, RolloutStatus, Status, UpDown,
+    GroupCounters, GroupState, NodeState, ProtectionState, ReplicaRole, ReplicaState, ReplicaStatus,
+    RolloutNodeState, RolloutState, RolloutStatus, Status, UpDown,
 };
 use model::stored::ClusterState;
 use std::collections::BTreeMap;
@@ -17,8 +17,12 @@ struct Exposition<'s> {
 
 impl Exposition<'_> {
     fn gauge(&mut self, name: &'static str, help: &str) -> &mut Self {
+        self.begin_metric(name, "gauge", help)
+    }
+
+    fn begin_metric(&mut self, name: &'static str, kind: &str, help: &str) -> &mut Self {
         self.name = name;
-        let _ = writeln!(self.text, "# HELP steadfast_{name} {help}\n# TYPE steadfast_{name} gauge");
+        let _ = writeln!(self.text, "# HELP steadfast_{name} {help}\n# TYPE steadfast_{name} {kind}");
         self
     }
 
@@ -43,7 +47,7 @@ fn seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }
 
-/// Renders all metrics. `rollout` is the rollout in progress, or else the most recent one.
+/// Renders all gauges. `rollout` is the rollout in progress, or else the most recent one.
 #[must_use]
 pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&RolloutStatus>) -> String {
     let mut out =
@@ -54,6 +58,29 @@ pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&Rollou
     add_forecast(&mut out, status, state);
     add_replication(&mut out, status);
     add_components(&mut out, status, state, rollout);
+    out.text
+}
+
+/// Renders the counters of the groups.
+#[must_use]
+pub fn counter_exposition(status: &Status, counters: &[GroupCounters]) -> String {
+    let mut out =
+        Exposition { text: String::new(), cluster: status.cluster.as_deref().unwrap_or_default(), name: "" };
+    let mut add_counter = |name, help, value: fn(&GroupCounters) -> f64| {
+        out.begin_metric(name, "counter", help);
+        for group in counters {
+            out.sample(&[("group", group.group.as_str())], value(group));
+        }
+    };
+    add_counter("group_failovers_total", "Unplanned outages that ended on another node.", |group| {
+        group.failovers as f64
+    });
+    add_counter("group_failures_total", "Failures of a group's resources.", |group| group.failures as f64);
+    add_counter(
+        "group_downtime_seconds_total",
+        "Time in which a group should have been online and was not.",
+        |group| seconds(group.downtime_ms),
+    );
     out.text
 }
 

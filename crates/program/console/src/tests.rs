@@ -186,6 +186,22 @@ fn overview_shows_node_loss_and_quorum_loss() {
     check_page("no-cluster", sign_in::page(&Frame::default(), None), &["steadfast init", "steadfast join"]);
 }
 
+/// One hour, of which web was down for the second quarter.
+fn outage_history(reason: &str) -> api::History {
+    let time = |minute: u32| format!("2026-11-22T17:{minute:02}:00.000Z");
+    let online = json!({"kind": "moved", "start": time(30), "duration_ms": 1_800_000, "node": "n2"});
+    let down =
+        json!({"kind": "down", "start": time(15), "end": time(30), "duration_ms": 900_000, "node": "n1"});
+    let group = json!({"name": "web", "addresses": ["10.0.0.9"], "current": online, "availability_percent": 66.6,
+        "uptime_ms": 1_800_000, "downtime_ms": 900_000, "incidents": 1, "failovers": 1, "timeline": [down, online]});
+    let incident = json!({"group": "web", "start": time(15), "end": time(30), "duration_ms": 900_000,
+        "cause": "failure", "reason": reason, "node": "n1", "recovered_on": "n2", "is_failover": true,
+        "is_unconfirmed": false, "phases": [{"phase": "recovery", "duration_ms": 900_000}]});
+    let history = json!({"since": time(0), "until": "2026-11-22T18:00:00.000Z", "is_recording": true,
+        "groups": [group], "incidents": [incident], "incident_count": 51});
+    serde_json::from_value(history).unwrap()
+}
+
 /// Renders all pages with `text` in every position where a node, an agent or a user supplies the content.
 fn pages_with(text: &str) -> Vec<(&'static str, Markup)> {
     let mut now = snapshot(|status, _| {
@@ -213,10 +229,13 @@ fn pages_with(text: &str) -> Vec<(&'static str, Markup)> {
     fields.iter_mut().for_each(|field| field.value = text.to_owned());
     let sessions =
         serde_json::from_value(json!([{"user": text, "from": text, "node": text, "began": ""}])).unwrap();
-    let found = api::Events { events: now.events.clone(), silent: Vec::new() };
+    let found = api::Events { events: now.events.clone(), silent: Vec::new(), older: Some(text.to_owned()) };
+    let (history, only_web) =
+        (outage_history(text), api::HistoryQuery { group: Some("web".to_owned()), ..Default::default() });
     vec![
+        ("history", crate::history::page(frame, &only_web, Default::default(), &history)),
         ("filter", overview::page(frame, &now, text)),
-        ("group", group::page(frame, &now, &now.status.groups[0], &outlook)),
+        ("group", group::page(frame, &now, &now.status.groups[0], &outlook, &history)),
         ("node", node::page(frame, &now, &now.status.nodes[0])),
         ("components", components::page(frame, &now, &now.components)),
         ("rollout", rollout::page(frame, Some(&running))),
@@ -259,8 +278,15 @@ fn stale_replicas() -> Option<Vec<api::ReplicaStatus>> {
 fn group_page_shows_replication_and_offers_promotion_to_administrators() {
     let now = snapshot(|status, _| status.groups[0].replication = stale_replicas());
     let outlook = api::GroupOutlook { group: "web".to_owned(), nodes: Vec::new(), takeover: Vec::new() };
-    let page =
-        |role| group::page(&Frame { role: Some(role), ..frame() }, &now, &now.status.groups[0], &outlook);
+    let page = |role| {
+        group::page(
+            &Frame { role: Some(role), ..frame() },
+            &now,
+            &now.status.groups[0],
+            &outlook,
+            &outage_history(""),
+        )
+    };
     let words = ["at 0/60 on timeline 2", "42% done", "&lt;b&gt;", "to=n2&amp;verb=promote"];
     check_page("group-replication", page(Role::Administrator), &words);
     assert!(!page(Role::Operator).into_string().contains("promote"));
@@ -325,6 +351,10 @@ fn dashboard_and_docs_match_exported_metrics() {
         metrics::exposition(&status(), &in_maintenance, None)
             .contains("steadfast_maintenance{cluster=\"shop\"} 1\n")
     );
+    let counters =
+        api::GroupCounters { group: "web".to_owned(), failovers: 1, failures: 2, downtime_ms: 1_500 };
+    let text = text + metrics::counter_exposition(&status(), &[counters]).as_str();
+    assert!(text.contains("steadfast_group_downtime_seconds_total{cluster=\"shop\",group=\"web\"} 1.5\n"));
     let names: Vec<&str> =
         text.lines().filter_map(|line| line.strip_prefix("# HELP steadfast_")?.split(' ').next()).collect();
     for used in include_str!("../../../../packaging/grafana-dashboard.json").split("steadfast_").skip(1) {

@@ -83,6 +83,12 @@ impl DataDir {
         self.path.join("events.redb")
     }
 
+    /// The path of the outage history.
+    #[must_use]
+    pub fn outage_history(&self) -> PathBuf {
+        self.path.join("history.jsonl")
+    }
+
     /// The path of the plan record.
     #[must_use]
     pub fn plans(&self) -> PathBuf {

@@ -3,6 +3,7 @@
 //! * [`DataDir`]: the data directory, locked by one daemon at a time.
 //! * [`identity`]: the node's membership, and the incarnations of its data directory.
 //! * [`EventLog`]: the numbered events of this node.
+//! * [`HistoryFile`]: the outage history of the groups.
 //! * [`plan_record`]: the plans that this node made, with their inputs.
 //! * [`AcknowledgedFile`]: the position that this node has acknowledged to other nodes, until the next reboot.
 //! * [`disk_space`] and [`clock`]: free space, time and randomness of this machine.
@@ -15,6 +16,7 @@ pub mod clock;
 pub mod data_dir;
 pub mod disk_space;
 pub mod event_log;
+mod history_file;
 pub mod identity;
 pub mod plan_record;
 mod planned_spec;
@@ -22,5 +24,6 @@ mod planned_spec;
 pub use acknowledged::AcknowledgedFile;
 pub use data_dir::DataDir;
 pub use event_log::EventLog;
+pub use history_file::HistoryFile;
 pub use plan_record::PlanRecord;
 pub use planned_spec::spec_without_live_migration;

@@ -7,6 +7,7 @@
 //! * [`planning`], [`leading`]: making and executing plans. [`leases`]: granting and renewing leases.
 //! * [`tiebreaker`]: tiebreakers without a process (file share, disk or cloud witness, or fence devices).
 //! * [`running`]: the resources of this node, its lease gate and its watchdog.
+//! * [`outages`]: records the outage history of groups, and copies it to the other nodes.
 //! * [`status`], [`types`]: status and resource type queries. [`forecast`]: whether groups survive the loss of a node.
 //!
 //! Components are managed by the crate `component-manager`. The crate `daemon` connects it to this one, and contains
@@ -31,6 +32,7 @@ pub mod leading;
 pub mod leases;
 pub mod lifecycle;
 pub mod node;
+pub mod outages;
 pub mod planning;
 pub mod problems;
 pub mod rate_limit;

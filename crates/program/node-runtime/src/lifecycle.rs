@@ -30,6 +30,9 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "fence verification", leading::fencing::records::maintain_boot_id);
     tasks::keep_running(node, "unfencing", leading::fencing::target::maintain_unfenced);
     tasks::keep_running(node, "forecast", crate::forecast::run);
+    tasks::keep_running(node, "history recording", crate::outages::recording::run);
+    tasks::keep_running(node, "history file", crate::outages::saving::run);
+    tasks::keep_running(node, "history replication", crate::outages::replication::run);
     tasks::keep_running(node, "failover probes", crate::forecast::probe::run);
     tasks::keep_running(node, "notifications", crate::hooks::notifications::run);
     tasks::keep_running(node, "node checks", crate::hooks::checks::run);
@@ -90,6 +93,7 @@ pub async fn stop(node: &Arc<Node>, reason: &str) {
     running::watchdog::shut_down(node).await;
     running::tickle::flush_connections(node).await;
     running::shutdown::peers::wait_for_evacuations(node).await;
+    crate::outages::flush_history(node).await;
     node.is_exiting.store(true, std::sync::atomic::Ordering::Relaxed);
     if node.quorum().leader.is_some_and(|leader| Some(leader) == node.id()) {
         node.hand_over("its daemon is shutting down").await;

@@ -51,6 +51,8 @@ pub struct Node {
     pub log: EventLog,
     /// The plans that this node made.
     pub plan_record: PlanRecord,
+    /// The outage history of the groups.
+    pub outages: crate::outages::OutageHistory,
     /// The resource monitors.
     pub monitors: Monitors,
     /// The resources that run here.
@@ -140,6 +142,7 @@ impl Node {
         Ok(Arc::new(Self {
             running: LocalResources::new(&config),
             leading: LeaderState::default(),
+            outages: crate::outages::OutageHistory::default(),
             forecaster: crate::forecast::Forecaster::default(),
             is_leaving: AtomicBool::new(false),
             shutdown: crate::running::shutdown::ShutdownProgress::default(),

@@ -204,6 +204,7 @@ pub fn with_runner<R>(node: &Arc<Node>, update: impl FnOnce(&mut Runner) -> R) -
         node.monitors.renew_leases(groups, until);
     }
     let number = runner.report_number();
+    crate::outages::track_instances(node, runner);
     node.running.changes.send_if_modified(|known| std::mem::replace(known, number) != number);
     Some(result)
 }
@@ -246,7 +247,9 @@ fn ensure_runner(node: &Arc<Node>, id: NodeId) {
         inner.gates.set_cgroup_dir(node.monitors.resources_cgroup(), node.monitors.run_dir());
         inner.gates.install();
         let mut runner = Runner::new(id, node.incarnation(), settings, clock::moment());
-        runner.load_start_notes(start_notes::read(node));
+        let notes = start_notes::read(node);
+        node.outages.set_left_resources(!notes.is_empty());
+        runner.load_start_notes(notes);
         inner.runner = Some(runner);
     }
 }

@@ -63,6 +63,8 @@ pub const EVENTS: &str = "/peer/v1/events";
 pub const LOGS: &str = "/peer/v1/logs";
 /// Returns the peer's part of a support report. Request: [`api::ReportQuery`]. Daemons of protocol 2 do not serve it.
 pub const SUPPORT_REPORT: &str = "/peer/v1/support-report";
+/// Copies the outage history. Request: `history::Batch`. Response: `history::BatchAck`. Since protocol 3.
+pub const HISTORY: &str = "/peer/v1/history";
 /// Returns the peer's current planner input, or that of a recorded plan. Request: [`api::PlanInputsQuery`]. Response:
 /// [`api::PlanInputs`].
 pub const PLAN_INPUTS: &str = "/peer/v1/plan-inputs";

@@ -66,6 +66,8 @@ pub(crate) enum FigureGroup {
     Planner,
     /// Failover time of a virtual IP after a node failure
     NodeLost,
+    /// Outage history: agreement with a client, and response times with 1,000 groups and a full history
+    History,
     /// Failover time of a web server after a node failure
     Services,
     /// Failover time of a group on shared storage after the failure of a node with a watchdog
@@ -128,6 +130,7 @@ impl FigureGroup {
             Self::Postgresql => "PostgreSQL write outages, two nodes and a witness",
             Self::Guard => "Package manager guard",
             Self::NodeLost => "Virtual IP failover",
+            Self::History => "Outage history",
             Self::Services => "Web server failover",
             Self::SharedStorage => "Failover with shared storage",
             Self::Fence => "Failover with fencing",
@@ -159,7 +162,12 @@ impl FigureGroup {
         self.is_noticed_by_clients()
             || matches!(
                 self,
-                Self::PacemakerComponents | Self::Tickle | Self::Guard | Self::Switch | Self::Postgresql
+                Self::History
+                    | Self::PacemakerComponents
+                    | Self::Tickle
+                    | Self::Guard
+                    | Self::Switch
+                    | Self::Postgresql
             )
     }
 

@@ -156,6 +156,7 @@ async fn collect_figures(
         FigureGroup::Start => start::measure(place).await,
         FigureGroup::Status => status::measure(place).await,
         FigureGroup::NodeLost => lost::measure(place).await,
+        FigureGroup::History => figures::failover::history::measure(place).await,
         FigureGroup::Services => services::measure(place).await,
         FigureGroup::SharedStorage => stored::measure(place).await,
         FigureGroup::Fence => fenced::measure(place).await,

@@ -270,6 +270,11 @@ impl Client {
         self.call(ApiRequest::get(with_query(paths::EVENTS, query), CLUSTER_TIMEOUT)).await
     }
 
+    /// Returns the availability and the incidents of groups.
+    pub async fn outage_history(&self, query: &crate::HistoryQuery) -> Result<crate::History, ClientError> {
+        self.call(ApiRequest::get(with_query(paths::HISTORY, query), READ_TIMEOUT)).await
+    }
+
     /// Streams the past events that match `query`, followed by new events as they occur.
     pub async fn events_stream(&self, query: &EventQuery) -> Result<EventStream, ClientError> {
         let request = ApiRequest::stream(with_query(paths::EVENTS_STREAM, query), CLUSTER_TIMEOUT);

@@ -10,6 +10,18 @@ pub struct EventQuery {
     /// The earliest time: an RFC 3339 timestamp, or a duration before now such as `15m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
+    /// The latest time, in the same form.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
+    /// Only events whose message or symbolic name contains this text, ignoring case. At most 200 characters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
+    /// Only events about this node, regardless of the node that logged them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub about: Option<String>,
+    /// Only events that precede this cursor, which is the field `older` of the previous page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<String>,
     /// Only events with this ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u32>,
@@ -38,6 +50,23 @@ pub struct Events {
     pub events: Vec<EventRecord>,
     /// The nodes that did not respond. Their events are missing.
     pub silent: Vec<UnresponsiveNode>,
+    /// If older events match too, the value of `before` that returns them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub older: Option<String>,
+}
+
+/// Whether an event names a node in one of its fields, or is a local event of that node that has no other subject.
+#[must_use]
+pub fn is_about_node(event: &EventRecord, node: &str) -> bool {
+    const NODE_FIELDS: [&str; 8] = ["node", "nodes", "leader", "from", "to", "holder", "bound", "missing"];
+    let names_node = |value: &serde_json::Value| match value {
+        serde_json::Value::String(names) => names.split(", ").any(|name| name == node),
+        serde_json::Value::Array(names) => names.iter().any(|name| name == node),
+        _ => false,
+    };
+    let is_local = event.revision.is_none() && !event.fields.contains_key("node");
+    (is_local && event.node.as_str() == node)
+        || NODE_FIELDS.iter().filter_map(|field| event.fields.get(*field)).any(names_node)
 }
 
 /// A node that did not respond.

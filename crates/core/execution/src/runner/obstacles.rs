@@ -36,7 +36,7 @@ pub(super) struct Obstacle {
 #[derive(Debug)]
 pub(super) struct PendingFailure {
     at_start: bool,
-    reason: String,
+    pub(super) reason: String,
 }
 
 /// An obstacle is checked again after a quarter of its age, within these bounds.

@@ -19,6 +19,18 @@ pub(crate) struct Args {
     /// Show events since this time: an RFC 3339 timestamp, or a duration before now such as 15m
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<String>,
+    /// Show events until this time, in the same form
+    #[arg(long, value_name = "TIME", value_parser = parse_since, conflicts_with = "follow")]
+    until: Option<String>,
+    /// Show only events whose message or symbolic name contains this text, ignoring case
+    #[arg(long, value_name = "TEXT")]
+    text: Option<String>,
+    /// Show only events about this node, regardless of the node that logged them
+    #[arg(long, value_name = "NODE")]
+    about: Option<NodeName>,
+    /// Show the page before this cursor: the TIME,NODE,SEQ of the oldest event of the previous page
+    #[arg(long, value_name = "CURSOR", conflicts_with = "follow")]
+    before: Option<String>,
     /// Show only events with this numeric ID or symbolic name
     #[arg(long, value_name = "ID", value_parser = parse_event_id)]
     id: Option<u32>,
@@ -44,6 +56,10 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     let client = context.client()?;
     let query = EventQuery {
         since: args.since,
+        until: args.until,
+        text: args.text,
+        about: args.about.map(Into::into),
+        before: args.before,
         id: args.id,
         group: args.group.map(Into::into),
         node: args.node.map(Into::into),
@@ -63,6 +79,10 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         context.out.data(&lines)?;
     }
     warn_unresponsive(&found, context.out);
+    // A script that asks only for the latest events expects nothing on standard error.
+    if let Some(cursor) = found.older.filter(|_| query.before.is_some() || context.out.stderr_is_terminal()) {
+        context.out.message(&format!("for older events, add `--before {}`", sanitize(&cursor)));
+    }
     Ok(Exit::Done)
 }
 
@@ -78,8 +98,8 @@ pub(super) fn warn_unresponsive(found: &Events, out: &mut Out) {
     }
 }
 
-/// Validates `--since` so that a typo is a usage error. The daemon interprets the value using its own clock.
-fn parse_since(text: &str) -> Result<String, String> {
+/// Validates `--since` or `--until` so that a typo is a usage error. The daemon interprets the value using its own clock.
+pub(super) fn parse_since(text: &str) -> Result<String, String> {
     if super::duration(text).is_ok() || text.parse::<Timestamp>().is_ok() {
         return Ok(text.to_owned());
     }

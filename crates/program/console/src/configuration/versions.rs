@@ -17,7 +17,7 @@ fn rollback_button(frame: &Frame, info: &ConfigVersionInfo) -> Markup {
 }
 
 fn change_time(info: &ConfigVersionInfo) -> Markup {
-    html! { @if let Some(time) = &info.time { time datetime=(time) { (date_and_time(time)) " UTC" } } }
+    html! { @if let Some(time) = &info.time { (date_and_time(time)) } }
 }
 
 /// Renders the list of versions, which are given oldest first.

@@ -64,6 +64,7 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         resources::act,
         events::list,
         events::stream,
+        super::routes::history::outage_history,
         plan::plan,
         plan::inputs,
         plan::list,

@@ -16,6 +16,7 @@ pub mod events;
 mod execution;
 pub mod fencing;
 pub mod groups;
+pub mod history;
 pub mod logs;
 pub mod nodes;
 pub mod notifications;
@@ -147,6 +148,7 @@ fn operations_routes() -> Router<Arc<Node>> {
 fn assessment_routes() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::PREVIEW, get(preview::preview))
+        .route(paths::HISTORY, get(history::outage_history))
         .route(paths::VERDICTS, get(assessment::verdicts))
         .route(paths::CHECK, get(assessment::check))
         .route(paths::DOCTOR, get(assessment::diagnose))
@@ -190,6 +192,7 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::EVENTS, post(peers::list_events))
         .route(peer_paths::LOGS, post(logs::logs_of_this_node))
         .route(peer_paths::SUPPORT_REPORT, post(report::report_of_this_node))
+        .route(peer_paths::HISTORY, post(history::receive_batch))
         .route(peer_paths::PLAN_INPUTS, post(peers::plan_inputs))
         .route(peer_paths::PLANS, post(peers::list_plans))
         .route(peer_paths::TYPES, post(peers::list_types))

@@ -96,7 +96,7 @@ impl Watcher {
             let started_at = Instant::now();
             let (status, tails) = tokio::join!(self.status(), self.tails.current(&self.node));
             let newest: Vec<_> = tails.values().map(|tail| tail.last().map(|event| event.seq)).collect();
-            let now = Some((without_volatile_fields(status), newest));
+            let now = Some((without_volatile_fields(status), newest, self.node.outages.change_count()));
             if now != before {
                 before = now;
                 self.changed.send_replace(Instant::now());

@@ -67,6 +67,10 @@ fn link_sign_in_moves_group_and_session_works_on_other_node() {
     for path in ["group/web", "node/n2", "events", "events/1177", "components", "what-if?if=node:n1=down"] {
         browser.get(&format!("/console/{path}"));
     }
+    for path in ["history", "history?group=web&since=&until=", "events?text=web&about=n1&node=&since=1h"] {
+        browser.get(&format!("/console/{path}"));
+    }
+    assert_eq!(browser.send("GET", "/console/history?since=noon", "").status, 400);
     assert_eq!(browser.send("GET", "/console/group/none", "").status, 404);
 
     let preview = browser.get("/console/do?verb=move&subject=web&to=n2");

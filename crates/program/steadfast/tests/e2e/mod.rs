@@ -39,6 +39,7 @@ mod form_and_join;
 mod full_disk;
 mod gate_of_nftables;
 mod guard;
+mod history;
 mod hooks;
 mod hostile_input;
 mod import;

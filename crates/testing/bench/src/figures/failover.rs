@@ -16,6 +16,7 @@ pub(crate) mod cold;
 pub(crate) mod daemon;
 pub(crate) mod failed;
 pub(crate) mod fenced;
+pub(crate) mod history;
 pub(crate) mod lost;
 pub(crate) mod moved;
 pub(crate) mod owners;

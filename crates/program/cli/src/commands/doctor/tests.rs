@@ -45,7 +45,7 @@ fn option_pack() -> (Status, Responses) {
     let text = "tape cannot be used: /opt/tape/libtape.so needs the symbol helper_flush".to_owned();
     status.alarms = vec![Alarm { event: 1058, node: "n3".to_owned(), text }];
     let process = json!({ "path": LIBRARY, "process": "process 4711 (tar)" });
-    let events = Events { events: vec![event("n2", 21010, &process)], silent: Vec::new() };
+    let events = Events { events: vec![event("n2", 21010, &process)], silent: Vec::new(), older: None };
     let nodes = vec![
         node("n1", Vec::new()),
         node("n2", vec![older_library_finding()]),
@@ -91,7 +91,10 @@ fn long_drain_is_detected_from_its_start_event() {
         ids(&diagnose(&collect_facts(&status, &responses))).contains(&"SF-0029")
     };
     let today = event("n1", 20907, &json!({ "node": "n2" }));
-    assert!(!drained(Some(Events { events: vec![today], silent: Vec::new() })), "it was drained today");
+    assert!(
+        !drained(Some(Events { events: vec![today], silent: Vec::new(), older: None })),
+        "it was drained today"
+    );
     assert!(drained(Some(Events::default())), "the drain is older than the last day's events");
     assert!(!drained(None), "without events the start of the drain is unknown");
     let mut serviced = status.clone();
@@ -144,7 +147,7 @@ fn timeout_message_matches_sf_0026() {
         event.time = format!("2026-11-22T18:{minute}:00Z").parse().unwrap();
         event
     };
-    let events = Some(Events { events: vec![failed(10), failed(20)], silent: Vec::new() });
+    let events = Some(Events { events: vec![failed(10), failed(20)], silent: Vec::new(), older: None });
     let responses = Responses { events, ..Responses::default() };
     assert_eq!(ids(&diagnose(&collect_facts(&samples::three_nodes(), &responses))), ["SF-0026"]);
 }

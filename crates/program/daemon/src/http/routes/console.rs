@@ -1,11 +1,12 @@
 //! The routes of the web console. They supply this node's data to the pages in the `console` crate.
 //!
-//! * `pages`: read-only pages. `verbs`: previews and execution of changes.
+//! * `pages`, `history`: read-only pages. `verbs`: previews and execution of changes.
 //! * `configuration`, `services`, `versions`, `access`: pages for administrators.
 //! * `sign_in`: the start and end of sessions.
 
 mod access;
 mod configuration;
+mod history;
 mod logs;
 mod pages;
 mod recovery;
@@ -65,7 +66,8 @@ pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         .route("/console/components", get(pages::components))
         .route("/console/rollout", get(pages::rollout))
         .route("/console/article/{id}", get(pages::article))
-        .route("/console/events", get(pages::events))
+        .route("/console/events", get(history::events))
+        .route("/console/history", get(history::outages))
         .route("/console/events/{id}", get(pages::event))
         .route("/console/what-if", get(pages::what_if))
         .route("/console/changes", get(pages::changes))

@@ -1,104 +1,83 @@
 //! Routes that list and stream the events of all nodes.
 
+mod filter;
+
+pub(super) use filter::{EventFilter, parse_period};
+
 use crate::http::body::Query;
 use crate::http::caller::{Viewer, role_of};
+use crate::http::compute;
 use crate::http::event_tails::EventTails;
 use crate::http::problem::{ApiError, ApiResult};
 use crate::http::watcher::Watcher;
-use api::{EventQuery, Events, Problem, ProblemKind, UnresponsiveNode};
+use api::{EventQuery, Events, Problem, UnresponsiveNode};
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::{Extension, Json};
-use events::Level;
+use filter::EVENTS_MAX;
 use futures::Stream;
-use model::desired::parse_duration;
 use model::stored::EventRecord;
 use model::{NodeName, Timestamp};
-use node_data::clock;
+use node_data::{EventLog, clock};
 use node_runtime::Node;
 use peer_network::paths;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The number of events that are returned if the query has no limit.
-const DEFAULT_LIMIT: u32 = 1_000;
-/// The maximum number of events in one response.
-const EVENTS_MAX: u32 = 10_000;
 /// The timeout of a request to another node.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a stream polls for new events.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// A parsed and validated event query.
-#[derive(Debug, Clone)]
-pub(super) struct EventFilter {
-    since: Option<Timestamp>,
-    level: Option<Level>,
-    query: EventQuery,
-}
-
-fn parse_level(text: &str) -> Option<Level> {
-    [Level::Information, Level::Warning, Level::Error, Level::Critical]
-        .into_iter()
-        .find(|level| level.as_str() == text)
-}
-
-impl EventFilter {
-    pub(super) fn new(query: EventQuery) -> Result<Self, Problem> {
-        let bad = |text: String| Problem::new(ProblemKind::BadRequest, text);
-        let since = match query.since.as_deref() {
-            None => None,
-            Some(text) => Some(match parse_duration(text) {
-                Some(ago) => {
-                    let now = clock::wall().unix_ms();
-                    Timestamp::from_unix_ms(now.saturating_sub(ago.as_millis() as u64))
-                }
-                None => text.parse().map_err(|_| {
-                    bad(format!(
-                        "`{text}` is neither a time such as 2026-11-22T18:30:00Z nor a duration such as 15m"
-                    ))
-                })?,
-            }),
-        };
-        let level = match query.level.as_deref() {
-            None => None,
-            Some(text) => Some(parse_level(text).ok_or_else(|| {
-                bad(format!("`{text}` is not a level: expected information, warning, error or critical"))
-            })?),
-        };
-        Ok(Self { since, level, query })
-    }
-
-    pub(super) fn matches(&self, event: &EventRecord) -> bool {
-        self.since.is_none_or(|since| event.time >= since)
-            && self.query.id.is_none_or(|id| event.id == id)
-            && self.query.node.as_ref().is_none_or(|node| event.node.as_str() == node)
-            && self.query.group.as_ref().is_none_or(|group| event.group() == Some(group))
-            && self.level.is_none_or(|level| {
-                self::parse_level(&event.level).is_some_and(|event_level| event_level >= level)
-            })
-    }
-
-    fn limit(&self) -> usize {
-        self.query.limit.unwrap_or(DEFAULT_LIMIT).min(EVENTS_MAX) as usize
-    }
-}
+/// A cursor that every event precedes.
+const END_OF_LOG: &str = "9999-12-31T23:59:59.999Z,z,0";
 
 /// Queries this node's event log.
 pub(crate) fn own_events(node: &Node, query: EventQuery) -> Result<Vec<EventRecord>, Problem> {
-    let filter = EventFilter::new(query)?;
-    node.log
-        .query(filter.query.after.unwrap_or(0), filter.limit(), |event| filter.matches(event))
-        .map_err(|error| node_runtime::problems::internal("could not read the event log", &error))
+    read_log(&node.log, &EventFilter::new(query)?)
+}
+
+/// As [`own_events`], but a query that may read the whole log runs off the heartbeat thread.
+pub(super) async fn search_own_events(node: &Node, query: EventQuery) -> Result<Vec<EventRecord>, Problem> {
+    if query.after.is_some() {
+        return own_events(node, query);
+    }
+    let (log, filter) = (node.log.clone(), EventFilter::new(query)?);
+    compute::run_short(move || read_log(&log, &filter)).await?
+}
+
+fn unreadable_log(error: impl std::fmt::Display) -> Problem {
+    node_runtime::problems::internal("could not read the event log", &error)
+}
+
+fn read_log(log: &EventLog, filter: &EventFilter) -> Result<Vec<EventRecord>, Problem> {
+    let (after, limit) = (filter.query.after.unwrap_or(0), filter.limit());
+    if filter.query.before.is_none() || filter.query.node.is_some() {
+        return log.query(after, limit, |event| filter.matches(event)).map_err(unreadable_log);
+    }
+    // A page of merged events needs the latest by time, not by sequence number: a change that this node learned of late
+    // has an earlier time than the events before it.
+    let latest = RefCell::new(BTreeSet::new());
+    let is_among_latest = |event: &EventRecord| {
+        let (mut latest, key) = (latest.borrow_mut(), (event.time, event.seq));
+        latest.insert(key);
+        latest.len() <= limit || latest.pop_first() != Some(key)
+    };
+    let found = log.query(after, usize::MAX, |event| filter.matches(event) && is_among_latest(event));
+    let mut found = found.map_err(unreadable_log)?;
+    found.retain(|event| latest.borrow().contains(&(event.time, event.seq)));
+    Ok(found)
 }
 
 /// Lists the events of all nodes that respond.
 #[utoipa::path(get, path = "/v1/events",
     params(("since" = Option<String>, Query), ("id" = Option<u32>, Query), ("node" = Option<String>, Query),
-        ("group" = Option<String>, Query),
-        ("level" = Option<String>, Query), ("limit" = Option<u32>, Query), ("after" = Option<u64>, Query)),
+        ("group" = Option<String>, Query), ("text" = Option<String>, Query), ("about" = Option<String>, Query),
+        ("level" = Option<String>, Query), ("limit" = Option<u32>, Query), ("after" = Option<u64>, Query),
+        ("until" = Option<String>, Query), ("before" = Option<String>, Query)),
     responses((status = 200, body = Events), (status = "default", body = Problem)))]
 pub async fn list(
     State(node): State<Arc<Node>>,
@@ -111,9 +90,20 @@ pub async fn list(
 /// Queries all nodes and merges their events.
 pub(super) async fn query_all_nodes(node: &Node, query: EventQuery) -> Result<Events, Problem> {
     let filter = EventFilter::new(query.clone())?;
-    // Peers receive an absolute time, because each would resolve "15m" against its own clock.
-    let query = EventQuery { since: filter.since.map(|since| since.to_string()), ..query };
-    let mut all = own_events(node, query.clone())?;
+    let is_merged = query.node.is_none() && query.after.is_none();
+    // Older daemons ignore these fields, so their events are filtered here.
+    let has_new_fields =
+        [&query.until, &query.text, &query.about, &query.before].iter().any(|field| field.is_some());
+    let needs_all = has_new_fields && !node.state().supports_protocol(3);
+    // Peers receive absolute times, because each would resolve "15m" against its own clock.
+    let query = EventQuery {
+        since: filter.since.map(|since| since.to_string()),
+        until: filter.until.map(|until| until.to_string()),
+        before: query.before.clone().or_else(|| is_merged.then(|| END_OF_LOG.to_owned())),
+        limit: Some(if needs_all { EVENTS_MAX } else { filter.fetch_limit() }),
+        ..query
+    };
+    let mut all: Vec<EventRecord> = Vec::new();
     let mut silent = Vec::new();
     if query.after.is_none() {
         let others = node.other_nodes();
@@ -135,6 +125,7 @@ pub(super) async fn query_all_nodes(node: &Node, query: EventQuery) -> Result<Ev
             }
         }
     }
+    all.extend(search_own_events(node, query.clone()).await?);
     // Every node logs each cluster change, so duplicates are merged. A query for one node returns all of its events in
     // log order instead: a change that the node learned of late has an earlier time than the events before it.
     let mut merged = if query.node.is_some() {
@@ -143,9 +134,8 @@ pub(super) async fn query_all_nodes(node: &Node, query: EventQuery) -> Result<Ev
     } else {
         merge_events(all, &mut BTreeSet::new())
     };
-    let surplus = merged.len().saturating_sub(filter.limit());
-    merged.drain(..surplus);
-    Ok(Events { events: merged, silent })
+    let older = filter.keep_last_page(&mut merged);
+    Ok(Events { events: merged, silent, older })
 }
 
 /// Identifies an event about a change, which several nodes raise.
@@ -166,7 +156,7 @@ pub(crate) fn merge_events(
 /// Streams new events from all nodes as server-sent events. With `since`, the events from that time on are sent first.
 #[utoipa::path(get, path = "/v1/events/stream",
     params(("since" = Option<String>, Query), ("id" = Option<u32>, Query), ("node" = Option<String>, Query),
-        ("group" = Option<String>, Query),
+        ("group" = Option<String>, Query), ("text" = Option<String>, Query), ("about" = Option<String>, Query),
         ("level" = Option<String>, Query)),
     responses((status = 200, content_type = "text/event-stream"), (status = "default", body = Problem)))]
 pub async fn stream(

@@ -1,6 +1,6 @@
 //! Handlers for requests from other nodes.
 
-use super::events::own_events;
+use super::events::search_own_events;
 use crate::http::body::Body;
 use crate::http::caller::{AnyIncarnation, Connection, Peer};
 use crate::http::problem::ApiResult;
@@ -119,7 +119,7 @@ pub(super) async fn list_events(
     _: AnyIncarnation,
     Body(query): Body<EventQuery>,
 ) -> ApiResult<Vec<EventRecord>> {
-    Ok(Json(own_events(&node, query)?))
+    Ok(Json(search_own_events(&node, query).await?))
 }
 
 /// Returns the planner input of this node: the current one, or that of a recorded plan.

@@ -39,8 +39,10 @@ pub async fn metrics(
         (with_baseline(node_runtime::status::status(&node).await, &components), node.state());
     let rollout =
         state.rollout.as_ref().map(|rollout| super::rollouts::rollout_to_api(&state, rollout, None));
+    let counters = node_runtime::outages::group_counters(&node).await;
     let text = crate::http::compute::run_short(move || {
-        console::metrics::exposition(&status, &state, rollout.as_ref())
+        let gauges = console::metrics::exposition(&status, &state, rollout.as_ref());
+        gauges + console::metrics::counter_exposition(&status, &counters).as_str()
     })
     .await?;
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))

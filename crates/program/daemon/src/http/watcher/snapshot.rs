@@ -21,7 +21,11 @@ pub(super) async fn collect(watcher: &Watcher) -> Result<Snapshot, Problem> {
     let (inputs, state) = (inputs.unwrap_or_else(|| own_inputs(node)), node.state());
     compute::run_short(move || {
         let all = tails.values().flat_map(|tail| tail.iter().map(|event| EventRecord::clone(event)));
-        let events = Events { events: merge_events(all.collect(), &mut BTreeSet::new()), silent: Vec::new() };
+        let events = Events {
+            events: merge_events(all.collect(), &mut BTreeSet::new()),
+            silent: Vec::new(),
+            older: None,
+        };
         let truncated = tails.values().filter(|tail| tail.len() >= TAIL_LEN as usize);
         let responses = Responses {
             events: Some(events),

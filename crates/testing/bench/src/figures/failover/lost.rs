@@ -108,7 +108,8 @@ async fn bound(hosts: &Hosts) -> String {
     bound.map_or_else(|| "none".to_owned(), |bound| format!("{} ms", bound.as_millis()))
 }
 
-async fn lose(hosts: &Hosts, the_leader: bool, round: usize) -> Result<Verdict, BenchError> {
+/// Powers off the owner, and starts it again after the failover.
+pub(super) async fn lose(hosts: &Hosts, the_leader: bool, round: usize) -> Result<Verdict, BenchError> {
     let leader = hosts.wait_until_stable().await?;
     let victim = if the_leader { leader } else { hosts.another(leader, round) };
     hosts.move_group_to(victim).await?;

@@ -4,10 +4,7 @@ use super::{Page, Visitor, html, not_found};
 use crate::http::body::{Query, parse};
 use crate::http::compute;
 use crate::http::routes::{self, assessment, plan};
-use api::{
-    ComponentsQuery, EventQuery, Events, NodeState, PlanInputsQuery, PlanSummary, PlansQuery,
-    UnresponsiveNode,
-};
+use api::{ComponentsQuery, HistoryQuery, PlanInputsQuery, PlanSummary, PlansQuery};
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -15,8 +12,8 @@ use axum::response::IntoResponse;
 use model::Timestamp;
 use serde::Deserialize;
 
-/// The maximum number of events on the Events page.
-const EVENTS_MAX: usize = 200;
+/// The number of incidents on a group's page.
+const RECENT_INCIDENTS_MAX: u32 = 5;
 
 /// A plan is associated with an event if it was computed within this time before or after the event.
 const PLAN_DISTANCE_MS: u64 = 60_000;
@@ -35,11 +32,17 @@ pub(super) async fn overview(visitor: Visitor, Query(filter): Query<GroupFilter>
 
 pub(super) async fn group(visitor: Visitor, Path(name): Path<String>) -> Page {
     let state = visitor.node.state();
+    let query = HistoryQuery {
+        group: Some(name.clone()),
+        limit: Some(RECENT_INCIDENTS_MAX),
+        ..HistoryQuery::default()
+    };
+    let history = routes::history::query_history(&visitor.node, &query, 0..1).await;
     let page = visitor.render(move |frame, snapshot| {
         let outlook = assessment::group_outlooks(&state, &snapshot.inputs, &[parse(&name)?]).pop();
         let found = snapshot.status.groups.iter().find(|group| group.name == name).zip(outlook);
         let (group, outlook) = found.ok_or_else(|| not_found(&format!("group {name}")))?;
-        Ok(console::group::page(frame, snapshot, group, &outlook))
+        Ok(console::group::page(frame, snapshot, group, &outlook, &history?))
     });
     page.await
 }
@@ -68,30 +71,6 @@ pub(super) async fn rollout(visitor: Visitor) -> Page {
 pub(super) async fn article(visitor: Visitor, Path(id): Path<String>) -> Page {
     let article = articles::find(&id).ok_or_else(|| not_found(&format!("article {id}")))?;
     visitor.render(move |frame, snapshot| Ok(console::notices::article_page(frame, snapshot, article))).await
-}
-
-pub(super) async fn events(visitor: Visitor, Query(mut query): Query<EventQuery>) -> Page {
-    // Browsers also submit empty form fields.
-    for field in [&mut query.group, &mut query.node] {
-        field.take_if(|text| text.is_empty());
-    }
-    let filter = routes::events::EventFilter::new(query.clone())?;
-    let page = visitor.render(move |frame, snapshot| {
-        let mut events: Vec<_> = snapshot
-            .events
-            .iter()
-            .rev()
-            .filter(|event| filter.matches(event))
-            .take(EVENTS_MAX)
-            .cloned()
-            .collect();
-        events.reverse();
-        let down = snapshot.status.nodes.iter().filter(|node| node.state == NodeState::Down);
-        let silent =
-            down.map(|node| UnresponsiveNode { node: node.name.clone(), reason: String::new() }).collect();
-        Ok(console::events::page(frame, &query, &Events { events, silent }))
-    });
-    page.await
 }
 
 /// The group and time of the event whose link was followed.

@@ -1,0 +1,98 @@
+//! Whether the instances on this node serve clients, for the outage history. No decision depends on it.
+
+use super::local::{LocalGroup, LocalResource, Phase};
+use super::{Clock, Runner};
+use model::desired::GroupSpec;
+use model::{Generation, GroupName};
+use planner::State;
+use resource_api::Verb;
+use std::time::Duration;
+
+/// The state of an instance from the point of view of its clients.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServiceStatus {
+    /// The group.
+    pub group: GroupName,
+    /// The ownership in which all required resources are online. In a group with primaries, only a primary serves.
+    pub serving: Option<Generation>,
+    /// A start or, in a group with primaries, a promotion is in progress.
+    pub is_starting: bool,
+    /// The reason why the instance is stopping or has stopped.
+    pub interruption: Option<Interruption>,
+}
+
+/// The reason why an instance does not serve.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Interruption {
+    /// The lease expired this long ago, or the ownership was revoked.
+    LeaseExpired(Duration),
+    /// A resource failed. The text has its name and the reason.
+    Failure(String),
+    /// The daemon is shutting down.
+    Shutdown,
+    /// The leader ordered a stop or a demotion for this reason, which may be empty.
+    Ordered(String),
+}
+
+impl LocalGroup {
+    /// The resources that clients depend on: not the optional ones, and not those that are being added or removed.
+    fn required_resources(&self) -> impl Iterator<Item = &LocalResource> {
+        self.resources.values().filter(|resource| {
+            let is_removed = self.spec.is_some() && matches!(resource.pending_spec, Some(None));
+            !resource.spec.policy.optional && !resource.is_added && !is_removed
+        })
+    }
+
+    fn has_call(&self, verb: Verb) -> bool {
+        self.resources.values().any(|resource| resource.call.is_some_and(|(_, other)| other == verb))
+    }
+}
+
+impl Runner {
+    /// The state of the instances that have changed since report number `since`.
+    pub fn service_changes(&self, clock: Clock, since: u64) -> impl Iterator<Item = ServiceStatus> {
+        let changed = self.groups.values().filter(move |local| local.changed_at_report > since);
+        changed.map(move |local| self.service_status(clock, local))
+    }
+
+    fn service_status(&self, clock: Clock, local: &LocalGroup) -> ServiceStatus {
+        let needs_primary = local.spec.as_ref().is_some_and(GroupSpec::has_primaries);
+        let interruption = self.find_interruption(clock, local);
+        let is_serving = interruption.is_none()
+            && (local.primary || !needs_primary)
+            && local.required_resources().all(|resource| resource.state.is_serving())
+            && local.resources.values().any(|resource| resource.state.is_serving());
+        let is_starting = match needs_primary {
+            true => local.has_call(Verb::Promote),
+            false => local.required_resources().any(|resource| resource.state == State::Starting),
+        };
+        let serving = local.opened.filter(|_| is_serving).map(|opened| opened.generation);
+        ServiceStatus { group: local.name.clone(), serving, is_starting, interruption }
+    }
+
+    fn find_interruption(&self, clock: Clock, local: &LocalGroup) -> Option<Interruption> {
+        let Some(opened) = local.opened else { return Some(Interruption::Ordered(String::new())) };
+        if opened.phase == Phase::Closing {
+            let expired = self.holder.deadline(&local.name).filter(|deadline| *deadline <= clock.boot);
+            return Some(match expired {
+                Some(deadline) => Interruption::LeaseExpired(clock.boot.since(deadline)),
+                None if self.leaving => Interruption::Shutdown,
+                None => Interruption::LeaseExpired(Duration::ZERO),
+            });
+        }
+        let failure = local.required_resources().find_map(|resource| {
+            let has_failed = matches!(resource.state, State::Failed | State::StopFailed);
+            let pending = resource.pending_failure.as_ref().map(|failure| &failure.reason);
+            let reason = pending.or(has_failed.then_some(&resource.text))?;
+            Some(Interruption::Failure(format!("{}: {reason}", resource.spec.name)))
+        });
+        let stopping = local.required_resources().find(|resource| resource.state == State::Stopping);
+        let reason = match stopping {
+            Some(resource) => Some(resource.stop_reason.clone().unwrap_or_default()),
+            None => local.has_call(Verb::Demote).then(|| "the primary was demoted".to_owned()),
+        };
+        let to_interruption =
+            |reason| if self.leaving { Interruption::Shutdown } else { Interruption::Ordered(reason) };
+        failure.or(reason.map(to_interruption))
+    }
+}

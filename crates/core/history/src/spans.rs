@@ -1,0 +1,152 @@
+//! Derives the spans in which instances served, and reconciles conflicting observations about their ends.
+
+use crate::observation::{Fact, Instance, Loss, Observation, StopCause};
+use crate::{ms_after, ms_before};
+use api::IncidentCause;
+use model::Timestamp;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The allowance for clock differences and scheduling delays when the times of two nodes are compared.
+pub(crate) const SLACK_MS: u64 = 500;
+
+/// An uninterrupted time in which one instance served.
+#[derive(Debug)]
+pub(crate) struct Span<'o> {
+    pub(crate) instance: &'o Instance,
+    /// The index of the observation that opened the span.
+    pub(crate) opened_by: usize,
+    /// When the start or promotion began.
+    pub(crate) starting: Timestamp,
+    pub(crate) start: Timestamp,
+    pub(crate) primary: bool,
+    pub(crate) exclusive: bool,
+    /// The end according to the owner.
+    pub(crate) stopped: Option<(Timestamp, StopCause, &'o str)>,
+    /// The end according to another node, unless the owner has refuted it.
+    pub(crate) lost: Option<(Timestamp, &'o Loss)>,
+    /// When a successor that excludes this instance began to start.
+    pub(crate) superseded: Option<Timestamp>,
+}
+
+/// The end of a span, from all evidence.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct End<'o> {
+    pub(crate) at: Timestamp,
+    pub(crate) cause: IncidentCause,
+    pub(crate) detail: &'o str,
+    /// When the loss of the node was detected, with the details.
+    pub(crate) loss: Option<(Timestamp, &'o Loss)>,
+    /// Only a node without quorum reports the end, so the instance may still be serving.
+    pub(crate) is_unconfirmed: bool,
+    /// The group was meant to stop.
+    pub(crate) is_offline: bool,
+}
+
+/// Builds the spans of one group from its observations, which must be sorted by time.
+pub(crate) fn build_spans(observations: &[Arc<Observation>]) -> Vec<Span<'_>> {
+    let mut spans: Vec<Span<'_>> = Vec::new();
+    let mut latest: BTreeMap<&Instance, usize> = BTreeMap::new();
+    for (index, observation) in observations.iter().enumerate() {
+        let at = observation.at;
+        let span = observation.fact.instance().and_then(|instance| spans.get_mut(*latest.get(instance)?));
+        match (&observation.fact, span) {
+            (Fact::Serving { .. }, Some(span)) if span.stopped.is_none() => {
+                (span.lost, span.superseded) = (None, None);
+            }
+            (Fact::Serving { instance, start_ms, primary, exclusive }, _) => {
+                let starting = ms_before(at, *start_ms);
+                if let Some(previous) = spans.last_mut().filter(|_| *exclusive) {
+                    previous.superseded = Some(starting);
+                }
+                latest.insert(instance, spans.len());
+                spans.push(Span {
+                    instance,
+                    opened_by: index,
+                    starting,
+                    start: at,
+                    primary: *primary,
+                    exclusive: *exclusive,
+                    stopped: None,
+                    lost: None,
+                    superseded: None,
+                });
+            }
+            (Fact::Stopped { cause, detail, .. }, Some(span)) => {
+                span.stopped.get_or_insert((at, *cause, detail));
+            }
+            // Each observer proves that the owner was alive until `at`, so the latest one is the most accurate.
+            (Fact::Lost(loss), Some(span))
+                if !loss.is_estimate || span.lost.is_none_or(|(_, known)| known.is_estimate) =>
+            {
+                span.lost = Some((at, loss));
+            }
+            _ => {}
+        }
+    }
+    spans
+}
+
+impl Fact {
+    /// The instance that the fact is about.
+    pub(crate) fn instance(&self) -> Option<&Instance> {
+        match self {
+            Self::Serving { instance, .. } | Self::Stopped { instance, .. } => Some(instance),
+            Self::Lost(loss) => Some(&loss.instance),
+            Self::Wanted { .. } | Self::QuorumRestored { .. } => None,
+        }
+    }
+}
+
+impl<'o> Span<'o> {
+    /// The end of the span, which is always after its start; `None` while the instance serves.
+    pub(crate) fn resolve_end(&self) -> Option<End<'o>> {
+        let end = match (self.stopped, self.lost) {
+            (Some((at, cause, detail)), _) => self.reconcile_stop(at, cause, detail),
+            (None, Some((at, loss))) => {
+                End { is_unconfirmed: !loss.has_quorum && self.superseded.is_none(), ..self.end_by_loss(at) }
+            }
+            (None, None) => End::new(self.superseded?, IncidentCause::Unknown, ""),
+        };
+        let at = self.superseded.map_or(end.at, |superseded| end.at.min(superseded));
+        Some(End { at: at.max(ms_after(self.start, 1)), ..end })
+    }
+
+    fn end_by_loss(&self, at: Timestamp) -> End<'o> {
+        let loss = self.lost.map(|(lost_at, loss)| (ms_after(lost_at, loss.detection_ms), loss));
+        End { loss, ..End::new(at, IncidentCause::NodeLost, "") }
+    }
+
+    /// Combines the owner's account with that of the other nodes.
+    fn reconcile_stop(&self, at: Timestamp, cause: StopCause, detail: &'o str) -> End<'o> {
+        let measured = self.lost.filter(|(_, loss)| !loss.is_estimate);
+        // If the owner served for longer than a lease after it fell silent, it was the observer that was cut off.
+        let silent_from = measured
+            .filter(|(lost_at, loss)| at <= ms_after(*lost_at, loss.lease_ms.saturating_add(SLACK_MS)))
+            .map(|(lost_at, _)| lost_at);
+        match (cause, silent_from) {
+            (StopCause::Crash, _) => self.end_by_loss(measured.map_or(at, |(lost_at, _)| lost_at.max(at))),
+            (StopCause::LeaseExpiredWhileReachable, Some(_)) => self.end_by_loss(at),
+            (StopCause::LeaseExpired, Some(lost_at)) => self.end_by_loss(at.min(lost_at)),
+            // An address fails when its node loses the network.
+            (StopCause::Failure, Some(lost_at)) if lost_at <= at => {
+                End { detail, ..self.end_by_loss(lost_at) }
+            }
+            (StopCause::Failure, _) => End::new(at, IncidentCause::Failure, detail),
+            (StopCause::LeaseExpired | StopCause::LeaseExpiredWhileReachable, None) => {
+                End::new(at, IncidentCause::LeaseExpired, detail)
+            }
+            (StopCause::Shutdown, _) => End::new(at, IncidentCause::Shutdown, detail),
+            (StopCause::Ordered, _) => End::new(at, IncidentCause::Stopped, detail),
+            (StopCause::Offline, _) => {
+                End { is_offline: true, ..End::new(at, IncidentCause::Stopped, detail) }
+            }
+        }
+    }
+}
+
+impl<'o> End<'o> {
+    pub(crate) fn new(at: Timestamp, cause: IncidentCause, detail: &'o str) -> Self {
+        Self { at, cause, detail, loss: None, is_unconfirmed: false, is_offline: false }
+    }
+}

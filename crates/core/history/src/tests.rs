@@ -1,0 +1,167 @@
+//! Derives incidents from sequences of observations, and checks replication and the size limits.
+
+use crate::*;
+use api::{History, IncidentCause, PeriodKind};
+use model::stored::ClusterState;
+use model::{Generation, GroupName, Incarnation, Timestamp};
+
+const NOW_MS: u64 = 100_000;
+
+fn at(ms: u64) -> Timestamp {
+    Timestamp::from_unix_ms(ms)
+}
+
+fn web() -> GroupName {
+    "web".parse().unwrap()
+}
+
+/// Generation `number` on node `n{number}`.
+fn instance(number: u64) -> Instance {
+    Instance { generation: Generation(number), node: format!("n{number}").parse().unwrap() }
+}
+
+fn serving(number: u64) -> Fact {
+    Fact::Serving { instance: instance(number), start_ms: 50, primary: false, exclusive: true }
+}
+
+fn stopped(number: u64, cause: StopCause) -> Fact {
+    Fact::Stopped { instance: instance(number), cause, detail: String::new() }
+}
+
+fn lost(number: u64, has_quorum: bool) -> Fact {
+    let (detection_ms, lease_ms, wait_ms) = (1_000, 1_200, Some(1_450));
+    Fact::Lost(Loss {
+        instance: instance(number),
+        detection_ms,
+        lease_ms,
+        wait_ms,
+        has_quorum,
+        is_estimate: false,
+    })
+}
+
+fn empty_store(origin: u8) -> Store {
+    Store::new(Incarnation([origin; 8]), at(0), Vec::new(), false)
+}
+
+fn store_with(facts: impl IntoIterator<Item = (u64, Fact)>) -> Store {
+    let mut store = empty_store(1);
+    facts.into_iter().for_each(|(ms, fact)| store.add_own(Some(&web()), at(ms), fact));
+    store
+}
+
+fn history_since(store: &Store, since_ms: u64) -> History {
+    let (since, until) = (at(since_ms), at(NOW_MS));
+    let selection = Selection { group: Some(web()), since, until, incidents: 0..50, timelines: 0..1 };
+    build_history(store, &ClusterState::default(), &selection, until, None)
+}
+
+fn changes(store: &Store) -> Vec<PeriodKind> {
+    history_since(store, 0).groups[0].timeline.iter().map(|period| period.kind).collect()
+}
+
+#[test]
+fn node_loss_has_detection_lease_wait_and_start() {
+    let store = store_with([(0, serving(1)), (10_000, lost(1, true)), (11_500, serving(2))]);
+    let history = history_since(&store, 0);
+    let incident = &history.incidents[0];
+    assert_eq!((incident.cause, incident.duration_ms), (IncidentCause::NodeLost, 1_500));
+    assert_eq!(incident.describe_phases(), "detection 1 s, lease wait 450 ms, start 50 ms");
+    assert_eq!(incident.describe_outcome(), "failed over to n2");
+    assert_eq!(history.groups[0].availability_percent, Some(98.5));
+    assert_eq!(changes(&store), [PeriodKind::Online, PeriodKind::Down, PeriodKind::Moved]);
+    assert_eq!(history_since(&store, 11_000).groups[0].downtime_ms, 500, "only the overlap counts");
+}
+
+#[test]
+fn time_without_quorum_is_cause_and_phase() {
+    let mut store =
+        store_with([(0, serving(1)), (10_000, stopped(1, StopCause::LeaseExpired)), (28_100, serving(1))]);
+    Recorder::record_quorum(&mut store, at(9_000), at(28_000));
+    let incident = history_since(&store, 0).incidents.remove(0);
+    assert_eq!((incident.cause, incident.is_failover), (IncidentCause::NoQuorum, false));
+    assert_eq!(incident.describe_phases(), "no quorum 18 s, lease wait 50 ms, start 50 ms");
+}
+
+#[test]
+fn owner_refutes_loss_reported_by_minority() {
+    let mut store = store_with([(0, serving(1)), (10_000, lost(1, false))]);
+    assert!(history_since(&store, 0).incidents[0].is_unconfirmed);
+    assert_eq!(store.report_totals(&web(), at(NOW_MS)).downtime_ms, 0);
+    store.add_own(Some(&web()), at(20_000), serving(1));
+    assert_eq!(changes(&store), [PeriodKind::Online]);
+}
+
+#[test]
+fn time_offline_on_request_is_not_downtime() {
+    let wanted = Fact::Wanted { online: true };
+    let store = store_with([
+        (0, serving(1)),
+        (10_000, stopped(1, StopCause::Offline)),
+        (50_000, wanted),
+        (51_000, serving(2)),
+    ]);
+    assert_eq!(changes(&store), [PeriodKind::Online, PeriodKind::Offline, PeriodKind::Online]);
+    assert_eq!(history_since(&store, 0).groups[0].availability_percent, Some(100.0));
+}
+
+#[test]
+fn group_that_never_starts_is_down() {
+    let history = history_since(&store_with([(0, Fact::Wanted { online: true })]), 0);
+    assert_eq!(
+        (history.incidents[0].cause, history.groups[0].downtime_ms),
+        (IncidentCause::NotStarted, NOW_MS)
+    );
+}
+
+#[test]
+fn clone_is_down_only_without_any_instance_and_promotion_is_recorded() {
+    let member = |number, primary| Fact::Serving {
+        instance: instance(number),
+        start_ms: 0,
+        primary,
+        exclusive: primary,
+    };
+    let clone = store_with([(0, member(1, false)), (5, member(2, false)), (10_000, lost(1, true))]);
+    assert_eq!(changes(&clone), [PeriodKind::Online]);
+    let database = store_with([(0, member(1, true)), (10_000, lost(1, true)), (12_000, member(2, true))]);
+    assert_eq!(changes(&database), [PeriodKind::Promoted, PeriodKind::Down, PeriodKind::Promoted]);
+}
+
+#[test]
+fn flapping_group_is_limited_and_its_counters_keep_growing() {
+    let (mut store, quiet) = (empty_store(1), "quiet".parse::<GroupName>().unwrap());
+    store.add_own(Some(&quiet), at(0), serving(1));
+    for round in 0..700 {
+        store.add_own(Some(&web()), at(round * 100), serving(1));
+        store.add_own(Some(&web()), at(round * 100 + 10), stopped(1, StopCause::Failure));
+        store.enforce_limits(at(round * 100 + 10));
+    }
+    assert!(store.observations_of(Some(&web())).len() <= GROUP_OBSERVATIONS_MAX);
+    assert_eq!(store.observations_of(Some(&quiet)).len(), 1);
+    assert_eq!(store.report_totals(&web(), at(70_000)).downtime_ms, 700 * 90);
+}
+
+#[test]
+fn batches_are_bounded_idempotent_and_converted_to_clock_of_receiver() {
+    let source = store_with((0..600).map(|ms| (ms, Fact::Wanted { online: ms % 2 == 0 })));
+    let mut target = empty_store(2);
+    for expected in [BATCH_LEN_MAX, 100, 0] {
+        let batch = source.missing_from(target.version_vector(), 5_000);
+        assert_eq!(batch.len(), expected);
+        target.merge_batch(batch.clone(), at(NOW_MS));
+        target.merge_batch(batch, at(NOW_MS));
+    }
+    assert_eq!(
+        (target.all_observations().len(), target.observations_of(Some(&web()))[0].at),
+        (600, at(5_000))
+    );
+    assert_eq!([1_050, 9_000].map(|peer| clock_offset_ms(at(1_000), at(peer), at(1_010))), [0, 7_990]);
+}
+
+#[test]
+fn stored_format_is_stable() {
+    let line = r#"{"origin":"0101010101010101","seq":1,"at":"1970-01-01T00:00:00.007Z","group":"web","fact":{"stopped":{"instance":{"generation":2,"node":"n2"},"cause":"lease-expired","detail":""}}}"#;
+    let store = store_with([(7, stopped(2, StopCause::LeaseExpired))]);
+    assert_eq!(serde_json::to_string(&**store.all_observations().next().unwrap()).unwrap(), line);
+}

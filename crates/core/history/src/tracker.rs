@@ -1,0 +1,102 @@
+//! Turns the states of the local instances into timestamped transitions.
+//!
+//! The tracker runs whenever the runner changes, so that it misses no transition and its times are exact.
+
+use crate::observation::StopCause;
+use crate::{ms_before, to_ms};
+use execution::runner::{Interruption, ServiceStatus};
+use model::stored::ClusterState;
+use model::{Generation, GroupName, Timestamp};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The maximum number of queued transitions. Beyond it, the oldest are dropped.
+const QUEUE_LEN_MAX: usize = 20_000;
+
+/// The maximum length of the cause of a stop, in bytes.
+const DETAIL_BYTES_MAX: usize = 300;
+
+/// The start or the end of the service of a local instance.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Transition {
+    pub(crate) group: GroupName,
+    pub(crate) generation: Generation,
+    pub(crate) at: Timestamp,
+    pub(crate) change: Change,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// `start_ms` is `None` if the instance was found running.
+    Serving {
+        start_ms: Option<u64>,
+    },
+    Stopped {
+        cause: StopCause,
+        detail: String,
+    },
+}
+
+/// The last known state of each local instance.
+#[derive(Debug, Default)]
+pub struct Tracker {
+    serving: BTreeMap<GroupName, Generation>,
+    /// When the current attempt to start or promote began.
+    starting: BTreeMap<GroupName, Timestamp>,
+    queue: VecDeque<Transition>,
+}
+
+impl Tracker {
+    /// Processes the current state of an instance.
+    pub fn observe_status(&mut self, now: Timestamp, state: &ClusterState, status: ServiceStatus) {
+        let ServiceStatus { group, serving, is_starting, interruption } = status;
+        if let Some(generation) = self.serving.get(&group).copied() {
+            if serving == Some(generation) {
+                return;
+            }
+            self.serving.remove(&group);
+            let (at, change) = describe_stop(now, is_wanted_offline(state, &group), interruption.as_ref());
+            self.enqueue(Transition { group: group.clone(), generation, at, change });
+        }
+        if let Some(generation) = serving {
+            let start_ms = self.starting.remove(&group).map(|since| to_ms(now.since(since)));
+            self.serving.insert(group.clone(), generation);
+            self.enqueue(Transition { group, generation, at: now, change: Change::Serving { start_ms } });
+        } else if interruption.is_some() {
+            self.starting.remove(&group);
+        } else if is_starting {
+            self.starting.entry(group).or_insert(now);
+        }
+    }
+
+    fn enqueue(&mut self, transition: Transition) {
+        if self.queue.len() >= QUEUE_LEN_MAX {
+            self.queue.pop_front();
+        }
+        self.queue.push_back(transition);
+    }
+
+    /// Returns the transitions since the previous call, oldest first.
+    pub fn take_transitions(&mut self) -> Vec<Transition> {
+        std::mem::take(&mut self.queue).into()
+    }
+}
+
+/// Whether a group was set offline or is not configured.
+pub(crate) fn is_wanted_offline(state: &ClusterState, group: &GroupName) -> bool {
+    // The state is empty while the database is closed.
+    let is_removed = state.cluster.is_some() && state.spec.group(group).is_none();
+    is_removed || state.groups.get(group).is_some_and(|record| record.wanted_offline)
+}
+
+fn describe_stop(now: Timestamp, is_offline: bool, why: Option<&Interruption>) -> (Timestamp, Change) {
+    let (at, cause, detail) = match why {
+        _ if is_offline => (now, StopCause::Offline, ""),
+        Some(Interruption::LeaseExpired(ago)) => (ms_before(now, to_ms(*ago)), StopCause::LeaseExpired, ""),
+        Some(Interruption::Failure(detail)) => (now, StopCause::Failure, detail.as_str()),
+        Some(Interruption::Shutdown) => (now, StopCause::Shutdown, ""),
+        Some(Interruption::Ordered(detail)) => (now, StopCause::Ordered, detail.as_str()),
+        None => (now, StopCause::Ordered, ""),
+    };
+    let detail = detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)].to_owned();
+    (at, Change::Stopped { cause, detail })
+}

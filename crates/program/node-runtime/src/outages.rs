@@ -1,0 +1,144 @@
+//! Records the outage history of groups and copies it to the other nodes: the I/O layer around the crate `history`.
+//!
+//! No failover waits for any of this. The runner only appends to a queue in memory. Everything else runs at normal
+//! priority, and no real-time thread takes the locks of the store or the file.
+//!
+//! * `recording`: observes the other nodes and the quorum, and runs the recorder. `traffic`: counts received packets.
+//! * `saving`: writes the file. `replication`: sends observations to the other nodes.
+
+pub(crate) mod recording;
+pub mod replication;
+pub(crate) mod saving;
+mod traffic;
+
+use crate::node::Node;
+use execution::Runner;
+use history::{Recorder, Selection, Store, Tracker};
+use model::{ClusterId, Timestamp};
+use node_data::{HistoryFile, clock};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+/// The time for which a shutdown waits until the last observations are saved and sent.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The outage history on this node.
+#[derive(Default)]
+pub struct OutageHistory {
+    /// The tracker, and the number of the last report that it has seen. Only real-time threads take this lock.
+    tracker: Mutex<(Tracker, u64)>,
+    /// The state of the recording task.
+    observer: tokio::sync::Mutex<recording::Observer>,
+    /// Since when this node has had no quorum, in Unix milliseconds; 0 while it has.
+    no_quorum_since_ms: AtomicU64,
+    /// Whether the previous daemon left resources running.
+    left_resources: OnceLock<bool>,
+    /// `None` until the history is first used.
+    loaded: Mutex<Option<Loaded>>,
+    /// Serializes the access to `loaded`, so that waiting callers do not occupy the threads that planning needs.
+    turn: Arc<tokio::sync::Mutex<()>>,
+    /// Serializes the writes of the file.
+    save_turn: tokio::sync::Mutex<()>,
+    /// A copy of `Store::addition_count`.
+    additions: AtomicU64,
+}
+
+/// The history of the cluster to which this node belongs.
+struct Loaded {
+    cluster: ClusterId,
+    store: Store,
+    recorder: Recorder,
+    /// Has its own lock, so that a slow disk delays no query.
+    file: Arc<Mutex<HistoryFile>>,
+    /// The last time at which the previous daemon is known to have run.
+    previous_alive: Option<Timestamp>,
+}
+
+fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl OutageHistory {
+    pub(crate) fn set_left_resources(&self, left_resources: bool) {
+        self.left_resources.get_or_init(|| left_resources);
+    }
+
+    /// A number that changes whenever the history changes.
+    #[must_use]
+    pub fn change_count(&self) -> u64 {
+        self.additions.load(Ordering::Relaxed)
+    }
+}
+
+/// Passes the changes of the runner to the tracker. Called with the runner locked.
+pub(crate) fn track_instances(node: &Node, runner: &Runner) {
+    let (tracker, seen) = &mut *lock_ignoring_poison(&node.outages.tracker);
+    let since = std::mem::replace(seen, runner.report_number());
+    if since != *seen {
+        let (now, state) = (crate::running::now(), node.state());
+        runner
+            .service_changes(now, since)
+            .for_each(|status| tracker.observe_status(now.wall, &state, status));
+    }
+}
+
+fn load_history(node: &Node, cluster: ClusterId) -> Loaded {
+    let (file, saved) = HistoryFile::open(node.dir.outage_history(), cluster);
+    let store = Store::new(node.incarnation(), clock::wall(), saved, file.is_damaged());
+    let previous_alive = file.last_alive();
+    Loaded { cluster, store, recorder: Recorder::default(), file: Arc::new(Mutex::new(file)), previous_alive }
+}
+
+/// Runs `work` on the history at normal priority. Returns `None` if this node is not a member of a cluster.
+///
+/// `work` must not call methods of the node that take a lock.
+async fn with_history<R: Send + 'static>(
+    node: &Arc<Node>,
+    work: impl FnOnce(&mut Loaded) -> R + Send + 'static,
+) -> Option<R> {
+    let cluster = node.identity.borrow().as_ref()?.cluster;
+    let (node, turn) = (node.clone(), node.outages.turn.clone().lock_owned().await);
+    let result = scheduling::run_at_normal_priority(move || {
+        let _turn = turn;
+        let mut loaded = lock_ignoring_poison(&node.outages.loaded);
+        loaded.take_if(|loaded| loaded.cluster != cluster);
+        let loaded = loaded.get_or_insert_with(|| load_history(&node, cluster));
+        let result = work(loaded);
+        node.outages.additions.store(loaded.store.addition_count(), Ordering::Relaxed);
+        result
+    });
+    match result.await.map_err(tokio::task::JoinError::try_into_panic) {
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        result => result.ok(),
+    }
+}
+
+/// The history as this node knows it; `None` if this node is not a member of a cluster. It makes no remote request.
+pub async fn query_history(node: &Arc<Node>, selection: Selection) -> Option<api::History> {
+    let state = node.state();
+    let since_ms = node.outages.no_quorum_since_ms.load(Ordering::Relaxed);
+    let no_quorum_since = (since_ms > 0).then(|| Timestamp::from_unix_ms(since_ms));
+    with_history(node, move |loaded| {
+        history::build_history(&loaded.store, &state, &selection, clock::wall(), no_quorum_since)
+    })
+    .await
+}
+
+/// The counters of all groups since this daemon started.
+pub async fn group_counters(node: &Arc<Node>) -> Vec<api::GroupCounters> {
+    let state = node.state();
+    with_history(node, move |loaded| loaded.recorder.group_counters(&mut loaded.store, &state, clock::wall()))
+        .await
+        .unwrap_or_default()
+}
+
+/// Records, saves and sends the last observations before the daemon exits.
+pub(crate) async fn flush_history(node: &Arc<Node>) {
+    let flush = async {
+        recording::record_once(node).await;
+        futures::future::join(saving::save_once(node, true), replication::send_to_all(node)).await
+    };
+    // After a timeout, the next daemon records the end of the instances from the time at which this one last ran.
+    let _ = tokio::time::timeout(FLUSH_TIMEOUT, flush).await;
+}

@@ -1,0 +1,176 @@
+//! Observes the other nodes and the quorum, and runs the recorder when something has changed.
+
+use super::{lock_ignoring_poison, traffic, with_history};
+use crate::node::Node;
+use history::{PreviousDaemon, Recorder, Silence, Situation};
+use model::{Moment, NodeId, NodeName, Revision, Timestamp};
+use node_data::clock;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The interval between two checks. The recorded times do not depend on it, except for the end of a loss of quorum.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time in which the kernel of a silent node must accept or refuse a connection.
+const MACHINE_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The lease renewals count as failing once this many in a row are missing.
+const MISSED_RENEWALS_MIN: u32 = 4;
+
+/// The inputs whose change makes the recorder run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Trigger {
+    revision: Revision,
+    history_changes: u64,
+    up: BTreeSet<NodeName>,
+    leader: Option<NodeId>,
+    has_lease: bool,
+}
+
+/// The state of the recording task.
+#[derive(Default)]
+pub(super) struct Observer {
+    started: Option<(Moment, Timestamp)>,
+    /// The nodes that are up, with the arrival of their last heartbeat.
+    up: BTreeMap<NodeName, (NodeId, Timestamp)>,
+    silent: BTreeMap<NodeName, Silence>,
+    /// The last time at which this daemon had quorum.
+    last_quorum: Option<Timestamp>,
+    had_quorum: bool,
+    /// The addresses that this node served when its lease renewals began to fail, and the packets received until then.
+    packets: Option<(Vec<IpAddr>, u64)>,
+    /// The inputs of the last run; `None` if the recorder must run again regardless.
+    trigger: Option<Trigger>,
+}
+
+/// Records until the daemon exits.
+pub(crate) async fn run(node: Arc<Node>) {
+    loop {
+        record_once(&node).await;
+        clock::next_tick(POLL_INTERVAL).await;
+    }
+}
+
+pub(super) async fn record_once(node: &Arc<Node>) {
+    let mut observer = node.outages.observer.lock().await;
+    observer.started.get_or_insert((clock::moment(), clock::wall()));
+    observer.observe_quorum(node).await;
+    observer.observe_peers(node).await;
+    observer.run_recorder(node).await;
+}
+
+impl Observer {
+    async fn observe_quorum(&mut self, node: &Arc<Node>) {
+        let (now, quorum, last) = (clock::wall(), node.quorum(), self.last_quorum);
+        let started = self.started.map_or(now, |(_, started)| started);
+        let since_ms = if quorum.has { 0 } else { last.unwrap_or(started).unix_ms() };
+        node.outages.no_quorum_since_ms.store(since_ms, Ordering::Relaxed);
+        let is_restored = !std::mem::replace(&mut self.had_quorum, quorum.has) && quorum.has;
+        self.last_quorum = quorum.has.then_some(now).or(last);
+        // An election is not a loss of quorum.
+        let was_lost = last.is_none_or(|last| now.since(last) > node.timers().silence);
+        if is_restored && was_lost && quorum.leader == node.id() && node.state().supports_protocol(3) {
+            with_history(node, move |loaded| {
+                let lost = last.or(loaded.previous_alive).unwrap_or(started);
+                Recorder::record_quorum(&mut loaded.store, lost, now);
+            })
+            .await;
+        }
+    }
+
+    async fn observe_peers(&mut self, node: &Node) {
+        let now = clock::wall();
+        let last_heartbeat = |id| {
+            let age_ms = u64::try_from(node.last_seen(id)?.as_millis()).ok()?;
+            Some(Timestamp::from_unix_ms(now.unix_ms().saturating_sub(age_ms)))
+        };
+        let up = node.other_nodes().into_iter().filter(|other| node.is_up(other.id));
+        let up = up.map(|other| (other.name, (other.id, last_heartbeat(other.id).unwrap_or(now))));
+        let mut lost = std::mem::replace(&mut self.up, up.collect());
+        lost.retain(|name, _| !self.up.contains_key(name));
+        self.silent.retain(|name, _| !self.up.contains_key(name));
+        let silences = lost.into_iter().map(|(name, (id, known))| {
+            let last_heartbeat = last_heartbeat(id).unwrap_or(known);
+            let detected = now.min(last_heartbeat.plus(node.timers().silence));
+            async move {
+                (
+                    name,
+                    Silence { last_heartbeat, detected, machine_responds: machine_responds(node, id).await },
+                )
+            }
+        });
+        self.silent.extend(futures::future::join_all(silences).await);
+    }
+
+    async fn run_recorder(&mut self, node: &Arc<Node>) {
+        let (now, state, timers, leader) = (clock::wall(), node.state(), node.timers(), node.quorum().leader);
+        let (Some(left_resources), Some(_)) = (node.outages.left_resources.get().copied(), &state.cluster)
+        else {
+            return;
+        };
+        let remaining = node.running.lease_remaining().unwrap_or_default();
+        let is_renewing = remaining + timers.heartbeat * MISSED_RENEWALS_MIN > timers.lease;
+        let has_lease = !remaining.is_zero();
+        let needs_sample = has_lease && !is_renewing && self.packets.is_none();
+        let transitions = lock_ignoring_poison(&node.outages.tracker).0.take_transitions();
+        let (up, history_changes) = (self.up.keys().cloned().collect(), node.outages.change_count());
+        let trigger = Trigger { revision: state.revision, history_changes, up, leader, has_lease };
+        let packets = self.packets.clone();
+        self.packets.take_if(|_| is_renewing);
+        if needs_sample && !node.running.is_empty() {
+            self.packets = sample_packets(node).await;
+        }
+        if transitions.is_empty() && self.trigger.as_ref() == Some(&trigger) {
+            return;
+        }
+        let is_first = self.up.values().all(|(id, _)| Some(*id) > node.id());
+        let records_losses = if leader.is_some() { leader == node.id() } else { is_first };
+        let uptime = self.started.map_or(Duration::ZERO, |(started, _)| clock::moment().since(started));
+        let (me, up, silent) = (node.name().clone(), trigger.up.clone(), self.silent.clone());
+        let is_waiting = with_history(node, move |loaded| {
+            let here = Situation {
+                now,
+                uptime,
+                state: &state,
+                me: &me,
+                previous: PreviousDaemon { alive_until: loaded.previous_alive, left_resources },
+                lease: timers.lease,
+                has_lease,
+                is_reachable: packets
+                    .is_some_and(|(addresses, count)| traffic::received_packets(&addresses) > count),
+                has_quorum: leader.is_some(),
+                records_losses,
+                up: &up,
+                silent: &silent,
+            };
+            loaded.recorder.record_situation(&mut loaded.store, transitions, &here)
+        });
+        self.trigger = (is_waiting.await == Some(false)).then_some(trigger);
+    }
+}
+
+async fn sample_packets(node: &Arc<Node>) -> Option<(Vec<IpAddr>, u64)> {
+    let state = node.state();
+    with_history(node, move |loaded| {
+        let addresses = loaded.recorder.served_addresses(&state);
+        let count = traffic::received_packets(&addresses);
+        (addresses, count)
+    })
+    .await
+}
+
+/// Whether the kernel of a node accepts or refuses a connection to the daemon's port.
+async fn machine_responds(node: &Node, id: NodeId) -> bool {
+    let attempts = node.members.endpoints(id).into_iter().map(|endpoint| async move {
+        match tokio::time::timeout(MACHINE_PROBE_TIMEOUT, tokio::net::TcpStream::connect(endpoint.0)).await {
+            Ok(Ok(_)) => true,
+            Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
+            Err(_) => false,
+        }
+    });
+    futures::future::join_all(attempts).await.contains(&true)
+}

@@ -1,0 +1,128 @@
+//! Sends each node the observations that it lacks.
+//!
+//! A follower sends to the leader, and the leader to all nodes, over the connections that exist anyway. Without a
+//! leader, every node sends to all nodes that are up.
+
+use super::with_history;
+use crate::node::Node;
+use api::{Problem, ProblemKind};
+use bytes::Bytes;
+use history::{BATCH_LEN_MAX, Batch, BatchAck, clock_offset_ms};
+use model::{Moment, NodeId};
+use node_data::clock;
+use peer_network::paths;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+
+/// The minimum interval between two batches to one node. It limits the rate at which a new node is filled.
+const SEND_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The timeout of a request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The age at which a node's response is requested again before it is used, because the clocks may have changed.
+const ACK_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// The knowledge about one other node.
+#[derive(Default)]
+struct PeerCursor {
+    /// Its latest response, when that arrived, and how far its clock is ahead in milliseconds.
+    ack: Option<(Arc<BatchAck>, Moment, i64)>,
+    /// The change count of the local history at which the node lacked nothing.
+    complete_at: Option<u64>,
+}
+
+/// Sends until the daemon exits.
+pub(crate) async fn run(node: Arc<Node>) {
+    let mut cursors: BTreeMap<NodeId, Arc<Mutex<PeerCursor>>> = BTreeMap::new();
+    loop {
+        clock::next_tick(SEND_INTERVAL).await;
+        let targets = select_targets(&node);
+        cursors.retain(|id, _| targets.contains(id));
+        for id in targets {
+            // The cursor is locked while a request is in flight.
+            let Ok(mut cursor) = cursors.entry(id).or_default().clone().try_lock_owned() else { continue };
+            let incarnation = node.incarnations(|table| table.current(id));
+            let has_restarted =
+                cursor.ack.as_ref().is_some_and(|(ack, ..)| incarnation != Some(ack.incarnation));
+            if has_restarted {
+                *cursor = PeerCursor::default();
+            }
+            if cursor.complete_at != Some(node.outages.change_count()) {
+                let node = node.clone();
+                tokio::spawn(async move { send_next_batch(&node, id, &mut cursor).await });
+            }
+        }
+    }
+}
+
+fn select_targets(node: &Node) -> Vec<NodeId> {
+    if !node.state().supports_protocol(3) {
+        return Vec::new();
+    }
+    let up = node.other_nodes().into_iter().map(|other| other.id).filter(|id| node.is_up(*id));
+    let (up, leader): (Vec<NodeId>, _) = (up.collect(), node.quorum().leader);
+    leader.filter(|leader| up.contains(leader)).map_or(up, |leader| vec![leader])
+}
+
+/// Sends one batch to each target.
+pub(super) async fn send_to_all(node: &Arc<Node>) {
+    let sends = select_targets(node)
+        .into_iter()
+        .map(|id| async move { send_next_batch(node, id, &mut PeerCursor::default()).await });
+    futures::future::join_all(sends).await;
+}
+
+/// Sends the next batch that a node lacks. Returns `None` if a request failed.
+async fn send_next_batch(node: &Arc<Node>, id: NodeId, cursor: &mut PeerCursor) -> Option<()> {
+    if cursor.ack.as_ref().is_none_or(|(_, received, _)| clock::moment().since(*received) > ACK_AGE_MAX) {
+        exchange_batch(node, id, cursor, serde_json::to_vec(&Batch::default()).ok()?).await?;
+    }
+    let (ack, _, offset_ms) = cursor.ack.clone()?;
+    let (changes, count, body) = with_history(node, move |loaded| {
+        let observations = loaded.store.missing_from(&ack.versions, offset_ms);
+        let batch = Batch { receiver: Some(ack.incarnation), observations };
+        (loaded.store.addition_count(), batch.observations.len(), serde_json::to_vec(&batch))
+    })
+    .await?;
+    if count > 0 {
+        return exchange_batch(node, id, cursor, body.ok()?).await;
+    }
+    cursor.complete_at = Some(changes);
+    Some(())
+}
+
+async fn exchange_batch(node: &Node, id: NodeId, cursor: &mut PeerCursor, body: Vec<u8>) -> Option<()> {
+    let sent = clock::wall();
+    let response = node.call(id, paths::HISTORY, body.into(), REQUEST_TIMEOUT).await;
+    let response =
+        response.inspect_err(|error| tracing::debug!(%error, "could not send the history")).ok()?;
+    let ack: BatchAck = serde_json::from_slice(&response).ok()?;
+    let offset_ms = clock_offset_ms(sent, ack.clock, clock::wall());
+    cursor.ack = Some((Arc::new(ack), clock::moment(), offset_ms));
+    Some(())
+}
+
+/// Adds the observations in the body of a request from another node.
+///
+/// # Errors
+/// The body is not a valid batch, or this node is not a member.
+pub async fn receive_batch(node: &Arc<Node>, body: Bytes) -> Result<BatchAck, Problem> {
+    let incarnation = node.incarnation();
+    let merged = with_history(node, move |loaded| {
+        let batch: Batch = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
+        if batch.observations.len() > BATCH_LEN_MAX {
+            return Err(format!("it has more than {BATCH_LEN_MAX} observations"));
+        }
+        if batch.receiver == Some(incarnation) {
+            loaded.store.merge_batch(batch.observations, clock::wall());
+        }
+        Ok(BatchAck { incarnation, clock: clock::wall(), versions: loaded.store.version_vector().clone() })
+    });
+    let merged = merged.await.unwrap_or_else(|| Err("this node is not a member of a cluster".to_owned()));
+    merged.map_err(|why| {
+        Problem::new(ProblemKind::BadRequest, format!("could not add the history batch: {why}"))
+    })
+}

@@ -1,0 +1,65 @@
+//! Writes new observations to the history file, and records that the daemon is running.
+
+use super::{lock_ignoring_poison, with_history};
+use crate::node::Node;
+use node_data::clock;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval between two writes. After a crash of all nodes, it is the uncertainty of the start of the outage.
+const SAVE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The file is synchronized once the history has not changed for this many intervals, so not during a failover.
+const QUIET_INTERVALS: u32 = 10;
+
+/// The delay after a failed write.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Saves until the daemon exits.
+pub(crate) async fn run(node: Arc<Node>) {
+    let (mut saved_changes, mut quiet_intervals) = (0, 0_u32);
+    loop {
+        clock::next_tick(SAVE_INTERVAL).await;
+        let changes = node.outages.change_count();
+        let is_quiet = std::mem::replace(&mut saved_changes, changes) == changes;
+        quiet_intervals = if is_quiet { quiet_intervals.saturating_add(1) } else { 0 };
+        if quiet_intervals > QUIET_INTERVALS && node.state().spec.groups.is_empty() {
+            continue;
+        }
+        if let Some(Err(error)) = save_once(&node, quiet_intervals == QUIET_INTERVALS).await {
+            let file = node.dir.outage_history();
+            tracing::warn!(file = %file.display(), %error, "could not write the outage history; retrying");
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+/// Writes the new observations, and synchronizes the file if `sync` is set. `None` if this node is not a member.
+pub(super) async fn save_once(node: &Arc<Node>, sync: bool) -> Option<io::Result<()>> {
+    // Lines must be appended in the order in which they are taken from the store.
+    let _turn = node.outages.save_turn.lock().await;
+    let (file, observations, is_rewrite) = with_history(node, |loaded| {
+        let unsaved = loaded.store.take_unsaved();
+        // The file's lock is free, because this is the only writer.
+        let is_rewrite = lock_ignoring_poison(&loaded.file).needs_rewrite();
+        let observations =
+            if is_rewrite { loaded.store.all_observations().cloned().collect() } else { unsaved };
+        (loaded.file.clone(), observations, is_rewrite)
+    })
+    .await?;
+    let written = scheduling::run_at_normal_priority(move || {
+        let mut file = lock_ignoring_poison(&file);
+        let marked = file.mark_alive();
+        if is_rewrite {
+            file.rewrite_all(&observations)?;
+        } else if !observations.is_empty() {
+            file.append_lines(&observations)?;
+        }
+        if sync {
+            file.sync_lines()?;
+        }
+        marked
+    });
+    written.await.ok()
+}
