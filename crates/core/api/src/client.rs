@@ -16,11 +16,13 @@
 //! See `calls` for the available requests and [`ClientError`] for the errors.
 
 mod calls;
+mod config_versions;
 mod connect;
 mod error;
 mod exchange;
 mod outgoing;
 mod query;
+mod recovery;
 mod sse;
 mod stream;
 mod tls;

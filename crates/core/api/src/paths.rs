@@ -8,6 +8,12 @@ pub const STATUS: &str = "/v1/status";
 pub const INIT: &str = "/v1/init";
 /// POST [`crate::JoinCommand`]: [`crate::JoinResponse`].
 pub const JOIN: &str = "/v1/join";
+/// GET with [`crate::BackupQuery`]: a [backup file](crate::backup_file).
+pub const BACKUP: &str = "/v1/backup";
+/// POST the content of a backup file: [`crate::RestoreResponse`].
+pub const RESTORE: &str = "/v1/restore";
+/// POST [`crate::DiscoverRequest`]: a list of [`crate::DiscoveredAddress`].
+pub const DISCOVER: &str = "/v1/discover";
 /// POST: [`crate::ConsoleLink`].
 pub const CONSOLE: &str = "/v1/console";
 /// POST [`crate::TokenRequest`]: [`crate::TokenResponse`]. GET: a list of [`crate::TokenInfo`].
@@ -16,6 +22,14 @@ pub const TOKENS: &str = "/v1/tokens";
 pub const APPLY: &str = "/v1/apply";
 /// GET: [`crate::Export`].
 pub const EXPORT: &str = "/v1/export";
+/// GET: a list of [`crate::ConfigVersionInfo`]. GET `{version}`: [`crate::ConfigText`].
+pub const CONFIG_VERSIONS: &str = "/v1/config/versions";
+/// GET with [`crate::ConfigDiffQuery`]: [`crate::ConfigDiff`].
+pub const CONFIG_DIFF: &str = "/v1/config/diff";
+/// POST [`crate::RollbackRequest`]: [`crate::ApplyResponse`].
+pub const CONFIG_ROLLBACK: &str = "/v1/config/rollback";
+/// POST [`crate::WaitRequest`]: [`crate::ChangeResult`].
+pub const CONFIG_WAIT: &str = "/v1/config/wait";
 /// GET: a list of [`crate::NodeStatus`]. GET `{name}`: one node. POST `{name}/evict`: [`crate::Changed`].
 pub const NODES: &str = "/v1/nodes";
 /// GET: a list of [`crate::GroupStatus`]. POST `{name}/online`, `{name}/offline`, `{name}/move`
@@ -32,10 +46,20 @@ pub const QUORUM_FORCE: &str = "/v1/quorum/force";
 pub const TIEBREAKER: &str = "/v1/quorum/third-vote";
 /// POST [`crate::MaintenanceRequest`]: [`crate::Changed`].
 pub const MAINTENANCE: &str = "/v1/maintenance";
+/// POST: [`crate::Changed`].
+pub const CLUSTER_STOP: &str = "/v1/cluster/stop";
+/// POST: [`crate::Changed`].
+pub const CLUSTER_START: &str = "/v1/cluster/start";
 /// GET with [`crate::EventQuery`]: [`crate::Events`].
 pub const EVENTS: &str = "/v1/events";
 /// GET with [`crate::EventQuery`]: server-sent events, one [`model::stored::EventRecord`] each.
 pub const EVENTS_STREAM: &str = "/v1/events/stream";
+/// GET `{group}` with [`crate::LogQuery`]: [`crate::Logs`].
+pub const LOGS: &str = "/v1/logs";
+/// GET with [`crate::ReportQuery`]: a gzip-compressed tar archive.
+pub const REPORT: &str = "/v1/report";
+/// GET with [`crate::HistoryQuery`]: [`crate::History`].
+pub const HISTORY: &str = "/v1/history";
 /// GET with [`crate::TypeQuery`]: [`crate::Types`]. GET `{name}`: [`crate::ResourceTypeInfo`].
 pub const TYPES: &str = "/v1/types";
 /// GET with [`crate::PlanQuery`]: the plan, as `steadfast plan --json` prints it.

@@ -4,12 +4,17 @@ mod admin;
 mod apply;
 mod bundles;
 mod components;
+mod config_versions;
 mod events;
+mod history;
+mod logs;
 mod plan;
 mod preview;
 mod problem;
 mod protection;
+mod recovery;
 mod replication;
+mod report;
 mod resource_types;
 mod rollouts;
 mod status;
@@ -29,12 +34,23 @@ pub use components::{
     ComponentState, Components, ComponentsQuery, FileInfo, FindingInfo, FloorInfo, NodeComponents,
     ObservedUsage, OrderInfo, SignatureInfo, SignedText, SignerInfo, SignerRequest, SubjectInfo, WaiverInfo,
 };
-pub use events::{EventQuery, Events, UnresponsiveNode};
+pub use config_versions::{
+    ChangeResult, ChangeState, ConfigDiff, ConfigDiffQuery, ConfigText, ConfigVersionInfo, GroupProgress,
+    RollbackRequest, RollbackResult, WaitRequest,
+};
+pub use events::{EventQuery, Events, UnresponsiveNode, is_about_node};
+pub use history::{
+    GroupCounters, GroupHistory, History, HistoryPeriod, HistoryQuery, Incident, IncidentCause,
+    IncidentPhase, PeriodKind, PhaseKind,
+};
+pub use logs::{LogLine, LogQuery, Logs};
 pub use plan::{PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery};
 pub use preview::{Destination, GroupEffect, GroupOutcome, Intent, Preview};
 pub use problem::{Problem, ProblemKind};
 pub use protection::{LossOutcome, NodeLoss, Protection, ProtectionMechanism, ProtectionState};
+pub use recovery::{BackupInfo, BackupQuery, DiscoverRequest, DiscoveredAddress, RestoreResponse};
 pub use replication::{PromoteRequest, ReplicaRole, ReplicaState, ReplicaStatus};
+pub use report::{REPORT_MISSING_PREFIX, REPORT_README, ReportQuery, report_name};
 pub use resource_types::{ParameterInfo, ResourceTypeInfo, TypeOnNode, TypeQuery, Types};
 pub use rollouts::{
     RolloutNode, RolloutNodeState, RolloutRequest, RolloutStarted, RolloutState, RolloutStatus,

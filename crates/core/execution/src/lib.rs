@@ -21,6 +21,7 @@
 //! Placement (crate `planner`), lease accounting (crate `lease`) and all I/O are outside this crate.
 //! Read next: [`order`], [`runner`], [`executor`]; then [`leader`] and [`member`], the loops that drive them.
 
+pub mod config_change;
 pub mod executor;
 pub mod fencing;
 pub mod forecast;
@@ -33,6 +34,7 @@ pub mod overview;
 pub mod protection;
 pub mod replicas;
 pub mod runner;
+pub mod shutdown;
 pub mod takeover_wait;
 
 pub use executor::{Dispatch, Executor, RequestKey};

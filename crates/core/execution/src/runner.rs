@@ -25,6 +25,7 @@
 //! * `notes`: start notes, which record the parameters with which resources were started.
 //! * `records`: this node's instances in the database. `maintenance`: groups that survive a daemon restart.
 //! * `watchdog`: the deadline until which the watchdog may be fed. `virtual_ips`: the state of each address.
+//! * `service`: whether each instance serves clients, for the outage history.
 
 mod calls;
 mod local;
@@ -36,11 +37,13 @@ mod opening;
 mod reconfiguration;
 mod records;
 mod role_recovery;
+mod service;
 #[cfg(test)]
 mod tests;
 mod virtual_ips;
 mod watchdog;
 
+pub use service::{Interruption, ServiceStatus};
 pub use virtual_ips::VirtualIpState;
 pub use watchdog::WatchdogDeadline;
 
@@ -429,6 +432,13 @@ impl Runner {
     pub fn begin_shutdown(&mut self) {
         self.leaving = true;
         self.report_number += 1;
+    }
+
+    /// Whether a resource is being stopped gracefully or demoted. Each such call has the resource's stop timeout.
+    #[must_use]
+    pub fn is_stopping(&self) -> bool {
+        let mut resources = self.groups.values().flat_map(|local| local.resources.values());
+        resources.any(|resource| matches!(resource.call, Some((_, Verb::Offline | Verb::Demote))))
     }
 
     /// Whether no group is open on this node.

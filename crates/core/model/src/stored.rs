@@ -24,9 +24,11 @@
 //!
 //! These types contain no logic beyond lookups. `store::machine` defines their semantics.
 
+mod backup;
 mod bundle;
 mod command;
 mod component;
+mod config_version;
 mod event;
 mod fencing;
 mod group;
@@ -43,6 +45,7 @@ mod storage;
 mod version;
 mod vote_place;
 
+pub use backup::{Backup, RestoreRecord};
 pub use bundle::{Bundle, BundledArchive, BundledFile, SignedBundle};
 pub use command::{Actor, Command, GroupChange, NewNode, NewOwner, Outcome, Proposal};
 pub use component::{
@@ -50,6 +53,7 @@ pub use component::{
     NodeInventory, NodeSubject, OrderRule, PackageScheme, PackageVersion, ReadinessDegree, ReadinessRecord,
     ReadinessVerdict, SignedBaseline, SignerRecord, Subject, SymbolSet, Waiver,
 };
+pub use config_version::{ConfigVersion, DeltaPart};
 pub use event::EventRecord;
 pub use fencing::{BootRecord, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord};
 pub use group::{

@@ -85,6 +85,7 @@ fn is_struct<T>() -> bool {
         "RolloutState",
         "RolloutChange",
         "Content",
+        "DeltaPart",
     ]
     .iter()
     .any(|e| name.ends_with(e))
@@ -110,9 +111,11 @@ types! {
     LeaseRequest LeaseGrant
     ClusterState ClusterRecord NodeRecord EvictedRecord TokenRecord Role CredentialKind CredentialRecord
     TypeProblem VotePlace
+    ConfigVersion DeltaPart
     FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
     GroupRecord CopyRecord CopyStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeMeans GateKind WatchdogRecord
     StorageReach
+    Backup RestoreRecord
     RestartGrace
     ReplicaRecord DataIdentity LogPosition Lineage ReplicaRequest ReplicaChange ReplicationReport ReplicationState
     GroupChange
@@ -189,6 +192,20 @@ fn replica_commands_and_records_round_trip() {
     assert!(commands.iter().all(|command| command.since_version() == 3));
     check_samples("replica-commands", &commands);
     check_samples("cluster-state-with-replicas", &[samples::replication::cluster_state()]);
+}
+
+#[test]
+fn cluster_stop_round_trips() {
+    let command = model::stored::Command::SetStopped { stopped: true };
+    assert_eq!(command.since_version(), 3);
+    check_samples("cluster-stop-command", &[command]);
+}
+
+#[test]
+fn restore_commands_round_trip() {
+    let commands = samples::backups::commands();
+    assert!(commands.iter().all(|command| command.since_version() == 3));
+    check_samples("restore-commands", &commands);
 }
 
 /// `incarnations.json` lists the incarnations that have used a data directory.

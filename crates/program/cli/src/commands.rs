@@ -2,12 +2,15 @@
 
 pub(crate) mod apply;
 pub(crate) mod attribute;
+pub(crate) mod backup;
 pub(crate) mod baseline;
 pub(crate) mod bundle;
 pub(crate) mod check;
 pub(crate) mod cluster;
+mod cluster_stop;
 pub(crate) mod completion;
 pub(crate) mod component;
+pub(crate) mod config;
 pub(crate) mod console;
 pub(crate) mod credential;
 pub(crate) mod demo;
@@ -18,9 +21,11 @@ pub(crate) mod export;
 mod follow;
 pub(crate) mod group;
 pub(crate) mod guard;
+pub(crate) mod history;
 pub(crate) mod import;
 pub(crate) mod init;
 pub(crate) mod join;
+pub(crate) mod logs;
 pub(crate) mod maintenance;
 pub(crate) mod man;
 pub(crate) mod node;
@@ -29,7 +34,9 @@ pub(crate) mod plan;
 pub(crate) mod preview;
 pub(crate) mod quorum;
 pub(crate) mod repair;
+pub(crate) mod report;
 pub(crate) mod resource;
+pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod run;
 pub(crate) mod session;
@@ -38,31 +45,41 @@ pub(crate) mod token;
 pub(crate) mod types;
 mod waiting;
 mod watch;
+mod working_dir;
 
 use crate::args::Command;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
+use crate::out::Out;
+use crate::paint::sanitize;
 use std::time::Duration;
 
 /// Runs a parsed command.
 pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    working_dir::check_command(&command, context).await?;
     match command {
         Command::Init(args) => init::run(args, context).await,
         Command::Join(args) => join::run(args, context).await,
-        Command::Console => console::run(context).await,
+        Command::Console(format) => console::run(format, context).await,
         Command::Token(command) => token::run(command, context).await,
         Command::Status(args) => status::run(args, context).await,
         Command::Apply(args) => apply::run(args, context).await,
+        Command::Config(command) => config::run(command, context).await,
         Command::Export => export::run(context).await,
         Command::Cluster(command) => cluster::run(command, context).await,
         Command::Quorum(command) => quorum::run(command, context).await,
+        Command::Backup(args) => backup::run(args, context).await,
+        Command::Restore(args) => restore::run(args, context).await,
         Command::Node(command) => node::run(command, context).await,
         Command::Group(command) => group::run(command, context).await,
         Command::Resource(command) => resource::run(command, context).await,
         Command::Maintenance(args) => maintenance::run(args, context).await,
         Command::Type(command) => types::run(command, context).await,
         Command::Events(args) => events::run(args, context).await,
+        Command::Logs(args) => logs::run(args, context).await,
+        Command::Report(args) => report::run(args, context).await,
+        Command::History(args) => history::run(args, context).await,
         Command::Plan(args) => plan::run(&args, context).await,
         Command::Preview(args) => preview::run(args, context).await,
         Command::Session(command) => session::run(command, context).await,
@@ -91,11 +108,26 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
 }
 
 /// The output format.
-#[derive(Debug, Clone, Copy, clap::Args)]
+#[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub(crate) struct Format {
     /// Print the output as JSON
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+impl Format {
+    /// Prints the result of a change: as JSON, or as a message with the new revision.
+    pub(crate) fn print_change(self, changed: &api::Changed, out: &mut Out) -> Result<(), CliError> {
+        if !self.json {
+            out.message(&format!("{} (revision {})", sanitize(&changed.text), changed.revision));
+        }
+        self.print_if_json(changed, out)
+    }
+
+    /// Prints `result` if JSON was requested. For commands that otherwise print only messages.
+    pub(crate) fn print_if_json(self, result: &impl serde::Serialize, out: &mut Out) -> Result<(), CliError> {
+        if self.json { out.json(result) } else { Ok(()) }
+    }
 }
 
 /// Parses a non-zero duration argument such as `15m` or `1h`.

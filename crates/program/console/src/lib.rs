@@ -3,7 +3,8 @@
 //! * [`frame`]: the layout shared by all pages.
 //! * [`Snapshot`]: the state of the cluster at one point in time, which most pages show.
 //! * [`overview`], [`group`], [`node`], [`events`], [`components`], [`rollout`], [`what_if`], [`access`],
-//!   [`configuration`]: one page each. [`metrics`]: the same state for Prometheus.
+//!   [`configuration`], [`history`]: one page each. [`metrics`]: the same state for Prometheus.
+//! * [`logs`]: the output of a group's resources.
 //! * [`verb`]: the preview of a change, and its outcome. [`sign_in`]: the sign-in page.
 //!
 //! All text passes through `maud`, which escapes it. Every page works without JavaScript; the script adds live updates.
@@ -16,12 +17,15 @@ mod formatting;
 pub mod frame;
 pub mod group;
 mod headline;
+pub mod history;
+pub mod logs;
 pub mod marks;
 mod matrix;
 pub mod metrics;
 pub mod node;
 pub mod notices;
 pub mod overview;
+pub mod recovery;
 pub mod rollout;
 pub mod sign_in;
 mod snapshot;

@@ -51,6 +51,8 @@ pub struct Node {
     pub log: EventLog,
     /// The plans that this node made.
     pub plan_record: PlanRecord,
+    /// The outage history of the groups.
+    pub outages: crate::outages::OutageHistory,
     /// The resource monitors.
     pub monitors: Monitors,
     /// The resources that run here.
@@ -61,6 +63,8 @@ pub struct Node {
     pub(crate) forecaster: crate::forecast::Forecaster,
     /// Set once, when a graceful shutdown begins and the groups are to leave this node.
     pub is_leaving: AtomicBool,
+    /// The progress of a graceful shutdown.
+    pub shutdown: crate::running::shutdown::ShutdownProgress,
     /// The member directory.
     pub members: MemberDirectory,
     /// The connections to the other members.
@@ -138,8 +142,10 @@ impl Node {
         Ok(Arc::new(Self {
             running: LocalResources::new(&config),
             leading: LeaderState::default(),
+            outages: crate::outages::OutageHistory::default(),
             forecaster: crate::forecast::Forecaster::default(),
             is_leaving: AtomicBool::new(false),
+            shutdown: crate::running::shutdown::ShutdownProgress::default(),
             members: MemberDirectory::default(),
             links: Links::new(own_ips, incarnation),
             join_key,

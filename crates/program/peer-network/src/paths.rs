@@ -16,6 +16,11 @@ pub const GROUPS: &str = "/peer/v1/groups";
 /// The leader's probe of a voter. Request: `ProtectionHistory`. Response: `VoterFindings` (both in
 /// `execution::forecast`). Since protocol 3.
 pub const FAILOVER_PROBE: &str = "/peer/v1/failover-probe";
+/// Validates new parameters of resources that run on the peer. Since protocol 3.
+pub const VALIDATE_CHANGE: &str = "/peer/v1/validate-change";
+/// Queries the leader for the progress of a configuration change. Request: `ProgressQuery`. Response: a list of
+/// `Progress` (both in `execution::config_change`). Since protocol 3.
+pub const CHANGE_PROGRESS: &str = "/peer/v1/change-progress";
 /// Forwards an operation on a resource that runs on the peer.
 pub const RESOURCE: &str = "/peer/v1/resource";
 /// Sends a note from an agent on the calling node. Request: `resource_api::Note`.
@@ -54,6 +59,12 @@ pub const TRY_VOTE_PLACE: &str = "/peer/v1/try-vote-place";
 pub const PREPARE_FENCE: &str = "/peer/v1/prepare-fence";
 /// Queries the peer's event log.
 pub const EVENTS: &str = "/peer/v1/events";
+/// Returns the output of resources on the peer. Daemons of protocol 2 do not serve it.
+pub const LOGS: &str = "/peer/v1/logs";
+/// Returns the peer's part of a support report. Request: [`api::ReportQuery`]. Daemons of protocol 2 do not serve it.
+pub const SUPPORT_REPORT: &str = "/peer/v1/support-report";
+/// Copies the outage history. Request: `history::Batch`. Response: `history::BatchAck`. Since protocol 3.
+pub const HISTORY: &str = "/peer/v1/history";
 /// Returns the peer's current planner input, or that of a recorded plan. Request: [`api::PlanInputsQuery`]. Response:
 /// [`api::PlanInputs`].
 pub const PLAN_INPUTS: &str = "/peer/v1/plan-inputs";
@@ -78,5 +89,7 @@ pub const INCARNATION: &str = "x-steadfast-incarnation";
 pub const PROGRAM: &str = "/peer/v1/program";
 /// Makes the peer's daemon shut down gracefully and start the installed program.
 pub const RESTART: &str = "/peer/v1/restart";
+/// Returns the progress of the peer's graceful shutdown. Since protocol 3.
+pub const SHUTDOWN: &str = "/peer/v1/shutdown";
 /// Makes the peer deliver a test notification.
 pub const TEST_NOTIFICATION: &str = "/peer/v1/test-notification";

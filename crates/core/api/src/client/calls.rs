@@ -23,11 +23,11 @@ use std::time::Duration;
 
 /// Timeout for reads that a node serves from memory. These take milliseconds, so ten seconds without a
 /// response indicate a frozen daemon, not a busy one.
-const READ_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for requests that are forwarded to the leader or to every node. A write without quorum is rejected
 /// immediately and an election takes less than a second; the 30 s allow for failing disks.
-const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout for creating or joining a cluster. A join waits until the new node has the complete database and is
 /// a voter, and the daemon aborts it after about a minute. This timeout covers a daemon that fails to do so.
@@ -215,6 +215,12 @@ impl Client {
         self.call(ApiRequest::post(path, &MaintenanceRequest { on }, CLUSTER_TIMEOUT)).await
     }
 
+    /// Stops all groups, or lets them start again.
+    pub async fn set_cluster_stopped(&self, stopped: bool) -> Result<Changed, ClientError> {
+        let path = if stopped { paths::CLUSTER_STOP } else { paths::CLUSTER_START };
+        self.call(ApiRequest::post_empty(path, CLUSTER_TIMEOUT)).await
+    }
+
     /// Upgrades the cluster to the newest protocol version that every node supports.
     pub async fn upgrade(&self) -> Result<Upgraded, ClientError> {
         self.call(ApiRequest::post_empty(paths::UPGRADE, CLUSTER_TIMEOUT)).await
@@ -264,10 +270,26 @@ impl Client {
         self.call(ApiRequest::get(with_query(paths::EVENTS, query), CLUSTER_TIMEOUT)).await
     }
 
+    /// Returns the availability and the incidents of groups.
+    pub async fn outage_history(&self, query: &crate::HistoryQuery) -> Result<crate::History, ClientError> {
+        self.call(ApiRequest::get(with_query(paths::HISTORY, query), READ_TIMEOUT)).await
+    }
+
     /// Streams the past events that match `query`, followed by new events as they occur.
     pub async fn events_stream(&self, query: &EventQuery) -> Result<EventStream, ClientError> {
         let request = ApiRequest::stream(with_query(paths::EVENTS_STREAM, query), CLUSTER_TIMEOUT);
         Ok(EventStream::new(self.open_stream(request).await?))
+    }
+
+    /// Returns the output of a group's resources from all responding nodes.
+    pub async fn logs(&self, group: &GroupName, query: &crate::LogQuery) -> Result<crate::Logs, ClientError> {
+        self.call(ApiRequest::get(with_query(&format!("{}/{group}", paths::LOGS), query), CLUSTER_TIMEOUT))
+            .await
+    }
+
+    /// Returns a support report, as a gzip-compressed tar archive.
+    pub async fn support_report(&self, query: crate::ReportQuery) -> Result<bytes::Bytes, ClientError> {
+        self.download_bytes(ApiRequest::get(with_query(paths::REPORT, &query), DESCRIBE_TIMEOUT)).await
     }
 
     /// Lists the resource types of all responding nodes, including their metadata if `described` is set.

@@ -55,6 +55,11 @@ impl ApiRequest {
         Self { method: Method::POST, file: Some(file), ..Self::get(path, response_timeout) }
     }
 
+    /// Creates a POST request whose body is sent unchanged.
+    pub(super) fn post_bytes(path: impl Into<String>, body: Bytes, response_timeout: Duration) -> Self {
+        Self { method: Method::POST, body, ..Self::get(path, response_timeout) }
+    }
+
     /// Creates a POST request without a body.
     pub(super) fn post_empty(path: impl Into<String>, response_timeout: Duration) -> Self {
         Self { method: Method::POST, ..Self::get(path, response_timeout) }
@@ -71,6 +76,16 @@ impl Client {
     pub(super) async fn call<T: DeserializeOwned>(&self, request: ApiRequest) -> Result<T, ClientError> {
         let (place, status, body) = self.try_targets(&request, Self::send_and_read_body).await?;
         decode_response(&place, status, &body)
+    }
+
+    /// Sends a request and returns the complete response body, which need not be JSON.
+    pub(super) async fn download_bytes(&self, request: ApiRequest) -> Result<Bytes, ClientError> {
+        let request = ApiRequest { accept: "*/*", ..request };
+        let (place, status, body) = self.try_targets(&request, Self::send_and_read_body).await?;
+        if status.is_success() {
+            return Ok(body);
+        }
+        Err(decode_response::<Problem>(&place, status, &body).map_or_else(|error| error, ClientError::from))
     }
 
     /// Sends a request and returns the response as soon as its headers have arrived.

@@ -153,9 +153,11 @@ impl Inputs<'_> {
             now: environment.local_time(),
             nodes,
             groups,
+            stopped: state.stopped,
             old_defaults: !state.supports_protocol(2),
             witness,
             only_voter,
+            unconfirmed_old_nodes: crate::former_members::unconfirmed_old_nodes(state),
             ..View::default()
         }
     }

@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The whole cluster database. Small by design (kilobytes to a few megabytes), so it is kept in
-/// memory and written as one snapshot.
+/// memory and written as one snapshot. A [`super::Backup`] contains all fields, and a restore keeps those that
+/// `store::machine::restore` does not reset.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterState {
     /// Absent until the founding command is applied.
@@ -40,6 +41,9 @@ pub struct ClusterState {
     /// Former members. Their certificates are rejected permanently.
     #[serde(default)]
     pub evicted: BTreeMap<NodeId, EvictedRecord>,
+    /// Present if the cluster was restored from a backup. Since protocol 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<super::RestoreRecord>,
     /// Join tokens. Used and expired ones are kept for a while, so that their rejection can be explained.
     #[serde(default)]
     pub tokens: BTreeMap<TokenId, TokenRecord>,
@@ -56,6 +60,10 @@ pub struct ClusterState {
     /// The source text of the cluster configuration, byte for byte and with comments, as printed by `export`.
     #[serde(default)]
     pub declaration: Arc<str>,
+    /// The versions of the cluster configuration, oldest first; the last is the current one. Read them with
+    /// [`Self::config_history`]. The list is shared, so that a clone of the state copies one pointer. Since protocol 3.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub config_versions: Arc<Vec<Arc<super::ConfigVersion>>>,
     /// The owners and desired state of each group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<GroupName, GroupRecord>,
@@ -77,6 +85,9 @@ pub struct ClusterState {
     /// Maintenance mode: nothing is started, stopped or moved.
     #[serde(default, skip_serializing_if = "is_default")]
     pub maintenance: bool,
+    /// An administrator has stopped the cluster: all groups are to be offline. Since protocol 3.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stopped: bool,
     /// After a profile change, the profile with the longer lease. It is cleared once all leases of the previous profile
     /// have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -136,6 +147,12 @@ impl ClusterState {
     #[must_use]
     pub fn unchanged_since(&self, revision: Revision) -> bool {
         (self.requested..=self.revision).contains(&revision)
+    }
+
+    /// Whether an administrator has taken the group offline, or stopped the cluster.
+    #[must_use]
+    pub fn is_wanted_offline(&self, group: &GroupName) -> bool {
+        self.stopped || self.groups.get(group).is_some_and(|record| record.wanted_offline)
     }
 
     /// The groups that a node may run under its lease, with their generations.

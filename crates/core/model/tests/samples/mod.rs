@@ -1,7 +1,9 @@
 //! Samples of every stored type: each variant, and each optional field both set and unset.
 
+pub(crate) mod backups;
 mod bundles;
 mod components;
+mod config_versions;
 mod fencing;
 mod groups;
 mod guard;
@@ -451,10 +453,12 @@ impl Samples for ClusterState {
                 (NodeId(10), NodeRecord { place: Some(vote_place()), ..NodeRecord::samples().remove(0) }),
             ]),
             evicted: BTreeMap::from([(NodeId(3), EvictedRecord::samples().remove(0))]),
+            restore: None,
             tokens: (1..).map(|byte| TokenId([byte; 8])).zip(TokenRecord::samples()).collect(),
             credentials: BTreeMap::from([("ops".parse().unwrap(), CredentialRecord::samples().remove(0))]),
             spec: spec().into(),
             declaration: "[cluster]\nname = \"shop\"\n".into(),
+            config_versions: Default::default(),
             groups: groups::group_records(),
             last_generation: Generation(9),
             owned_as_of: Revision(41),

@@ -53,11 +53,26 @@ pub(crate) enum Command {
     /// Use this command when a lost node owns a group that no gate, watchdog or fence device protects. First make
     /// sure that the node is powered off or disconnected from its disks and networks. If it is still running, its
     /// groups may run on two nodes at once (split brain). If an evicted node of this name still holds groups, the
-    /// command applies to that node, even if a new node has joined under the same name.
+    /// command applies to that node, even if a new node has joined under the same name. After `steadfast restore`, it
+    /// likewise applies to the old node of this name.
     ConfirmDown {
         /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Find the other members after the addresses of all nodes have changed
+    ///
+    /// Run this command on one node, after the daemons have started with their new addresses. It needs no quorum.
+    /// The members are identified by their certificates, and learn each other's addresses from this node. The command
+    /// fails if no connection is established at one of the addresses, and is safe to repeat.
+    Discover {
+        /// One new address of each other node and of the witness: IP or IP:PORT
+        #[arg(value_name = "ADDRESS", required = true, value_parser = crate::settings::parse_address)]
+        addresses: Vec<model::Endpoint>,
+        #[command(flatten)]
+        format: Format,
     },
     /// Test a fence device: drain its node, fence it, verify the reboot, and resume the node
     ///
@@ -74,6 +89,8 @@ pub(crate) enum Command {
         /// Maximum time to wait for the node to return
         #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = super::duration)]
         timeout: std::time::Duration,
+        #[command(flatten)]
+        format: Format,
     },
     /// Permanently remove a node from the cluster
     ///
@@ -83,6 +100,8 @@ pub(crate) enum Command {
         /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
@@ -109,24 +128,46 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::Resume { name, options } => {
             return change_availability(&name, "resume", options, context).await;
         }
-        Command::ConfirmDown { name } => {
+        Command::ConfirmDown { name, format } => {
             let done = client.node_action(&name, "confirm-down").await?;
-            context.out.message(&format!("{} (revision {})", done.text, done.revision));
+            format.print_change(&done, context.out)?;
         }
-        Command::Fence { name, device, timeout } => {
+        Command::Discover { addresses, format } => {
+            return discover_members(&addresses, format, context).await;
+        }
+        Command::Fence { name, device, timeout, format } => {
             let (device, timeout_s) = (device.map(|path| path.to_string()), Some(timeout.as_secs()));
             context.out.message(&format!(
                 "requesting a fence test of {name}; a successful test includes its reboot"
             ));
             let done = client.fence_node(&name, &api::FenceRequest { device, timeout_s }).await?;
-            context.out.message(&format!("{} (revision {})", done.text, done.revision));
+            format.print_change(&done, context.out)?;
         }
-        Command::Evict { name } => {
+        Command::Evict { name, format } => {
             let done = client.evict(&name).await?;
-            context.out.message(&format!("{} (revision {})", done.text, done.revision));
+            format.print_change(&done, context.out)?;
         }
     }
     Ok(Exit::Done)
+}
+
+async fn discover_members(
+    addresses: &[model::Endpoint],
+    format: Format,
+    context: &mut Context<'_>,
+) -> Result<Exit, CliError> {
+    let request = api::DiscoverRequest { addresses: addresses.iter().map(ToString::to_string).collect() };
+    let results = context.client()?.discover_members(&request).await?;
+    if format.json {
+        context.out.json(&results)?;
+    } else {
+        for api::DiscoveredAddress { address, member, problem } in &results {
+            let member = member.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+            let line = format!("{address}{member}: {}", problem.as_deref().unwrap_or("connected"));
+            context.out.message(&crate::paint::sanitize(&line));
+        }
+    }
+    Ok(if results.iter().all(|result| result.problem.is_none()) { Exit::Done } else { Exit::Failed })
 }
 
 async fn change_availability(
@@ -146,11 +187,11 @@ async fn change_availability(
                 node.standing = availability;
             }
         };
-        return dry_run(context, Subject::Node(name), change).await;
+        return dry_run(context, Subject::Node(name), options.format, change).await;
     }
     let served = if verb == "drain" { context.groups().await.unwrap_or_default() } else { Vec::new() };
     let changed = context.client()?.node_action(name, verb).await?;
-    context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
+    options.format.print_change(&changed, context.out)?;
     if options.no_wait || verb != "drain" {
         return Ok(Exit::Done);
     }

@@ -40,11 +40,17 @@ pub(crate) async fn start_rollout(
     options: &RolloutOptions,
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
+    if !options.dry_run {
+        super::working_dir::check_drain(&request.nodes, context).await?;
+    }
     let started = context.client()?.rollout_start(request).await?;
     let width = context.out.width();
     context.out.message(&sanitize(&started.text));
+    options.format.print_if_json(&started, context.out)?;
     if options.dry_run {
-        context.out.data(&render::nodes(&started.nodes, width))?;
+        if !options.format.json {
+            context.out.data(&render::nodes(&started.nodes, width))?;
+        }
         return Ok(if started.nodes.is_empty() { Exit::Done } else { Exit::WouldChange });
     }
     match started.id {

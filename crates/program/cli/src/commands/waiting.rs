@@ -4,7 +4,7 @@
 //! not a client is waiting. Waiting therefore only polls the groups, several times a second, until they reach the
 //! requested state or progress stalls. Ctrl-C stops the polling, not the operation.
 
-use super::plan;
+use super::{Format, plan};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -16,6 +16,7 @@ use api::{Changed, EventQuery, GroupState, GroupStatus, PlanInputsQuery, Replica
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::EventRecord;
 use model::{GroupName, NodeName};
+use planner::json_output::PlanOutput;
 use planner::{Action, GroupView, View};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,11 +40,14 @@ pub(crate) struct WaitOptions {
     /// Show the planned steps and their reasons without making changes; exit with code 3 if there are any
     #[arg(long)]
     pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) format: Format,
 }
 
-/// The group or node that a request refers to.
+/// The target of a request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Subject<'a> {
+    Cluster,
     Group(&'a GroupName),
     Node(&'a NodeName),
 }
@@ -51,6 +55,7 @@ pub(crate) enum Subject<'a> {
 impl Subject<'_> {
     fn ensure_exists(self, spec: &ClusterSpec, view: &View) -> Result<(), CliError> {
         let (kind, name, known): (_, _, Vec<_>) = match self {
+            Self::Cluster => return Ok(()),
             Self::Group(name) => {
                 ("group", name.as_str(), spec.groups.iter().map(|group| group.name.as_str()).collect())
             }
@@ -69,6 +74,7 @@ impl Subject<'_> {
 pub(crate) async fn dry_run(
     context: &mut Context<'_>,
     subject: Subject<'_>,
+    format: Format,
     change: impl FnOnce(&mut View),
 ) -> Result<Exit, CliError> {
     let inputs = context.client()?.plan_inputs(&PlanInputsQuery::default()).await?;
@@ -80,7 +86,10 @@ pub(crate) async fn dry_run(
     let scenario = Scenario { spec: inputs.spec, view, start, hypotheses: suppose, remarks: String::new() };
     let plans = plan::compute_plans(&scenario);
     let width = context.out.width();
-    context.out.data(&render(&scenario, &plans, width))?;
+    match format.json {
+        true => context.out.json(&PlanOutput::new(&scenario.spec, &plans))?,
+        false => context.out.data(&render(&scenario, &plans, width))?,
+    }
     let changes = plans.iter().any(|plan| !plan.steps.is_empty());
     Ok(if changes { Exit::WouldChange } else { Exit::Done })
 }
@@ -158,9 +167,12 @@ async fn roles_pending(client: &Client, watched: &BTreeMap<String, String>, idle
     let Ok(inputs) = client.plan_inputs(&PlanInputsQuery::default()).await else { return false };
     let awaits_score = |(name, group): (&GroupName, &GroupView)| {
         let move_target = group.copies.iter().find(|copy| group.asked.as_ref() == Some(&copy.node));
+        let lacks_primary = !group.copies.is_empty()
+            && !inputs.view.is_wanted_offline(name)
+            && group.copies.iter().all(|copy| !copy.primary);
         watched.contains_key(name.as_str())
             && inputs.spec.group(name).is_some_and(GroupSpec::has_primaries)
-            && move_target.is_some_and(|copy| !copy.primary && copy.promotion < Some(0))
+            && (lacks_primary || move_target.is_some_and(|copy| !copy.primary && copy.promotion < Some(0)))
     };
     if idle_for < PROMOTION_SCORE_TIMEOUT && inputs.view.groups.iter().any(awaits_score) {
         return true;

@@ -1,5 +1,8 @@
 //! Generates the OpenAPI document from the routes, and checks it against the committed file that nodes serve.
 
+mod completion;
+mod tests;
+
 use super::routes::{
     admin, apply, assessment, attributes, baseline, bundles, components, credentials, events, groups, nodes,
     notifications, plan, preview, promotion, resources, restarts, rollouts, sessions, status, third_vote,
@@ -16,6 +19,8 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         version = "1",
         license(name = "MIT OR Apache-2.0", identifier = "MIT OR Apache-2.0")
     ),
+    // utoipa collects the schemas of bodies, but not those of parameters.
+    components(schemas(api::ResourceVerb)),
     paths(
         status::status,
         status::openapi,
@@ -23,6 +28,9 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         admin::join,
         admin::upgrade,
         admin::force_quorum,
+        super::routes::recovery::download_backup,
+        super::routes::recovery::restore_backup,
+        super::routes::recovery::discover_members,
         third_vote::show,
         third_vote::set,
         third_vote::clear,
@@ -31,6 +39,11 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         admin::list_tokens,
         apply::apply,
         apply::export,
+        super::routes::config_versions::list_versions,
+        super::routes::config_versions::show_version,
+        super::routes::config_versions::diff_versions,
+        super::routes::config_versions::roll_back,
+        super::routes::config_wait::wait_for_change,
         nodes::list,
         nodes::show,
         nodes::evict,
@@ -46,9 +59,12 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         promotion::promote,
         groups::maintenance,
         groups::maintenance_of_all,
+        super::routes::cluster_stop::stop_cluster,
+        super::routes::cluster_stop::start_cluster,
         resources::act,
         events::list,
         events::stream,
+        super::routes::history::outage_history,
         plan::plan,
         plan::inputs,
         plan::list,
@@ -78,6 +94,8 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         assessment::verdicts,
         assessment::check,
         assessment::diagnose,
+        super::routes::logs::show_logs,
+        super::routes::report::create_report,
         assessment::changes,
         status::metrics,
         restarts::programs,
@@ -103,6 +121,7 @@ fn build_document() -> utoipa::openapi::OpenApi {
     {
         operation.parameters.get_or_insert_default().push(condition.clone().into());
     }
+    completion::complete_document(&mut document);
     document
 }
 

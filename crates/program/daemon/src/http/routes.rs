@@ -6,19 +6,26 @@ pub mod assessment;
 pub mod attributes;
 pub mod baseline;
 pub mod bundles;
+pub mod cluster_stop;
 pub mod components;
+pub mod config_versions;
+pub mod config_wait;
 pub mod console;
 pub mod credentials;
 pub mod events;
 mod execution;
 pub mod fencing;
 pub mod groups;
+pub mod history;
+pub mod logs;
 pub mod nodes;
 pub mod notifications;
 mod peers;
 pub mod plan;
 pub mod preview;
 pub mod promotion;
+pub mod recovery;
+pub mod report;
 pub mod resources;
 pub mod restarts;
 pub mod rollouts;
@@ -52,6 +59,7 @@ const PEER_MESSAGE_BYTES_MAX: usize = store::engine::MAX_MESSAGE_BYTES + (1 << 2
 pub(super) fn all_routes(node: &Arc<Node>) -> Router<Arc<Node>> {
     let api = administration_routes()
         .merge(assessment_routes())
+        .merge(config_routes())
         .merge(operations_routes())
         .layer(axum::middleware::from_fn(super::if_revision::serve_with_condition));
     Router::new()
@@ -114,11 +122,25 @@ fn administration_routes() -> Router<Arc<Node>> {
         .route("/v1/credentials/{name}", delete(credentials::revoke))
 }
 
+fn config_routes() -> Router<Arc<Node>> {
+    Router::new()
+        .route(paths::CONFIG_VERSIONS, get(config_versions::list_versions))
+        .route("/v1/config/versions/{version}", get(config_versions::show_version))
+        .route(paths::CONFIG_DIFF, get(config_versions::diff_versions))
+        .route(paths::CONFIG_ROLLBACK, post(config_versions::roll_back))
+        .route(paths::CONFIG_WAIT, post(config_wait::wait_for_change))
+}
+
 fn operations_routes() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::UPGRADE, get(restarts::programs).post(admin::upgrade))
         .route("/v1/nodes/{name}/restart", post(restarts::restart))
+        .route(paths::CLUSTER_STOP, post(cluster_stop::stop_cluster))
+        .route(paths::CLUSTER_START, post(cluster_stop::start_cluster))
         .route("/v1/nodes/{name}/fence", post(fencing::fence_node))
+        .route(paths::BACKUP, get(recovery::download_backup))
+        .route(paths::RESTORE, post(recovery::restore_backup))
+        .route(paths::DISCOVER, post(recovery::discover_members))
         .route(paths::ATTRIBUTES, get(attributes::list_attributes).post(attributes::set_attribute))
         .route("/v1/notify/{name}/test", post(notifications::test_notification))
 }
@@ -126,9 +148,12 @@ fn operations_routes() -> Router<Arc<Node>> {
 fn assessment_routes() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::PREVIEW, get(preview::preview))
+        .route(paths::HISTORY, get(history::outage_history))
         .route(paths::VERDICTS, get(assessment::verdicts))
         .route(paths::CHECK, get(assessment::check))
         .route(paths::DOCTOR, get(assessment::diagnose))
+        .route("/v1/logs/{group}", get(logs::show_logs))
+        .route(paths::REPORT, get(report::create_report))
         .route(paths::CHANGES, get(assessment::changes))
         .route(paths::METRICS, get(status::metrics))
         .route(paths::STATUS, get(status::status))
@@ -143,6 +168,8 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::LINKS, post(execution::handle_link_probe))
         .route(peer_paths::GROUPS, post(execution::list_groups))
         .route(peer_paths::FAILOVER_PROBE, post(execution::failover_probe))
+        .route(peer_paths::VALIDATE_CHANGE, post(apply::validation::handle_validation))
+        .route(peer_paths::CHANGE_PROGRESS, post(config_wait::handle_progress_query))
         .route(peer_paths::RESOURCE, post(resources::handle_forwarded))
         .route(peer_paths::NOTE, post(execution::handle_note))
         .route(peer_paths::NOTES, post(execution::exchange_notes))
@@ -153,6 +180,7 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::PROPOSE, post(peers::propose))
         .route(peer_paths::PROGRAM, post(restarts::program_of_this_node))
         .route(peer_paths::RESTART, post(restarts::restart_this_node))
+        .route(peer_paths::SHUTDOWN, post(cluster_stop::shutdown_status))
         .route(peer_paths::PREPARE_FENCE, post(fencing::prepare_this_node))
         .route(peer_paths::TEST_NOTIFICATION, post(notifications::test_from_this_node))
         .route(peer_paths::HELLO, post(peers::handle_hello))
@@ -162,6 +190,9 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::FREE_SPACE, post(peers::free_space))
         .route(peer_paths::TRY_VOTE_PLACE, post(third_vote::test_location))
         .route(peer_paths::EVENTS, post(peers::list_events))
+        .route(peer_paths::LOGS, post(logs::logs_of_this_node))
+        .route(peer_paths::SUPPORT_REPORT, post(report::report_of_this_node))
+        .route(peer_paths::HISTORY, post(history::receive_batch))
         .route(peer_paths::PLAN_INPUTS, post(peers::plan_inputs))
         .route(peer_paths::PLANS, post(peers::list_plans))
         .route(peer_paths::TYPES, post(peers::list_types))

@@ -5,9 +5,11 @@
 #![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod apply;
+mod backups;
 mod connection;
 mod fake;
 mod following;
+mod json_changes;
 mod local;
 mod planning;
 mod reading;

@@ -3,7 +3,9 @@
 
 mod bad_data;
 mod failover;
+mod restored_cluster;
 mod settings;
+mod shutdown;
 
 use crate::e2e::cluster::{Cluster, CommandOutput, Node, eventually, wait_for};
 use serde_json::Value;

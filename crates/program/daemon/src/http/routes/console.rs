@@ -1,13 +1,19 @@
 //! The routes of the web console. They supply this node's data to the pages in the `console` crate.
 //!
-//! * `pages`: read-only pages. `verbs`: previews and execution of changes.
-//! * `configuration`, `access`: pages for administrators. `sign_in`: the start and end of sessions.
+//! * `pages`, `history`: read-only pages. `verbs`: previews and execution of changes.
+//! * `configuration`, `services`, `versions`, `access`: pages for administrators.
+//! * `sign_in`: the start and end of sessions.
 
 mod access;
 mod configuration;
+mod history;
+mod logs;
 mod pages;
+mod recovery;
+mod services;
 mod sign_in;
 mod verbs;
+mod versions;
 
 use crate::http::caller::{Administrator, Connection, Viewer, require_role};
 use crate::http::compute;
@@ -55,15 +61,25 @@ pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         .route("/console/", get(pages::overview))
         .route("/console/group/{name}", get(pages::group))
         .route("/console/node/{name}", get(pages::node))
+        .route("/console/logs/{group}", get(logs::logs_page))
+        .route("/console/report", get(logs::download_report))
         .route("/console/components", get(pages::components))
         .route("/console/rollout", get(pages::rollout))
         .route("/console/article/{id}", get(pages::article))
-        .route("/console/events", get(pages::events))
+        .route("/console/events", get(history::events))
+        .route("/console/history", get(history::outages))
         .route("/console/events/{id}", get(pages::event))
         .route("/console/what-if", get(pages::what_if))
         .route("/console/changes", get(pages::changes))
         .route("/console/do", get(verbs::preview).post(verbs::confirm))
+        .route("/console/configuration/service", get(services::list_services))
+        .route("/console/configuration/service/{name}", get(services::show_form).post(services::review_form))
+        .route("/console/configuration/versions", get(versions::list_versions))
+        .route("/console/configuration/versions/{version}", get(versions::show_version))
+        .route("/console/configuration/versions/{version}/rollback", get(versions::review_rollback))
         .route("/console/configuration/test/{name}", post(configuration::test_notification))
+        .route("/console/configuration/backup", post(recovery::download_backup))
+        .route("/console/configuration/discover", post(recovery::discover_members))
         .route("/console/access", get(access::list))
         .route("/console/access/credential", post(access::create_credential))
         .route("/console/access/token", post(access::create_token))

@@ -12,10 +12,14 @@ use std::io::{BufRead as _, BufReader, Write as _};
 fn needed_role(method: &str, path: &str) -> usize {
     let has_any = |parts: &[&str]| parts.iter().any(|part| path.contains(part));
     match method {
-        "GET" if has_any(&["export", "tokens", "credentials", "sessions"]) => 2,
+        "GET" if has_any(&["backup", "export", "tokens", "credentials", "sessions"]) => 2,
+        "GET" if path == "/v1/report" => 2,
+        "GET" if path.starts_with("/v1/logs/") => 1,
+        "GET" if has_any(&["config/diff", "config/versions/"]) => 2,
         "GET" => 0,
         _ if path == "/v1/console" => 0,
         _ if path.ends_with("/promote") => 2,
+        _ if has_any(&["cluster/stop", "cluster/start"]) => 1,
         _ if has_any(&["groups/", "resources/", "maintenance", "rollout", "drain", "pause", "resume"]) => 1,
         _ => 2,
     }
@@ -83,10 +87,18 @@ fn every_route_checks_role_origin_host_and_revision() {
         let mut browser = Browser { node: n1, from: n1, cookie: String::new() };
         assert_eq!(browser.sign_in(token.trim()), 303);
         assert_eq!(browser.get("/console/").contains("Move…"), rank > 0);
+        assert_eq!(browser.get("/console/group/web").contains("/console/logs/web"), rank > 0);
+        let logs = browser.send("GET", "/console/logs/web?resource=&node=&lines=20&follow=true", "");
+        assert_eq!(logs.status, if rank > 0 { 200 } else { 403 }, "{logs:?}");
+        assert_eq!(browser.send("GET", "/console/report", "").status, if rank == 2 { 200 } else { 403 });
         for (method, path, needed) in [
             ("GET", "access", 2),
             ("GET", "configuration", 2),
             ("GET", "configuration/text", 2),
+            ("GET", "configuration/versions", 2),
+            ("GET", "configuration/versions/1", 2),
+            ("GET", "configuration/versions/1/rollback", 2),
+            ("POST", "configuration/service/redis", 2),
             ("GET", "configuration/edit?section=resource&group=web&name=app", 2),
             ("POST", "configuration/text", 2),
             ("POST", "configuration/apply", 2),

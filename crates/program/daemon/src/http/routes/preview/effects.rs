@@ -36,6 +36,7 @@ pub(super) fn with_group_effects(
         preview.command += &format!(" --on {on}");
         preview.to = Some(on.to_string());
     }
+    view.stopped = intent.verb == Verb::ClusterStop || (view.stopped && intent.verb != Verb::ClusterStart);
     simulate_group_change(state, &spec, &mut view, intent);
     simulate_node_change(&spec, &mut view, intent.verb, &intent.subject);
     preview.groups = group_effects(&spec, &view, |name| name.as_str() == group);
@@ -117,6 +118,7 @@ pub(crate) fn mark_changed(view: &mut View, group: &GroupName, resource: &str) {
 
 fn simulate_node_change(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &str) {
     if verb == Verb::ConfirmDown {
+        view.unconfirmed_old_nodes.retain(|old| old.as_str() != name);
         let instances = view.groups.values_mut().flat_map(|group| &mut group.copies);
         instances
             .filter(|instance| instance.node.as_str() == name)
