@@ -254,7 +254,7 @@ fn only_current_instance_restarts_after_many_crashes() {
     shop.write_during(|| power_off(replica));
     for _ in 0..5 {
         shop.write_during(|| {
-            drop(run_script(primary, &format!("kill -9 $(head -n 1 {DATA_DIR}/postmaster.pid)")))
+            drop(run_script(primary, &format!("kill -9 $(head -n 1 {DATA_DIR}/postmaster.pid)")));
         });
     }
     let drained = primary.run(&format!("node drain {}", primary.name()));
