@@ -74,7 +74,7 @@ pub enum BackupFileError {
     Damaged(String),
 }
 
-fn damaged(reason: impl ToString) -> BackupFileError {
+fn damaged(reason: impl std::fmt::Display) -> BackupFileError {
     BackupFileError::Damaged(reason.to_string())
 }
 

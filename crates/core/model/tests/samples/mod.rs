@@ -466,6 +466,7 @@ impl Samples for ClusterState {
             fencing: (1..).map(NodeId).zip(model::stored::FencingRecord::samples()).collect(),
             replicas: BTreeMap::new(),
             maintenance: true,
+            stopped: false,
             longest_profile: Some(Profile::Patient),
             baselines: components::baselines(),
             signers: components::signers(),

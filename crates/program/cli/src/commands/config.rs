@@ -55,7 +55,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             match format.json {
                 true => context.out.json(&shown)?,
                 false if context.out.is_terminal() => {
-                    context.out.data(&render_lines(&shown.text, |_| None))?
+                    context.out.data(&render_lines(&shown.text, |_| None))?;
                 }
                 false => context.out.bytes(shown.text.as_bytes())?,
             }
