@@ -71,6 +71,8 @@ pub const PLANS: &str = "/v1/plans";
 /// POST [`crate::CredentialRequest`]: [`crate::CredentialResponse`]. GET: a list of
 /// [`crate::CredentialInfo`]. DELETE `{name}`: [`crate::Changed`].
 pub const CREDENTIALS: &str = "/v1/credentials";
+/// GET: a list of [`crate::SecretInfo`]. POST [`crate::SecretRequest`] and DELETE `{name}`: [`crate::Changed`].
+pub const SECRETS: &str = "/v1/secrets";
 /// GET with [`crate::ComponentsQuery`]: [`crate::Components`].
 pub const COMPONENTS: &str = "/v1/components";
 /// POST [`crate::ObservedUsage`]: [`crate::Changed`].

@@ -17,6 +17,7 @@ mod replication;
 mod report;
 mod resource_types;
 mod rollouts;
+mod secrets;
 mod status;
 mod verbs;
 mod verdicts;
@@ -55,6 +56,7 @@ pub use resource_types::{ParameterInfo, ResourceTypeInfo, TypeOnNode, TypeQuery,
 pub use rollouts::{
     RolloutNode, RolloutNodeState, RolloutRequest, RolloutStarted, RolloutState, RolloutStatus,
 };
+pub use secrets::{SecretInfo, SecretRequest};
 pub use status::{
     Alarm, Baseline, Database, DatabaseState, GroupState, GroupStatus, MembershipStatus, NetworkStatus,
     NodeState, NodeStatus, NotReady, Phase, Quorum, ReadinessLevel, ResourceState, ResourceStatus, Status,

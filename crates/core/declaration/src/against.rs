@@ -3,7 +3,7 @@
 use crate::diagnostic::Diagnostic;
 use crate::findings::Findings;
 use crate::parse::Parsed;
-use model::desired::{ResourceSpec, Value};
+use model::desired::{Channel, ResourceSpec, Value};
 use model::{ClusterName, NodeName};
 use std::collections::BTreeSet;
 
@@ -31,6 +31,17 @@ pub fn check_against(parsed: &Parsed, cluster: &ClusterName, members: &[NodeName
     findings.into_list()
 }
 
+/// Reports the references to secrets that the cluster does not have.
+#[must_use]
+pub fn check_secrets(parsed: &Parsed, secrets: &model::stored::Secrets) -> Vec<Diagnostic> {
+    let mut findings = Findings::new(&parsed.text);
+    for name in parsed.secrets.iter().filter(|name| !secrets.contains_key(&name.value)) {
+        let message = format!("no secret named `{0}`; create it with `steadfast secret set {0}`", name.value);
+        findings.error_near(&name.span, message, name.value.as_str(), secrets.keys().map(AsRef::as_ref));
+    }
+    findings.into_list()
+}
+
 /// Reports features that the cluster's protocol version does not support: as a warning if older nodes ignore the
 /// feature, and as an error if they would fail on it.
 #[must_use]
@@ -41,6 +52,12 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
         let message =
             "`fence`, `[[notify]]` and `[[check]]` have no effect until you run `steadfast cluster upgrade`";
         findings.warning(&parsed.cluster_span, message);
+    }
+    let has_extended_webhook = spec.notify.iter().any(|to| matches!(to.channel, Channel::ExtendedWebhook(_)));
+    if version < 3 && (has_extended_webhook || !parsed.secrets.is_empty()) {
+        let message = "secrets, and `format`, `headers` and `proxy` of a webhook, require protocol 3; upgrade all \
+                       nodes, then run `steadfast cluster upgrade`";
+        findings.error(&parsed.cluster_span, message);
     }
     for group in spec.groups.iter().filter(|_| version < 3) {
         let has_server =

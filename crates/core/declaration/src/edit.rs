@@ -83,6 +83,7 @@ impl Document {
         if self.value(section, key, shape).trim() == text.trim() {
             return;
         }
+        let allows_secrets = matches!(key, "environment" | "url") || key.starts_with("parameters.");
         let target = self.table(section).and_then(|table| match key.split_once('.') {
             Some((inner, key)) => {
                 Some((table.entry(inner).or_insert(toml_edit::table()).as_table_like_mut()?, key))
@@ -91,6 +92,9 @@ impl Document {
         });
         let Some((table, key)) = target else { return };
         let mut value = field_value(text.trim(), shape);
+        if allows_secrets {
+            parse_secret_references(&mut value);
+        }
         match table.get_mut(key).and_then(Item::as_value_mut) {
             _ if text.trim().is_empty() => drop(table.remove(key)),
             Some(former) => {
@@ -168,6 +172,18 @@ fn field_text(value: &Value, separator: &str) -> String {
             items.iter().map(|item| field_text(item, " or ")).collect::<Vec<_>>().join(separator)
         }
         other => other.clone().decorated("", "").to_string(),
+    }
+}
+
+/// Converts each string that is written as `{ secret = "NAME" }` to a table, which is how a field shows a reference.
+fn parse_secret_references(value: &mut Value) {
+    if let Some(items) = value.as_array_mut() {
+        items.iter_mut().for_each(parse_secret_references);
+        items.fmt();
+    } else if let Some(Ok(Value::InlineTable(table))) = value.as_str().map(|text| text.trim().parse())
+        && table.contains_key("secret")
+    {
+        *value = Value::InlineTable(table);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::nearest::nearest;
-use crate::place::{LineIndex, Span, excerpt, printable};
+use crate::place::{LineIndex, Located, Span, excerpt, printable};
 
 /// The maximum number of errors, and separately of warnings, that are kept. More are not useful, and without
 /// a limit a malicious file could produce a response a hundred times its size.
@@ -13,6 +13,8 @@ pub(crate) struct Findings<'t> {
     lines: LineIndex<'t>,
     errors: BoundedList,
     warnings: BoundedList,
+    /// The references to secrets. Whether the secrets exist is checked against the cluster.
+    pub(crate) secrets: Vec<Located<model::SecretName>>,
 }
 
 #[derive(Default)]
@@ -23,7 +25,12 @@ struct BoundedList {
 
 impl<'t> Findings<'t> {
     pub(crate) fn new(text: &'t str) -> Self {
-        Self { lines: LineIndex::new(text), errors: BoundedList::default(), warnings: BoundedList::default() }
+        Self {
+            lines: LineIndex::new(text),
+            errors: BoundedList::default(),
+            warnings: BoundedList::default(),
+            secrets: Vec::new(),
+        }
     }
 
     /// Returns the line number of a span, for messages that refer to a second location.

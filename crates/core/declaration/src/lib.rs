@@ -40,7 +40,7 @@ mod syntax;
 mod types;
 mod value;
 
-pub use against::{check_against, check_protocol};
+pub use against::{check_against, check_protocol, check_secrets};
 pub use agents::{TypeDescriptions, check_agents, check_agents_offline};
 pub use diagnostic::{Diagnostic, Severity, render};
 pub use diff::{Change, ChangeKind, Diff, Item, KeyChange, diff, interruptions};

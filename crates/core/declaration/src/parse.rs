@@ -49,6 +49,8 @@ pub struct Parsed {
     pub(crate) cluster_span: Span,
     /// Every reference to a node, in file order.
     pub(crate) mentions: Vec<Located<NodeName>>,
+    /// Every reference to a secret.
+    pub(crate) secrets: Vec<Located<model::SecretName>>,
     /// Every resource whose parameters can be validated only with the metadata of its type.
     pub(crate) agents: Vec<LocatedAgent>,
     /// Every group that has primaries.
@@ -165,6 +167,7 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
         text: text.to_owned(),
         cluster_span: cluster.name.span,
         mentions,
+        secrets: std::mem::take(&mut findings.secrets),
         agents,
         roles,
         types,

@@ -20,9 +20,11 @@ mod resource_policy;
 mod rule;
 #[cfg(test)]
 mod schema;
+mod secrets;
 mod section;
 mod types;
 mod values;
+mod webhook;
 
 pub(crate) use clones::LocatedClones;
 pub(crate) use cluster::{LocatedCluster, cluster};

@@ -7,5 +7,6 @@ mod diff;
 mod hints;
 mod hooks_and_defaults;
 mod properties;
+mod secrets_and_webhooks;
 mod stored;
 mod syntax;

@@ -15,12 +15,13 @@ mod placing;
 mod policy;
 mod replicated;
 mod rule;
+mod secret_reference;
 mod storage_access;
 
 pub use device::device_path;
 pub use exclusive_claims::{ExclusiveClaim, normalize_path};
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};
-pub use hooks::{Channel, CheckSpec, NotifySpec};
+pub use hooks::{Channel, CheckSpec, NotifySpec, WebhookFormat, WebhookSpec};
 pub use implied::ImpliedOrder;
 pub use name_index::GroupNameIndex;
 pub use placing::{
@@ -30,6 +31,7 @@ pub use placing::{
 pub use policy::{ParseStallPolicyError, Profile, StallPolicy, WhenNoneReady, parse_duration};
 pub use replicated::{POSTGRESQL, PostgresqlSetting, ReplicaTracking, SettingError, postgresql_bin_dirs};
 pub use rule::{Condition, Date, Day, Effect, ParseConditionError, ParseDateError, Rule, TimeWindow};
+pub use secret_reference::{PLACEMENT_PARAMETERS, SecretReference, SecretUser, TextOrSecret};
 pub use storage_access::{StorageAccess, UnsafeGate, programs_of_command};
 
 use crate::{AbsolutePath, FailureDomain, GroupName, NodeName, TypeName};
@@ -82,10 +84,8 @@ pub struct ClusterSpec {
 impl ClusterSpec {
     /// Removes everything that may hold a password: hooks, and all parameters but those that decide placement.
     pub fn remove_secrets(&mut self) {
-        const KEPT: [&str; 9] =
-            ["address", "ip", "ipv6addr", "device", "directory", "mount_point", "fstype", "listen", "port"];
         for resource in self.groups.iter_mut().flat_map(|group| &mut group.resources) {
-            resource.parameters.retain(|name, _| KEPT.contains(&name.as_str()));
+            resource.parameters.retain(|name, _| PLACEMENT_PARAMETERS.contains(&name.as_str()));
         }
         (self.notify, self.checks) = Default::default();
     }

@@ -16,6 +16,7 @@ pub mod ids;
 pub mod moment;
 pub mod names;
 pub mod secret;
+pub mod secret_mask;
 pub mod stored;
 pub mod time;
 
@@ -27,7 +28,9 @@ pub use ids::{
 };
 pub use moment::Moment;
 pub use names::{
-    ClusterName, CredentialName, FailureDomain, GroupName, HookName, NodeName, ResourceName, TypeName,
+    ClusterName, CredentialName, FailureDomain, GroupName, HookName, NodeName, ResourceName, SecretName,
+    TypeName,
 };
 pub use secret::Secret;
+pub use secret_mask::SecretMask;
 pub use time::Timestamp;

@@ -149,6 +149,10 @@ name!(
     ResourceName, "resource name", is_word, WORD_RULE
 );
 name!(
+    /// The name of a secret that the cluster configuration can refer to.
+    SecretName, "secret name", is_word, WORD_RULE
+);
+name!(
     /// The name of a resource type: a built-in word (`ip-address`), `ocf:PROVIDER:AGENT`, or `systemd:UNIT`.
     TypeName, "resource type", is_type, TYPE_RULE
 );

@@ -40,6 +40,7 @@ mod lease;
 mod rejection;
 mod replication;
 mod rollout;
+mod secret;
 mod state;
 mod storage;
 mod version;
@@ -76,6 +77,7 @@ pub use rollout::{
     BundledPackage, FileBefore, RolloutChange, RolloutControl, RolloutFailure, RolloutJournal,
     RolloutPurpose, RolloutRecord, RolloutStage, RolloutState, RolloutTurn,
 };
+pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, SecretRecord, Secrets};
 pub use state::{
     ClusterRecord, ClusterState, CredentialKind, CredentialRecord, EvictedRecord, NodeRecord, Role,
     TokenRecord, TypeProblem,

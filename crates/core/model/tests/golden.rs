@@ -112,6 +112,7 @@ types! {
     ClusterState ClusterRecord NodeRecord EvictedRecord TokenRecord Role CredentialKind CredentialRecord
     TypeProblem VotePlace
     ConfigVersion DeltaPart
+    SecretRecord
     FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
     GroupRecord CopyRecord CopyStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeMeans GateKind WatchdogRecord
     StorageReach
@@ -212,6 +213,39 @@ fn restore_commands_round_trip() {
 #[test]
 fn incarnation_list_round_trips() {
     check_samples("incarnations", &[vec![Incarnation([1; 8]), Incarnation([2; 8])]]);
+}
+
+#[test]
+fn secrets_and_their_references_round_trip() {
+    use model::stored::{ClusterState, Command, Rejection};
+    let reference = serde_json::json!({"secret": "db", "prefix": "a", "suffix": "b"});
+    let parameters = serde_json::json!({"password": reference, "environment": ["A=b", reference]});
+    let webhook = serde_json::json!({"url": reference, "format": "pagerduty", "headers": {"A": "b"},
+        "routing_key": {"secret": "db"}, "proxy": "http://a"});
+    let spec = serde_json::json!({
+        "groups": [{"name": "a", "resources": [
+            {"name": "b", "type": "dummy", "exclusive": "none", "parameters": parameters}]}],
+        "notify": [{"name": "ops", "channel": {"extended-webhook": webhook}, "events": [], "groups": []}],
+    });
+    let name = || "db".parse::<model::SecretName>().unwrap();
+    let secrets = [(name(), <model::stored::SecretRecord as samples::Samples>::samples().remove(0))];
+    let (spec, secrets) =
+        (serde_json::from_value(spec).unwrap(), model::stored::Secrets::from(secrets).into());
+    let state = ClusterState { spec, secrets, ..ClusterState::default() };
+    assert_eq!(state.spec.secret_users()[&name()].len(), 2);
+    let commands =
+        [Some(model::Secret::new("hunter2")), None].map(|value| Command::SetSecret { name: name(), value });
+    let rejections = [
+        Rejection::UnknownSecret { name: name() },
+        Rejection::SecretInUse { name: name(), user: "notify ops".into() },
+    ];
+    #[derive(Debug, Clone, PartialEq, Serialize, serde::Deserialize)]
+    struct Sample {
+        state: ClusterState,
+        commands: [Command; 2],
+        rejections: [Rejection; 2],
+    }
+    check_samples("secrets", &[Sample { state, commands, rejections }]);
 }
 
 #[test]

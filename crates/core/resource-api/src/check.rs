@@ -102,7 +102,8 @@ impl Parameter {
     /// Validates one value. The parameter's default is always accepted, regardless of its kind.
     fn check(&self, value: &Value) -> Option<ParameterProblem> {
         let text = as_text(value);
-        if self.default.as_ref() == Some(&text) {
+        // The value of a secret is checked by the monitor, which receives it in place of the reference.
+        if self.default.as_ref() == Some(&text) || !value.secret_names().is_empty() {
             return None;
         }
         if self.kind.accepts(&text) {

@@ -96,6 +96,8 @@ pub fn as_text(value: &Value) -> String {
         Value::Number(number) => number.to_string(),
         Value::Text(text) => text.clone(),
         Value::List(list) => list.join(" "),
+        // Monitors never receive these: the daemon resolves references first.
+        Value::Secret(_) | Value::ListWithSecrets(_) => value.to_string(),
     }
 }
 

@@ -32,6 +32,7 @@ mod replicas;
 mod restart_grace;
 mod restore;
 mod rollouts;
+mod secrets;
 mod tokens;
 mod vote_places;
 
@@ -206,6 +207,7 @@ fn apply_command(state: &mut ClusterState, ctx: CommandContext, command: &Comman
             credentials::create(state, &ctx, name, kind, *role, *expires)
         }
         Command::RevokeCredential { name } => credentials::revoke(state, &ctx, name),
+        Command::SetSecret { name, value } => secrets::set_or_remove(state, &ctx, name, value.as_ref()),
         Command::InstallBaseline { baseline } => components::install(state, &ctx, baseline),
         Command::AddSigner { name, public_key, private_key, expires } => {
             let private_key = private_key.as_ref();

@@ -3,7 +3,7 @@
 use crate::commands::{
     apply, attribute, baseline, bundle, check, cluster, completion, component, credential, demo, doctor,
     events, explain, group, guard, import, init, join, maintenance, man, node, notify, plan, preview, quorum,
-    repair, resource, rollout, session, status, token, types,
+    repair, resource, rollout, secret, session, status, token, types,
 };
 use crate::exit::Exit;
 use crate::settings::Global;
@@ -75,6 +75,9 @@ pub(crate) enum Command {
     /// List, set and remove cluster and node attributes
     #[command(subcommand)]
     Attribute(attribute::Command),
+    /// Set, list and remove secrets for the cluster configuration
+    #[command(subcommand)]
+    Secret(secret::Command),
     /// Send test notifications
     #[command(subcommand)]
     Notify(notify::Command),

@@ -39,6 +39,7 @@ pub(crate) mod resource;
 pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod run;
+pub(crate) mod secret;
 pub(crate) mod session;
 pub(crate) mod status;
 pub(crate) mod token;
@@ -85,6 +86,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
         Command::Session(command) => session::run(command, context).await,
         Command::Import(args) => import::run(&args, context),
         Command::Attribute(command) => attribute::run(command, context).await,
+        Command::Secret(command) => secret::run(command, context).await,
         Command::Notify(command) => notify::run(command, context).await,
         Command::Check(args) => check::run(&args, context).await,
         Command::Doctor(args) => doctor::run(args, context).await,

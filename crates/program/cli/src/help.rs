@@ -15,7 +15,7 @@ const DESCRIPTION_COLUMN: usize = 15;
 /// Every visible top-level command, under its heading.
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Set up a cluster", &["demo", "run", "init", "token", "join", "witness", "quorum"]),
-    ("Configure", &["apply", "config", "export", "import", "type", "attribute", "notify"]),
+    ("Configure", &["apply", "config", "export", "import", "type", "attribute", "secret", "notify"]),
     (
         "Inspect",
         &[

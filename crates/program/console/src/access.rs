@@ -1,10 +1,10 @@
-//! The Access page: credentials, join tokens, sessions and the audit trail.
+//! The Access page: credentials, join tokens, secrets, sessions and the audit trail.
 
 use crate::Snapshot;
 use crate::formatting::date_and_time;
 use crate::frame::{Frame, Section, card, table};
 use api::verb::Verb;
-use api::{CredentialInfo, SessionInfo, TokenInfo};
+use api::{CredentialInfo, SecretInfo, SessionInfo, TokenInfo};
 use maud::{Markup, html};
 use model::stored::{EventRecord, Role};
 
@@ -15,6 +15,8 @@ pub struct Access {
     pub credentials: Vec<CredentialInfo>,
     /// The join tokens.
     pub tokens: Vec<TokenInfo>,
+    /// The secrets.
+    pub secrets: Vec<SecretInfo>,
     /// The sessions, oldest first.
     pub sessions: Vec<SessionInfo>,
 }
@@ -45,6 +47,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Markup {
         }
         (card("Credentials", &credentials_section(frame, &access.credentials)))
         (card("Join tokens", &tokens_section(frame, &access.tokens)))
+        (card("Secrets", &secrets_section(frame, &access.secrets)))
         (card("Sign-ins in the last 12 hours", &html! {
             (table(&["User", "From", "Node", "Since"], sessions))
             p .verbs { (frame.button(Verb::EndSessions, "", "End all sessions")) }
@@ -108,6 +111,37 @@ fn tokens_section(frame: &Frame, tokens: &[TokenInfo]) -> Markup {
                 button type="submit" name="witness" value="false" { "Create a token for a node" }
                 button type="submit" name="witness" value="true" { "Create a token for a witness" }
             }
+        }
+    }
+}
+
+fn secrets_section(frame: &Frame, secrets: &[SecretInfo]) -> Markup {
+    let row = |secret: &SecretInfo| {
+        let mut row = text_cells([
+            &secret.name,
+            &secret.used_by.join(", "),
+            &date_and_time(&secret.changed),
+            &secret.by,
+        ]);
+        row.push(html! { @if frame.has_quorum && secret.used_by.is_empty() {
+            form method="post" action={ "/console/access/secret/" (secret.name) "/remove" } {
+                button type="submit" { "Remove" }
+            }
+        } });
+        row
+    };
+    html! {
+        (table(&["Name", "Used by", "Changed", "Changed by", ""], secrets.iter().map(row)))
+        @if frame.has_quorum {
+            form .search method="post" action="/console/access/secret" {
+                label { "Secret " input name="name" size="12" required autocomplete="off"; }
+                label { "Value " input type="password" name="value" required autocomplete="new-password"; }
+                button type="submit" { "Set the secret" }
+            }
+        }
+        p .quiet {
+            "Refer to a secret as " code { "{ secret = \"NAME\" }" } " in the cluster configuration. "
+            "After a change, restart the resources that use it."
         }
     }
 }

@@ -113,6 +113,7 @@ fn notify_row(recipient: &NotifySpec) -> Vec<Markup> {
         Channel::Command(_) => "command".to_owned(),
         Channel::Mail(addresses) => format!("email to {}", addresses.join(", ")),
         Channel::Webhook(_) => "webhook".to_owned(),
+        Channel::ExtendedWebhook(webhook) => format!("webhook ({})", webhook.format.as_str()),
     };
     let test = html! {
         form method="post" action={ "/console/configuration/test/" (recipient.name) } { button type="submit" { "Send a test" } }

@@ -247,7 +247,12 @@ fn pages_with(text: &str) -> Vec<(&'static str, Markup)> {
             access::page(
                 frame,
                 &now,
-                &access::Access { credentials: Vec::new(), tokens: Vec::new(), sessions },
+                &access::Access {
+                    credentials: Vec::new(),
+                    tokens: Vec::new(),
+                    secrets: Vec::new(),
+                    sessions,
+                },
             ),
         ),
         ("configuration", configuration::page(frame, &now, "")),

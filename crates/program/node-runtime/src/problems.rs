@@ -9,6 +9,7 @@ pub fn rejected(rejection: &Rejection) -> Problem {
     let kind = match rejection {
         Rejection::UnknownNode { .. }
         | Rejection::UnknownCredential { .. }
+        | Rejection::UnknownSecret { .. }
         | Rejection::UnknownSigner { .. } => ProblemKind::NotFound,
         Rejection::NotFormed => ProblemKind::NoCluster,
         _ => ProblemKind::Conflict,

@@ -221,6 +221,7 @@ pub fn on_database_applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
     if let Some(cluster) = &state.cluster {
         follow_membership(node, cluster.id, id);
         // Update the monitors first: agents that are started below query the cluster state.
+        node.monitors.set_secrets(&state.secrets);
         agents::update_monitors(node);
         notes::follow_database(node, state);
         notify::notify_of_lost_instances(node, state);

@@ -51,7 +51,10 @@ impl Slot {
     }
 
     /// Broadcasts a change to all subscribers. A failure also raises an event.
-    pub(super) fn publish_change(&self, change: Change) {
+    pub(super) fn publish_change(&self, mut change: Change) {
+        if let Change::Changed { outcome, .. } | Change::Adopted { outcome, .. } = &mut change {
+            self.shared().secrets.mask_outcome(outcome);
+        }
         if let Change::Noted(note) = &change
             && note.node().is_some()
         {

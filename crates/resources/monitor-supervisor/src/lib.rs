@@ -12,6 +12,7 @@
 //! * `changes` forwards the changes that a monitor reports, `failures` builds the events for failed resources, and
 //!   `flapping` rate-limits those events so that one resource cannot fill the log.
 //! * `runtime_dirs` manages the directory and the cgroups in which monitors run.
+//! * `secrets` resolves references in the parameters that monitors receive, and masks the values in their output.
 //!
 //! There is one monitor for the built-in types, agents and units, and one for each plug-in library that the
 //! desired state [registers](Monitors::register). A type that is registered to a library is served only by that
@@ -29,6 +30,7 @@ mod flapping;
 mod library;
 mod registered;
 mod runtime_dirs;
+mod secrets;
 mod slot;
 mod unavailable;
 
@@ -127,6 +129,7 @@ struct Shared {
     changes: broadcast::Sender<Change>,
     /// The agents' notes, kept to be resent after a monitor restarts.
     notes: Mutex<Notes>,
+    secrets: secrets::KnownSecrets,
     /// Incremented whenever the availability of types changes.
     availability_changed: watch::Sender<u64>,
 }
@@ -162,6 +165,7 @@ impl Monitors {
             raise: Arc::new(raise),
             changes: event_sender,
             notes: Mutex::default(),
+            secrets: secrets::KnownSecrets::default(),
             availability_changed: changed,
         });
         let built_in = Slot::new(built_in, None, shared.clone());
@@ -279,7 +283,8 @@ impl Monitors {
             Err(why) => return Outcome::failed(Failure::NotLoadable, why),
         };
         let remaining = deadline.saturating_sub(began.elapsed());
-        let outcome = monitor.call(id, verb, remaining, arguments).await;
+        let mut outcome = monitor.call(id, verb, remaining, arguments).await;
+        self.0.shared.secrets.mask_outcome(&mut outcome);
         if let Some((occasion, kind)) = failures::operation_name(verb).zip(slot.kind_of(id))
             && let Some(event) = failures::failure_event(id, &kind, occasion, &outcome)
         {

@@ -135,7 +135,16 @@ impl Slot {
         let watched = tracked.get(&instance.id).is_some_and(|resource| resource.watched);
         tracked.insert(instance.id.clone(), TrackedResource { instance: instance.clone(), watched });
         if let Some(monitor) = self.running() {
-            monitor.open(instance);
+            monitor.open(self.shared.secrets.resolve_instance(instance));
+        }
+    }
+
+    /// Sends the parameters of the selected resources to the monitor again.
+    pub(super) fn reopen_matching(&self, is_selected: impl Fn(&Instance) -> bool) {
+        let tracked = self.tracked();
+        let Some(monitor) = self.running() else { return };
+        for resource in tracked.values().filter(|resource| is_selected(&resource.instance)) {
+            monitor.open(self.shared.secrets.resolve_instance(resource.instance.clone()));
         }
     }
 
@@ -413,7 +422,7 @@ impl Slot {
             monitor.lease(group.clone(), *until, stops.clone());
         }
         for TrackedResource { instance, watched } in tracked.values() {
-            monitor.open(instance.clone());
+            monitor.open(self.shared.secrets.resolve_instance(instance.clone()));
             if *watched {
                 monitor.watch(&instance.id, true);
             }
@@ -486,7 +495,7 @@ impl Slot {
             (_, 0) => names.join(", "),
             (_, more) => format!("{}, and {more} more", names.join(", ")),
         };
-        let printed = Some(end.output.clone()).filter(|output| !output.is_empty());
+        let printed = Some(self.shared.secrets.mask_text(&end.output)).filter(|output| !output.is_empty());
         let (monitor, how) = (self.program.description.clone(), end.reason.clone());
         (self.shared.raise)(events::MonitorDied { monitor, pid, how, resources, printed }.into());
     }

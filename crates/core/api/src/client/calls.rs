@@ -74,6 +74,21 @@ impl Client {
         self.call(ApiRequest::post(paths::ATTRIBUTES, attribute, CLUSTER_TIMEOUT)).await
     }
 
+    /// Lists the secrets, without their values.
+    pub async fn list_secrets(&self) -> Result<Vec<crate::SecretInfo>, ClientError> {
+        self.call(ApiRequest::get(paths::SECRETS, READ_TIMEOUT)).await
+    }
+
+    /// Creates or changes a secret.
+    pub async fn set_secret(&self, request: &crate::SecretRequest) -> Result<Changed, ClientError> {
+        self.call(ApiRequest::post(paths::SECRETS, request, CLUSTER_TIMEOUT)).await
+    }
+
+    /// Removes a secret.
+    pub async fn remove_secret(&self, name: &model::SecretName) -> Result<Changed, ClientError> {
+        self.call(ApiRequest::delete(format!("{}/{name}", paths::SECRETS), CLUSTER_TIMEOUT)).await
+    }
+
     /// Makes every node send a test event to a notification recipient.
     pub async fn test_notification(&self, name: &model::HookName) -> Result<Changed, ClientError> {
         self.call(ApiRequest::post_empty(format!("{}/notify/{name}/test", paths::V1), CLUSTER_TIMEOUT)).await

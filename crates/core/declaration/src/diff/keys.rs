@@ -35,9 +35,19 @@ fn notify_value(NotifySpec { name: _, channel, level, events, groups }: &NotifyS
         Channel::Command(command) => format!("command = {}", quoted_list(command)),
         Channel::Mail(addresses) => format!("mail = {}", quoted_list(addresses)),
         Channel::Webhook(url) => format!("webhook = {}", quoted(url)),
+        Channel::ExtendedWebhook(webhook) => webhook_value(webhook),
     };
     let level = level.as_ref().map(|level| format!(", level = {}", quoted(level))).unwrap_or_default();
     format!("{{ {channel}{level}, events = {events:?}, groups = {} }}", quoted_list(groups))
+}
+
+fn webhook_value(webhook: &model::desired::WebhookSpec) -> String {
+    let model::desired::WebhookSpec { url, format, headers, routing_key, proxy } = webhook;
+    let mut keys = vec![format!("webhook = {url}"), format!("format = {}", quoted(&format.as_str()))];
+    keys.extend(headers.iter().map(|(name, value)| format!("headers.{name} = {value}")));
+    keys.extend(routing_key.iter().map(|key| format!("routing_key = {key}")));
+    keys.extend(proxy.iter().map(|proxy| format!("proxy = {proxy}")));
+    keys.join(", ")
 }
 
 fn check_value(CheckSpec { name: _, command, interval_ms, timeout_ms, fall, rise }: &CheckSpec) -> String {

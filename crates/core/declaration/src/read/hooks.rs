@@ -1,10 +1,10 @@
 //! Reads the `[[notify]]` and `[[check]]` sections.
 
-use super::{LocatedGroup, Section};
+use super::{LocatedGroup, Section, webhook};
 use crate::findings::Findings;
 use crate::place::Located;
 use crate::types::Kind;
-use model::desired::{Channel, CheckSpec, NotifySpec, Value};
+use model::desired::{Channel, CheckSpec, NotifySpec, Value, WebhookFormat};
 use model::{GroupName, HookName};
 use std::collections::BTreeSet;
 
@@ -16,7 +16,19 @@ const GROUP_OWNED_EVENT: u32 = 20_901;
 
 pub(super) const CHECK_KEYS: [&str; 6] = ["name", "command", "interval", "timeout", "fall", "rise"];
 
-pub(super) const NOTIFY_KEYS: [&str; 7] = ["name", "command", "mail", "webhook", "level", "events", "groups"];
+pub(super) const NOTIFY_KEYS: [&str; 11] = [
+    "name",
+    "command",
+    "mail",
+    "webhook",
+    "format",
+    "headers",
+    "routing_key",
+    "proxy",
+    "level",
+    "events",
+    "groups",
+];
 
 const CHANNELS: [&str; 3] = ["command", "mail", "webhook"];
 
@@ -97,8 +109,13 @@ pub(crate) fn notify(
     let known = || groups.iter().filter_map(|group| Some(group.name.as_ref()?.value.as_str()));
     let recipient = |(name, section): (HookName, Section<'_>)| {
         let levels = ["information", "warning", "error", "critical"].map(|word| (word, word));
+        let channel = read_channel(&section, findings);
+        let is_pager = matches!(&channel, Some(Channel::ExtendedWebhook(webhook))
+            if matches!(webhook.format, WebhookFormat::Alertmanager | WebhookFormat::Pagerduty));
         let (level, events) =
             match (section.one_of("level", &levels, findings), read_event_ids(&section, findings)) {
+                // A planned move must not page anyone.
+                (None, None) if is_pager => (Some("warning"), Vec::new()),
                 (None, None) => (Some("warning"), vec![GROUP_OWNED_EVENT]),
                 (level, events) => (level, events.unwrap_or_default()),
             };
@@ -111,13 +128,7 @@ pub(crate) fn notify(
             findings.error_near(&name.span, message, name.value.as_str(), known());
         }
         let groups = named.into_iter().map(|name| name.value).collect();
-        Some(NotifySpec {
-            name,
-            channel: read_channel(&section, findings)?,
-            level: level.map(str::to_owned),
-            events,
-            groups,
-        })
+        Some(NotifySpec { name, channel: channel?, level: level.map(str::to_owned), events, groups })
     };
     sections.into_iter().filter_map(recipient).collect()
 }
@@ -149,27 +160,22 @@ fn read_channel(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Ch
         );
         return None;
     };
+    if *key == "webhook" {
+        return webhook::read_webhook(section, findings);
+    }
+    webhook::reject_webhook_keys(section, findings);
+    if *key == "command" {
+        return read_list(section, key, Kind::Command, findings).map(Channel::Command);
+    }
     let is_plain =
         |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_graphic() && !"\"\\<>".contains(c));
-    let expected = match *key {
-        "command" => return read_list(section, key, Kind::Command, findings).map(Channel::Command),
-        "mail" => {
-            let addresses = read_list(section, key, Kind::Texts, findings)?;
-            if !addresses.is_empty()
-                && addresses.iter().all(|address| is_plain(address) && !address.starts_with(['-', '|', '/']))
-            {
-                return Some(Channel::Mail(addresses));
-            }
-            "a list of plain email addresses, such as [\"ops@example.org\"]"
-        }
-        _ => {
-            let url = section.text(key, findings)?.value;
-            if ["http://", "https://"].iter().any(|scheme| url.strip_prefix(scheme).is_some_and(is_plain)) {
-                return Some(Channel::Webhook(url.to_owned()));
-            }
-            "a URL that begins with https:// or http://"
-        }
-    };
+    let addresses = read_list(section, key, Kind::Texts, findings)?;
+    if !addresses.is_empty()
+        && addresses.iter().all(|address| is_plain(address) && !address.starts_with(['-', '|', '/']))
+    {
+        return Some(Channel::Mail(addresses));
+    }
+    let expected = "a list of plain email addresses, such as [\"ops@example.org\"]";
     findings.error(span, format!("`{key}` of {} must be {expected}", section.label));
     None
 }

@@ -4,6 +4,7 @@
 
 use super::keys;
 use super::resource::common_keys;
+use super::secrets;
 use super::section::{Section, report_wrong_header};
 use crate::findings::Findings;
 use crate::invisible::{describe_invisible, strip_invisible};
@@ -49,6 +50,11 @@ pub(super) fn read_builtin(
                 findings.error(&section.span, format!("{label} is missing `{name}`: expected {kind}"));
             }
             None => {}
+            Some((value, _)) if secrets::has_reference(value) => {
+                let read = secrets::read_builtin_parameter(parameter, value, &section.label, findings);
+                let located = read.map(|read| Located { value: read, span: value.span() });
+                parameters.extend(located.map(|read| (parameter.name.to_owned(), read)));
+            }
             Some((value, Ok(read))) => {
                 if !VERBATIM_PARAMETERS.contains(&parameter.name) {
                     reject_invisible(parameter.name, &section.label, value, findings);
@@ -114,7 +120,9 @@ fn check_exactly_one(section: &Section<'_>, kind: &ResourceType, findings: &mut 
 /// Reports TLS parameters of a `health-check` that would have no effect.
 fn check_tls_parameters(section: &Section<'_>, findings: &mut Findings<'_>) {
     let url = section.get("url").and_then(|url| url.get_ref().as_str());
-    let is_https = url.is_some_and(|url| url.starts_with("https://"));
+    // The scheme of a URL that contains a secret is checked by the monitor.
+    let is_https = url.is_some_and(|url| url.starts_with("https://"))
+        || section.get("url").is_some_and(secrets::is_reference);
     let is_unverified =
         section.get("tls_verify").and_then(|verify| verify.get_ref().as_bool()) == Some(false);
     for name in ["ca_file", "tls_verify"] {
@@ -153,11 +161,15 @@ pub(super) fn read_agent(
             );
             findings.error(&key.span, message);
         }
-        match read_free_form_value(value) {
+        let read = match secrets::is_reference(value) {
+            true => Ok(secrets::read_agent_parameter(key.value, value, &section.label, findings)),
+            false => read_free_form_value(value).map(Some),
+        };
+        match read {
             Ok(read) => {
                 check_invisible_characters(&key, &section.label, value, findings);
                 let name = Located { value: key.value.to_owned(), span: key.span };
-                parameters.push((name, Located { value: read, span: value.span() }));
+                parameters.extend(read.map(|read| (name, Located { value: read, span: value.span() })));
             }
             Err((at, suggestion)) => {
                 let message = format!(

@@ -8,7 +8,7 @@
 
 use super::{defaults, hooks, keys, resource};
 use crate::types::{Kind, ResourceType, types};
-use model::desired::{Day, OnFail, Profile, SCORE_MAX, WhenNoneReady};
+use model::desired::{Day, OnFail, Profile, SCORE_MAX, WebhookFormat, WhenNoneReady};
 use serde_json::{Map, Value, json};
 use std::io::Write as _;
 use std::path::Path;
@@ -41,6 +41,21 @@ fn one_of(words: &[&str]) -> Value {
 
 fn list(items: &Value) -> Value {
     json!({ "type": "array", "items": items })
+}
+
+/// A reference to a secret. `required` are its keys besides `secret`, `prefix` and `suffix`.
+fn reference(required: &[&str]) -> Value {
+    let required = [&["secret"], required].concat();
+    table(required.iter().copied().chain(["prefix", "suffix"]), &required, |key| match key {
+        "secret" => (string(), "The name given to `steadfast secret set`."),
+        "prefix" => (string(), "Text before the secret's value."),
+        "suffix" => (string(), "Text after the secret's value."),
+        _ => (string(), "The name of the environment variable."),
+    })
+}
+
+fn string_or_secret() -> Value {
+    json!({ "anyOf": [string(), reference(&[])] })
 }
 
 fn names() -> Value {
@@ -236,7 +251,11 @@ fn notify_key(key: &str) -> (Value, &'static str) {
         "name" => (string(), "The recipient's name."),
         "command" => (names(), "A program and its arguments; it receives the event as JSON."),
         "mail" => (names(), "Email addresses."),
-        "webhook" => (string(), "A URL to which the event is posted as JSON."),
+        "webhook" => (string_or_secret(), "A URL to which notifications are posted as JSON."),
+        "format" => (one_of(&WebhookFormat::ALL.map(WebhookFormat::as_str)), "The format of the webhook."),
+        "headers" => (map(&string_or_secret()), "Additional HTTP headers of the webhook."),
+        "routing_key" => (string_or_secret(), "The integration key for the format `pagerduty`."),
+        "proxy" => (string_or_secret(), "The URL of an HTTP proxy for the webhook."),
         "level" => {
             (one_of(&["information", "warning", "error", "critical"]), "The lowest level that is sent.")
         }
@@ -290,7 +309,9 @@ fn value_schema(kind: Kind) -> Value {
         Kind::Flag => boolean(),
         Kind::Number { min, max } => integer(min, max),
         Kind::OneOf { words } => one_of(words),
-        Kind::Texts | Kind::Variables | Kind::Command => names(),
+        Kind::Texts | Kind::Command => names(),
+        Kind::Variables => list(&json!({ "anyOf": [string(), reference(&["name"])] })),
+        Kind::Url => string_or_secret(),
         _ => string(),
     }
 }

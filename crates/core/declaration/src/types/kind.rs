@@ -316,7 +316,7 @@ fn is_user(text: &str) -> bool {
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'))
 }
 
-fn is_variable(text: &str) -> bool {
+pub(crate) fn is_variable(text: &str) -> bool {
     let name = |name: &str| {
         !name.is_empty()
             && !name.as_bytes()[0].is_ascii_digit()

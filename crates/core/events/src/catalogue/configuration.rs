@@ -40,7 +40,7 @@ catalogue! {
         problem: String,
     } => "A notification for {recipient} was not delivered: {problem}."
     cause: "The recipient's command, sendmail or curl failed on this node, or events arrived faster than they could be \
-            delivered. Each delivery is attempted six times over about 13 minutes.",
+            delivered. A webhook must respond with a 2xx status. The delivery is retried.",
     remedy: "Fix the cause, then test with `steadfast notify test NAME`. `steadfast events` still lists every event.";
 
     20604 NotificationTest "NOTIFICATION_TEST" Information {

@@ -102,4 +102,23 @@ catalogue! {
     } => "All web console sessions were ended by {by}."
     cause: "`steadfast session end-all` was run, or the sessions were ended from the web console.",
     remedy: "No action is needed. `steadfast console` prints a new sign-in link.";
+
+    20517 SecretSet "SECRET_SET" Information {
+        /// the name of the secret
+        secret: model::SecretName,
+        /// the user who set the secret
+        by: String,
+    } => "Secret {secret} was set by {by}."
+    cause: "`steadfast secret set` was run, or the secret was set from the web console.",
+    remedy: "Running processes keep the previous value. `steadfast secret list` shows the resources that use the \
+             secret, and `steadfast resource restart GROUP/RESOURCE` restarts one.";
+
+    20527 SecretRemoved "SECRET_REMOVED" Information {
+        /// the name of the secret
+        secret: model::SecretName,
+        /// the user who removed the secret
+        by: String,
+    } => "Secret {secret} was removed by {by}."
+    cause: "`steadfast secret remove` was run, or the secret was removed from the web console.",
+    remedy: "No action is needed. `steadfast secret list` shows the remaining secrets.";
 }

@@ -226,6 +226,10 @@ pub enum Value {
     Text(String),
     /// A list of strings.
     List(Vec<String>),
+    /// A string that contains a secret. Since protocol 3.
+    Secret(super::SecretReference),
+    /// A list of strings of which at least one contains a secret. Since protocol 3.
+    ListWithSecrets(Vec<super::TextOrSecret>),
 }
 
 impl fmt::Display for Value {
@@ -235,6 +239,10 @@ impl fmt::Display for Value {
             Self::Number(number) => write!(f, "{number}"),
             Self::Text(text) => write!(f, "{text:?}"),
             Self::List(list) => write!(f, "{list:?}"),
+            Self::Secret(reference) => reference.fmt(f),
+            Self::ListWithSecrets(list) => {
+                write!(f, "[{}]", list.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+            }
         }
     }
 }

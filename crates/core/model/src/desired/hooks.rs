@@ -1,7 +1,9 @@
 //! Hooks that the daemon runs in addition to resources: notifications and node checks. Since protocol 2.
 
+use super::TextOrSecret;
 use crate::{GroupName, HookName};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// A `[[notify]]`: a recipient of events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +30,82 @@ pub enum Channel {
     Mail(Vec<String>),
     /// A webhook URL, which may contain a secret.
     Webhook(String),
+    /// A webhook with a format, headers, a proxy or a reference to a secret. Since protocol 3.
+    ExtendedWebhook(Box<WebhookSpec>),
+}
+
+/// A webhook with all its settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WebhookSpec {
+    /// The URL.
+    pub url: TextOrSecret,
+    /// The format of the request body.
+    pub format: WebhookFormat,
+    /// Additional request headers, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, TextOrSecret>,
+    /// The integration key, for [`WebhookFormat::Pagerduty`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub routing_key: Option<TextOrSecret>,
+    /// The URL of a proxy. If `None`, the daemon's environment decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<TextOrSecret>,
+}
+
+impl WebhookSpec {
+    /// The settings that [`Channel::Webhook`] stands for.
+    #[must_use]
+    pub fn from_url(url: &str) -> Self {
+        let (url, format) = (TextOrSecret::Text(url.to_owned()), WebhookFormat::Event);
+        Self { url, format, headers: BTreeMap::new(), routing_key: None, proxy: None }
+    }
+
+    /// Whether `url` is acceptable as the URL of a webhook or a proxy.
+    #[must_use]
+    pub fn is_valid_url(url: &str) -> bool {
+        let is_plain = |c: char| c.is_ascii_graphic() && !"\"\\<>".contains(c);
+        let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
+        rest.is_some_and(|rest| !rest.is_empty() && rest.chars().all(is_plain))
+    }
+
+    /// Whether `value` is acceptable as the value of a header or as a routing key.
+    #[must_use]
+    pub fn is_valid_header_value(value: &str) -> bool {
+        !value.trim().is_empty() && !value.contains(char::is_control)
+    }
+}
+
+/// The format of a webhook's request body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum WebhookFormat {
+    /// One JSON document for each event. All other formats report incidents.
+    Event,
+    /// Version 2 of the API of the Prometheus Alertmanager.
+    Alertmanager,
+    /// A Slack incoming webhook.
+    Slack,
+    /// A Microsoft Teams workflow that accepts an Adaptive Card.
+    Teams,
+    /// Version 2 of the PagerDuty Events API.
+    Pagerduty,
+}
+
+impl WebhookFormat {
+    /// All formats.
+    pub const ALL: [Self; 5] = [Self::Event, Self::Alertmanager, Self::Slack, Self::Teams, Self::Pagerduty];
+
+    /// The keyword in the cluster configuration.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Event => "event",
+            Self::Alertmanager => "alertmanager",
+            Self::Slack => "slack",
+            Self::Teams => "teams",
+            Self::Pagerduty => "pagerduty",
+        }
+    }
 }
 
 /// A `[[check]]`: a program that runs on every node. Its result becomes a node attribute that rules can test.

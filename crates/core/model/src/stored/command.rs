@@ -386,6 +386,13 @@ pub enum Command {
         /// The credential name.
         name: CredentialName,
     },
+    /// Sets or removes a secret. Since protocol 3.
+    SetSecret {
+        /// The secret name.
+        name: crate::SecretName,
+        /// The value; `None` removes the secret.
+        value: Option<Secret>,
+    },
     /// Installs the baseline against which nodes are compared. The proposer must check that it has enough valid
     /// signatures, and every node verifies them again before using it.
     InstallBaseline {
@@ -466,6 +473,8 @@ impl Command {
             | Self::BeginRestartGrace { .. }
             | Self::EndRestartGrace { .. } => 3,
             Self::SetStopped { .. } => 3,
+            Self::SetSecret { .. } => 3,
+            Self::IfUnchanged { command, .. } if command.since_version() > 2 => command.since_version(),
             Self::ReportMeans { means, .. } if !means.socket_units.is_empty() => 3,
             Self::OwnAll { .. }
             | Self::IfUnchanged { .. }
@@ -529,6 +538,7 @@ impl Command {
             }
             Self::CreateCredential { .. } => "create a credential",
             Self::RevokeCredential { .. } => "revoke a credential",
+            Self::SetSecret { .. } => "set or remove a secret",
             Self::InstallBaseline { .. } => "install a baseline",
             Self::AddSigner { .. } | Self::RemoveSigner { .. } => "change the baseline signers",
             Self::ReportReadiness { .. } => "report readiness",

@@ -210,6 +210,20 @@ pub enum Rejection {
         /// The reason.
         why: String,
     },
+    /// No such secret. Since protocol 3.
+    #[error("no secret named `{name}`; `steadfast secret set {name}` creates it")]
+    UnknownSecret {
+        /// The name.
+        name: crate::SecretName,
+    },
+    /// The cluster configuration refers to the secret. Since protocol 3.
+    #[error("secret `{name}` is used by {user}; first apply a configuration that does not refer to it")]
+    SecretInUse {
+        /// The name.
+        name: crate::SecretName,
+        /// The first resource or recipient that refers to it.
+        user: String,
+    },
     /// A signer of this name exists.
     #[error("a signer named `{name}` already exists; `steadfast baseline signer list` shows the signers")]
     SignerExists {

@@ -50,6 +50,9 @@ pub struct ClusterState {
     /// Credentials of administrators other than root on a node.
     #[serde(default)]
     pub credentials: BTreeMap<CredentialName, CredentialRecord>,
+    /// The secrets that the cluster configuration can refer to. Since protocol 3.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secrets: Arc<super::Secrets>,
     /// The number of times that all browser sessions were invalidated. A session is valid while this equals its value
     /// at sign-in.
     #[serde(default, skip_serializing_if = "is_default")]

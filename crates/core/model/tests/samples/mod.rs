@@ -10,6 +10,7 @@ mod guard;
 mod policies;
 pub(crate) mod replication;
 mod rollouts;
+mod secrets;
 
 use model::desired::{
     AnyOf, ClusterSpec, Exclusive, Failback, GroupPolicy, GroupSpec, NodeSpec, Profile, ResourcePolicy,
@@ -456,6 +457,7 @@ impl Samples for ClusterState {
             restore: None,
             tokens: (1..).map(|byte| TokenId([byte; 8])).zip(TokenRecord::samples()).collect(),
             credentials: BTreeMap::from([("ops".parse().unwrap(), CredentialRecord::samples().remove(0))]),
+            secrets: Default::default(),
             spec: spec().into(),
             declaration: "[cluster]\nname = \"shop\"\n".into(),
             config_versions: Default::default(),

@@ -33,6 +33,7 @@ pub(super) fn configure(
     if *state.declaration == *new.text && *state.spec == *new.spec {
         return Ok(Accepted::unchanged());
     }
+    super::secrets::require_all(state, new.spec)?;
     let summary = summarize_changes(&state.spec, new.spec);
     track_longest_profile(state, new.spec.profile);
     let before = std::mem::replace(&mut state.spec, Arc::new(new.spec.clone()));

@@ -29,6 +29,7 @@ pub mod report;
 pub mod resources;
 pub mod restarts;
 pub mod rollouts;
+pub mod secrets;
 pub mod sessions;
 pub mod status;
 pub mod third_vote;
@@ -142,6 +143,8 @@ fn operations_routes() -> Router<Arc<Node>> {
         .route(paths::RESTORE, post(recovery::restore_backup))
         .route(paths::DISCOVER, post(recovery::discover_members))
         .route(paths::ATTRIBUTES, get(attributes::list_attributes).post(attributes::set_attribute))
+        .route(paths::SECRETS, get(secrets::list_secrets).post(secrets::set_secret))
+        .route("/v1/secrets/{name}", delete(secrets::remove_secret))
         .route("/v1/notify/{name}/test", post(notifications::test_notification))
 }
 

@@ -139,6 +139,7 @@ impl Comparison {
         let mut against = declaration::check_against(&parsed, cluster, &members);
         against.extend(declaration::check_agents(&parsed, agents));
         against.extend(declaration::check_protocol(&parsed, state.version()));
+        against.extend(declaration::check_secrets(&parsed, &state.secrets));
         let changed = text != current_text(state);
         let requested_spec = parsed.spec.for_protocol(state.version());
         // An unchanged text is not written again, even if this version interprets it differently.

@@ -83,6 +83,8 @@ pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         .route("/console/access", get(access::list))
         .route("/console/access/credential", post(access::create_credential))
         .route("/console/access/token", post(access::create_token))
+        .route("/console/access/secret", post(access::set_secret))
+        .route("/console/access/secret/{name}/remove", post(access::remove_secret))
         .route_layer(axum::middleware::from_fn_with_state(node.clone(), require_session))
         .route("/", get(async || redirect("/console/")))
         .route("/console", get(async || redirect("/console/")))

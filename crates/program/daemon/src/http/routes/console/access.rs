@@ -1,11 +1,11 @@
 //! The Access page and its forms.
 
-use super::{Page, Visitor, html};
+use super::{Page, Visitor, html, redirect};
 use crate::http::body::Body;
-use crate::http::routes::{admin, credentials, sessions};
-use api::{CredentialForm, CredentialRequest, TokenRequest};
+use crate::http::routes::{admin, credentials, secrets, sessions};
+use api::{CredentialForm, CredentialRequest, SecretRequest, TokenRequest};
 use axum::Json;
-use axum::extract::Form;
+use axum::extract::{Form, Path};
 use axum::http::StatusCode;
 use console::access::{Access, secret_page};
 
@@ -16,6 +16,7 @@ pub(super) async fn list(visitor: Visitor) -> Page {
     let access = Access {
         credentials: credentials::list(visitor.state(), user.clone()).await?.0,
         tokens: admin::list_tokens(visitor.state(), user.clone()).await?.0,
+        secrets: secrets::list_secrets(visitor.state(), user.clone()).await?.0,
         sessions: sessions::list_sessions(visitor.state(), user).await?.0,
     };
     visitor.render(move |frame, snapshot| Ok(console::access::page(frame, snapshot, &access))).await
@@ -50,4 +51,14 @@ pub(super) async fn create_token(visitor: Visitor, Form(request): Form<TokenRequ
     let usage = format!("Run this on the new machine before {}, and paste the token:", created.expires);
     let command = format!("steadfast join {} --token -", created.address);
     Ok(html(StatusCode::OK, secret_page(&visitor.frame(), "Join token", &created.token, (&usage, &command))))
+}
+
+pub(super) async fn set_secret(visitor: Visitor, Form(request): Form<SecretRequest>) -> Page {
+    let Json(_) = secrets::set_secret(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
+    Ok(redirect("/console/access"))
+}
+
+pub(super) async fn remove_secret(visitor: Visitor, name: Path<String>) -> Page {
+    let Json(_) = secrets::remove_secret(visitor.state(), visitor.as_administrator(PAGE)?, name).await?;
+    Ok(redirect("/console/access"))
 }

@@ -1,0 +1,101 @@
+//! Reads the webhook keys of a `[[notify]]` section.
+
+use super::{Section, secrets};
+use crate::findings::Findings;
+use crate::place::excerpt;
+use model::desired::{Channel, TextOrSecret, WebhookFormat, WebhookSpec};
+use std::collections::BTreeMap;
+
+/// The keys that are valid only together with `webhook`.
+const WEBHOOK_KEYS: [&str; 4] = ["format", "headers", "routing_key", "proxy"];
+
+/// The maximum number of headers.
+const HEADERS_MAX: usize = 16;
+
+/// Headers that describe the framing of the request, which only the HTTP client knows.
+const RESERVED_HEADERS: [&str; 2] = ["content-length", "transfer-encoding"];
+
+/// The check of a literal string, and its description for messages.
+type TextRule = (fn(&str) -> bool, &'static str);
+
+const URL: TextRule = (WebhookSpec::is_valid_url, "a URL that begins with https:// or http://");
+
+const LINE: TextRule = (WebhookSpec::is_valid_header_value, "one line of text");
+
+pub(super) fn read_webhook(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Channel> {
+    let formats = WebhookFormat::ALL.map(|format| (format.as_str(), format));
+    let url = read_text_or_secret(section, "webhook", URL, findings);
+    let format = section.one_of("format", &formats, findings).unwrap_or(WebhookFormat::Event);
+    let headers = read_headers(section, findings);
+    let routing_key = read_text_or_secret(section, "routing_key", LINE, findings);
+    let proxy = read_text_or_secret(section, "proxy", URL, findings);
+    if section.get("routing_key").is_some() != (format == WebhookFormat::Pagerduty) {
+        let message = format!(
+            "{} requires both or neither of `routing_key` and `format = \"pagerduty\"`",
+            section.label
+        );
+        findings.error(&section.span, message);
+    }
+    let webhook = WebhookSpec { url: url?, format, headers, routing_key, proxy };
+    // Protocol 2 knows only the plain form.
+    Some(match &webhook.url {
+        TextOrSecret::Text(url) if webhook == WebhookSpec::from_url(url) => Channel::Webhook(url.clone()),
+        _ => Channel::ExtendedWebhook(Box::new(webhook)),
+    })
+}
+
+/// Reports the webhook keys of a recipient that has another channel.
+pub(super) fn reject_webhook_keys(section: &Section<'_>, findings: &mut Findings<'_>) {
+    for (key, _) in section.entries().into_iter().filter(|(key, _)| WEBHOOK_KEYS.contains(&key.value)) {
+        findings.error(&key.span, format!("`{}` of {} requires `webhook`", key.value, section.label));
+    }
+}
+
+/// Reads a string or a reference. The value of a secret is checked before each delivery, because it can change.
+fn read_text_or_secret(
+    section: &Section<'_>,
+    key: &str,
+    (is_valid, expected): TextRule,
+    findings: &mut Findings<'_>,
+) -> Option<TextOrSecret> {
+    let (value, label) = (section.get(key)?, format!("`{}` of {}", excerpt(key), section.label));
+    if secrets::is_reference(value) {
+        return secrets::read_reference(value, &label, findings).map(TextOrSecret::Secret);
+    }
+    let text = section.text(key, findings)?.value;
+    if !is_valid(text) {
+        findings.error(&value.span(), format!("{label} must be {expected}"));
+        return None;
+    }
+    Some(TextOrSecret::Text(text.to_owned()))
+}
+
+fn read_headers(section: &Section<'_>, findings: &mut Findings<'_>) -> BTreeMap<String, TextOrSecret> {
+    let mut headers = BTreeMap::new();
+    let Some((table, span)) = section.table("headers", "notify.headers", findings) else { return headers };
+    let table = Section::new(table, span, format!("the headers of {}", section.label));
+    let entries = table.entries();
+    if entries.len() > HEADERS_MAX {
+        findings.error(&table.span, format!("{} has more than {HEADERS_MAX} headers", section.label));
+    }
+    for (name, _) in entries {
+        let is_token = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+        let problem = match name.value {
+            name if !(1..=64).contains(&name.len()) || !name.bytes().all(is_token) => {
+                "is not a header name: expected 1 to 64 letters, digits, `-`, `_` or `.`"
+            }
+            name if RESERVED_HEADERS.contains(&name.to_ascii_lowercase().as_str()) => "is set automatically",
+            // Below `[notify.headers]`, a key of the recipient would silently become a header.
+            name if super::hooks::NOTIFY_KEYS.contains(&name) => {
+                "is a key of `[[notify]]`: move it directly under that header"
+            }
+            name => {
+                let value = read_text_or_secret(&table, name, LINE, findings);
+                headers.extend(value.map(|value| (name.to_owned(), value)));
+                continue;
+            }
+        };
+        findings.error(&name.span, format!("`{}` in {} {problem}", excerpt(name.value), table.label));
+    }
+    headers
+}

@@ -1,0 +1,72 @@
+//! Routes that set, list and remove secrets. No route returns a value.
+
+use crate::http::body::{Body, parse};
+use crate::http::caller::Administrator;
+use crate::http::problem::ApiResult;
+use api::{Changed, Problem, ProblemKind, SecretInfo, SecretRequest};
+use axum::Json;
+use axum::extract::{Path, State};
+use model::SecretName;
+use model::desired::SecretUser;
+use model::stored::{Command, SECRET_BYTES_MAX, SECRET_BYTES_MIN};
+use node_runtime::Node;
+use std::sync::Arc;
+
+/// Lists the secrets, without their values.
+#[utoipa::path(get, path = "/v1/secrets",
+    responses((status = 200, body = Vec<SecretInfo>), (status = "default", body = Problem)))]
+pub async fn list_secrets(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<SecretInfo>> {
+    let state = node.state();
+    let users = state.spec.secret_users();
+    let listed = state.secrets.iter().map(|(name, record)| SecretInfo {
+        name: name.to_string(),
+        changed: record.changed.to_string(),
+        by: record.by.clone(),
+        used_by: users.get(name).into_iter().flatten().map(ToString::to_string).collect(),
+    });
+    Ok(Json(listed.collect()))
+}
+
+/// Creates or changes a secret. Setting the current value again changes nothing.
+#[utoipa::path(post, path = "/v1/secrets", request_body = SecretRequest,
+    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
+pub async fn set_secret(
+    State(node): State<Arc<Node>>,
+    Administrator(actor): Administrator,
+    Body(SecretRequest { name, value }): Body<SecretRequest>,
+) -> ApiResult<Changed> {
+    let (name, text): (SecretName, _) = (parse(&name)?, value.expose_secret());
+    if !(SECRET_BYTES_MIN..=SECRET_BYTES_MAX).contains(&text.len()) || text.contains('\0') {
+        let rule = format!("{SECRET_BYTES_MIN} to {SECRET_BYTES_MAX} bytes and no NUL character");
+        let message = format!("secret `{name}` was not set: a value must have {rule}");
+        return Err(Problem::new(ProblemKind::BadRequest, message).into());
+    }
+    let state = node.state();
+    let is_same = state.secrets.get(&name).is_some_and(|record| record.value == value);
+    let written = node.write(actor, Command::SetSecret { name: name.clone(), value: Some(value) }).await?;
+    // A following `apply` on this node must find the secret.
+    node.catch_up(written.revision).await;
+    let users = state.spec.secret_users().remove(&name).unwrap_or_default();
+    let text = match users.first() {
+        _ if is_same => format!("secret {name} is unchanged"),
+        Some(SecretUser::Resource(group, resource)) => format!(
+            "secret {name} was set; running processes keep the previous value until they are restarted, as with \
+             `steadfast resource restart {group}/{resource}`"
+        ),
+        _ => format!("secret {name} was set"),
+    };
+    Ok(Json(Changed { revision: written.revision.0, text }))
+}
+
+/// Removes a secret that the cluster configuration does not refer to.
+#[utoipa::path(delete, path = "/v1/secrets/{name}", params(("name" = String, Path)),
+    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
+pub async fn remove_secret(
+    State(node): State<Arc<Node>>,
+    Administrator(actor): Administrator,
+    Path(name): Path<String>,
+) -> ApiResult<Changed> {
+    let written = node.write(actor, Command::SetSecret { name: parse(&name)?, value: None }).await?;
+    node.catch_up(written.revision).await;
+    Ok(Json(Changed { revision: written.revision.0, text: format!("secret {name} was removed") }))
+}

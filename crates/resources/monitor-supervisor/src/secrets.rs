@@ -1,0 +1,66 @@
+//! Passes secrets to monitors, and keeps them out of everything that monitors report.
+//!
+//! The rest of the daemon sees only references and masked output, so no plan, status or event can contain a value.
+
+use crate::Monitors;
+use model::SecretMask;
+use model::stored::Secrets;
+use resource_api::{Instance, Outcome};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The secrets of the latest database state.
+#[derive(Default)]
+pub(super) struct KnownSecrets(Mutex<Arc<Snapshot>>);
+
+#[derive(Default)]
+struct Snapshot {
+    secrets: Arc<Secrets>,
+    mask: SecretMask,
+}
+
+impl KnownSecrets {
+    fn current_snapshot(&self) -> Arc<Snapshot> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The instance as a monitor receives it.
+    pub(super) fn resolve_instance(&self, mut instance: Instance) -> Instance {
+        let snapshot = self.current_snapshot();
+        instance.parameters.values_mut().for_each(|value| value.resolve_secrets(&snapshot.secrets));
+        instance
+    }
+
+    pub(super) fn mask_text(&self, text: &str) -> String {
+        self.current_snapshot().mask.apply(text)
+    }
+
+    pub(super) fn mask_outcome(&self, outcome: &mut Outcome) {
+        (outcome.text, outcome.output) = (self.mask_text(&outcome.text), self.mask_text(&outcome.output));
+    }
+}
+
+impl Monitors {
+    /// Sets the secrets that parameters refer to. Open resources get changed values for their next operation, and are
+    /// not restarted.
+    pub fn set_secrets(&self, secrets: &Arc<Secrets>) {
+        let known = &self.0.shared.secrets;
+        let before = known.current_snapshot();
+        if Arc::ptr_eq(&before.secrets, secrets) {
+            return;
+        }
+        let snapshot = Snapshot { secrets: secrets.clone(), mask: SecretMask::new(secrets) };
+        *known.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(snapshot);
+        let changed = secrets.iter().filter(|(name, record)| before.secrets.get(*name) != Some(*record));
+        let changed: BTreeSet<_> = changed.map(|(name, _)| name).collect();
+        let is_affected = |instance: &Instance| {
+            instance
+                .parameters
+                .values()
+                .flat_map(|value| value.secret_names())
+                .any(|name| changed.contains(name))
+        };
+        let plugins = self.registered().slots();
+        plugins.iter().chain([&self.0.built_in]).for_each(|slot| slot.reopen_matching(is_affected));
+    }
+}
