@@ -61,6 +61,8 @@ const PACKAGES: [(&str, Marker); 47] = [
     ("pacemaker-cli-utils", Marker::Program("crm_mon")),
     ("patroni", Marker::Program("patroni")),
     ("postgresql", Marker::Versioned("postgresql", "bin/initdb")),
+    ("prometheus", Marker::Program("promtool")),
+    ("prometheus-alertmanager", Marker::Program("prometheus-alertmanager")),
     ("python3", Marker::Program("python3")),
     ("python3-apt", Marker::File("lib/python3/dist-packages/apt/__init__.py")),
     ("python3-etcd", Marker::File("lib/python3/dist-packages/etcd/__init__.py")),

@@ -220,6 +220,18 @@ fn log_transition(node: &Node, transition: Transition) {
     }
 }
 
+/// The conditions of groups in the latest forecast, as event numbers, whether or not they have lasted long enough for
+/// an alarm. `None` unless this node leads.
+pub(crate) fn group_conditions(node: &Node) -> Option<Vec<(u32, GroupName)>> {
+    let latest = node.forecaster.lock_shared().latest.clone();
+    let (latest, mut conditions) = (latest.filter(|_| planning::is_leader(node))?, Vec::new());
+    for (name, group) in &*latest.forecast {
+        let current = Condition::ALL.into_iter().filter(|condition| condition.reason(group).is_some());
+        conditions.extend(current.map(|condition| (event_and_adjective(condition).0, name.clone())));
+    }
+    Some(conditions)
+}
+
 /// The event number and the adjective of a condition.
 fn event_and_adjective(condition: Condition) -> (u32, &'static str) {
     match condition {

@@ -2,8 +2,12 @@
 
 pub(crate) mod checks;
 pub mod delivery;
+pub mod incidents;
 pub(crate) mod notifications;
+mod webhook;
 
+use incidents::Severity;
+use model::desired::NotifySpec;
 use process::{Job, SpawnError, Termination};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,6 +30,37 @@ pub enum HookError {
         /// The output of the program.
         output: String,
     },
+    /// A webhook responded with a status other than 2xx.
+    #[error("the webhook responded with HTTP status {0}{hint}", hint = redirect_hint(.0))]
+    Status(String),
+    /// The value of a secret cannot be used for a setting of a webhook.
+    #[error("the secret in `{key}` must result in {expected}; change it with `steadfast secret set`")]
+    InvalidSecret {
+        /// The key of the setting.
+        key: String,
+        /// A description of the valid values.
+        expected: &'static str,
+    },
+    /// The recipient was changed to one that receives single events.
+    #[error("the recipient no longer receives incidents")]
+    NoIncidents,
+}
+
+fn redirect_hint(status: &str) -> &'static str {
+    if status.starts_with('3') { " (redirects are not followed; configure the final URL)" } else { "" }
+}
+
+/// Whether a recipient's `level` and `events` select an event.
+fn selects_event(recipient: &NotifySpec, id: u32, severity: Severity) -> bool {
+    let is_selected = recipient.events.contains(&id)
+        || recipient.level.as_ref().is_some_and(|minimum| severity >= Severity::from_level(minimum));
+    // Two failing recipients would otherwise notify each other endlessly.
+    is_selected && id != events::NotificationFailed::ENTRY.id
+}
+
+/// Whether a recipient's `groups` select an event about `group`.
+fn selects_group(recipient: &NotifySpec, group: Option<&str>) -> bool {
+    recipient.groups.is_empty() || recipient.groups.iter().any(|name| group == Some(name.as_str()))
 }
 
 fn describe_termination(termination: &Termination, timeout: Duration) -> String {
@@ -54,9 +89,13 @@ fn build_job(command: &[String]) -> Job {
 /// # Errors
 /// Fails unless the program exits with status 0 in time. The error has the exit status and the last line of output.
 pub async fn run_to_success(job: &Job, timeout: Duration) -> Result<(), HookError> {
+    run_for_output(job, timeout).await.map(drop)
+}
+
+async fn run_for_output(job: &Job, timeout: Duration) -> Result<String, HookError> {
     let finished = process::run(job, timeout).await?;
     match finished.termination {
-        Termination::Exited(0) => Ok(()),
+        Termination::Exited(0) => Ok(finished.output),
         termination => Err(HookError::Failed {
             program: job.program.clone(),
             termination,

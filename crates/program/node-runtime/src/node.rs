@@ -61,6 +61,8 @@ pub struct Node {
     pub leading: LeaderState,
     /// The forecast and its alarms.
     pub(crate) forecaster: crate::forecast::Forecaster,
+    /// The open incidents, and the events that wait to be added to them.
+    pub(crate) notifier: crate::hooks::incidents::Notifier,
     /// Set once, when a graceful shutdown begins and the groups are to leave this node.
     pub is_leaving: AtomicBool,
     /// The progress of a graceful shutdown.
@@ -144,6 +146,7 @@ impl Node {
             leading: LeaderState::default(),
             outages: crate::outages::OutageHistory::default(),
             forecaster: crate::forecast::Forecaster::default(),
+            notifier: crate::hooks::incidents::Notifier::default(),
             is_leaving: AtomicBool::new(false),
             shutdown: crate::running::shutdown::ShutdownProgress::default(),
             members: MemberDirectory::default(),

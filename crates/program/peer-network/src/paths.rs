@@ -93,3 +93,8 @@ pub const RESTART: &str = "/peer/v1/restart";
 pub const SHUTDOWN: &str = "/peer/v1/shutdown";
 /// Makes the peer deliver a test notification.
 pub const TEST_NOTIFICATION: &str = "/peer/v1/test-notification";
+/// Passes events to the node that sends notifications. Request: `hooks::incidents::ExchangeRequest`. Response:
+/// `hooks::incidents::ExchangeResponse`. Since protocol 3.
+pub const INCIDENTS: &str = "/peer/v1/incidents";
+/// Makes the peer deliver a message. Request: the recipient's name and a `hooks::incidents::Message`. Since protocol 3.
+pub const DELIVER_NOTIFICATION: &str = "/peer/v1/deliver-notification";

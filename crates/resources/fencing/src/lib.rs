@@ -271,8 +271,9 @@ impl Device {
     }
 
     fn build_job(&self, outlet: &Outlet, input: String) -> Job {
-        let mut job =
-            Job::new(self.agent_dir.join(&outlet.agent)).env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+        let mut job = Job::new(self.agent_dir.join(&outlet.agent))
+            .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
+            .with_proxy_variables();
         job.input = Some(input.into_bytes());
         job
     }

@@ -99,6 +99,15 @@ impl Job {
         self
     }
 
+    /// Adds the proxy variables of this process, such as `https_proxy` and `NO_PROXY`.
+    #[must_use]
+    pub fn with_proxy_variables(mut self) -> Self {
+        let names = ["http_proxy", "https_proxy", "all_proxy", "no_proxy"];
+        let is_proxy_variable = |name: &OsString| names.iter().any(|known| name.eq_ignore_ascii_case(known));
+        self.environment.extend(std::env::vars_os().filter(|(name, _)| is_proxy_variable(name)));
+        self
+    }
+
     /// Starts the program without blocking this thread. If the executable is on an unresponsive disk, the future stays
     /// pending for as long as the caller waits. Dropping the returned handle leaves the child running; dropping the
     /// future kills it.

@@ -186,6 +186,8 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::SHUTDOWN, post(cluster_stop::shutdown_status))
         .route(peer_paths::PREPARE_FENCE, post(fencing::prepare_this_node))
         .route(peer_paths::TEST_NOTIFICATION, post(notifications::test_from_this_node))
+        .route(peer_paths::INCIDENTS, post(notifications::exchange_incidents))
+        .route(peer_paths::DELIVER_NOTIFICATION, post(notifications::deliver_for_peer))
         .route(peer_paths::HELLO, post(peers::handle_hello))
         .route(peer_paths::MEMBERS, post(peers::list_members))
         .route(peer_paths::WITNESS, post(peers::witness_briefing))

@@ -1,15 +1,13 @@
-//! Delivers one event by command, email or webhook.
-//!
-//! Email uses `sendmail` and webhooks use `curl`, so the site's relays, CA certificates and name resolution apply.
+//! Delivers one event by command, email or webhook. Email uses `sendmail`, so the site's relays apply.
 
-use super::{HookError, build_job, run_to_success};
+use super::{HookError, build_job, incidents, run_to_success, webhook};
 use crate::node::Node;
-use model::desired::Channel;
+use model::desired::{Channel, NotifySpec, WebhookFormat, WebhookSpec};
 use model::stored::{Actor, EventRecord};
 use std::time::Duration;
 
 /// The timeout of one delivery attempt.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Delivers a test event once.
 ///
@@ -17,61 +15,75 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Fails if the delivering program fails, with its exit status and last line of output.
 pub async fn deliver_test(node: &Node, channel: &Channel, by: &Actor) -> Result<(), HookError> {
     let draft = events::Draft::from(events::NotificationTest { by: by.to_string() });
-    deliver(node, channel, &draft.into_record(0, node.name().clone(), node_data::clock::wall())).await
+    let event = draft.into_record(0, node.name().clone(), node_data::clock::wall());
+    match channel {
+        Channel::ExtendedWebhook(spec) if spec.format != WebhookFormat::Event => {
+            incidents::post_test(node, spec, &event).await
+        }
+        _ => deliver_event(node, channel, &event).await,
+    }
 }
 
-pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord) -> Result<(), HookError> {
-    let cluster =
-        node.identity.borrow().as_ref().map(|identity| identity.cluster_name.to_string()).unwrap_or_default();
+pub(super) fn cluster_name(node: &Node) -> String {
+    node.identity.borrow().as_ref().map(|identity| identity.cluster_name.to_string()).unwrap_or_default()
+}
+
+pub(super) fn report_failure(node: &Node, recipient: &NotifySpec, problem: String) {
+    node.log.raise(events::NotificationFailed { recipient: recipient.name.to_string(), problem });
+}
+
+pub(super) async fn deliver_event(
+    node: &Node,
+    channel: &Channel,
+    event: &EventRecord,
+) -> Result<(), HookError> {
+    let (cluster, secrets) = (cluster_name(node), node.notifier.current_settings(node).secrets);
     let about = event.fields.get("node").and_then(|name| name.as_str()).unwrap_or(event.node.as_str());
     let payload = serde_json::json!({
         "cluster": cluster, "event": event.id, "name": event.name, "level": event.level, "time": event.time.to_string(),
         "group": event.group().unwrap_or_default(), "node": about, "reporter": event.node, "text": event.text,
     });
-    let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-    let (mut job, input) = match channel {
-        Channel::Command(command) => (build_job(command), format!("{payload}\n")),
-        Channel::Mail(to) => (
-            build_job(&[words("/usr/sbin/sendmail -i --"), to.clone()].concat()),
-            format_email(&cluster, to, about, event),
-        ),
-        // The URL is passed on standard input, where other users cannot read it.
-        Channel::Webhook(url) => {
-            let body = payload.to_string().replace('\\', "\\\\").replace('"', "\\\"");
-            let options = format!(
-                "url = \"{url}\"\nheader = \"Content-Type: application/json\"\ndata-raw = \"{body}\"\n"
-            );
-            (
-                build_job(&words(
-                    "/usr/bin/curl --silent --show-error --fail --globoff --output /dev/null --config -",
-                )),
-                options,
-            )
+    match channel {
+        Channel::Command(command) => run_command(command, &payload).await,
+        Channel::Mail(to) => {
+            let (subject, body) = format_email(&cluster, about, event);
+            send_email(to, &subject, &body).await
         }
-    };
+        Channel::Webhook(url) => webhook::post_json(&WebhookSpec::from_url(url), &secrets, &payload).await,
+        Channel::ExtendedWebhook(spec) => webhook::post_json(spec, &secrets, &payload).await,
+    }
+}
+
+async fn run_command(command: &[String], payload: &serde_json::Value) -> Result<(), HookError> {
+    let mut job = build_job(command).with_proxy_variables();
     for (name, value) in payload.as_object().into_iter().flatten() {
         let value = value.as_str().map_or_else(|| value.to_string(), |text| text.replace('\0', ""));
         job = job.env(format!("STEADFAST_{}", name.to_uppercase()), value);
     }
-    job.input = Some(input.into_bytes());
+    job.input = Some(format!("{payload}\n").into_bytes());
     run_to_success(&job, DELIVERY_TIMEOUT).await
 }
 
-/// Formats an email. The headers contain only names, so event text cannot inject a header.
-fn format_email(cluster: &str, to: &[String], about: &str, event: &EventRecord) -> String {
-    let EventRecord { id, name, level, time, node, text, .. } = event;
-    let subject = format!(
-        "[{cluster}] {level}: {name} {}{about}",
-        event.group().map(|group| format!("{group} on ")).unwrap_or_default()
-    );
+/// Sends an email. The subject is reduced to printable ASCII, so that it cannot inject a header.
+pub(super) async fn send_email(to: &[String], subject: &str, body: &str) -> Result<(), HookError> {
     let subject: String = subject.chars().filter(|char| (' '..='~').contains(char)).collect();
+    let email = format!(
+        "To: {}\nSubject: {subject}\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\n\
+         Content-Type: text/plain; charset=utf-8\nContent-Transfer-Encoding: 8bit\n\n{body}",
+        to.join(", ")
+    );
+    let mut job = build_job(&[&["/usr/sbin/sendmail", "-i", "--"].map(str::to_owned)[..], to].concat());
+    job.input = Some(email.into_bytes());
+    run_to_success(&job, DELIVERY_TIMEOUT).await
+}
+
+/// The subject and the body of the email for one event.
+fn format_email(cluster: &str, about: &str, event: &EventRecord) -> (String, String) {
+    let EventRecord { id, name, level, time, node, text, .. } = event;
+    let group = event.group().map(|group| format!("{group} on ")).unwrap_or_default();
     let advice = events::entry(*id)
         .map(|entry| format!("Cause: {}\n\nRemedy: {}\n\n", entry.cause, entry.remedy))
         .unwrap_or_default();
-    format!(
-        "To: {}\nSubject: {subject}\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\n\
-         Content-Type: text/plain; charset=utf-8\nContent-Transfer-Encoding: 8bit\n\n\
-         {text}\n\n{advice}Event {id} at {time}, reported by {node}.\n",
-        to.join(", ")
-    )
+    let body = format!("{text}\n\n{advice}Event {id} at {time}, reported by {node}.\n");
+    (format!("[{cluster}] {level}: {name} {group}{about}"), body)
 }

@@ -1,13 +1,15 @@
-//! Sends this node's events to each matching `[[notify]]` recipient.
+//! Sends this node's events to each matching `[[notify]]` recipient, or passes them to `incidents`.
 //!
 //! Every node logs database changes and node failures. For these events, the oldest member that is up sends
 //! immediately. The others wait long enough to detect that member's failure, and send if they are then the oldest.
 //! An event may therefore be delivered twice, and delivery does not require quorum.
 
-use super::delivery::deliver;
+use super::delivery::{deliver_event, report_failure};
+use super::incidents::Severity;
+use super::{selects_event, selects_group};
 use crate::node::Node;
 use model::HookName;
-use model::desired::{ClusterSpec, NotifySpec};
+use model::desired::NotifySpec;
 use model::stored::EventRecord;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -34,8 +36,6 @@ struct Queue {
 pub(crate) async fn run(node: Arc<Node>) {
     let (mut events, started) = (node.log.subscribe(), node_data::clock::wall());
     let (mut queues, mut held) = (BTreeMap::new(), VecDeque::<(Instant, EventRecord)>::new());
-    // Cached so that notifications are still sent while the database is closed, including the one about that.
-    let mut spec = Arc::<ClusterSpec>::default();
     loop {
         let due = held.front().map(|(due, _)| *due);
         let (event, was_held) = tokio::select! {
@@ -43,6 +43,7 @@ pub(crate) async fn run(node: Arc<Node>) {
                 Ok(event) => (event, false),
                 Err(RecvError::Lagged(count)) => {
                     let problem = format!("{count} events were dropped because they arrived too fast");
+                    let spec = node.notifier.current_settings(&node).spec;
                     spec.notify.iter().for_each(|to| report_failure(&node, to, problem.clone()));
                     continue;
                 }
@@ -53,12 +54,21 @@ pub(crate) async fn run(node: Arc<Node>) {
                 None => continue,
             },
         };
-        spec = node.engine().map_or(spec, |engine| engine.state().spec.clone());
+        let settings = node.notifier.current_settings(&node);
+        let spec = &settings.spec;
         queues.retain(|_, queue: &mut Queue| spec.notify.contains(&queue.spec));
         // A node that is catching up logs old changes, which must not be sent.
-        let is_old = event.revision.is_some() && event.time < started;
-        let recipients: Vec<_> =
-            spec.notify.iter().filter(|to| !is_old && matches_filter(to, &event)).collect();
+        if spec.notify.is_empty() || (event.revision.is_some() && event.time < started) {
+            continue;
+        }
+        if !was_held {
+            node.notifier.submit_event(&settings, &event);
+        }
+        let recipients: Vec<_> = spec
+            .notify
+            .iter()
+            .filter(|to| !settings.receives_incidents(to) && matches_filter(to, &event))
+            .collect();
         let is_shared = event.revision.is_some()
             || [events::NodeDown::ENTRY.id, events::NodeUp::ENTRY.id].contains(&event.id);
         if !is_shared
@@ -72,14 +82,8 @@ pub(crate) async fn run(node: Arc<Node>) {
 }
 
 fn matches_filter(recipient: &NotifySpec, event: &EventRecord) -> bool {
-    let rank =
-        |level: &str| ["information", "warning", "error", "critical"].iter().position(|name| *name == level);
-    let is_chosen = recipient.events.contains(&event.id)
-        || recipient.level.as_ref().is_some_and(|minimum| rank(&event.level) >= rank(minimum));
-    let matches_group = recipient.groups.is_empty()
-        || recipient.groups.iter().any(|group| event.group() == Some(group.as_str()));
-    // Two failing recipients would otherwise notify each other endlessly.
-    is_chosen && matches_group && event.id != events::NotificationFailed::ENTRY.id
+    selects_event(recipient, event.id, Severity::from_level(&event.level))
+        && selects_group(recipient, event.group())
 }
 
 fn enqueue(
@@ -107,7 +111,7 @@ async fn deliver_in_order(node: Arc<Node>, recipient: NotifySpec, mut waiting: m
     while let Some(event) = waiting.recv().await {
         for (attempt, delay_s) in (1..).zip(ATTEMPT_DELAYS_S) {
             sleep(Duration::from_secs(delay_s)).await;
-            match deliver(&node, &recipient.channel, &event).await {
+            match deliver_event(&node, &recipient.channel, &event).await {
                 Ok(()) => break,
                 Err(problem) if attempt == 1 => {
                     report_failure(&node, &recipient, format!("{problem}; retrying"));
@@ -123,8 +127,4 @@ async fn deliver_in_order(node: Arc<Node>, recipient: NotifySpec, mut waiting: m
             }
         }
     }
-}
-
-fn report_failure(node: &Node, recipient: &NotifySpec, problem: String) {
-    node.log.raise(events::NotificationFailed { recipient: recipient.name.to_string(), problem });
 }

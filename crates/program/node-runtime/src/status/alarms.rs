@@ -17,7 +17,7 @@ const LOST_CHANGES_TEXT: &str = "the database on this node lacks changes that th
                     members that have them";
 
 /// All alarms, the most severe first.
-pub(super) fn collect_alarms(
+pub(crate) fn collect_alarms(
     node: &Node,
     state: &ClusterState,
     quorum: &Quorum,

@@ -33,8 +33,19 @@ mail = ["ops@example.org"]
 groups = ["web"]
 "#;
 
-fn read_or_empty(node: Node<'_>, path: &str) -> String {
+pub(super) fn read_or_empty(node: Node<'_>, path: &str) -> String {
     node.within(|| std::fs::read_to_string(path).unwrap_or_default())
+}
+
+pub(super) fn install_script(node: Node<'_>, path: &str, script: &str) {
+    node.within(|| std::fs::create_dir_all(std::path::Path::new(path).parent().unwrap()).unwrap());
+    node.write_file(path, script);
+    node.within(|| std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap());
+}
+
+/// Installs a `sendmail` that appends its arguments and the email to `/run/mails`.
+pub(super) fn install_sendmail(node: Node<'_>) {
+    install_script(node, "/usr/sbin/sendmail", "#!/bin/sh\n{ echo \"$*\"; cat; } >> /run/mails\n");
 }
 
 #[test]
@@ -42,12 +53,7 @@ fn read_or_empty(node: Node<'_>, path: &str) -> String {
 fn failover_is_notified_although_one_recipient_hangs_and_another_fails_once() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    for node in [n1, n2, n3] {
-        node.write_file("/usr/sbin/sendmail", "#!/bin/sh\n{ echo \"$*\"; cat; } >> /run/mails\n");
-        node.within(|| {
-            std::fs::set_permissions("/usr/sbin/sendmail", std::fs::Permissions::from_mode(0o755)).unwrap();
-        });
-    }
+    [n1, n2, n3].into_iter().for_each(install_sendmail);
     n1.apply(&format!("{WEB}{RECIPIENTS}")).ok();
     wait_until_group_on(n2, "web", "n1");
     n1.host().kill().unwrap();

@@ -1,4 +1,5 @@
-//! Test notifications. Any node may have to send a notification, so the test runs on every node.
+//! Test notifications, and the peer requests for incidents. Any node may have to send a notification, so the test runs
+//! on every node.
 
 use crate::http::body::Body;
 use crate::http::caller::{Administrator, Peer};
@@ -10,6 +11,7 @@ use model::desired::Channel;
 use model::stored::Actor;
 use node_runtime::Node;
 use node_runtime::hooks::delivery::deliver_test;
+use node_runtime::hooks::incidents::{self, ExchangeRequest, ExchangeResponse, Message};
 use peer_network::paths;
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,7 +61,9 @@ pub async fn test_notification(
     if !failures.is_empty() {
         let text = format!("the test notification to {name} failed {}", failures.join("; "));
         return Err(Problem::new(ProblemKind::Conflict, text)
-            .next(format!("install or repair the delivery program, then run: steadfast notify test {name}"))
+            .next(format!(
+                "fix the recipient or the delivery program, then run: steadfast notify test {name}"
+            ))
             .into());
     }
     let senders: Vec<_> = results.into_iter().flatten().collect();
@@ -76,5 +80,22 @@ pub(super) async fn test_from_this_node(
 ) -> ApiResult<()> {
     node.catch_up(revision).await;
     let delivered = deliver_test(&node, &find_channel(&node, &name)?, &by).await;
+    Ok(Json(delivered.map_err(|error| Problem::new(ProblemKind::Conflict, error.to_string()))?))
+}
+
+pub(super) async fn exchange_incidents(
+    State(node): State<Arc<Node>>,
+    _: Peer,
+    Body(request): Body<ExchangeRequest>,
+) -> ApiResult<ExchangeResponse> {
+    Ok(Json(incidents::handle_exchange(&node, request)))
+}
+
+pub(super) async fn deliver_for_peer(
+    State(node): State<Arc<Node>>,
+    _: Peer,
+    Body((name, message)): Body<(String, Message)>,
+) -> ApiResult<()> {
+    let delivered = incidents::deliver_message(&node, &find_channel(&node, &name)?, &message).await;
     Ok(Json(delivered.map_err(|error| Problem::new(ProblemKind::Conflict, error.to_string()))?))
 }

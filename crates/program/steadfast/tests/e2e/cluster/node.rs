@@ -104,9 +104,12 @@ impl<'c> Node<'c> {
 
     /// Starts the daemon with these log levels (`STEADFAST_LOG`), and waits until it responds.
     pub(crate) fn start_with_log(self, levels: &str) -> Daemon {
-        self.start_and_wait(
-            self.host.command(PROGRAM).env("STEADFAST_LOG", levels).args(["--config", CONFIG, "run"]),
-        )
+        self.start_with_variable("STEADFAST_LOG", levels)
+    }
+
+    /// Starts the daemon with an environment variable, and waits until it responds.
+    pub(crate) fn start_with_variable(self, name: &str, value: &str) -> Daemon {
+        self.start_and_wait(self.host.command(PROGRAM).env(name, value).args(["--config", CONFIG, "run"]))
     }
 
     /// Starts the daemon without waiting for it to respond.

@@ -54,7 +54,8 @@ pub(super) async fn create_token(visitor: Visitor, Form(request): Form<TokenRequ
 }
 
 pub(super) async fn set_secret(visitor: Visitor, Form(request): Form<SecretRequest>) -> Page {
-    let Json(_) = secrets::set_secret(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
+    let Json(_) =
+        secrets::set_secret(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
     Ok(redirect("/console/access"))
 }
 

@@ -1,0 +1,152 @@
+//! Delivers the messages that are due, with retries. One recipient never delays another.
+
+use super::incident::{Incident, Phase};
+use super::message::Message;
+use super::occurrence::Occurrence;
+use super::{is_pager, webhook_format};
+use crate::hooks::delivery::{DELIVERY_TIMEOUT, cluster_name, report_failure, send_email};
+use crate::hooks::{HookError, webhook};
+use crate::node::Node;
+use model::HookName;
+use model::desired::{Channel, NotifySpec, WebhookFormat, WebhookSpec};
+use model::stored::EventRecord;
+use node_data::clock;
+use peer_network::paths;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+/// The delay after each consecutive failure, in seconds. The last one repeats.
+const RETRY_DELAYS_S: [u64; 4] = [1, 5, 30, 60];
+
+/// The interval at which the alerts in Alertmanager are renewed.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The number of other nodes that are asked to deliver a message that this node could not deliver.
+const RELAYS_MAX: usize = 2;
+
+/// The state of the deliveries to one recipient. Dropping it cancels a delivery in progress.
+#[derive(Default)]
+pub(super) struct Outbound {
+    /// At most one task.
+    running: JoinSet<Result<(), HookError>>,
+    failures: usize,
+    retry_at: Option<Instant>,
+    renewed_at: Option<Instant>,
+}
+
+impl Outbound {
+    /// Collects the result of the previous delivery, and starts the next one.
+    pub(super) fn send_due(&mut self, node: &Arc<Node>, recipient: &NotifySpec) {
+        match self.running.try_join_next() {
+            Some(Ok(Err(error))) => {
+                if self.failures == 0 {
+                    report_failure(node, recipient, format!("{error}; retrying"));
+                }
+                let delay = Duration::from_secs(RETRY_DELAYS_S[self.failures.min(RETRY_DELAYS_S.len() - 1)]);
+                (self.failures, self.retry_at) = (self.failures + 1, Some(Instant::now() + delay));
+            }
+            Some(_) => self.failures = 0,
+            None => {}
+        }
+        if !self.running.is_empty() || self.retry_at.is_some_and(|at| Instant::now() < at) {
+            return;
+        }
+        let mut messages = self.due_messages(node, recipient);
+        // A message that is always rejected must not block the others.
+        let Some(first) = self.failures.checked_rem(messages.len()) else { return };
+        messages.rotate_left(first);
+        self.running.spawn(deliver_all(node.clone(), recipient.clone(), messages));
+    }
+
+    fn due_messages(&mut self, node: &Node, recipient: &NotifySpec) -> Vec<Message> {
+        let renews = webhook_format(&recipient.channel) == Some(WebhookFormat::Alertmanager)
+            && self.renewed_at.is_none_or(|at| at.elapsed() >= RENEWAL_INTERVAL);
+        if renews {
+            self.renewed_at = Some(Instant::now());
+        }
+        let (cluster, now, shared) = (cluster_name(node), clock::wall(), node.notifier.lock_shared());
+        let message = |incident: &Incident| {
+            let phase = incident.due_phase(is_pager(recipient), now).or(renews.then_some(Phase::Repeated))?;
+            Message::new(&cluster, phase, incident, now)
+        };
+        shared
+            .ledgers
+            .get(&recipient.name)
+            .into_iter()
+            .flat_map(|ledger| &ledger.open)
+            .filter_map(message)
+            .collect()
+    }
+}
+
+async fn deliver_all(
+    node: Arc<Node>,
+    recipient: NotifySpec,
+    messages: Vec<Message>,
+) -> Result<(), HookError> {
+    for message in messages {
+        if let Err(error) = deliver_message(&node, &recipient.channel, &message).await {
+            let Some(relay) = relay_message(&node, &recipient.name, &message).await else {
+                return Err(error);
+            };
+            report_failure(&node, &recipient, format!("{error}; node {relay} delivered it instead"));
+        }
+        if let Some(ledger) = node.notifier.lock_shared().ledgers.get_mut(&recipient.name) {
+            ledger.record_delivery(message.phase, &message.incident, clock::wall());
+        }
+    }
+    Ok(())
+}
+
+/// Asks other nodes to deliver a message, because the incident may affect this node's uplink. Returns the one that did.
+async fn relay_message(node: &Node, recipient: &HookName, message: &Message) -> Option<model::NodeName> {
+    let (request, timeout) = ((recipient, message), DELIVERY_TIMEOUT + Duration::from_secs(5));
+    let relays: Vec<_> = node.other_nodes().into_iter().filter(|other| node.is_up(other.id)).collect();
+    for relay in relays.into_iter().take(RELAYS_MAX) {
+        if node.call_json::<()>(relay.id, paths::DELIVER_NOTIFICATION, &request, timeout).await.is_ok() {
+            return Some(relay.name);
+        }
+    }
+    None
+}
+
+/// Makes one attempt to deliver a message from this node.
+///
+/// # Errors
+/// Fails if the delivering program fails, or if the recipient does not accept the message.
+pub async fn deliver_message(node: &Node, channel: &Channel, message: &Message) -> Result<(), HookError> {
+    match channel {
+        Channel::Mail(to) => {
+            let (subject, body) = message.to_email();
+            send_email(to, &subject, &body).await
+        }
+        Channel::ExtendedWebhook(spec) => post_message(node, spec, message).await,
+        Channel::Command(_) | Channel::Webhook(_) => Err(HookError::NoIncidents),
+    }
+}
+
+async fn post_message(node: &Node, spec: &WebhookSpec, message: &Message) -> Result<(), HookError> {
+    let secrets = node.notifier.current_settings(node).secrets;
+    let routing_key = spec.routing_key.as_ref().map(|key| key.resolve(&secrets)).unwrap_or_default();
+    webhook::post_json(spec, &secrets, &message.to_json(spec.format, &routing_key)).await
+}
+
+/// Delivers a test event as an incident of its own. It is resolved immediately in PagerDuty, where it would not expire.
+pub(in crate::hooks) async fn post_test(
+    node: &Node,
+    spec: &WebhookSpec,
+    test: &EventRecord,
+) -> Result<(), HookError> {
+    let (main, time) = (Occurrence::from_event(test), test.time);
+    let mut incident =
+        Incident::new(format!("test-{}-{}", test.node, time.unix_ms()), test.node.as_str(), time);
+    incident.add_event(main.clone(), time);
+    let message = Message { cluster: cluster_name(node), phase: Phase::Opened, incident, main, time };
+    post_message(node, spec, &message).await?;
+    if spec.format == WebhookFormat::Pagerduty {
+        post_message(node, spec, &Message { phase: Phase::Resolved, ..message }).await?;
+    }
+    Ok(())
+}

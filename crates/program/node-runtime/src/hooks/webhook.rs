@@ -1,0 +1,78 @@
+//! Posts JSON to a webhook with `curl`, so that the site's CA certificates and name resolution apply.
+
+use super::delivery::DELIVERY_TIMEOUT;
+use super::{HookError, build_job, run_for_output};
+use model::SecretMask;
+use model::desired::WebhookSpec;
+use model::stored::Secrets;
+
+/// All other options are passed on standard input, where other users cannot read them.
+const CURL_COMMAND: &str =
+    "/usr/bin/curl --silent --show-error --globoff --output /dev/null --write-out %{http_code} --config -";
+
+/// Succeeds only if the response has a 2xx status. A redirect is not followed: it could disclose the headers to
+/// another host, and most redirects turn the request into a GET without a body.
+pub(super) async fn post_json(
+    spec: &WebhookSpec,
+    secrets: &Secrets,
+    body: &serde_json::Value,
+) -> Result<(), HookError> {
+    let mut job = build_job(&CURL_COMMAND.split(' ').map(str::to_owned).collect::<Vec<_>>());
+    if spec.proxy.is_none() {
+        job = job.with_proxy_variables();
+    }
+    job.input = Some(curl_options(spec, secrets, body)?.into_bytes());
+    match run_for_output(&job, DELIVERY_TIMEOUT).await {
+        Ok(output) => match output.trim().lines().next_back().unwrap_or_default() {
+            status if status.len() == 3 && status.starts_with('2') => Ok(()),
+            status => Err(HookError::Status(status.to_owned())),
+        },
+        Err(HookError::Failed { program, termination, timeout, output }) => {
+            // Without a response, curl prints the status 000 next to its error message.
+            let message =
+                output.lines().find_map(|line| line.get(line.find("curl: ")?..)).unwrap_or_default();
+            Err(HookError::Failed {
+                program,
+                termination,
+                timeout,
+                output: SecretMask::new(secrets).apply(message),
+            })
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// The configuration file for curl. The values of secrets are checked here, because they can change at any time.
+fn curl_options(
+    spec: &WebhookSpec,
+    secrets: &Secrets,
+    body: &serde_json::Value,
+) -> Result<String, HookError> {
+    let mut options = Vec::new();
+    for (option, key, url) in [("url", "webhook", Some(&spec.url)), ("proxy", "proxy", spec.proxy.as_ref())] {
+        let Some(url) = url.map(|url| url.resolve(secrets)) else { continue };
+        if !WebhookSpec::is_valid_url(&url) {
+            let expected = "a URL that begins with https:// or http://";
+            return Err(HookError::InvalidSecret { key: key.to_owned(), expected });
+        }
+        options.push((option, url));
+    }
+    for (name, value) in &spec.headers {
+        let value = value.resolve(secrets);
+        if !WebhookSpec::is_valid_header_value(&value) {
+            return Err(HookError::InvalidSecret {
+                key: format!("headers.{name}"),
+                expected: "one line of text",
+            });
+        }
+        options.push(("header", format!("{name}: {value}")));
+    }
+    if !spec.headers.keys().any(|name| name.eq_ignore_ascii_case("content-type")) {
+        options.push(("header", "Content-Type: application/json".to_owned()));
+    }
+    options.push(("data-raw", body.to_string()));
+    let quote = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"");
+    let lines: Vec<_> =
+        options.iter().map(|(option, value)| format!("{option} = \"{}\"\n", quote(value))).collect();
+    Ok(lines.concat())
+}
