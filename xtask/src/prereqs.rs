@@ -25,7 +25,7 @@ enum Marker {
 
 /// Debian and Ubuntu have all these packages in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Marker); 47] = [
+const PACKAGES: [(&str, Marker); 49] = [
     ("aide", Marker::Program("aide")),
     ("ansible-core", Marker::Program("ansible-playbook")),
     ("apache2-bin", Marker::Program("apache2")),

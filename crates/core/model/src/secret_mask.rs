@@ -41,6 +41,12 @@ impl SecretMask {
         mask
     }
 
+    /// Whether there is no value to mask.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.by_prefix.is_empty()
+    }
+
     fn add_pattern(&mut self, pattern: &str) {
         let Some(prefix) = pattern.as_bytes().first_chunk() else { return };
         let patterns = self.by_prefix.entry(*prefix).or_default();
@@ -53,7 +59,7 @@ impl SecretMask {
     /// before truncating the text. Other encodings, such as base64, are not recognized.
     #[must_use]
     pub fn apply(&self, text: &str) -> String {
-        if self.by_prefix.is_empty() {
+        if self.is_empty() {
             return text.to_owned();
         }
         let (mut masked, mut hidden_until) = (String::with_capacity(text.len()), 0);

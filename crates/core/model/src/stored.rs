@@ -37,6 +37,7 @@ mod heartbeat;
 mod identity;
 mod join;
 mod lease;
+mod outcome;
 mod rejection;
 mod replication;
 mod rollout;
@@ -48,7 +49,7 @@ mod vote_place;
 
 pub use backup::{Backup, RestoreRecord};
 pub use bundle::{Bundle, BundledArchive, BundledFile, SignedBundle};
-pub use command::{Actor, Command, GroupChange, NewNode, NewOwner, Outcome, Proposal};
+pub use command::{Actor, Command, GroupChange, NewNode, NewOwner, Proposal};
 pub use component::{
     Baseline, BaselineOrigin, BaselineSignature, Component, Content, FindingRecord, Floor, KnownContent,
     NodeInventory, NodeSubject, OrderRule, PackageScheme, PackageVersion, ReadinessDegree, ReadinessRecord,
@@ -68,6 +69,7 @@ pub use join::{
     Hello, HelloAnswer, JoinAnswer, JoinRequest, JoinToken, TOKEN_PREFIX, TokenError, WitnessBriefing,
 };
 pub use lease::{LeaseGrant, LeaseRequest};
+pub use outcome::Outcome;
 pub use rejection::Rejection;
 pub use replication::{
     DataIdentity, Lineage, LogPosition, ReplicaChange, ReplicaRecord, ReplicaRequest, ReplicationReport,

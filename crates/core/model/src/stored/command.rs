@@ -1,7 +1,7 @@
 //! Writes to the cluster database: the commands that are proposed, replicated and applied.
 
 use super::{
-    ClusterRecord, CredentialKind, NodeIntent, NodeMeans, ProtocolRange, ReadinessRecord, Rejection, Role,
+    ClusterRecord, CredentialKind, NodeIntent, NodeMeans, ProtocolRange, ReadinessRecord, Role,
     RolloutChange, RolloutControl, RolloutPurpose, SignedBaseline, SoftwareVersion, TypeProblem, VotePlace,
 };
 use crate::desired::{ClusterSpec, Profile};
@@ -578,32 +578,4 @@ pub struct NewNode {
     pub protocol: ProtocolRange,
     /// The software version.
     pub software: SoftwareVersion,
-}
-
-/// The outcome of a proposal.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Outcome {
-    /// The change was applied.
-    Done {
-        /// The revision that the change created.
-        revision: Revision,
-        /// The id of the node that the change added, if any.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        node: Option<NodeId>,
-    },
-    /// The change was rejected, and nothing changed.
-    Refused(Rejection),
-    /// The log entry was internal to Raft and contained no command.
-    Nothing,
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Done { revision, .. } => write!(f, "done at revision {revision}"),
-            Self::Refused(why) => write!(f, "refused: {why}"),
-            Self::Nothing => f.write_str("nothing"),
-        }
-    }
 }

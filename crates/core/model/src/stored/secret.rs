@@ -1,7 +1,6 @@
 //! Secrets that administrators set by command, and that the cluster configuration refers to. Since protocol 3.
 
-use super::ClusterState;
-use crate::{Secret, SecretMask, SecretName, Timestamp};
+use crate::{Secret, SecretName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -26,12 +25,4 @@ pub struct SecretRecord {
     pub changed: Timestamp,
     /// The actor that made the last change.
     pub by: String,
-}
-
-impl ClusterState {
-    /// Replaces the values of all secrets in `text` with `(secret)`. For many texts, build one [`SecretMask`].
-    #[must_use]
-    pub fn mask_secrets(&self, text: &str) -> String {
-        SecretMask::new(&self.secrets).apply(text)
-    }
 }

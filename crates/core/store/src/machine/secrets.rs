@@ -77,7 +77,7 @@ mod tests {
             ["first", "first", "second"].map(|value| set(&mut state, "pw", Some(value)).unwrap()),
             [true, false, true]
         );
-        assert_eq!(state.mask_secrets("first second"), "(secret) (secret)");
+        assert_eq!(model::SecretMask::new(&state.secrets).apply("first second"), "(secret) (secret)");
         assert_eq!(require_all(&state, &spec), Ok(()));
         state.spec = Arc::new(spec);
         assert!(set(&mut state, "pw", None).unwrap_err().contains("used by resource db/r"));

@@ -1,9 +1,10 @@
 //! Replaces the secrets that the cluster knows in the output of resources and in support reports.
 //!
-//! A parameter is not declared to be secret, so this module infers it from the name. It cannot know the secrets in a
-//! service's own files or data.
+//! These are the values given to `steadfast secret set`, and literal values of the configuration whose names suggest a
+//! secret. This module cannot know the secrets in a service's own files or data.
 
-use model::desired::{Channel, Value};
+use model::SecretMask;
+use model::desired::{Channel, TextOrSecret, Value, WebhookSpec};
 use model::stored::ClusterState;
 use std::collections::BTreeSet;
 
@@ -24,6 +25,8 @@ const LOCATION_WORDS: [&str; 3] = ["file", "path", "dir"];
 pub(crate) struct Masker {
     /// Longest first, so that a secret that contains another is replaced as a whole.
     secrets: Vec<String>,
+    /// The values given to `steadfast secret set`.
+    stored: SecretMask,
 }
 
 impl Masker {
@@ -32,7 +35,8 @@ impl Masker {
         let resources = state.spec.groups.iter().flat_map(|group| &group.resources);
         for (name, value) in resources.flat_map(|resource| &resource.parameters) {
             match value {
-                Value::Flag(_) => {}
+                Value::Flag(_) | Value::Secret(_) => {}
+                Value::ListWithSecrets(items) => values.extend(secrets_in_arguments(&literals(items))),
                 Value::List(items) if is_secret_name(name) => values.extend(items.iter().cloned()),
                 _ if is_secret_name(name) => values.push(resource_api::instance::as_text(value)),
                 Value::List(items) => values.extend(secrets_in_arguments(items)),
@@ -43,12 +47,13 @@ impl Masker {
         for recipient in &state.spec.notify {
             match &recipient.channel {
                 Channel::Webhook(url) => values.push(url.clone()),
+                Channel::ExtendedWebhook(webhook) => values.extend(secrets_in_webhook(webhook)),
                 Channel::Command(arguments) => values.extend(secrets_in_arguments(arguments)),
                 Channel::Mail(_) => {}
             }
         }
         values.extend(state.spec.checks.iter().flat_map(|check| secrets_in_arguments(&check.command)));
-        Self::from_values(&values)
+        Self { stored: SecretMask::new(&state.secrets), ..Self::from_values(&values) }
     }
 
     fn from_values(values: &[String]) -> Self {
@@ -57,7 +62,7 @@ impl Masker {
         let distinct: BTreeSet<&str> = lines.filter(|line| line.len() >= SECRET_BYTES_MIN).collect();
         let mut secrets: Vec<String> = distinct.into_iter().map(str::to_owned).collect();
         secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        Self { secrets }
+        Self { secrets, stored: SecretMask::default() }
     }
 
     /// Replaces every secret in `text`. All resource output in logs and reports passes through this function.
@@ -66,6 +71,7 @@ impl Masker {
             true => text.replace(secret.as_str(), MASK),
             false => text,
         };
+        let text = if self.stored.is_empty() { text } else { self.stored.apply(&text) };
         self.secrets.iter().fold(text, replace)
     }
 
@@ -78,6 +84,20 @@ impl Masker {
             _ => {}
         }
     }
+}
+
+fn literals<'a>(items: impl IntoIterator<Item = &'a TextOrSecret>) -> Vec<String> {
+    let literal = |item: &TextOrSecret| match item {
+        TextOrSecret::Text(text) => Some(text.clone()),
+        TextOrSecret::Secret(_) => None,
+    };
+    items.into_iter().filter_map(literal).collect()
+}
+
+fn secrets_in_webhook(webhook: &WebhookSpec) -> Vec<String> {
+    let is_credential = |name: &str| is_secret_name(name) || name.eq_ignore_ascii_case("authorization");
+    let headers = webhook.headers.iter().filter(|(name, _)| is_credential(name)).map(|(_, value)| value);
+    literals(headers.chain([&webhook.url]).chain(&webhook.routing_key).chain(&webhook.proxy))
 }
 
 fn is_secret_name(name: &str) -> bool {
