@@ -37,9 +37,11 @@ mod heartbeat;
 mod identity;
 mod join;
 mod lease;
+mod outcome;
 mod rejection;
 mod replication;
 mod rollout;
+mod secret;
 mod state;
 mod storage;
 mod version;
@@ -47,7 +49,7 @@ mod vote_place;
 
 pub use backup::{Backup, RestoreRecord};
 pub use bundle::{Bundle, BundledArchive, BundledFile, SignedBundle};
-pub use command::{Actor, Command, GroupChange, NewNode, NewOwner, Outcome, Proposal};
+pub use command::{Actor, Command, GroupChange, NewNode, NewOwner, Proposal};
 pub use component::{
     Baseline, BaselineOrigin, BaselineSignature, Component, Content, FindingRecord, Floor, KnownContent,
     NodeInventory, NodeSubject, OrderRule, PackageScheme, PackageVersion, ReadinessDegree, ReadinessRecord,
@@ -67,6 +69,7 @@ pub use join::{
     Hello, HelloAnswer, JoinAnswer, JoinRequest, JoinToken, TOKEN_PREFIX, TokenError, WitnessBriefing,
 };
 pub use lease::{LeaseGrant, LeaseRequest};
+pub use outcome::Outcome;
 pub use rejection::Rejection;
 pub use replication::{
     DataIdentity, Lineage, LogPosition, ReplicaChange, ReplicaRecord, ReplicaRequest, ReplicationReport,
@@ -76,6 +79,7 @@ pub use rollout::{
     BundledPackage, FileBefore, RolloutChange, RolloutControl, RolloutFailure, RolloutJournal,
     RolloutPurpose, RolloutRecord, RolloutStage, RolloutState, RolloutTurn,
 };
+pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, SecretRecord, Secrets};
 pub use state::{
     ClusterRecord, ClusterState, CredentialKind, CredentialRecord, EvictedRecord, NodeRecord, Role,
     TokenRecord, TypeProblem,

@@ -1,7 +1,7 @@
 //! Writes to the cluster database: the commands that are proposed, replicated and applied.
 
 use super::{
-    ClusterRecord, CredentialKind, NodeIntent, NodeMeans, ProtocolRange, ReadinessRecord, Rejection, Role,
+    ClusterRecord, CredentialKind, NodeIntent, NodeMeans, ProtocolRange, ReadinessRecord, Role,
     RolloutChange, RolloutControl, RolloutPurpose, SignedBaseline, SoftwareVersion, TypeProblem, VotePlace,
 };
 use crate::desired::{ClusterSpec, Profile};
@@ -386,6 +386,13 @@ pub enum Command {
         /// The credential name.
         name: CredentialName,
     },
+    /// Sets or removes a secret. Since protocol 3.
+    SetSecret {
+        /// The secret name.
+        name: crate::SecretName,
+        /// The value; `None` removes the secret.
+        value: Option<Secret>,
+    },
     /// Installs the baseline against which nodes are compared. The proposer must check that it has enough valid
     /// signatures, and every node verifies them again before using it.
     InstallBaseline {
@@ -466,6 +473,8 @@ impl Command {
             | Self::BeginRestartGrace { .. }
             | Self::EndRestartGrace { .. } => 3,
             Self::SetStopped { .. } => 3,
+            Self::SetSecret { .. } => 3,
+            Self::IfUnchanged { command, .. } if command.since_version() > 2 => command.since_version(),
             Self::ReportMeans { means, .. } if !means.socket_units.is_empty() => 3,
             Self::OwnAll { .. }
             | Self::IfUnchanged { .. }
@@ -529,6 +538,7 @@ impl Command {
             }
             Self::CreateCredential { .. } => "create a credential",
             Self::RevokeCredential { .. } => "revoke a credential",
+            Self::SetSecret { .. } => "set or remove a secret",
             Self::InstallBaseline { .. } => "install a baseline",
             Self::AddSigner { .. } | Self::RemoveSigner { .. } => "change the baseline signers",
             Self::ReportReadiness { .. } => "report readiness",
@@ -568,32 +578,4 @@ pub struct NewNode {
     pub protocol: ProtocolRange,
     /// The software version.
     pub software: SoftwareVersion,
-}
-
-/// The outcome of a proposal.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Outcome {
-    /// The change was applied.
-    Done {
-        /// The revision that the change created.
-        revision: Revision,
-        /// The id of the node that the change added, if any.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        node: Option<NodeId>,
-    },
-    /// The change was rejected, and nothing changed.
-    Refused(Rejection),
-    /// The log entry was internal to Raft and contained no command.
-    Nothing,
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Done { revision, .. } => write!(f, "done at revision {revision}"),
-            Self::Refused(why) => write!(f, "refused: {why}"),
-            Self::Nothing => f.write_str("nothing"),
-        }
-    }
 }

@@ -29,6 +29,7 @@ pub mod report;
 pub mod resources;
 pub mod restarts;
 pub mod rollouts;
+pub mod secrets;
 pub mod sessions;
 pub mod status;
 pub mod third_vote;
@@ -142,6 +143,8 @@ fn operations_routes() -> Router<Arc<Node>> {
         .route(paths::RESTORE, post(recovery::restore_backup))
         .route(paths::DISCOVER, post(recovery::discover_members))
         .route(paths::ATTRIBUTES, get(attributes::list_attributes).post(attributes::set_attribute))
+        .route(paths::SECRETS, get(secrets::list_secrets).post(secrets::set_secret))
+        .route("/v1/secrets/{name}", delete(secrets::remove_secret))
         .route("/v1/notify/{name}/test", post(notifications::test_notification))
 }
 
@@ -183,6 +186,8 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::SHUTDOWN, post(cluster_stop::shutdown_status))
         .route(peer_paths::PREPARE_FENCE, post(fencing::prepare_this_node))
         .route(peer_paths::TEST_NOTIFICATION, post(notifications::test_from_this_node))
+        .route(peer_paths::INCIDENTS, post(notifications::exchange_incidents))
+        .route(peer_paths::DELIVER_NOTIFICATION, post(notifications::deliver_for_peer))
         .route(peer_paths::HELLO, post(peers::handle_hello))
         .route(peer_paths::MEMBERS, post(peers::list_members))
         .route(peer_paths::WITNESS, post(peers::witness_briefing))
