@@ -28,17 +28,24 @@ impl SecretMask {
     pub fn new(secrets: &Secrets) -> Self {
         let mut mask = Self::default();
         for value in secrets.values().flat_map(|record| record.previous.iter().chain([&record.value])) {
-            let value = value.expose_secret();
-            // Logs are processed line by line, and HTTP errors often name only the path of a URL.
-            let path = value.split_once("://").and_then(|(_, rest)| rest.get(rest.find('/')?..));
-            let parts = value.lines().map(str::trim).chain(path).filter(|part| part.len() >= PART_BYTES_MIN);
-            for part in parts.chain([value]) {
-                mask.add_pattern(part);
-                let json = serde_json::Value::from(part).to_string();
-                mask.add_pattern(&json[1..json.len() - 1]);
-            }
+            mask.add_value(value.expose_secret());
         }
         mask
+    }
+
+    /// Adds a value to the mask. A value shorter than [`SECRET_BYTES_MIN`] is ignored.
+    pub fn add_value(&mut self, value: &str) {
+        if value.len() < SECRET_BYTES_MIN {
+            return;
+        }
+        // Logs are processed line by line, and HTTP errors often name only the path of a URL.
+        let path = value.split_once("://").and_then(|(_, rest)| rest.get(rest.find('/')?..));
+        let parts = value.lines().map(str::trim).chain(path).filter(|part| part.len() >= PART_BYTES_MIN);
+        for part in parts.chain([value]) {
+            self.add_pattern(part);
+            let json = serde_json::Value::from(part).to_string();
+            self.add_pattern(&json[1..json.len() - 1]);
+        }
     }
 
     /// Whether there is no value to mask.

@@ -6,13 +6,6 @@
 use model::SecretMask;
 use model::desired::{Channel, TextOrSecret, Value, WebhookSpec};
 use model::stored::ClusterState;
-use std::collections::BTreeSet;
-
-/// The text that replaces a secret, as in `model::Secret`.
-const MASK: &str = "(secret)";
-
-/// Shorter values are not masked, because they would match unrelated text.
-const SECRET_BYTES_MIN: usize = 4;
 
 /// A parameter, variable or option holds a secret if its name contains one of these words.
 const SECRET_WORDS: [&str; 5] = ["pass", "pwd", "secret", "token", "key"];
@@ -22,12 +15,7 @@ const LOCATION_WORDS: [&str; 3] = ["file", "path", "dir"];
 
 /// The secret values of a cluster.
 #[derive(Debug)]
-pub(crate) struct Masker {
-    /// Longest first, so that a secret that contains another is replaced as a whole.
-    secrets: Vec<String>,
-    /// The values given to `steadfast secret set`.
-    stored: SecretMask,
-}
+pub(crate) struct Masker(SecretMask);
 
 impl Masker {
     pub(crate) fn for_state(state: &ClusterState) -> Self {
@@ -53,26 +41,16 @@ impl Masker {
             }
         }
         values.extend(state.spec.checks.iter().flat_map(|check| secrets_in_arguments(&check.command)));
-        Self { stored: SecretMask::new(&state.secrets), ..Self::from_values(&values) }
-    }
-
-    fn from_values(values: &[String]) -> Self {
-        // Logs are masked line by line, so each line of a value is a secret of its own.
-        let lines = values.iter().flat_map(|value| value.lines()).map(str::trim);
-        let distinct: BTreeSet<&str> = lines.filter(|line| line.len() >= SECRET_BYTES_MIN).collect();
-        let mut secrets: Vec<String> = distinct.into_iter().map(str::to_owned).collect();
-        secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        Self { secrets, stored: SecretMask::default() }
+        let mut mask = SecretMask::new(&state.secrets);
+        for value in &values {
+            mask.add_value(value);
+        }
+        Self(mask)
     }
 
     /// Replaces every secret in `text`. All resource output in logs and reports passes through this function.
     pub(crate) fn mask_secrets(&self, text: String) -> String {
-        let replace = |text: String, secret: &String| match text.contains(secret.as_str()) {
-            true => text.replace(secret.as_str(), MASK),
-            false => text,
-        };
-        let text = if self.stored.is_empty() { text } else { self.stored.apply(&text) };
-        self.secrets.iter().fold(text, replace)
+        if self.0.is_empty() { text } else { self.0.apply(&text) }
     }
 
     /// Masks every string in a JSON document.
@@ -86,12 +64,13 @@ impl Masker {
     }
 }
 
+/// A reference becomes an empty string, so that an option is not paired with the argument after its value.
 fn literals<'a>(items: impl IntoIterator<Item = &'a TextOrSecret>) -> Vec<String> {
     let literal = |item: &TextOrSecret| match item {
-        TextOrSecret::Text(text) => Some(text.clone()),
-        TextOrSecret::Secret(_) => None,
+        TextOrSecret::Text(text) => text.clone(),
+        TextOrSecret::Secret(_) => String::new(),
     };
-    items.into_iter().filter_map(literal).collect()
+    items.into_iter().map(literal).collect()
 }
 
 fn secrets_in_webhook(webhook: &WebhookSpec) -> Vec<String> {
@@ -150,13 +129,13 @@ mod tests {
     #[test]
     fn secrets_are_recognized_by_name_and_in_urls() {
         let masker = masker_for(&json!({
-            "replication_passwd": "s-one", "pin_token": 123_456, "ssh_key": "s-two\ns-three",
+            "replication_passwd": "s-one", "pin_token": 123_456, "ssh_key": "s-two-line\ns-three-line",
             "environment": ["API_KEY=s-four and more", "LEVEL=debug"],
             "command": ["/bin/app", "--password", "s-five", "--token=s-one-longer", "--key-file", "/etc/k"],
             "dsn": "host=db password='s-six'", "url": "https://user:s-seven@db/x?secret=s-eight&user=alice",
             "password_file": "/etc/p", "pass": "abc", "use_password": true,
         }));
-        let secrets = "s-one|123456|s-two|s-three|s-four and more|s-five|s-one-longer|s-six|s-seven|s-eight|\
+        let secrets = "s-one|123456|s-two-line|s-three-line|s-four and more|s-five|s-one-longer|s-six|s-seven|s-eight|\
                        https://chat.example/T0";
         for secret in secrets.split('|') {
             assert_eq!(masker.mask_secrets(format!("<{secret}>")), "<(secret)>");

@@ -25,7 +25,7 @@ esac
 const PROGRAM: &str = r#"printf 'started on %s \033[2J<b>\n' "$(hostname)"
 : > /run/say
 tail -f -s 0.05 /run/say | while read -r line; do
-    if [ "$line" = crash ]; then seq 2000; echo "FATAL: hunter2-agent was rejected"; kill $$; fi
+    if [ "$line" = crash ]; then seq 2000; echo "FATAL: $DB was rejected"; kill $$; fi
     echo "$line"
 done
 "#;
@@ -48,6 +48,7 @@ parameters = { password = "hunter2-agent" }
 name = "app"
 type = "process"
 command = ["/bin/sh", "/steadfast/app", "hunter2-argument"]
+environment = [{ secret = "db", prefix = "DB=" }]
 "#;
 
 #[track_caller]
@@ -116,6 +117,7 @@ fn logs_and_report_come_from_all_nodes_without_secrets_and_without_quorum() {
         run_shell(node, "chmod +x /usr/lib/ocf/resource.d/e2e/Talker");
     }
     cluster.form(1..=3);
+    n1.run_with("secret set db", "hunter2-stored").ok();
     n1.apply(FILE).ok();
     wait_online_on(n1, n2);
     let follower = Follower::start(n1, "web/app");
@@ -133,7 +135,7 @@ fn logs_and_report_come_from_all_nodes_without_secrets_and_without_quorum() {
     assert_eq!(follower.next_line(), "n2 web/app: FATAL: (secret) was rejected");
     assert!(follower.next_line().starts_with("n2 web/app: started on n2"));
     let failure = n2.wait_for_event(events::ResourceFailed::ENTRY).text;
-    assert!(failure.contains("2000\\nFATAL: "), "{failure}");
+    assert!(failure.contains("2000\\nFATAL: (secret) was rejected"), "{failure}");
     n1.ok("group move web --to n3");
     assert!(follower.next_line().starts_with("n3 web/app: started on n3"));
     assert_eq!(n2.ok("logs web/app -n 1").lines().map(|line| &line[..2]).collect::<Vec<_>>(), ["n2", "n3"]);
@@ -141,7 +143,7 @@ fn logs_and_report_come_from_all_nodes_without_secrets_and_without_quorum() {
     let (token, credential, identity) = (n1.token(""), n1.ok("credential create ops"), n1.identity());
     let (result, files, contents) = create_report(n1, "all.tar.gz", "");
     assert_eq!(result["missing"], serde_json::json!([]));
-    for file in ["README.txt", "doctor.json", "n1/system.json", "n2/logs/web+app.log", "n3/events.json"] {
+    for file in ["README.txt", "history.json", "n1/system.json", "n2/logs/web+app.log", "n3/events.json"] {
         assert!(files.contains(file), "{file} is not in\n{files}");
     }
     assert!(contents.contains("FATAL: (secret) was rejected") && !contents.contains('\u{1b}'));

@@ -8,13 +8,13 @@ mod archive;
 mod node_report;
 
 use super::logs::{call_for_large_json, describe_call_error, large_json};
-use super::{assessment, components, plan};
+use super::{assessment, components, history, plan};
 use crate::http::body::{Body, Query};
 use crate::http::caller::{Administrator, AnyIncarnation, Viewer};
 use crate::http::compute;
 use crate::http::problem::{ApiError, ApiResult};
 use crate::logs::masking::Masker;
-use api::{ComponentsQuery, EventQuery, PlansQuery, Problem, ReportQuery};
+use api::{ComponentsQuery, EventQuery, HistoryQuery, PlansQuery, Problem, ReportQuery};
 use archive::Archive;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -53,12 +53,13 @@ pub async fn create_report(
         Ok(Json(inputs))
     };
     let all_components = Query(ComponentsQuery::default());
-    let (nodes, inputs, plans, doctor, components) = tokio::join!(
+    let (nodes, inputs, plans, doctor, components, outages) = tokio::join!(
         collect_node_reports(&node, &manager, query),
         retrieve_part(inputs),
         retrieve_part(plan::list(state(), viewer(), Query(PlansQuery::default()))),
         retrieve_part(assessment::diagnose(state(), Extension(manager.clone()), viewer())),
         retrieve_part(components::list(state(), Extension(manager.clone()), viewer(), all_components)),
+        retrieve_part(history::outage_history(state(), viewer(), Query(HistoryQuery::default()))),
     );
     let (now, cluster_state, author) = (clock::wall(), node.state(), node.name().clone());
     let name = api::report_name(now);
@@ -69,6 +70,7 @@ pub async fn create_report(
         archive.add_part("plans.json", plans)?;
         archive.add_part("doctor.json", doctor)?;
         archive.add_part("components.json", components)?;
+        archive.add_part("history.json", outages)?;
         for (name, report) in nodes {
             report.add_to(&mut archive, &format!("nodes/{name}"))?;
         }

@@ -13,6 +13,7 @@ use std::io;
 const CONTENTS: &str = "\
 plan-inputs.json         The configuration without parameters and hooks, and the planner's view of the cluster.
 plans.json               The latest plans.
+history.json             The latest outages and the availability of each group.
 doctor.json              The known problems that match the cluster.
 components.json          The files that resources depend on, and their differences from the baseline.
 nodes/NODE/status.json   The cluster status according to this node.
