@@ -7,7 +7,7 @@ mod builtin;
 mod kind;
 
 pub use kind::Kind;
-pub(crate) use kind::{ValueError, format_list};
+pub(crate) use kind::{ValueError, format_list, is_variable};
 
 use model::TypeName;
 use model::desired::Exclusive;

@@ -117,12 +117,8 @@ fn tokens_section(frame: &Frame, tokens: &[TokenInfo]) -> Markup {
 
 fn secrets_section(frame: &Frame, secrets: &[SecretInfo]) -> Markup {
     let row = |secret: &SecretInfo| {
-        let mut row = text_cells([
-            &secret.name,
-            &secret.used_by.join(", "),
-            &date_and_time(&secret.changed),
-            &secret.by,
-        ]);
+        let mut row = text_cells([&secret.name, &secret.used_by.join(", ")]);
+        row.extend([date_and_time(&secret.changed), html! { (secret.by) }]);
         row.push(html! { @if frame.has_quorum && secret.used_by.is_empty() {
             form method="post" action={ "/console/access/secret/" (secret.name) "/remove" } {
                 button type="submit" { "Remove" }
