@@ -1,7 +1,7 @@
 //! Failovers, switchovers and the in-sync set.
 
 use super::{DATA_DIR, Shop, configuration, kept_dirs, power_off, power_on, run_script};
-use crate::e2e::cluster::eventually;
+use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::components::shelf::not_ready;
 
 /// A switchover, then the loss of the new primary. Each former primary must rejoin by itself.
@@ -52,9 +52,8 @@ fn oldest_and_newest_postgresql_fail_over_and_rewind() {
     }
 }
 
-/// The primary is lost with WAL that its replica has not received.
-fn assert_diverged_primary_is_rewound(shop: &Shop) {
-    let (primary, replica) = shop.wait_until_protected();
+/// Powers the primary off with WAL that its replica has not received.
+fn lose_primary_with_unreplicated_wal(shop: &Shop, primary: Node<'_>) {
     let diverge = "SET synchronous_commit = local; CREATE TABLE diverged ()";
     let sender = shop.query("SELECT pid FROM pg_stat_replication").unwrap();
     // With the daemon's monitor stopped too, the replica stays in the set however slow this machine is.
@@ -62,7 +61,11 @@ fn assert_diverged_primary_is_rewound(shop: &Shop) {
     shop.query_node(primary, diverge).unwrap();
     power_off(primary);
     shop.assert_no_row_is_lost();
+}
 
+fn assert_diverged_primary_is_rewound(shop: &Shop) {
+    let (primary, replica) = shop.wait_until_protected();
+    lose_primary_with_unreplicated_wal(shop, primary);
     let before = kept_dirs(replica);
     power_on(primary);
     assert_eq!(shop.wait_until_protected().0.name(), replica.name());
@@ -86,6 +89,24 @@ fn diverged_primary_is_rewound_and_a_crashed_server_restarts() {
         eventually("a new server", || ![before.as_str(), ""].contains(&pid().as_str()));
     }
     shop.wait_until_protected();
+}
+
+/// A rewind from a busy primary lacks the latest WAL, so the server is not consistent until it streams.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn rewound_replica_rejoins_after_a_power_cut_during_its_first_start() {
+    let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
+    let (primary, replica) = shop.wait_until_protected();
+    lose_primary_with_unreplicated_wal(&shop, primary);
+    shop.write_during(|| {
+        power_on(primary);
+        let label = format!("cat {DATA_DIR}/backup_label.old || true");
+        eventually("the first start after the rewind", || run_script(primary, &label).contains("pg_rewind"));
+        power_off(primary);
+    });
+    power_on(primary);
+    assert_eq!(shop.wait_until_protected().0.name(), replica.name());
+    assert!(!kept_dirs(primary).contains("replaced"), "the former primary was cloned again");
 }
 
 #[test]

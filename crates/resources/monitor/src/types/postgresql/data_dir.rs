@@ -18,6 +18,10 @@ pub(super) const PROTECTED_SETTINGS: [&str; 5] = [
     "recovery_min_apply_delay",
 ];
 
+/// A file in the data directory from the end of a rewind until the server is consistent. Until then the server may need
+/// WAL from the primary, and unlike after a base backup, the control file does not say so.
+const REWOUND_MARKER: &str = "steadfast.rewound";
+
 /// The contents of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Contents {
@@ -87,6 +91,25 @@ pub(super) fn mark_rewinding(dir: &Path, is_rewinding: bool) -> io::Result<()> {
     let marker = rewind_marker(dir);
     if is_rewinding { File::create(&marker).map(drop) } else { ignore_missing(fs::remove_file(&marker)) }?;
     sync_parent(&marker)
+}
+
+/// Records that a rewind has succeeded.
+pub(super) fn finish_rewind(dir: &Path) -> io::Result<()> {
+    mark_standby(dir)?;
+    let marker = dir.join(REWOUND_MARKER);
+    File::create(&marker).and_then(|_| sync_parent(&marker))?;
+    mark_rewinding(dir, false)
+}
+
+/// Whether the data was rewound, and its server has not become consistent since.
+pub(super) fn is_rewound(dir: &Path) -> io::Result<bool> {
+    dir.join(REWOUND_MARKER).try_exists()
+}
+
+/// Records that the server is consistent. This must be durable before it can be promoted.
+pub(super) fn mark_consistent(dir: &Path) -> io::Result<()> {
+    let marker = dir.join(REWOUND_MARKER);
+    if is_rewound(dir)? { fs::remove_file(&marker).and_then(|()| sync_parent(&marker)) } else { Ok(()) }
 }
 
 /// An unused sibling such as `NAME.replaced-2`.

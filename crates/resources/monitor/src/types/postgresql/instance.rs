@@ -189,8 +189,10 @@ impl Supervised {
         Ok(())
     }
 
-    pub(super) fn mark_ready(&mut self) {
+    pub(super) async fn mark_ready(&mut self) -> Attempt<()> {
+        self.host.with_data_dir(data_dir::mark_consistent).await?;
         (self.phase, self.start_error, self.retry) = (Phase::Ready, None, None);
+        Ok(())
     }
 
     async fn step_running(&mut self, view: &ReplicationView, is_primary: bool) -> Attempt<ReplicationReport> {
@@ -207,7 +209,7 @@ impl Supervised {
             if self.identity.is_none() {
                 self.read_control_data().await?;
             }
-            self.mark_ready();
+            self.mark_ready().await?;
         }
         let report = match (is_primary, is_standby) {
             (true, _) => self.step_primary(view).await?,

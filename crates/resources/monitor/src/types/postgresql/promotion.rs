@@ -84,7 +84,7 @@ impl Supervised {
             }
             if self.try_query("SELECT 1").await.is_ok() {
                 self.read_control_data().await?;
-                self.mark_ready();
+                self.mark_ready().await?;
                 return Ok(());
             }
             sleep(START_POLL_INTERVAL).await;

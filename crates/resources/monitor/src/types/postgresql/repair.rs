@@ -166,11 +166,7 @@ impl Supervised {
         }
         self.host.with_data_dir(|dir| data_dir::mark_rewinding(dir, true)).await?;
         self.run_copy(view, job, ReplicationState::Rewinding).await?;
-        self.host
-            .with_data_dir(|dir| {
-                data_dir::mark_standby(dir).and_then(|()| data_dir::mark_rewinding(dir, false))
-            })
-            .await?;
+        self.host.with_data_dir(data_dir::finish_rewind).await?;
         self.expect_transition();
         Ok(Some(self.create_report(ReplicationState::Recovering)))
     }

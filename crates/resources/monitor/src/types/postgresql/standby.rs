@@ -123,7 +123,7 @@ impl Supervised {
         Ok(self.create_report(ReplicationState::Recovering))
     }
 
-    /// The server does not accept connections yet. A base backup may need WAL from the primary to become consistent.
+    /// The server does not accept connections yet. A clone or rewound data may need WAL from the primary first.
     pub(super) async fn step_recovering(
         &mut self,
         view: &ReplicationView,
@@ -139,14 +139,15 @@ impl Supervised {
             self.standby.disconnected_since = None;
             let control = ControlData::read(&self.host).await?;
             let is_prefix = choose_repair(&view.record, view.me, control.reached) == Repair::NotNeeded;
+            let needs_wal = control.is_backup || self.host.with_data_dir(data_dir::is_rewound).await?;
             if self.standby.following.is_some()
                 && self.program.log_tail().contains("has already been removed")
             {
                 return self.set_data_aside("the primary no longer has the WAL that it needs").await;
-            } else if is_prefix && (control.is_backup || self.rewound_in.is_some()) {
+            } else if is_prefix && needs_wal {
                 self.follow_primary(view, true)?;
-            } else if control.is_backup {
-                return self.set_data_aside("it is an incomplete backup of another timeline").await;
+            } else if needs_wal {
+                return self.set_data_aside("it is an incomplete copy of another timeline").await;
             }
         }
         Ok(self.create_report(ReplicationState::Recovering))
