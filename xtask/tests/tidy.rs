@@ -22,7 +22,7 @@ const LONG_FUNCTION_LINES_MAX: usize = 100;
 /// function. Entries are only removed.
 const LONG_FUNCTIONS: [(&str, &str); 5] = [
     ("links.rs", "call_endpoint"),
-    ("machine.rs", "apply_command"),
+    ("machine.rs", "apply_to_cluster"),
     ("running.rs", "apply_effect"),
     ("group_steps.rs", "add_start_steps"),
     ("group_steps.rs", "add_stop_steps"),

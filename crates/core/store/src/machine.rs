@@ -123,12 +123,17 @@ pub fn apply(state: &mut ClusterState, proposal: &Proposal) -> (Outcome, Vec<Dra
 }
 
 fn apply_command(state: &mut ClusterState, ctx: CommandContext, command: &Command) -> CommandResult {
-    if let Command::Form { cluster, node } = command {
-        return form::form(state, &ctx, cluster, node);
+    match command {
+        Command::Form { cluster, node } => form::form(state, &ctx, cluster, node),
+        Command::Restore { cluster, node, backup } => {
+            restore::form_from_backup(state, &ctx, cluster, node, backup)
+        }
+        _ => apply_to_cluster(state, ctx, command),
     }
-    if let Command::Restore { cluster, node, backup } = command {
-        return restore::form_from_backup(state, &ctx, cluster, node, backup);
-    }
+}
+
+/// Applies a command that needs a formed cluster.
+fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Command) -> CommandResult {
     let cluster = state.cluster.as_ref().ok_or(Rejection::NotFormed)?.name.clone();
     match command {
         Command::IfUnchanged { revision, command } => match state.unchanged_since(*revision) {
@@ -136,7 +141,7 @@ fn apply_command(state: &mut ClusterState, ctx: CommandContext, command: &Comman
             false => Err(Rejection::RevisionMoved { expected: *revision, current: state.revision }),
         },
         Command::EndSessions {} => Ok(credentials::end_sessions(state, &ctx)),
-        // Not reached: both are handled above.
+        // Not reached: `apply_command` handles both.
         Command::Form { .. } | Command::Restore { .. } => Err(Rejection::AlreadyFormed),
         Command::ConfirmOldNodeDown { node } => Ok(restore::confirm_old_node(state, &ctx, *node)),
         Command::Configure { cluster: given, spec, text, if_revision } => {

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 /// How long after a release an owner that is up may take to announce the stop itself.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What this node knows about the instances of clones with agents.
+/// The instances of clones with agents, as this node knows them.
 #[derive(Debug, Default)]
 pub(super) struct KnownInstances {
     /// The instances in the last applied database state.
