@@ -63,9 +63,7 @@ fn fencing_is_deferred_and_wrong_outlet_is_distrusted_until_verified() {
     eventually("the power-on request", || !has_file(leader, "/root/pulled"));
 
     // Simulate a device that switched the wrong outlet: the same incarnation of the daemon returns.
-    for process in ["monitor", "run"] {
-        signal(n3, "CONT", process);
-    }
+    signal(n3, "CONT", &["monitor", "run"]);
     let is_distrusted = |status: &Status| has_alarm(status, events::FenceDeviceDistrusted::ENTRY);
     n1.until("the device is distrusted", is_distrusted);
     leader.stop();

@@ -48,9 +48,7 @@ pub(super) fn start_and_stall_owner<'c>(cluster: &'c Cluster, file: &str) -> [No
     let [n1, n2, n3] = cluster.all();
     n1.apply(file).ok();
     wait_for("web to be online on n3", || online_on(n1, "web").filter(|owner| owner == "n3"));
-    for process in ["monitor", "run"] {
-        signal(n3, "STOP", process);
-    }
+    signal(n3, "STOP", &["monitor", "run"]);
     [n1, n2, n3]
 }
 

@@ -119,15 +119,11 @@ fn service_that_ran_before_it_was_configured_is_gated_without_a_restart() {
     assert_eq!(starts(n3), 1);
     assert!(systemctl(n3, "show -P ControlGroup sender").contains("system.slice/sender.service"));
 
-    for process in ["monitor", "run"] {
-        signal(n3, "STOP", process);
-    }
+    signal(n3, "STOP", &["monitor", "run"]);
     // The old datagrams must not fill the socket's buffer.
     wait_for("the new owner sends", || std::iter::from_fn(is_from_n3).take(500).find(|is_n3| !is_n3));
     let from_n3 = std::iter::repeat_with(is_from_n3).take(25).filter(|from| *from == Some(true)).count();
     assert_eq!(systemctl(n3, "is-active sender").trim(), "active");
-    for process in ["monitor", "run"] {
-        signal(n3, "CONT", process);
-    }
+    signal(n3, "CONT", &["monitor", "run"]);
     assert_eq!(from_n3, 0, "the gate must be closed");
 }

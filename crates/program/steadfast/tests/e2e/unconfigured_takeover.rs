@@ -52,16 +52,12 @@ fn assert_frozen_owner_is_replaced(cluster: &Cluster, file: &str) {
         n1.ok("explain sender").contains("the kernel closes its gate")
     });
     eventually("n3 sends", || senders(&socket, Duration::from_millis(100)).contains(&3));
-    for process in ["monitor", "run"] {
-        signal(n3, "STOP", process);
-    }
+    signal(n3, "STOP", &["monitor", "run"]);
     let owner = wait_for("the group is taken over", || online_on(n1, "sender").filter(|owner| owner != "n3"));
     let number: u8 = owner.trim_start_matches('n').parse().unwrap();
     eventually("the new owner sends", || senders(&socket, Duration::from_millis(100)).contains(&number));
     let mut received = senders(&socket, Duration::from_millis(500));
-    for process in ["monitor", "run"] {
-        signal(n3, "CONT", process);
-    }
+    signal(n3, "CONT", &["monitor", "run"]);
     cluster.wait_until_settled(&[n1, n2, n3]);
     received.extend(senders(&socket, Duration::from_millis(200)));
     received.dedup();

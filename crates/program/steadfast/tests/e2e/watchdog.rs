@@ -68,12 +68,16 @@ fn wait_for_watchdog_protection(node: Node<'_>) {
     });
 }
 
-/// Sends a signal only to the daemon (`role` is `run`) or to its monitor (`monitor`).
-pub(crate) fn signal(node: Node<'_>, name: &str, role: &str) {
+/// Sends a signal to the daemon (role `run`) or to its monitor (`monitor`), in the order of `roles`. All processes are
+/// found first, because one may exit in reaction to the signal for another.
+pub(crate) fn signal(node: Node<'_>, name: &str, roles: &[&str]) {
     // Match by executable, because a monitor has a different process name.
     let script = format!(
-        "n=0; for p in /proc/[0-9]*; do if [ \"$(basename \"$(readlink $p/exe)\")\" = steadfast ] && \
-         grep -q '{role}' $p/cmdline; then kill -{name} ${{p#/proc/}} && n=$((n+1)); fi; done; [ $n -gt 0 ]"
+        "all=; for role in {}; do found=; for p in /proc/[0-9]*; do \
+         if [ \"$(basename \"$(readlink $p/exe)\")\" = steadfast ] && grep -q $role $p/cmdline; then \
+         found=\"$found ${{p#/proc/}}\"; fi; done; [ -n \"$found\" ] || exit 1; all=\"$all $found\"; done; \
+         kill -{name} $all",
+        roles.join(" ")
     );
     assert!(node.host().command("sh").args(["-c", &script]).status().unwrap().success());
 }
@@ -112,9 +116,7 @@ fn node_with_frozen_daemon_and_monitor_is_reset_before_the_takeover() {
     let Some((cluster, watchdogs)) = hosts_with_watchdogs(test_name!()) else { return };
     let referee = start_protected_group(&cluster);
     let n3 = cluster.node(3);
-    for process in ["monitor", "run"] {
-        signal(n3, "STOP", process);
-    }
+    signal(n3, "STOP", &["monitor", "run"]);
     eventually("the watchdog resets n3", || watchdogs[2].has_fired());
     assert_taken_over(&cluster, referee);
     assert!(!watchdogs[0].has_fired() && !watchdogs[1].has_fired());
@@ -131,9 +133,7 @@ fn node_with_frozen_daemon_and_monitor_is_reset_before_the_takeover() {
 fn node_with_killed_daemon_and_monitor_is_reset_before_the_takeover() {
     let Some((cluster, watchdogs)) = hosts_with_watchdogs(test_name!()) else { return };
     let referee = start_protected_group(&cluster);
-    for process in ["run", "monitor"] {
-        signal(cluster.node(3), "KILL", process);
-    }
+    signal(cluster.node(3), "KILL", &["run", "monitor"]);
     // Try to open the device as systemd does during a reboot, which would extend the timeout to ten minutes.
     let take_over = format!("until exec 3>{DEVICE}; do sleep 0.01; done");
     let host = cluster.node(3).host();
@@ -150,7 +150,7 @@ fn node_that_cannot_stop_its_group_logs_it_and_is_reset_before_the_takeover() {
     let referee = start_protected_group(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     cluster.lab().split(&[n3.host()], &[n1.host(), n2.host()]).unwrap();
-    signal(n3, "STOP", "monitor");
+    signal(n3, "STOP", &["monitor"]);
     eventually("the watchdog resets n3", || watchdogs[2].has_fired());
     assert_taken_over(&cluster, referee);
     n3.host().kill().unwrap();
@@ -170,7 +170,7 @@ fn node_that_is_reset_twice_within_an_hour_returns_paused() {
         n1.run("group move web --to n3").ok();
         wait_for_watchdog_protection(n1);
         cluster.lab().split(&[n3.host()], &[n1.host(), n2.host()]).unwrap();
-        signal(n3, "STOP", "monitor");
+        signal(n3, "STOP", &["monitor"]);
         eventually("the watchdog is no longer fed", || {
             let unfed = n3.events_with_id(WatchdogUnfed::ENTRY.id).len();
             unfed == restart
