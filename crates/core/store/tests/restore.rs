@@ -51,6 +51,7 @@ fn old_cluster() -> ClusterState {
         "replicas": {"db": {"identity": {"id": "1", "format": 15}, "epoch": 4, "primary": 1, "in_sync": [1, 2],
             "consent": 2}},
         "maintenance": true, "stopped": true,
+        "secrets": {"db": {"value": "s3cr3t", "changed": AT, "by": ""}},
         "config_versions": [{"number": 3, "revision": 30, "summary": "added group db"}],
         "baselines": [{"text": "", "signatures": []}],
         "signers": {"ops": {"public_key": "", "added": AT, "by": ""}},

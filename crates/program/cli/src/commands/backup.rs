@@ -16,7 +16,7 @@ const HEADER_BYTES_MAX: u64 = 256;
 
 /// Save the cluster database to a file, for `steadfast restore`
 ///
-/// The backup contains the cluster configuration with its passwords, so only the owner can read the file. It contains
+/// The backup contains the cluster configuration and all secrets, so only the owner can read the file. It contains
 /// no application data. An existing backup is replaced atomically; any other file is left unchanged.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -2,6 +2,7 @@
 
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::{online_on, wait_until_group_on};
+use crate::e2e::hooks::read_or_empty;
 use crate::e2e::witness::FILE;
 use api::{RestoreResponse, backup_file};
 use std::os::unix::fs::PermissionsExt as _;
@@ -68,6 +69,59 @@ fn restored_cluster_has_a_new_identity_and_starts_nothing_until_the_old_nodes_ar
     n3.ok("node confirm-down n1");
     eventually("the restored cluster to run the group", || online_on(n3, "web").is_some());
     n2.wait_for_event(events::RestoreCompleted::ENTRY);
+}
+
+const FILE_WITH_SECRET: &str = r#"
+[cluster]
+name = "shop"
+[[group]]
+name = "web"
+[[group.resource]]
+name = "app"
+type = "process"
+command = ["/bin/sh", "-c", "printenv PASSWORD > /run/password; exec sleep 1000"]
+environment = [{ name = "PASSWORD", secret = "db" }]
+"#;
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn stopped_cluster_moves_to_a_new_machine_with_its_secrets_and_configuration_versions() {
+    let cluster = formed!(1 of 2);
+    let [n1, n2] = cluster.all();
+    n1.run_with("secret set db", "s3cr3t").ok();
+    n1.apply(FILE_WITH_SECRET).ok();
+    n1.apply(&format!("{FILE_WITH_SECRET}# the second version\n")).ok();
+    wait_until_group_on(n1, "web", "n1");
+    n1.ok("cluster stop");
+    let (versions, backup) = (n1.ok("config history --json"), n1.ok("backup -"));
+    n1.stop();
+
+    n2.start();
+    let restored = n2.run_with("restore -", &backup).exited(0);
+    assert!(restored.stderr.contains("steadfast cluster start"), "{}", restored.stderr);
+    assert_eq!(n2.ok("config history --json"), versions);
+    n2.ok("config rollback");
+    assert_eq!(n2.ok("export"), FILE_WITH_SECRET);
+    n2.ok("node confirm-down n1");
+    assert_eq!(online_on(n2, "web"), None);
+    n2.ok("cluster start");
+    eventually("the process to have the secret", || read_or_empty(n2, "/run/password") == "s3cr3t\n");
+    let history: serde_json::Value = serde_json::from_str(&n2.ok("history --json")).unwrap();
+    assert_eq!(history["incidents"], serde_json::json!([]), "the wait for the old nodes is no outage");
+    let printed = restored.stderr + &restored.stdout + &n2.ok("events --json");
+    assert!(!printed.contains("s3cr3t"), "{printed}");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn cluster_start_does_not_override_the_wait_for_old_nodes() {
+    let cluster = formed!(1 of 2);
+    let [n1, n2] = cluster.all();
+    n1.apply(FILE).ok();
+    n1.ok("cluster stop");
+    restore_on(n2, &n1.ok("backup -"));
+    assert!(n2.run("cluster start").exited(0).stderr.contains("confirm-down"));
+    assert_waits_for(n2, &["n1"]);
 }
 
 #[test]
