@@ -32,7 +32,7 @@ fn console_downloads_a_backup_and_confirms_the_old_nodes_of_the_restored_cluster
     n2.run_with("restore -", &download.body).ok();
     browser.node = n2;
     browser.sign_in(&sign_in_code(n2));
-    eventually("the button", || browser.get("/console/").contains("verb=confirm-down&amp;subject=n1"));
+    eventually("the button", || browser.get("/console/").contains("subject=n1&amp;verb=confirm-down"));
     let form = format!("revision={}&typed=n1", n2.status().revision);
     assert_eq!(browser.send("POST", "/console/do?verb=confirm-down&subject=n1", &form).status, 303);
     wait_online_on(n2, n2);
