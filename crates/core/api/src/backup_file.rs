@@ -141,7 +141,7 @@ fn verified_data(file: &[u8]) -> Result<&[u8], BackupFileError> {
     if !has_header(file) {
         return Err(classify_foreign(file));
     }
-    let mut lines = skip_preamble(file).splitn(2, |byte| *byte == b'\n');
+    let mut lines = skip_preamble(file).splitn(2, |byte| matches!(byte, b'\n' | b'\r'));
     let (header, data) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default().trim_ascii());
     let header = std::str::from_utf8(header).unwrap_or_default();
     let field = |key: &str| header.split_ascii_whitespace().find_map(|word| word.strip_prefix(key));
@@ -200,7 +200,7 @@ mod tests {
     fn converted_line_endings_and_a_byte_order_mark_are_accepted() {
         let expected = decode(GOLDEN.as_bytes()).unwrap();
         let (crlf, bom) = (GOLDEN.replace('\n', "\r\n"), format!("\u{feff}{GOLDEN}"));
-        for file in [&crlf, &bom, GOLDEN.trim_end(), &format!("\n{GOLDEN}\n")] {
+        for file in [&crlf, &GOLDEN.replace('\n', "\r"), &bom, GOLDEN.trim_end(), &format!("\n{GOLDEN}\n")] {
             assert_eq!(decode(file.as_bytes()).as_ref(), Ok(&expected));
         }
     }
