@@ -53,7 +53,7 @@ fn restored_node_does_not_elect_a_leader_that_lacks_its_acknowledged_changes() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn node_from_an_old_snapshot_is_advised_to_join_again_and_the_advice_works() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
