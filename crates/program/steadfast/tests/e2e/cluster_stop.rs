@@ -75,6 +75,7 @@ fn stopped_cluster_stays_stopped_until_it_is_started() {
         again["revision"].is_u64() && n1.events_with_id(events::ClusterStopRequested::ENTRY.id).len() == 1
     );
     n1.run("group online app").refused(&["the cluster is stopped", "steadfast cluster start"]);
+    n1.run_with("apply --wait --file -", &configuration(n1, 1)).ok();
     n1.ok("group offline app");
 
     n1.stop();
@@ -136,6 +137,34 @@ fn last_needed_voter_waits_for_an_owner_that_shuts_down_later() {
     n3.daemon().terminate().unwrap();
     wait_for_exit(&[n2, n3]);
     assert_stopped_in_order(n3);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn group_stops_after_its_dependent_on_another_node_when_all_daemons_shut_down() {
+    let cluster = formed!(3);
+    let nodes = cluster.all::<3>();
+    let db_node = cluster.wait_until_settled(&nodes);
+    let app_node = cluster.others(db_node)[0];
+    let quoted = |node: Node<'_>| format!("[\"{}\"]", node.name());
+    let text = configuration(app_node, 8).replacen(&quoted(app_node), &quoted(db_node), 1);
+    db_node.apply(&text.replace("stopped >>", "stopped $(date +%s%N) >>")).ok();
+    eventually("both services to be ready", || {
+        read_log(db_node) == "db ready\n" && read_log(app_node) == "app ready\n"
+    });
+    nodes.iter().for_each(|node| node.daemon().terminate().unwrap());
+    wait_for_exit(&nodes);
+    let stopped_at_ns = |node: Node<'_>| {
+        let log = read_log(node);
+        let time = log.split_once("stopped ").and_then(|(_, time)| time.trim().parse::<u64>().ok());
+        time.unwrap_or_else(|| panic!("{log}\n{}", node.daemon().log()))
+    };
+    assert!(stopped_at_ns(app_node) < stopped_at_ns(db_node), "{}", db_node.daemon().log());
+
+    nodes.iter().for_each(|node| drop(node.start()));
+    eventually("both services to start again", || {
+        nodes.iter().map(|node| read_log(*node).matches("ready").count()).sum::<usize>() == 4
+    });
 }
 
 /// The stop takes longer than all fixed timeouts of the shutdown.
