@@ -60,7 +60,7 @@ pub struct Situation<'s> {
     pub is_reachable: bool,
     /// Whether this node has quorum.
     pub has_quorum: bool,
-    /// Whether this node records the losses of other nodes: it is the leader or, without one, the first node that is up.
+    /// Whether this node records losses of other nodes: it is the leader or, without one, the first node that is up.
     pub records_losses: bool,
     /// The other nodes that are up.
     pub up: &'s BTreeSet<NodeName>,

@@ -161,7 +161,10 @@ fn batches_are_bounded_idempotent_and_converted_to_clock_of_receiver() {
 
 #[test]
 fn stored_format_is_stable() {
-    let line = r#"{"origin":"0101010101010101","seq":1,"at":"1970-01-01T00:00:00.007Z","group":"web","fact":{"stopped":{"instance":{"generation":2,"node":"n2"},"cause":"lease-expired","detail":""}}}"#;
+    let line = concat!(
+        r#"{"origin":"0101010101010101","seq":1,"at":"1970-01-01T00:00:00.007Z","group":"web","#,
+        r#""fact":{"stopped":{"instance":{"generation":2,"node":"n2"},"cause":"lease-expired","detail":""}}}"#
+    );
     let store = store_with([(7, stopped(2, StopCause::LeaseExpired))]);
     assert_eq!(serde_json::to_string(&**store.all_observations().next().unwrap()).unwrap(), line);
 }

@@ -85,7 +85,7 @@ impl Tracker {
 pub(crate) fn is_wanted_offline(state: &ClusterState, group: &GroupName) -> bool {
     // The state is empty while the database is closed.
     let is_removed = state.cluster.is_some() && state.spec.group(group).is_none();
-    is_removed || state.groups.get(group).is_some_and(|record| record.wanted_offline)
+    is_removed || state.is_wanted_offline(group)
 }
 
 fn describe_stop(now: Timestamp, is_offline: bool, why: Option<&Interruption>) -> (Timestamp, Change) {

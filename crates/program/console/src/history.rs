@@ -54,7 +54,8 @@ pub fn page(frame: &Frame, query: &HistoryQuery, group_page: GroupPage, history:
             (period_fields(query.since.as_deref(), query.until.as_deref()))
             button type="submit" { "Show" }
             @for (since, label) in [("1h", "Last hour"), ("1d", "Last day"), ("7d", "Last week")] {
-                a href=(build_url("/console/history", &[("group", query.group.as_deref().unwrap_or_default()), ("since", since)])) { (label) }
+                @let group = query.group.as_deref().unwrap_or_default();
+                a href=(build_url("/console/history", &[("group", group), ("since", since)])) { (label) }
             }
         }
         (card("Availability", &html! {
@@ -85,7 +86,10 @@ pub(crate) fn current_state(history: &History) -> Markup {
         p .verbs {
             @for address in &group.addresses { span { "Address " code { (address) } } }
             @if let Some(current) = &group.current {
-                span { (period_mark(current.kind).with_label(current.kind.state_name())) " since " (precise_time(&current.start)) }
+                span {
+                    (period_mark(current.kind).with_label(current.kind.state_name()))
+                    " since " (precise_time(&current.start))
+                }
             }
         }
     } }
@@ -189,7 +193,10 @@ fn incident_table(incidents: &[Incident]) -> Markup {
         vec![
             html! { a href=(events) title="Show the events at that time" { (precise_time(&incident.start)) } },
             name_link("group", &incident.group),
-            html! { (HumanDuration::from_ms(incident.duration_ms).to_string()) span .quiet { (incident.describe_phases()) } },
+            html! {
+                (HumanDuration::from_ms(incident.duration_ms).to_string())
+                span .quiet { (incident.describe_phases()) }
+            },
             render_inline_code(&incident.reason),
             html! { (incident.describe_outcome()) },
         ]

@@ -1,8 +1,8 @@
 //! The file of the outage history: a header, then one observation per line, as JSON.
 //!
 //! Observations are appended, and the file is rewritten when it has grown well beyond the retained ones. A line that
-//! cannot be read is skipped, because the other nodes have a copy. A second, empty file records in its modification time
-//! until when the daemon was running.
+//! cannot be read is skipped, because the other nodes have a copy. A second, empty file records in its modification
+//! time until when the daemon was running.
 
 use history::{FileHeader, OBSERVATIONS_MAX, Observation};
 use model::stored::Versioned;

@@ -15,7 +15,8 @@ pub(crate) struct Args {
     /// Show only this group, with its state changes
     #[arg(value_name = "GROUP")]
     group: Option<GroupName>,
-    /// Start of the period: an RFC 3339 timestamp, or a duration before now such as 7d [default: 30 days before its end]
+    /// Start of the period: an RFC 3339 timestamp, or a duration before now such as 7d
+    /// [default: 30 days before its end]
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<String>,
     /// End of the period, in the same form [default: now]

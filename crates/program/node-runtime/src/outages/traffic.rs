@@ -28,7 +28,10 @@ fn ipv4_interface<'l>(line: &'l str, addresses: &[IpAddr]) -> Option<&'l str> {
     // The kernel prints the bytes in network order as one native integer.
     let number = |index: usize| u32::from_str_radix(columns.get(index)?, 16).ok();
     let (network, mask) = (number(1)?, number(7).filter(|mask| *mask != 0)?);
-    let contains = |address: &IpAddr| matches!(address, IpAddr::V4(ip) if u32::from_ne_bytes(ip.octets()) & mask == network);
+    let contains = |address: &IpAddr| match address {
+        IpAddr::V4(ip) => u32::from_ne_bytes(ip.octets()) & mask == network,
+        IpAddr::V6(_) => false,
+    };
     columns.first().copied().filter(|_| addresses.iter().any(contains))
 }
 

@@ -198,3 +198,46 @@ fn broken_component_is_shown_and_repaired_in_console() {
     browser.wait_for_text("h1", "The repair is finished.");
     eventually("n3 to match the baseline", || findings_on(n1, "n3").is_empty());
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn console_shows_timeline_and_local_time() {
+    let cluster = formed!(3 of 4);
+    let [n1, n2, _, client] = cluster.all();
+    let Some(browser) = &mut chromium_on(client, test_name!()) else { return };
+    browser.call("Emulation.setTimezoneOverride", &json!({"timezoneId": "Asia/Kolkata"}));
+    n1.apply(crate::e2e::failover::FILE).ok();
+    n1.ok("group move web --to n2");
+    sign_in_by_link(browser, n1);
+    browser.open(&format!("https://{}/console/history?group=web&since=2m", n1.address()));
+    browser.wait_for("!!document.querySelector('.timeline .good')");
+    n2.host().kill().unwrap();
+    browser.wait_for_text("[data-label=Outcome]", "failed over to");
+    browser.wait_for("!!document.querySelector('.timeline .bad')");
+    check_page(browser, "history", "History");
+    browser.wait_for_text(".zone", "GMT+5:30");
+    let offset_minutes = "(it => Math.round((Date.parse(it.textContent + 'Z') - Date.parse(it.dateTime)) / 60000))\
+                          (document.querySelector('tbody time'))";
+    assert_eq!(browser.evaluate(offset_minutes), 330);
+
+    browser.click("[data-label=Group]", "web");
+    browser.wait_for_text("main .verbs", "online since");
+    browser.wait_for_text("main .verbs", "Address 10.99.0.");
+    check_page(browser, "group-history", "web is online");
+    browser.click("main", "Full history");
+    check_page(browser, "history-of-group", "History of web");
+    browser.click("nav", "History");
+    browser.wait_for_text("tbody", "batch");
+
+    browser.click("nav", "Events");
+    browser.fill("since", "2020-01-01 05:30");
+    browser.fill("about", "n2");
+    browser.click("main form", "Show");
+    browser.wait_for_text(".events", "n2");
+    assert_eq!(
+        browser.evaluate("new URLSearchParams(location.search).get('since')"),
+        "2020-01-01T00:00:00.000Z"
+    );
+    assert_eq!(browser.evaluate("document.getElementsByName('since')[0].value"), "2020-01-01 05:30:00");
+    check_page(browser, "event-search", "Events");
+}
