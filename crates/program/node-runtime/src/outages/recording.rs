@@ -41,6 +41,8 @@ pub(super) struct Observer {
     /// The last time at which this daemon had quorum.
     last_quorum: Option<Timestamp>,
     had_quorum: bool,
+    /// Too few voters were up at some time since `last_quorum`.
+    lacked_votes: bool,
     /// The addresses that this node served when its lease renewals began to fail, and the packets received until then.
     packets: Option<(Vec<IpAddr>, u64)>,
     /// The inputs of the last run; `None` if the recorder must run again regardless.
@@ -72,7 +74,8 @@ impl Observer {
         let is_restored = !std::mem::replace(&mut self.had_quorum, quorum.has) && quorum.has;
         self.last_quorum = quorum.has.then_some(now).or(last);
         // An election is not a loss of quorum.
-        let was_lost = last.is_none_or(|last| now.since(last) > node.timers().silence);
+        let was_lost = self.lacked_votes || last.is_none_or(|last| now.since(last) > node.timers().silence);
+        self.lacked_votes = !quorum.has && (self.lacked_votes || !quorum.is_reachable());
         if is_restored && was_lost && quorum.leader == node.id() && node.state().supports_protocol(3) {
             with_history(node, move |loaded| {
                 let lost = last.or(loaded.previous_alive).unwrap_or(started);

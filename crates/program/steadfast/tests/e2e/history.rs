@@ -9,11 +9,11 @@ fn history_of_web(node: Node<'_>) -> Option<History> {
     serde_json::from_str(&node.try_get("/v1/history?group=web")?).ok()
 }
 
-/// Waits until the newest incident of `web` has this cause and has ended.
+/// Waits until an incident of `web` with this cause has ended, and returns the newest.
 fn wait_for_incident(node: Node<'_>, cause: IncidentCause) -> Incident {
     wait_for(&format!("{} to record the cause {cause}", node.name()), || {
-        let newest = history_of_web(node)?.incidents.into_iter().next()?;
-        (newest.cause == cause && newest.end.is_some()).then_some(newest)
+        let mut incidents = history_of_web(node)?.incidents.into_iter();
+        incidents.find(|incident| incident.cause == cause && incident.end.is_some())
     })
 }
 
@@ -113,14 +113,13 @@ fn history_survives_loss_of_quorum_and_of_all_nodes() {
 #[ignore = "cargo xtask test --full"]
 fn history_records_resource_failure_and_stop_on_request() {
     let cluster = formed!(3 of 4);
-    let _referee = start_serving(&cluster, FILE);
+    let process = r#"type = "process"
+command = ["/bin/sh", "-c", "until rm /run/fail 2>/dev/null; do sleep 0.1; done; exit 1"]"#;
+    let _referee = start_serving(&cluster, &FILE.replacen("type = \"dummy\"", process, 1));
     let [n1, _, n3, _] = cluster.all();
-    let interface = "$(ip -o address show to 10.99.0.200 | cut -d ' ' -f 2)";
-    let remove =
-        format!("ip -o address show to 10.99.0.200 | (read _ _ _ a _; ip address del $a dev {interface})");
-    assert!(n3.host().command("sh").args(["-c", &remove]).status().unwrap().success());
+    n3.write_file("/run/fail", "");
     let incident = wait_for_incident(n1, IncidentCause::Failure);
-    assert!(incident.reason.starts_with("failure on n3: ip: "), "{incident:?}");
+    assert!(incident.reason.starts_with("failure on n3: app: "), "{incident:?}");
     eventually("the failure to be counted", || counter_of_web(n1, "failures") >= 1.0);
     n1.ok("group offline web");
     let history = wait_for("web to be recorded as offline", || {

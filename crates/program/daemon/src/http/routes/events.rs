@@ -29,6 +29,8 @@ use std::time::Duration;
 
 /// The timeout of a request to another node.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of a request to a node that is marked down. It may respond if only its heartbeats are lost.
+const DOWN_PEER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval at which a stream polls for new events.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -110,9 +112,10 @@ pub(super) async fn query_all_nodes(node: &Node, query: EventQuery) -> Result<Ev
         let targets =
             others.iter().filter(|other| query.node.as_ref().is_none_or(|name| other.name.as_str() == name));
         let responses = targets.map(|other| async {
+            let timeout = if node.is_up(other.id) { PEER_TIMEOUT } else { DOWN_PEER_TIMEOUT };
             (
                 other.name.clone(),
-                node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, PEER_TIMEOUT).await,
+                node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, timeout).await,
             )
         });
         for (name, response) in futures::future::join_all(responses).await {
