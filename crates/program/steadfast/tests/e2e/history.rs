@@ -101,6 +101,8 @@ fn history_survives_loss_of_quorum_and_of_all_nodes() {
         let saved = String::from_utf8_lossy(&n1.read_file(&n1.data_path("history.jsonl"))).into_owned();
         saved.lines().rfind(|line| line.contains("\"web\"")).is_some_and(|line| line.contains("serving"))
     });
+    // Daemons first: killing a host removes its links, which a daemon would record as a failure of the virtual IP.
+    [n1, n2, n3].iter().for_each(|node| node.kill());
     [n1, n2, n3].iter().for_each(|node| node.host().kill().unwrap());
     for node in [n1, n2, n3] {
         boot(node);
