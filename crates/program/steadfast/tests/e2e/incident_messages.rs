@@ -42,7 +42,6 @@ fn wait_for_email(user: &str, nodes: &[Node<'_>], text: &str) {
 fn assert_one_all_clear(user: &str, nodes: &[Node<'_>]) {
     wait_for_email(user, nodes, "] resolved: ");
     let emails = emails_to(user, nodes);
-    eprintln!("{}", emails.concat());
     assert!((2..=3).contains(&emails.len()), "{}", emails.concat());
     assert_eq!(emails.iter().filter(|email| email.contains("] resolved: ")).count(), 1);
 }

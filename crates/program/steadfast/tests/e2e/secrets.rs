@@ -66,6 +66,7 @@ fn secret_reaches_resources_and_appears_in_no_output() {
     {
         printed += &n1.run(command).stdout;
     }
+    printed += &n1.ok("config history --json");
     assert!(printed.contains(FILE) && printed.contains("resource db/app"), "{printed}");
     assert!(!printed.contains("s3cr3t"), "{printed}");
     n1.apply("[cluster]\nname = 'shop'\n").ok();

@@ -221,7 +221,11 @@ impl Incident {
 
     /// Removes the entries that need a message which this incident may no longer send.
     pub(super) fn take_excess_entries(&mut self, now: Timestamp) -> Vec<Entry> {
-        if self.sent.len() < MESSAGES_MAX || self.is_over(now) || !self.has_overdue_entry(now) {
+        // Informational events alone can wait for the all-clear.
+        let is_urgent =
+            |entry: &Entry| entry.stage == Stage::Pending && entry.occurrence.severity >= Severity::Warning;
+        let is_exhausted = self.sent.len() >= MESSAGES_MAX && !self.is_over(now);
+        if !is_exhausted || !self.entries.iter().any(is_urgent) || !self.has_overdue_entry(now) {
             return Vec::new();
         }
         self.version += 1;

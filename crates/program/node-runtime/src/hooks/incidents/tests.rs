@@ -126,6 +126,19 @@ fn lost_node_with_a_thousand_groups_is_one_incident_of_bounded_size() {
 }
 
 #[test]
+fn takeover_after_the_update_waits_for_the_all_clear() {
+    let mut sender = Sender::new("n1");
+    sender.begin_condition(NODE_DOWN, "n3");
+    assert_eq!(sender.run_for(14), [Opened]);
+    sender.begin_condition(GROUP_DOWN, "db");
+    assert_eq!(sender.run_for(20), [Updated]);
+    sender.log_event(GROUP_OWNED, "web");
+    assert_eq!(sender.run_for(600), []);
+    assert_eq!(sender.recover(), [Resolved]);
+    assert!(sender.last_email().contains("GROUP_OWNED"), "{}", sender.last_email());
+}
+
+#[test]
 fn lost_quorum_reaches_the_recipient_of_one_group() {
     let mut sender = Sender::new("n1");
     sender.recipient.groups = vec!["web".parse().unwrap()];
