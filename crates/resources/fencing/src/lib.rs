@@ -271,9 +271,8 @@ impl Device {
     }
 
     fn build_job(&self, outlet: &Outlet, input: String) -> Job {
-        let mut job = Job::new(self.agent_dir.join(&outlet.agent))
-            .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
-            .with_proxy_variables();
+        let mut job =
+            Job::new(self.agent_dir.join(&outlet.agent)).env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
         job.input = Some(input.into_bytes());
         job
     }

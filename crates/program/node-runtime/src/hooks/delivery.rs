@@ -55,7 +55,7 @@ pub(super) async fn deliver_event(
 }
 
 async fn run_command(command: &[String], payload: &serde_json::Value) -> Result<(), HookError> {
-    let mut job = build_job(command).with_proxy_variables();
+    let mut job = build_job(command);
     for (name, value) in payload.as_object().into_iter().flatten() {
         let value = value.as_str().map_or_else(|| value.to_string(), |text| text.replace('\0', ""));
         job = job.env(format!("STEADFAST_{}", name.to_uppercase()), value);

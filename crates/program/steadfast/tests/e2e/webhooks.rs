@@ -4,6 +4,8 @@
 // needs-packages-full: prometheus, prometheus-alertmanager
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
+use crate::e2e::fencing::install_fence_devices;
+use crate::e2e::hooks::{install_script, read_or_empty};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
@@ -82,6 +84,26 @@ fn webhook_uses_the_proxy_in_the_environment_of_the_daemon() {
     let requests = serve_statuses(n1, &[403]);
     n1.run("notify test chat").refused(&["403"]);
     assert!(requests.try_recv().unwrap().0.starts_with("CONNECT 127.0.0.1:8443 "));
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn fence_agents_and_notification_commands_do_not_inherit_the_proxy_of_the_daemon() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    n1.stop();
+    n1.start_with_variable("https_proxy", "http://127.0.0.1:8080");
+    cluster.wait_until_settled(&[n1, n2]);
+    install_fence_devices(&cluster, true);
+    install_script(n1, "/usr/sbin/fence_lab", "#!/bin/sh\necho \"proxy=$https_proxy\" >> /run/fence\n");
+    let node = "[[node]]\nname = 'n2'\nfence = ['/root/plug']\n";
+    let command = "command = ['/bin/sh', '-c', 'echo \"proxy=$https_proxy\" >> /run/command']";
+    n1.apply(&format!("{START}{node}[[notify]]\nname = 'script'\n{command}\n")).ok();
+    n1.ok("notify test script");
+    for path in ["/run/fence", "/run/command"] {
+        eventually("the program has run", || !read_or_empty(n1, path).is_empty());
+        assert_eq!(read_or_empty(n1, path).lines().next(), Some("proxy="), "{path}");
+    }
 }
 
 /// The active alerts, once Alertmanager responds.
