@@ -42,7 +42,8 @@ fn wait_for_email(user: &str, nodes: &[Node<'_>], text: &str) {
 fn assert_one_all_clear(user: &str, nodes: &[Node<'_>]) {
     wait_for_email(user, nodes, "] resolved: ");
     let emails = emails_to(user, nodes);
-    assert!((2..=3).contains(&emails.len()), "{}", emails.concat());
+    println!("{}", emails.concat());
+    assert!((2..=3).contains(&emails.len()), "{user} received {} emails", emails.len());
     assert_eq!(emails.iter().filter(|email| email.contains("] resolved: ")).count(), 1);
 }
 
@@ -64,17 +65,34 @@ fn wait_until_all_online(observer: Node<'_>) {
     });
 }
 
+fn apply_fragile_group(nodes: &[Node<'_>]) {
+    for node in nodes {
+        install_script(*node, "/usr/lib/ocf/resource.d/e2e/Fragile", AGENT);
+    }
+    let group = "[[group]]\nname = 'web'\n[[group.resource]]\nname = 'app'\ntype = 'ocf:e2e:Fragile'\n\
+                 exclusive = 'none'\nlooks_alive = '1s'\n";
+    apply_with_recipients(nodes, group);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn failure_soon_after_its_all_clear_is_reported_as_flapping() {
+    let cluster = formed!(1);
+    let n1 = cluster.node(1);
+    apply_fragile_group(&[n1]);
+    let crash = || n1.within(|| std::fs::remove_file("/run/fragile").unwrap());
+    crash();
+    assert_one_all_clear("ops", &[n1]);
+    crash();
+    wait_for_email("ops", &[n1], "This failure has recurred");
+}
+
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn failing_agent_causes_at_most_three_emails_including_the_all_clear() {
     let cluster = formed!(3);
     let nodes: [Node<'_>; 3] = cluster.all();
-    for node in nodes {
-        install_script(node, "/usr/lib/ocf/resource.d/e2e/Fragile", AGENT);
-    }
-    let group = "[[group]]\nname = 'web'\n[[group.resource]]\nname = 'app'\ntype = 'ocf:e2e:Fragile'\n\
-                 exclusive = 'none'\nlooks_alive = '1s'\n";
-    apply_with_recipients(&nodes, group);
+    apply_fragile_group(&nodes);
     for node in nodes {
         node.write_file("/run/broken", "yes");
     }

@@ -20,8 +20,9 @@ const QUIET_PERIOD: Duration = Duration::from_secs(30);
 /// Events are attributed to a lost node or a lost quorum for this long after the loss, and after the recovery.
 pub(super) const CORRELATION_WINDOW: Duration = Duration::from_secs(60);
 
-/// While an incident is open, an event that recurs within this time is not reported again.
-const REPEAT_WINDOW: Duration = Duration::from_secs(600);
+/// While an incident is open, an event that recurs within this time is not reported again. A failure that recurs
+/// within this time after its all-clear is flapping, and this time then replaces [`QUIET_PERIOD`].
+pub(super) const REPEAT_WINDOW: Duration = Duration::from_secs(600);
 
 /// The maximum number of messages before the all-clear.
 const MESSAGES_MAX: usize = 2;
@@ -64,6 +65,11 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    /// Whether the entry reports something that can recover.
+    pub(super) fn is_problem(&self) -> bool {
+        self.is_condition || self.occurrence.is_root_cause() || self.occurrence.is_group_failure()
+    }
+
     fn is_active_within(&self, period: Duration, now: Timestamp) -> bool {
         self.ended.is_none_or(|ended| now.since(ended) < period)
     }
@@ -94,11 +100,32 @@ pub(super) struct Incident {
     pub(super) entries: Vec<Entry>,
     /// The main event of each delivered message.
     pub(super) sent: Vec<Occurrence>,
+    /// Whether the incident repeats a failure soon after its all-clear.
+    pub(super) is_flapping: bool,
 }
 
 impl Incident {
     pub(super) fn new(id: String, origin: &str, opened: Timestamp) -> Self {
-        Self { id, origin: origin.to_owned(), version: 0, opened, entries: Vec::new(), sent: Vec::new() }
+        let (origin, entries, sent) = (origin.to_owned(), Vec::new(), Vec::new());
+        Self { id, origin, version: 0, opened, entries, sent, is_flapping: false }
+    }
+
+    /// The time without a failure after which the incident is over.
+    fn quiet_period(&self) -> Duration {
+        if self.is_flapping { REPEAT_WINDOW } else { QUIET_PERIOD }
+    }
+
+    pub(super) fn has_root_cause(&self) -> bool {
+        self.entries.iter().any(|entry| entry.occurrence.is_root_cause())
+    }
+
+    pub(super) fn count_active_root_causes(&self) -> usize {
+        self.entries.iter().filter(|entry| entry.occurrence.is_root_cause() && entry.ended.is_none()).count()
+    }
+
+    /// Whether the incident is so new that no delivery of its first message can have begun.
+    pub(super) fn is_gathering(&self, now: Timestamp) -> bool {
+        self.sent.is_empty() && now.since(self.opened) < GATHER_PAUSE && self.due_phase(false, now).is_none()
     }
 
     /// The event that names the incident: the earliest of the most severe ones.
@@ -109,10 +136,7 @@ impl Incident {
 
     /// Whether something can recover. Other incidents, such as a planned move, have no all-clear.
     pub(super) fn has_problem(&self) -> bool {
-        let is_problem = |entry: &Entry| {
-            entry.is_condition || entry.occurrence.is_root_cause() || entry.occurrence.is_group_failure()
-        };
-        self.entries.iter().any(is_problem)
+        self.entries.iter().any(Entry::is_problem)
     }
 
     /// Records an event if it repeats an entry, and returns whether it does.
@@ -135,15 +159,14 @@ impl Incident {
             let has_changed = now.since(entry.ended.unwrap_or(entry.added)) < CORRELATION_WINDOW;
             let has_same_group = own.is_group_failure() && own.subject == occurrence.subject;
             (own.is_root_cause() && has_changed)
-                || (has_same_group && entry.is_active_within(QUIET_PERIOD, now))
+                || (has_same_group && entry.is_active_within(self.quiet_period(), now))
         })
     }
 
     pub(super) fn add_event(&mut self, mut occurrence: Occurrence, now: Timestamp) {
-        let is_implied = self
-            .entries
-            .iter()
-            .any(|entry| entry.occurrence.implies(&occurrence) && entry.is_active_within(QUIET_PERIOD, now));
+        let is_implied = self.entries.iter().any(|entry| {
+            entry.occurrence.implies(&occurrence) && entry.is_active_within(self.quiet_period(), now)
+        });
         if self.entries.iter().filter(|entry| entry.occurrence.event == occurrence.event).count()
             >= SUBJECTS_MAX
         {
@@ -199,7 +222,7 @@ impl Incident {
     }
 
     pub(super) fn is_over(&self, now: Timestamp) -> bool {
-        self.recovered_at().is_some_and(|recovered| now.since(recovered) >= QUIET_PERIOD)
+        self.recovered_at().is_some_and(|recovered| now.since(recovered) >= self.quiet_period())
     }
 
     pub(super) fn has_pending_entry(&self) -> bool {

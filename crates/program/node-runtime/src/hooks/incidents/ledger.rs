@@ -1,8 +1,8 @@
 //! The incidents of one recipient. Every node has a copy, and copies can be merged in any order.
 
 use super::conditions::Conditions;
-use super::incident::{CORRELATION_WINDOW, Entry, Incident, Phase};
-use super::occurrence::Occurrence;
+use super::incident::{CORRELATION_WINDOW, Entry, Incident, Phase, REPEAT_WINDOW};
+use super::occurrence::{Occurrence, Subject};
 use model::Timestamp;
 use model::desired::NotifySpec;
 use serde::{Deserialize, Serialize};
@@ -14,11 +14,16 @@ const OPEN_MAX: usize = 32;
 /// The number of closed incidents that are remembered.
 const CLOSED_MAX: usize = 64;
 
+/// The number of resolved failures that are remembered.
+const RESOLVED_MAX: usize = 128;
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ledger {
     pub(super) open: Vec<Incident>,
     /// The time and ID of the latest closed incidents, so that an outdated copy does not reopen them.
     closed: BTreeSet<(Timestamp, String)>,
+    /// The time of the all-clear, the event number and the subject of the latest resolved failures.
+    resolved: BTreeSet<(Timestamp, u32, Subject)>,
 }
 
 impl Ledger {
@@ -56,18 +61,25 @@ impl Ledger {
         if !is_pager {
             self.join_partitioned(now);
         }
-        let (mut excess, has_room) = (Vec::new(), self.open.len() < OPEN_MAX);
+        let mut has_recovered = false;
         for incident in &mut self.open {
+            let before = incident.count_active_root_causes();
             incident.apply_conditions(conditions, to, now);
-            if has_room {
-                excess.extend(incident.take_excess_entries(now));
-            }
+            has_recovered |= incident.count_active_root_causes() < before;
+        }
+        if has_recovered {
+            self.reassign_recent_events(origin, now);
+        }
+        let mut excess = Vec::new();
+        if self.open.len() < OPEN_MAX {
+            excess.extend(self.open.iter_mut().flat_map(|incident| incident.take_excess_entries(now)));
         }
         if !excess.is_empty() {
             let index = self.unreported_incident(origin, now);
             self.open[index].entries.extend(excess);
             self.open[index].version += 1;
         }
+        self.detect_flapping(now);
         let is_finished = |incident: &&Incident| {
             !incident.sent.is_empty() && incident.is_over(now) && incident.due_phase(is_pager, now).is_none()
         };
@@ -77,17 +89,41 @@ impl Ledger {
         self.remove_closed();
     }
 
+    /// Records the events of the newest incident again, after a node or the quorum has returned. The consequences of
+    /// the recovery can arrive before the conditions show it, and belong to the incident of the loss.
+    fn reassign_recent_events(&mut self, origin: &str, now: Timestamp) {
+        let is_premature = |incident: &mut Incident| incident.is_gathering(now) && !incident.has_root_cause();
+        let Some(premature) = self.open.pop_if(is_premature) else { return };
+        for entry in premature.entries {
+            self.record_event(entry.occurrence, origin, now);
+        }
+        if self.open.iter().all(|incident| incident.id != premature.id) {
+            self.closed.insert((now, premature.id));
+        }
+    }
+
+    /// Marks the unreported incidents that repeat a recently resolved failure. The loss of a node or of the quorum
+    /// explains a failure, so such an incident is not flapping.
+    fn detect_flapping(&mut self, now: Timestamp) {
+        let is_recurrence = |Entry { occurrence, .. }: &Entry| {
+            self.resolved.iter().any(|(at, event, subject)| {
+                (*event, subject) == (occurrence.event, &occurrence.subject) && now.since(*at) < REPEAT_WINDOW
+            })
+        };
+        for incident in self.open.iter_mut().filter(|incident| incident.sent.is_empty()) {
+            incident.is_flapping = !incident.has_root_cause() && incident.entries.iter().any(is_recurrence);
+        }
+    }
+
     /// Joins the incidents that both sides of a network partition have opened, so that they share one all-clear.
     fn join_partitioned(&mut self, now: Timestamp) {
-        let has_root_cause =
-            |incident: &Incident| incident.entries.iter().any(|at| at.occurrence.is_root_cause());
         for incident in std::mem::take(&mut self.open) {
             let is_counterpart = |other: &&mut Incident| {
                 let distance = other.opened.since(incident.opened).max(incident.opened.since(other.opened));
                 other.origin != incident.origin
                     && distance < CORRELATION_WINDOW
-                    && has_root_cause(other)
-                    && has_root_cause(&incident)
+                    && other.has_root_cause()
+                    && incident.has_root_cause()
             };
             match self.open.iter_mut().find(is_counterpart) {
                 Some(other) => {
@@ -112,6 +148,11 @@ impl Ledger {
                 let is_late = |entry: &&Entry| !delivered.entries.contains(entry);
                 let late: Vec<_> =
                     incident.entries.iter().filter(is_late).map(|at| at.occurrence.clone()).collect();
+                if !delivered.has_root_cause() {
+                    let failures = delivered.entries.iter().filter(|entry| entry.is_problem());
+                    self.resolved
+                        .extend(failures.map(|at| (now, at.occurrence.event, at.occurrence.subject.clone())));
+                }
                 self.closed.insert((now, delivered.id.clone()));
                 self.remove_closed();
                 late.into_iter().for_each(|occurrence| self.record_event(occurrence, &delivered.origin, now));
@@ -131,6 +172,7 @@ impl Ledger {
         }
         self.open.sort_by_key(|incident| incident.opened);
         self.closed.extend(other.closed);
+        self.resolved.extend(other.resolved);
         self.remove_closed();
     }
 
@@ -138,6 +180,9 @@ impl Ledger {
         self.open.retain(|incident| self.closed.iter().all(|(_, id)| *id != incident.id));
         while self.closed.len() > CLOSED_MAX {
             self.closed.pop_first();
+        }
+        while self.resolved.len() > RESOLVED_MAX {
+            self.resolved.pop_first();
         }
     }
 }

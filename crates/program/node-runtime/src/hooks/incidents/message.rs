@@ -1,6 +1,6 @@
 //! Formats a message about an incident as an email, or as the body of a webhook request.
 
-use super::incident::{Entry, Incident, Phase};
+use super::incident::{Entry, Incident, Phase, REPEAT_WINDOW};
 use super::occurrence::{Occurrence, Severity};
 use model::desired::WebhookFormat;
 use model::{HumanDuration, Timestamp};
@@ -65,6 +65,13 @@ impl Message {
                 HumanDuration(Duration::from_secs(recovered.since(self.incident.opened).as_secs().max(1)));
             lines.push(format!(
                 "All clear: the incident ended at {recovered}, after {duration}. Its events were:"
+            ));
+        }
+        if self.incident.is_flapping && self.phase != Phase::Resolved {
+            lines.push(format!(
+                "This failure has recurred since its all-clear. Further repetitions are not reported. The next \
+                 all-clear is sent after {} minutes without a failure.",
+                REPEAT_WINDOW.as_secs() / 60
             ));
         }
         // Every kind of event is listed before the second event of any kind.

@@ -106,6 +106,55 @@ fn agent_that_keeps_failing_causes_one_message_one_update_and_one_all_clear() {
 }
 
 #[test]
+fn flapping_service_causes_four_messages_regardless_of_the_number_of_failures() {
+    for interval in [32, 45, 60, 180, 300, 590] {
+        let mut sender = Sender::new("n1");
+        let mut phases = Vec::new();
+        for _ in 0..20 {
+            for id in [RESOURCE_FAILED, events::ResourceRestarting::ENTRY.id, GROUP_OWNED] {
+                sender.log_event(id, "web");
+            }
+            phases.extend(sender.run_for(interval));
+        }
+        assert_eq!(phases, [Opened, Resolved, Opened], "every {interval} s");
+        assert!(
+            sender.last_email().contains("after 10 minutes without a failure"),
+            "{}",
+            sender.last_email()
+        );
+        assert_eq!(sender.run_for(1_200), [Resolved], "every {interval} s");
+        sender.log_event(RESOURCE_FAILED, "web");
+        assert_eq!(sender.run_for(35), [Opened, Resolved], "a later failure is not flapping");
+    }
+}
+
+#[test]
+fn flapping_is_detected_by_a_successor_and_hides_no_outage() {
+    let (mut first, mut second) = (Sender::new("n1"), Sender::new("n2"));
+    first.log_event(RESOURCE_FAILED, "web");
+    assert_eq!([first.run_for(60), second.run_for(60)].concat(), [Opened, Resolved]);
+    second.ledger.merge_copy(first.ledger);
+    second.log_event(RESOURCE_FAILED, "web");
+    assert_eq!(second.run_for(120), [Opened]);
+    second.log_event(RESOURCE_FAILED, "db");
+    assert_eq!(second.run_for(35), [Opened, Resolved]);
+    second.begin_condition(GROUP_DOWN, "web");
+    assert_eq!(second.run_for(20), [Updated]);
+    assert_eq!(second.run_for(3_600), []);
+    assert_eq!([second.recover(), second.run_for(310)], [vec![], vec![Resolved]]);
+}
+
+#[test]
+fn node_loss_after_a_failure_of_the_same_group_is_not_flapping() {
+    let mut sender = Sender::new("n1");
+    sender.begin_condition(GROUP_DOWN, "web");
+    assert_eq!([sender.run_for(10), sender.recover()].concat(), [Opened, Resolved]);
+    sender.begin_condition(NODE_DOWN, "n3");
+    sender.begin_condition(GROUP_DOWN, "web");
+    assert_eq!([sender.run_for(10), sender.recover()].concat(), [Opened, Resolved]);
+}
+
+#[test]
 fn lost_node_with_a_thousand_groups_is_one_incident_of_bounded_size() {
     let mut sender = Sender::new("n1");
     let groups: Vec<_> = (0..1_000).map(|number| format!("g{number}")).collect();
