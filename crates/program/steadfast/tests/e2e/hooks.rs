@@ -43,9 +43,10 @@ pub(super) fn install_script(node: Node<'_>, path: &str, script: &str) {
     node.within(|| std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap());
 }
 
-/// Installs a `sendmail` that appends its arguments and the email to `/run/mails`.
+/// Installs a `sendmail` that appends its arguments and the email to `/run/mails`. The lock keeps concurrent
+/// emails apart.
 pub(super) fn install_sendmail(node: Node<'_>) {
-    install_script(node, "/usr/sbin/sendmail", "#!/bin/sh\n{ echo \"$*\"; cat; } >> /run/mails\n");
+    install_script(node, "/usr/sbin/sendmail", "#!/bin/sh\n{ flock 1; echo \"$*\"; cat; } >> /run/mails\n");
 }
 
 #[test]

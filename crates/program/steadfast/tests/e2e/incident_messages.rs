@@ -42,8 +42,7 @@ fn wait_for_email(user: &str, nodes: &[Node<'_>], text: &str) {
 fn assert_one_all_clear(user: &str, nodes: &[Node<'_>]) {
     wait_for_email(user, nodes, "] resolved: ");
     let emails = emails_to(user, nodes);
-    println!("{}", emails.concat());
-    assert!((2..=3).contains(&emails.len()), "{user} received {} emails", emails.len());
+    assert!((2..=3).contains(&emails.len()), "{}", emails.concat());
     assert_eq!(emails.iter().filter(|email| email.contains("] resolved: ")).count(), 1);
 }
 
@@ -97,7 +96,10 @@ fn failing_agent_causes_at_most_three_emails_including_the_all_clear() {
         node.write_file("/run/broken", "yes");
     }
     wait_for_email("ops", &nodes, "RESOURCE_FAILED");
-    wait_for_email("ops", &nodes, "GROUP_DOWN");
+    wait_for_email("ops", &nodes, "GROUP_FAILED");
+    eventually("the group is reported as down", || {
+        nodes.iter().any(|node| !node.events_with_id(events::GroupDown::ENTRY.id).is_empty())
+    });
     for node in nodes {
         node.write_file("/run/broken", "");
     }

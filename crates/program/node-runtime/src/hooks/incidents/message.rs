@@ -61,8 +61,8 @@ impl Message {
     fn event_lines(&self) -> Vec<String> {
         let (entries, mut lines) = (&self.incident.entries, Vec::new());
         if let Some(recovered) = self.incident.recovered_at().filter(|_| self.phase == Phase::Resolved) {
-            let duration =
-                HumanDuration(Duration::from_secs(recovered.since(self.incident.opened).as_secs().max(1)));
+            let began = self.incident.opened.min(self.main.time);
+            let duration = HumanDuration(Duration::from_secs(recovered.since(began).as_secs().max(1)));
             lines.push(format!(
                 "All clear: the incident ended at {recovered}, after {duration}. Its events were:"
             ));
@@ -87,9 +87,10 @@ impl Message {
         });
         listed.truncate(EVENTS_LISTED_MAX);
         listed.sort_by_key(|(index, entry)| (entry.occurrence.time, *index));
-        for (_, Entry { occurrence: Occurrence { time, name, event, text, .. }, ended, .. }) in &listed {
+        for (_, Entry { occurrence: Occurrence { time, node, name, event, text, .. }, ended, .. }) in &listed
+        {
             let state = if ended.is_none() && self.phase != Phase::Opened { ", still active" } else { "" };
-            lines.push(format!("{time} {name} ({event}{state}): {text}"));
+            lines.push(format!("{time} {node} {name} ({event}{state}): {text}"));
         }
         if listed.len() < entries.len() {
             lines.push("Further events are omitted; `steadfast events` lists them.".to_owned());
