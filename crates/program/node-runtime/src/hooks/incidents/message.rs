@@ -1,6 +1,6 @@
 //! Formats a message about an incident as an email, or as the body of a webhook request.
 
-use super::incident::{Entry, Incident, Phase};
+use super::incident::{Entry, Incident, Phase, REPEAT_WINDOW};
 use super::occurrence::{Occurrence, Severity};
 use model::desired::WebhookFormat;
 use model::{HumanDuration, Timestamp};
@@ -61,10 +61,17 @@ impl Message {
     fn event_lines(&self) -> Vec<String> {
         let (entries, mut lines) = (&self.incident.entries, Vec::new());
         if let Some(recovered) = self.incident.recovered_at().filter(|_| self.phase == Phase::Resolved) {
-            let duration =
-                HumanDuration(Duration::from_secs(recovered.since(self.incident.opened).as_secs().max(1)));
+            let began = self.incident.opened.min(self.main.time);
+            let duration = HumanDuration(Duration::from_secs(recovered.since(began).as_secs().max(1)));
             lines.push(format!(
                 "All clear: the incident ended at {recovered}, after {duration}. Its events were:"
+            ));
+        }
+        if self.incident.is_flapping && self.phase != Phase::Resolved {
+            lines.push(format!(
+                "This failure has recurred since its all-clear. Further repetitions are not reported. The next \
+                 all-clear is sent after {} minutes without a failure.",
+                REPEAT_WINDOW.as_secs() / 60
             ));
         }
         // Every kind of event is listed before the second event of any kind.
@@ -80,9 +87,10 @@ impl Message {
         });
         listed.truncate(EVENTS_LISTED_MAX);
         listed.sort_by_key(|(index, entry)| (entry.occurrence.time, *index));
-        for (_, Entry { occurrence: Occurrence { time, name, event, text, .. }, ended, .. }) in &listed {
+        for (_, Entry { occurrence: Occurrence { time, node, name, event, text, .. }, ended, .. }) in &listed
+        {
             let state = if ended.is_none() && self.phase != Phase::Opened { ", still active" } else { "" };
-            lines.push(format!("{time} {name} ({event}{state}): {text}"));
+            lines.push(format!("{time} {node} {name} ({event}{state}): {text}"));
         }
         if listed.len() < entries.len() {
             lines.push("Further events are omitted; `steadfast events` lists them.".to_owned());
