@@ -198,3 +198,52 @@ fn broken_component_is_shown_and_repaired_in_console() {
     browser.wait_for_text("h1", "The repair is finished.");
     eventually("n3 to match the baseline", || findings_on(n1, "n3").is_empty());
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn mouse_user_adds_a_service_resolves_a_conflict_and_rolls_back() {
+    let cluster = formed!(1 of 2);
+    let [n1, client] = cluster.all();
+    let Some(browser) = &mut chromium_on(client, test_name!()) else { return };
+    sign_in_by_link(browser, n1);
+    browser.click("main", "New service");
+    check_page(browser, "services", "New service");
+    browser.click("main", "Program");
+    browser.fill("address", "10.99.0.200/24");
+    browser.fill("command", "/bin/sleep\n1000");
+    check_page(browser, "service-process", "New service: Program");
+    browser.click("main", "Review");
+    browser.wait_for_text("h1", "Apply this change?");
+    n1.apply(&(n1.ok("export") + "\n[[group]]\nname = \"theirs\"\n")).ok();
+    browser.click("main", "Apply the change");
+    browser.wait_for_text("[role=alert]", "changed in the meantime");
+    check_page(browser, "review-reapplied", "Apply this change?");
+    browser.evaluate("document.querySelector('[name=then]').value = 'roll-back'");
+    browser.click("main", "Apply the change");
+    check_page(browser, "change-result", "version 2 is in effect");
+
+    let before = n1.ok("export");
+    browser.open(&format!("https://{}/console/configuration/text", n1.address()));
+    browser.fill("text", &before.replace("1000", "1001"));
+    n1.apply(&before.replace("1000", "1002")).ok();
+    browser.click("main", "Review");
+    browser.wait_for_text("h2", "group web, resource app, command");
+    check_page(browser, "conflict", "Cluster configuration");
+
+    browser.click("nav", "Configuration");
+    browser.click("main", "Versions");
+    check_page(browser, "versions-list", "Configuration versions");
+    browser.click("main", "Roll back to version 2");
+    browser.click("main", "Apply the change");
+    eventually("the rollback", || n1.ok("export") == before);
+    browser.set_screen(390, "dark");
+    for (screenshot, path, headline) in [
+        ("narrow-versions", "versions", "Configuration versions"),
+        ("narrow-version", "versions/4", "Configuration version 4"),
+        ("narrow-rollback", "versions/1/rollback", "Apply this change?"),
+        ("narrow-service", "service/pgsql", "New service"),
+    ] {
+        browser.open(&format!("https://{}/console/configuration/{path}", n1.address()));
+        check_page(browser, screenshot, headline);
+    }
+}
