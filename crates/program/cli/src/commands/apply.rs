@@ -157,7 +157,11 @@ async fn wait_for_change(
 }
 
 fn change_error(result: &ChangeResult) -> CliError {
-    let failure = result.details().into_iter().fold(CliError::new(result.headline()), CliError::because);
+    let failed = result.groups.iter().find(|group| group.state == ChangeState::Failed);
+    let logs =
+        failed.map(|group| format!("`steadfast logs {}` shows the output of its resources", group.group));
+    let lines = result.details().into_iter().chain(logs);
+    let failure = lines.fold(CliError::new(result.headline()), CliError::because);
     failure.next(match (&result.rollback, result.state) {
         (None, ChangeState::Failed) => "steadfast config rollback".to_owned(),
         (None, ChangeState::Pending) => "steadfast status".to_owned(),

@@ -25,6 +25,21 @@ pub struct Review {
     pub is_reapplied: bool,
     /// Whether the cluster's protocol version supports waiting for a change.
     pub can_wait: bool,
+    /// The preselected choice.
+    pub after_apply: AfterApply,
+}
+
+/// The choice on the review page of what follows the apply.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AfterApply {
+    /// Return when the change is committed.
+    #[default]
+    Return,
+    /// Wait until the change runs or fails.
+    Wait,
+    /// Wait, and restore the previous version after a failure.
+    RollBack,
 }
 
 /// Renders the review page.
@@ -51,7 +66,7 @@ pub fn page(frame: &Frame, review: &Review) -> Markup {
             form .confirm method="post" action="/console/configuration/apply" {
                 input type="hidden" name="revision" value=(response.revision);
                 input type="hidden" name="text" value=(review.encoded);
-                @if review.can_wait { (after_apply_choice()) }
+                @if review.can_wait { (after_apply_choice(review.after_apply)) }
                 button .primary type="submit" { "Apply the change" }
                 a href="/console/configuration" { "Cancel" }
             }
@@ -70,14 +85,14 @@ fn reapplied_notice() -> Markup {
     html! { div role="alert" { (notice(Mark::Warning, "The cluster changed in the meantime.", text, &html! {})) } }
 }
 
-fn after_apply_choice() -> Markup {
+fn after_apply_choice(chosen: AfterApply) -> Markup {
     html! {
         label {
             "Afterwards "
             select name="then" {
                 option value="return" { "Do not wait" }
-                option value="wait" { "Wait until it runs" }
-                option value="roll-back" { "Wait, roll back on failure" }
+                option value="wait" selected[chosen == AfterApply::Wait] { "Wait until it runs" }
+                option value="roll-back" selected[chosen == AfterApply::RollBack] { "Wait, roll back on failure" }
             }
         }
     }

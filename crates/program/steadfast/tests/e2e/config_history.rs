@@ -106,6 +106,7 @@ fn apply_waits_for_the_change_and_rolls_back_a_failure() {
     apply(n1, "--wait --skip-validation", &missing).refused(&[
         "version 5 failed",
         "/bin/hs",
+        "steadfast logs web",
         "config rollback",
     ]);
     assert_eq!(n1.ok("export"), missing, "--wait alone does not roll back");

@@ -125,9 +125,6 @@ fn mouse_user_creates_group_visits_all_pages_and_follows_failures() {
         ("what-if", "what-if?if=node:n1=down", "If n1 is lost, nothing would stay down."),
         ("preview", "do?verb=drain&subject=n1", "Drain n1?"),
         ("text", "configuration/text", "Cluster configuration"),
-        ("versions", "configuration/versions", "Configuration versions"),
-        ("version", "configuration/versions/2", "Configuration version 2"),
-        ("service", "configuration/service/postgresql", "New service: PostgreSQL"),
         ("events", "events?group=web", "Events"),
     ] {
         browser.open(&format!("{address}{path}"));

@@ -54,7 +54,8 @@ fn edit_is_reapplied_to_a_version_that_another_user_has_changed() {
     // Another change arrives between the review and the apply.
     let theirs = theirs + &group("later");
     n1.apply(&theirs).ok();
-    let again = confirm(&browser, &review, "return");
+    let again = confirm(&browser, &review, "roll-back");
+    assert!(again.body.contains("value=\"roll-back\" selected"), "{again:?}");
     assert_eq!((again.status, n1.ok("export")), (409, theirs.clone()));
     assert_eq!(confirm(&browser, &again.body, "return").status, 303);
     let merged = theirs + &group("mine");

@@ -74,3 +74,22 @@ fn alter_system_cannot_turn_off_synchronous_replication() {
     shop.wait_until_protected();
     assert!(shop.query("SHOW synchronous_standby_names").unwrap().starts_with("FIRST 1"));
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn apply_validates_a_database_and_waits_for_its_settings() {
+    let Some(shop) = Shop::form(test_name!(), 2) else { return };
+    let apply = |options: &str, keys: &str| {
+        shop.cluster.node(1).run_with(&format!("apply --file - {options}"), &configuration(keys))
+    };
+    apply("--wait", "").ok();
+    shop.query("CREATE TABLE paid ()").expect("the primary accepts writes after the wait");
+    apply("", "user = 'postgers'").refused(&["db/postgres would not start on n1", "postgers"]);
+
+    apply("--wait", "settings = ['max_connections = 150']").ok();
+    for node in shop.instance_nodes() {
+        assert_eq!(shop.query_node(node, "SHOW max_connections").as_deref(), Some("150"), "{}", node.name());
+    }
+    apply("--rollback-on-failure --timeout 30s", "settings = ['work_mam = 9MB', 'max_connections = 150']")
+        .refused(&["unrecognized configuration parameter", "version 2 was restored and is in effect"]);
+}

@@ -23,7 +23,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use console::configuration::fields::{Field, SectionKind, Target, fields};
 use console::configuration::form;
-use console::configuration::review::{self, Review};
+use console::configuration::review::{self, AfterApply, Review};
 use declaration::edit::{Document, Section, Shape};
 use declaration::merge::{Merged, merge_edit};
 use model::Revision;
@@ -121,7 +121,7 @@ pub(super) async fn review_section(
         let base = base_text(&state, revision).await?;
         let (state, target, fields) = (state.clone(), target.clone(), fields.clone());
         let edit = move || edited_text(&state, &base, &target, &fields, sent.contains_key(".remove"));
-        let draft = Draft { text: compute::run_short(edit).await??, revision, is_reapplied: false };
+        let draft = Draft::new(compute::run_short(edit).await??, revision);
         match rebase_draft(&visitor, draft).await {
             Ok(draft) => review_page(&visitor, &draft).await,
             Err(page) => Ok(*page),
@@ -174,31 +174,29 @@ pub(super) struct TextForm {
     then: AfterApply,
 }
 
-/// The choice on the review page of what follows the apply.
-#[derive(Default, PartialEq, Eq, serde::Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum AfterApply {
-    #[default]
-    Return,
-    Wait,
-    RollBack,
-}
-
 pub(super) async fn review_text(visitor: Visitor, Form(sent): Form<TextForm>) -> Page {
     visitor.as_administrator(PAGE)?;
     // Browsers send every line end as CR LF.
     let has_crlf = visitor.node.state().declaration.contains("\r\n");
     let text = if has_crlf { sent.text } else { sent.text.replace("\r\n", "\n") };
-    Ok(review_draft(&visitor, Draft { text, revision: sent.revision, is_reapplied: false }).await)
+    Ok(review_draft(&visitor, Draft::new(text, sent.revision)).await)
 }
 
 /// An edited configuration that has not been applied.
 pub(super) struct Draft {
-    pub(super) text: String,
+    text: String,
     /// The revision whose configuration was edited.
-    pub(super) revision: u64,
+    revision: u64,
     /// The edit was made to an earlier version, and merged into the one at `revision`.
-    pub(super) is_reapplied: bool,
+    is_reapplied: bool,
+    /// The user's choice in an earlier review of this edit.
+    after_apply: AfterApply,
+}
+
+impl Draft {
+    pub(super) fn new(text: String, revision: u64) -> Self {
+        Self { text, revision, is_reapplied: false, after_apply: AfterApply::default() }
+    }
 }
 
 /// Returns the configuration as of `revision`.
@@ -228,7 +226,7 @@ async fn rebase_draft(visitor: &Visitor, draft: Draft) -> Result<Draft, Box<Resp
     match merged.await {
         Ok(None) => Ok(Draft { revision, ..draft }),
         Ok(Some(Ok(Merged { text, conflicts }))) if conflicts.is_empty() => {
-            Ok(Draft { text, revision, is_reapplied: true })
+            Ok(Draft { text, revision, is_reapplied: true, ..draft })
         }
         Ok(Some(Ok(merged))) => Err(Box::new(html(
             StatusCode::CONFLICT,
@@ -264,12 +262,12 @@ pub(super) async fn review_page(visitor: &Visitor, draft: &Draft) -> Page {
     let Json(response) =
         applying::apply(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
     let (inputs, frame) = (leader_inputs(&visitor.node).await, visitor.frame());
-    let is_reapplied = draft.is_reapplied;
+    let Draft { is_reapplied, after_apply, .. } = *draft;
     let page = move || {
         let (effects, encoded) = (file_effects(inputs, &text), URL_SAFE_NO_PAD.encode(&text));
         review::page(
             &frame,
-            &Review { before, after: text, encoded, response, effects, is_reapplied, can_wait },
+            &Review { before, after: text, encoded, response, effects, is_reapplied, can_wait, after_apply },
         )
     };
     Ok(html(StatusCode::OK, compute::run_short(page).await?))
@@ -303,7 +301,7 @@ pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page 
     let text = URL_SAFE_NO_PAD.decode(&sent.text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let text =
         text.ok_or_else(|| bad_request("the form contains no valid text; reopen the Configuration page"))?;
-    let draft = Draft { text: text.clone(), revision: sent.revision, is_reapplied: false };
+    let draft = Draft { after_apply: sent.then, ..Draft::new(text.clone(), sent.revision) };
     let request = ApplyRequest { text, if_revision: Some(sent.revision), ..ApplyRequest::default() };
     let response = match applying::apply(visitor.state(), user, Body(request)).await {
         Ok(Json(response)) => response,

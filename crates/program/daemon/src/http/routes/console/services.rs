@@ -38,7 +38,7 @@ pub(super) async fn review_form(
     let reviewed = async {
         let text = compute::run_short(move || service.add_to(&current_text(&state), &state.spec, &values));
         let text = text.await?.map_err(bad_request)?;
-        review_page(&visitor, &Draft { text, revision, is_reapplied: false }).await
+        review_page(&visitor, &Draft::new(text, revision)).await
     };
     reviewed.await.or_else(|ApiError(problem)| {
         Ok(html(status_of(&problem), service.form_page(&visitor.frame(), &sent, Some(&problem))))

@@ -34,5 +34,5 @@ pub(super) async fn review_rollback(visitor: Visitor, version: Path<String>) -> 
     let user = visitor.as_administrator(PAGE)?;
     let revision = state_with_history(&visitor.node)?.revision.0;
     let Json(shown) = config_versions::show_version(visitor.state(), user, version).await?;
-    Ok(review_draft(&visitor, Draft { text: shown.text, revision, is_reapplied: false }).await)
+    Ok(review_draft(&visitor, Draft::new(shown.text, revision)).await)
 }
