@@ -59,6 +59,10 @@ use std::time::Duration;
 /// Runs a parsed command.
 pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     working_dir::check_command(&command, context).await?;
+    run_command(command, context).await
+}
+
+async fn run_command(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     match command {
         Command::Init(args) => init::run(args, context).await,
         Command::Join(args) => join::run(args, context).await,

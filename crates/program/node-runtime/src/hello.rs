@@ -199,13 +199,7 @@ pub fn handle_hello(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -
     let now = clock::moment();
     match node.incarnations(|incarnations| incarnations.claim(now, hello.node, hello.incarnation)) {
         Claim::Accepted => {
-            let has_moved = node.members.endpoints(hello.node) != hello.endpoints;
-            node.members.set_announced_endpoints(hello.node, &hello.endpoints);
-            if has_moved {
-                // If this node has moved too, the peer cannot reach it until it receives a hello.
-                node.hello_wakeup.notify_one();
-            }
-            node.sync_peer_table();
+            record_endpoints(node, hello);
             if hello.software != ours && is_first_report(hello.node, &format!("version {}", hello.software)) {
                 report_version_mismatch(node, name, &hello.software);
             }
@@ -226,6 +220,16 @@ pub fn handle_hello(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -
             HelloAnswer::Duplicate { first, seen_at: format!("{ago} ago at {at}") }
         }
     }
+}
+
+fn record_endpoints(node: &Node, hello: &Hello) {
+    let has_moved = node.members.endpoints(hello.node) != hello.endpoints;
+    node.members.set_announced_endpoints(hello.node, &hello.endpoints);
+    if has_moved {
+        // If this node has moved too, the peer cannot reach it until it receives a hello.
+        node.hello_wakeup.notify_one();
+    }
+    node.sync_peer_table();
 }
 
 /// Whether the cluster has accepted an incarnation that is not in the peer's history, which means that the peer's data

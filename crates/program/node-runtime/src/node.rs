@@ -140,7 +140,6 @@ impl Node {
         let timers = Timers::for_profile(Profile::Default);
         let incarnation = history.last().copied().unwrap_or(Incarnation([0; 8]));
         let monitors = create_monitors(&config, history.first().copied().unwrap_or(incarnation), log.clone());
-        let own_ips = config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
         Ok(Arc::new(Self {
             running: LocalResources::new(&config),
             leading: LeaderState::default(),
@@ -150,7 +149,7 @@ impl Node {
             is_leaving: AtomicBool::new(false),
             shutdown: crate::running::shutdown::ShutdownProgress::default(),
             members: MemberDirectory::default(),
-            links: Links::new(own_ips, incarnation),
+            links: Links::new(config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect(), incarnation),
             join_key,
             identity: watch::Sender::new(None),
             listener: watch::Sender::new(listener),

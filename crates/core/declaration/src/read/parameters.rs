@@ -62,9 +62,8 @@ pub(super) fn read_builtin(
                 parameters.push((parameter.name.to_owned(), Located { value: read, span: value.span() }));
             }
             Some((_, Err(error))) => {
-                let (name, expected) = (parameter.name, parameter.kind);
-                let message =
-                    format!("`{name}` of {} must be {expected}, not {}", section.label, error.found);
+                let (name, expected, found) = (parameter.name, parameter.kind, error.found);
+                let message = format!("`{name}` of {} must be {expected}, not {found}", section.label);
                 findings.error_with(&error.span, message, error.suggestion);
             }
         }

@@ -111,11 +111,10 @@ pub(super) fn describe_group(
             problem.groups[ix].name()
         ),
         PlacementReason::StoppedBy(resource) => {
-            let name = &problem.groups[ix].resource(resource).name;
+            let (group, name) = (problem.groups[ix].name(), &problem.groups[ix].resource(resource).name);
             format!(
                 "`{name}` failed and its on_fail policy is `stop`; to start the group, run \
-                 `steadfast resource clear {}/{name}`",
-                problem.groups[ix].name()
+                 `steadfast resource clear {group}/{name}`"
             )
         }
         PlacementReason::UnmetDependency(other) => describe_unmet_dependency(problem, other),

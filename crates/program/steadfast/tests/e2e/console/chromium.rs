@@ -198,7 +198,6 @@ fn broken_component_is_shown_and_repaired_in_console() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-<<<<<<< HEAD
 fn console_shows_timeline_and_local_time() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
@@ -238,7 +237,10 @@ fn console_shows_timeline_and_local_time() {
     );
     assert_eq!(browser.evaluate("document.getElementsByName('since')[0].value"), "2020-01-01 05:30:00");
     check_page(browser, "event-search", "Events");
-=======
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
 fn mouse_user_adds_a_service_resolves_a_conflict_and_rolls_back() {
     let cluster = formed!(1 of 2);
     let [n1, client] = cluster.all();
@@ -284,5 +286,4 @@ fn mouse_user_adds_a_service_resolves_a_conflict_and_rolls_back() {
         browser.open(&format!("https://{}/console/configuration/{path}", n1.address()));
         check_page(browser, screenshot, headline);
     }
->>>>>>> m/undo
 }
