@@ -7,7 +7,6 @@ use crate::failure::CliError;
 use crate::files::NewFiles;
 use crate::paint::{Tone, sanitize, tone};
 use api::ReportQuery;
-use model::Timestamp;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
@@ -21,7 +20,7 @@ const README_BYTES_MAX: u64 = 1 << 20;
 /// role. It works without quorum, and lists the nodes that did not respond.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// File to create [default: steadfast-report-TIME.tar.gz]
+    /// File to create, or - for standard output [default: steadfast-report-TIME.tar.gz]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Omit the logs of the resources and of the daemons
@@ -31,16 +30,25 @@ pub(crate) struct Args {
     format: Format,
 }
 
+/// The description of a received archive.
+struct Summary {
+    /// The name of the top-level directory.
+    dir: String,
+    /// The parts that could not be retrieved.
+    missing: Vec<String>,
+}
+
 pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
-    let now = Timestamp::from_unix_ms(u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0));
-    let path = args.out.unwrap_or_else(|| format!("{}.tar.gz", api::report_name(now)).into());
-    let name = path.file_name().and_then(|name| name.to_str());
-    let name = name.ok_or_else(|| CliError::usage(format!("{} is not a file name", path.display())))?;
-    let file = NewFiles::create(path.parent().unwrap_or(Path::new("")), &[name])?;
+    let is_stdout = args.out.as_ref().is_some_and(|path| path.as_os_str() == "-");
+    if is_stdout && (args.format.json || context.out.is_terminal()) {
+        return Err(CliError::usage("a report is not written to a terminal, or together with --json")
+            .next("steadfast report --out FILE"));
+    }
+    // An unusable path is reported before the nodes collect their logs.
+    let file = args.out.as_deref().filter(|_| !is_stdout).map(create_file).transpose()?;
     let archive = context.client()?.support_report(ReportQuery { without_logs: args.without_logs }).await?;
-    let missing = list_missing_parts(&archive)
+    let Summary { dir, missing } = summarize_archive(&archive)
         .map_err(|error| CliError::new("the node did not return a valid archive").because(error))?;
-    file.fill(&[&archive])?;
     let out = &mut *context.out;
     for part in &missing {
         out.message(&format!(
@@ -49,6 +57,17 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
             sanitize(part)
         ));
     }
+    if is_stdout {
+        // A pipeline whose reader has exited has no report, so a broken pipe is not a success here.
+        return match out.bytes(&archive) {
+            Err(CliError::BrokenPipe) => {
+                Err(CliError::new("cannot write the report").because("standard output is closed"))
+            }
+            written => written.map(|()| Exit::Done),
+        };
+    }
+    let path = args.out.unwrap_or_else(|| format!("{dir}.tar.gz").into());
+    file.map_or_else(|| create_file(&path), Ok)?.fill(&[&archive])?;
     let path = path.display().to_string();
     match args.format.json {
         true => out.json(&serde_json::json!({ "file": path, "bytes": archive.len(), "missing": missing }))?,
@@ -57,17 +76,28 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     Ok(Exit::Done)
 }
 
-/// Reads the list of the parts that could not be retrieved from the archive's `README.txt`.
-fn list_missing_parts(archive: &[u8]) -> io::Result<Vec<String>> {
+fn create_file(path: &Path) -> Result<NewFiles, CliError> {
+    let name = path.file_name().and_then(|name| name.to_str());
+    let name = name.ok_or_else(|| CliError::usage(format!("{} is not a file name", path.display())))?;
+    NewFiles::create(path.parent().unwrap_or(Path::new("")), &[name])
+}
+
+/// Reads the summary from the path and the contents of the archive's `README.txt`.
+fn summarize_archive(archive: &[u8]) -> io::Result<Summary> {
     for entry in tar::Archive::new(flate2::read::GzDecoder::new(archive)).entries()? {
         let entry = entry?;
-        if entry.path()?.ends_with(api::REPORT_README) {
-            let mut readme = Vec::new();
-            entry.take(README_BYTES_MAX).read_to_end(&mut readme)?;
-            let readme = String::from_utf8_lossy(&readme);
-            let missing = readme.lines().filter_map(|line| line.strip_prefix(api::REPORT_MISSING_PREFIX));
-            return Ok(missing.map(str::to_owned).collect());
-        }
+        let path = entry.path()?.into_owned();
+        // A single path component, so that a file named after it stays in the working directory.
+        let dir = path.parent().and_then(Path::file_name).filter(|_| path.ends_with(api::REPORT_README));
+        let Some(dir) = dir else { continue };
+        let mut readme = Vec::new();
+        entry.take(README_BYTES_MAX).read_to_end(&mut readme)?;
+        let readme = String::from_utf8_lossy(&readme);
+        let missing = readme.lines().filter_map(|line| line.strip_prefix(api::REPORT_MISSING_PREFIX));
+        return Ok(Summary {
+            dir: dir.to_string_lossy().into_owned(),
+            missing: missing.map(str::to_owned).collect(),
+        });
     }
     Err(io::Error::other(format!("the archive has no {}", api::REPORT_README)))
 }

@@ -22,10 +22,10 @@ esac
 "#;
 
 /// Prints each line that is appended to `/run/say`, and fails with much output at the line `crash`.
-const PROGRAM: &str = r#"printf 'started on %s \033[2J<b>\n' "$(hostname)"
-: > /run/say
+const PROGRAM: &str = r#": > /run/say
+printf 'started on %s \033[2J<b>\n' "$(hostname)"
 tail -f -s 0.05 /run/say | while read -r line; do
-    if [ "$line" = crash ]; then seq 2000; echo "FATAL: $DB was rejected"; kill $$; fi
+    if [ "$line" = crash ]; then seq 2000; echo "FATAL: $DB was rejected"; kill $$; exit; fi
     echo "$line"
 done
 "#;
@@ -48,7 +48,7 @@ parameters = { password = "hunter2-agent" }
 name = "app"
 type = "process"
 command = ["/bin/sh", "/steadfast/app", "hunter2-argument"]
-environment = [{ secret = "db", prefix = "DB=" }]
+environment = [{ name = "DB", secret = "db" }]
 "#;
 
 #[track_caller]
@@ -106,6 +106,17 @@ fn create_report(node: Node<'_>, file: &str, options: &str) -> (serde_json::Valu
     (result, run_shell(node, &format!("tar -tzf {file}")), run_shell(node, &format!("tar -xzOf {file}")))
 }
 
+/// Checks the default file name, standard output, and the destinations that are rejected.
+fn assert_report_destinations(node: Node<'_>, existing_file: &str) {
+    node.run(&format!("report --out {existing_file}")).refused(&["cannot create", "exists"]);
+    for options in ["--out - --json", "--out /"] {
+        node.run(&format!("report {options}")).exited(2);
+    }
+    let report = format!("{} report --without-logs", env!("CARGO_BIN_EXE_steadfast"));
+    run_shell(node, &format!("file=$({report}); tar -xzf $file; test -f ${{file%.tar.gz}}/README.txt"));
+    assert!(run_shell(node, &format!("{report} --out - | tar -tz")).ends_with("/README.txt\n"));
+}
+
 #[test]
 #[ignore = "cargo xtask test"]
 fn logs_and_report_come_from_all_nodes_without_secrets_and_without_quorum() {
@@ -152,7 +163,7 @@ fn logs_and_report_come_from_all_nodes_without_secrets_and_without_quorum() {
     {
         assert!(!contents.contains(secret), "the report contains {secret}");
     }
-    n1.run("report --out /steadfast/all.tar.gz").refused(&["cannot create", "exists"]);
+    assert_report_destinations(n1, "/steadfast/all.tar.gz");
 
     n1.kill();
     n3.kill();
