@@ -3,7 +3,7 @@
 // needs-packages: curl
 // needs-packages-full: ansible-core, python3-apt, systemd
 
-use crate::e2e::cluster::{CommandOutput, Node};
+use crate::e2e::cluster::{CommandOutput, Node, wait_for};
 use crate::e2e::logs::run_shell;
 use crate::e2e::witness::{FILE, wait_online_on};
 use lab::Init;
@@ -42,7 +42,10 @@ fn init_and_join_can_be_repeated_but_never_cross_clusters() {
     let for_witness = document_of(n1.run("token create --witness --json"));
     assert_eq!(document_of(join(witness, &for_witness["token"]))["changed"], true);
 
-    let tokens = n1.ok("token list --json");
+    // The leader marks a token as used after `join` has returned.
+    let tokens = wait_for("both tokens to be used", || {
+        Some(n1.ok("token list --json")).filter(|list| list.matches("\"used\"").count() == 2)
+    });
     for node in [n1, n2] {
         let repeated = document_of(init(node));
         assert!(repeated["changed"] == false && repeated["token"].is_null(), "{repeated}");
@@ -113,11 +116,15 @@ fn openapi_document_passes_openapi_spec_validator() {
 }
 
 /// Replaces `ssh`: enters the host whose PID is given as the user name, and runs the last argument.
+///
+/// The lab's systemd does not read `/etc/systemd/system` and would report every unit as disabled, so `systemctl` is told
+/// to create and check the links there itself.
 const SSH: &str = r#"#!/bin/sh
 for argument; do
     case $argument in User=*) pid=$(echo "$argument" | tr -dc 0-9) ;; esac
 done
-exec nsenter --target "$pid" --all env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -c "$argument"
+exec nsenter --target "$pid" --all env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin \
+    SYSTEMCTL_INSTALL_CLIENT_SIDE=1 sh -c "$argument"
 "#;
 
 /// Boots systemd on a host without package repositories, and isolates it from this machine's watchdog and installation.
