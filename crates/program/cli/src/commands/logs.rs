@@ -73,7 +73,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         true => out.json(&logs)?,
         false => out.data(&logs.lines.iter().map(render_line).collect::<String>())?,
     }
-    if logs.lines.is_empty() {
+    if logs.lines.is_empty() && query.lines != Some(0) {
         out.message(&format!(
             "no output was found; for state changes, run `steadfast events --group {group}`"
         ));
