@@ -1,8 +1,8 @@
 //! The Logs page: the output of a group's resources on all nodes.
 
-use crate::formatting::build_url;
-use crate::frame::{Frame, Section, card, name_link};
-use api::{LogLine, LogQuery, Logs};
+use crate::formatting::{build_url, precise_time};
+use crate::frame::{Frame, Section, card};
+use api::{LogQuery, Logs};
 use maud::{Markup, html};
 use model::stored::Role;
 
@@ -27,7 +27,7 @@ pub struct Selection<'a> {
 pub fn page(frame: &Frame, selection: &Selection<'_>, logs: &Logs) -> Markup {
     let sources = logs.lines.chunk_by(|a, b| (&a.node, &a.resource) == (&b.node, &b.resource));
     let main = html! {
-        h1 data-poll[selection.follow] { "Logs of " (name_link("group", selection.group)) }
+        h1 data-poll[selection.follow] { "Logs of " a href={ "/console/group/" (selection.group) } { (selection.group) } }
         (filter_form(selection))
         div {
             @for silent in &logs.silent { p .quiet { "The logs of " (silent.node) " are missing: " (silent.reason) "." } }
@@ -37,7 +37,10 @@ pub fn page(frame: &Frame, selection: &Selection<'_>, logs: &Logs) -> Markup {
         // The current owners come last in the response, and first on the page.
         @for lines in sources.rev() {
             (card(&format!("{} on {}", lines[0].resource, lines[0].node), &html! {
-                pre { @for line in lines { (format_line(line)) "\n" } }
+                pre { @for line in lines {
+                    @if let Some(time) = &line.time { (precise_time(time)) "  " }
+                    (escape_controls(&line.text)) "\n"
+                } }
             }))
         }
         (report_link(frame))
@@ -71,10 +74,10 @@ fn filter_form(selection: &Selection<'_>) -> Markup {
     }
 }
 
-/// Formats a line. Control characters, and those that reverse the text direction, become visible escapes.
-fn format_line(line: &LogLine) -> String {
-    let mut out = line.time.as_ref().map_or_else(String::new, |time| format!("{time}  "));
-    for c in line.text.chars() {
+/// Replaces control characters, and those that reverse the text direction, with visible escapes.
+fn escape_controls(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
         match (c.is_control() && c != '\t') || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
         {
             true => out.extend(c.escape_unicode()),
@@ -104,7 +107,7 @@ mod tests {
     #[test]
     fn output_stays_text_and_only_a_followed_page_polls() {
         let text = "<script>\u{1b}[2J\u{202e}".to_owned();
-        let line = LogLine { node: "n1".to_owned(), resource: "web/app".to_owned(), time: None, text };
+        let line = api::LogLine { node: "n1".to_owned(), resource: "web/app".to_owned(), time: None, text };
         let (logs, query) = (Logs { lines: vec![line], ..Logs::default() }, LogQuery::default());
         for follow in [false, true] {
             let selection = Selection { group: "web", resources: vec!["app"], query: &query, follow };

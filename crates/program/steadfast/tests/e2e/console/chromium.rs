@@ -168,6 +168,35 @@ fn keyboard_user_follows_failures_on_narrow_dark_screen() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
+fn logs_page_follows_the_output_on_another_node() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    let Some(browser) = &mut chromium_on(n1, test_name!()) else { return };
+    n2.write_file("/run/say", "<b>first</b>\n");
+    n1.apply(
+        r#"cluster = { name = "shop" }
+           [[group]]
+           name = "web"
+           possible_owners = ["n2"]
+           resource = [{ name = "app", type = "process", command = ["/usr/bin/tail", "-f", "/run/say"] }]"#,
+    )
+    .ok();
+    wait_online_on(n1, n2);
+    sign_in_by_link(browser, n1);
+    browser.click("#group-web", "web");
+    browser.click("main", "Logs");
+    browser.wait_for_text("h1", "Logs of web");
+    browser.evaluate("document.querySelector('[name=follow]').click()");
+    browser.click("form.search", "Show");
+    browser.wait_for("document.querySelector('[data-poll]') !== null");
+    browser.wait_for_text("pre", "<b>first</b>");
+    crate::e2e::logs::run_shell(n2, "echo second >> /run/say");
+    browser.wait_for_text("pre", "second");
+    check_page(browser, "logs", "Logs of web");
+}
+
+#[test]
 #[ignore = "cargo xtask test"]
 fn broken_component_is_shown_and_repaired_in_console() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
