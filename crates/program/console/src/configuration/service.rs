@@ -335,10 +335,12 @@ mod tests {
             let error = add("redis", &[field]).unwrap_err();
             assert!(error.contains(message), "{error}");
         }
-        let text = add("process", &[("user", "a\"\n[[group]]\nname = \"b")]).unwrap();
-        assert!(
-            declaration::parse(&text).is_err_and(|errors| errors[0].source_line.starts_with("user")),
-            "{text}"
-        );
+    }
+
+    #[test]
+    fn value_cannot_add_a_section() {
+        let user = "a\"\n[[group]]\nname = \"b";
+        let mut document = Document::parse(&add("process", &[("user", user)]).unwrap()).unwrap();
+        assert_eq!(document.value(edit::Section::Resource("new", "app"), "user", Shape::Text), user);
     }
 }
