@@ -147,6 +147,12 @@ impl Incident {
         entry.ended = entry.ended.map(|_| now);
         if occurrence.severity == Severity::Information && entry.occurrence.subject != Subject::Others {
             entry.occurrence = occurrence.clone();
+        } else if occurrence.is_outage()
+            && entry.occurrence.group().is_some()
+            && entry.stage != Stage::Reported
+        {
+            // The first report of a group's outage can precede the plan that explains it.
+            entry.occurrence.text.clone_from(&occurrence.text);
         }
         self.version += 1;
         true
@@ -273,7 +279,12 @@ impl Incident {
     /// Records the delivery of a message that was made from an earlier copy of this incident.
     pub(super) fn mark_reported(&mut self, delivered: &Self) {
         for entry in &mut self.entries {
-            if delivered.entries.iter().any(|known| known.occurrence == entry.occurrence) {
+            // The text of an outage may have been replaced during the delivery.
+            let own = &entry.occurrence;
+            let is_same = |known: &Occurrence| {
+                known == own || (own.is_outage() && known.has_same_key(own) && known.time == own.time)
+            };
+            if delivered.entries.iter().any(|known| is_same(&known.occurrence)) {
                 entry.stage = Stage::Reported;
             }
         }

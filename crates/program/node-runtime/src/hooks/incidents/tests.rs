@@ -106,6 +106,21 @@ fn agent_that_keeps_failing_causes_one_message_one_update_and_one_all_clear() {
 }
 
 #[test]
+fn outage_is_reported_once_with_its_latest_reason() {
+    let mut sender = Sender::new("n1");
+    let report = |sender: &mut Sender, reason: &str| {
+        sender.ledger.record_event(sender.occurrence(GROUP_DOWN, "web", reason), "n1", sender.now);
+    };
+    sender.begin_condition(GROUP_DOWN, "web");
+    report(&mut sender, "No node can run it.");
+    let in_delivery = sender.ledger.open[0].clone();
+    assert_eq!(in_delivery.main_event().unwrap().text, "No node can run it.");
+    report(&mut sender, "The next retry is in 5 s.");
+    sender.ledger.record_delivery(Opened, &in_delivery, sender.now);
+    assert_eq!(sender.run_for(600), []);
+}
+
+#[test]
 fn flapping_service_causes_four_messages_regardless_of_the_number_of_failures() {
     for interval in [32, 45, 60, 180, 300, 590] {
         let mut sender = Sender::new("n1");
