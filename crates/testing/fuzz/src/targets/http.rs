@@ -1,6 +1,6 @@
 //! The API and peer routes, as a client without a certificate reaches them, and the event query parser.
 
-use super::talk::{exchange, runtime};
+use super::talk::{exchange, exchange_until_closed, runtime};
 use super::{Target, ensure};
 use crate::{corpus, panics};
 use daemon::fuzzing::{InProcessNode, Routes};
@@ -53,8 +53,10 @@ pub(super) const QUERY: Target = Target {
     description: "the query string of a request for events",
     run: |bytes| {
         TestNodes::with(|test_nodes| {
-            let request = format!("GET /v1/events?{} HTTP/1.1\r\nHost: x\r\n\r\n", percent_encode(bytes));
-            let response = test_nodes.request(test_nodes.member.root_routes(), request.as_bytes())?;
+            let query = percent_encode(bytes);
+            let request = format!("GET /v1/events?{query} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+            let response =
+                test_nodes.request_until_closed(test_nodes.member.root_routes(), request.as_bytes())?;
             let status = response.get(9..12).unwrap_or_default();
             // hyper returns 414 if the URI is too long, and 431 if the request head is too large.
             let expected = [b"200".as_slice(), b"400", b"414", b"431"];
@@ -128,6 +130,12 @@ impl TestNodes {
     /// Sends `bytes` on a new connection and returns the response.
     fn request(&self, routes: Routes, bytes: &[u8]) -> Result<Vec<u8>, String> {
         let response = self.runtime.block_on(exchange(bytes, |stream| routes.serve(stream)));
+        panics::take_recorded().map_or(Ok(response), Err)
+    }
+
+    /// Sends a complete request that closes the connection, and waits for the whole response.
+    fn request_until_closed(&self, routes: Routes, bytes: &[u8]) -> Result<Vec<u8>, String> {
+        let response = self.runtime.block_on(exchange_until_closed(bytes, |stream| routes.serve(stream)));
         panics::take_recorded().map_or(Ok(response), Err)
     }
 }

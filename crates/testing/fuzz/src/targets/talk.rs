@@ -42,3 +42,17 @@ where
     sending.abort();
     receiving.await.unwrap_or_default()
 }
+
+/// Sends `bytes` to the server that `serve` starts, and returns its output until it closes the connection. Unlike
+/// [`exchange`], this waits for work on other threads.
+pub(super) async fn exchange_until_closed<F>(bytes: &[u8], serve: impl FnOnce(DuplexStream) -> F) -> Vec<u8>
+where
+    F: Future<Output = ()> + 'static + Send,
+{
+    let (client, server) = duplex(1 << 20);
+    let (mut reader, mut writer) = tokio::io::split(client);
+    let mut response = Vec::new();
+    // The server may close the connection early.
+    let _ = tokio::join!(serve(server), writer.write_all(bytes), reader.read_to_end(&mut response));
+    response
+}
