@@ -1,8 +1,9 @@
-//! PostgreSQL with the unmodified OCF agents, set up from `examples/` on hosts that run the packaged systemd unit.
+//! PostgreSQL with the unmodified OCF agents, set up from `examples/` on hosts that run the packaged systemd unit
+//! and logind.
 //!
 //! With `STEADFAST_OCF_ROOT`, the hosts use that release of resource-agents.
 
-// needs-packages-full: postgresql, systemd
+// needs-packages-full: dbus, libpam-systemd, postgresql, systemd
 
 mod paf;
 mod pgsql;
@@ -195,7 +196,11 @@ fn install_daemon(node: Node<'_>) {
 
 /// Does what the boot of a complete distribution would do.
 fn start_services(node: Node<'_>) {
-    shell(node, "install -d -o postgres /run/postgresql; systemctl daemon-reload; systemctl start steadfast");
+    let logind = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/redis/start-logind.sh");
+    shell(
+        node,
+        &format!("install -d -o postgres /run/postgresql; sh -e {logind}; systemctl start steadfast"),
+    );
 }
 
 fn power_off(node: Node<'_>) {
