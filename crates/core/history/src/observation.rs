@@ -62,6 +62,15 @@ pub enum Fact {
         /// The cause in words; may be empty.
         detail: String,
     },
+    /// From an owner: a resource failed while the instance did not serve, typically during a start.
+    Failed {
+        /// The owner.
+        node: NodeName,
+        /// The duration of the start or promotion that failed; `None` if none was in progress.
+        start_ms: Option<u64>,
+        /// The resource and the error.
+        detail: String,
+    },
     /// From another node: the owner is silent, and the instance is presumed to have served until this time.
     Lost(Loss),
     /// From the leader: the desired state of the group has changed.

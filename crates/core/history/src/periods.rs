@@ -1,8 +1,9 @@
 //! Derives the consecutive periods in which a group was online, down or offline.
 
 use crate::observation::{Fact, Observation};
-use crate::spans::{End, Span, build_spans};
-use crate::to_ms;
+use crate::phases::QuorumGap;
+use crate::spans::{End, SLACK_MS, Span, build_spans};
+use crate::{ms_before, to_ms};
 use api::{IncidentCause, PeriodKind};
 use model::{NodeName, Timestamp};
 use std::collections::BTreeSet;
@@ -26,6 +27,17 @@ pub(crate) struct Period<'o> {
     pub(crate) outage: Option<End<'o>>,
     /// For an outage that a start has ended: when that start began, and its node.
     pub(crate) recovery: Option<(Timestamp, &'o NodeName)>,
+    /// The first failure during an outage.
+    pub(crate) failure: Option<Failure<'o>>,
+}
+
+/// A failure of a resource while its group was down.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Failure<'o> {
+    pub(crate) node: &'o NodeName,
+    pub(crate) detail: &'o str,
+    /// When the failed attempt began; `None` if the outage did not depend on it, as with the failure of a replica.
+    pub(crate) attempted: Option<Timestamp>,
 }
 
 impl Period<'_> {
@@ -65,12 +77,16 @@ struct PeriodBuilder<'o> {
 }
 
 /// Builds the periods of one group, oldest first, from its observations, which must be sorted by time.
-pub(crate) fn build_periods(observations: &[Arc<Observation>], now: Timestamp) -> Vec<Period<'_>> {
+pub(crate) fn build_periods<'o>(
+    observations: &'o [Arc<Observation>],
+    gaps: &[QuorumGap],
+    now: Timestamp,
+) -> Vec<Period<'o>> {
     let spans = build_spans(observations);
     let mut edges = Vec::new();
     for (index, span) in spans.iter().enumerate() {
         edges.push((span.start, Edge::SpanStarts(index)));
-        edges.extend(span.resolve_end().map(|end| (end.at, Edge::SpanEnds(index))));
+        edges.extend(span.resolve_end(gaps).map(|end| (end.at, Edge::SpanEnds(index))));
     }
     edges.extend(observations.iter().filter_map(|observation| match observation.fact {
         Fact::Wanted { online } => Some((observation.at, Edge::Wanted(online))),
@@ -81,12 +97,28 @@ pub(crate) fn build_periods(observations: &[Arc<Observation>], now: Timestamp) -
     for (at, edge) in edges {
         match edge {
             Edge::SpanStarts(index) => builder.start_span(index, &spans[index]),
-            Edge::SpanEnds(index) => builder.end_span(index, &spans[index]),
+            Edge::SpanEnds(index) => builder.end_span(index, &spans[index], gaps),
             Edge::Wanted(online) => builder.set_wanted(at, online),
         }
     }
     builder.drop_short_first_start(now);
+    for period in &mut builder.periods {
+        period.failure = find_first_failure(observations, period);
+    }
     builder.periods
+}
+
+fn find_first_failure<'o>(observations: &'o [Arc<Observation>], period: &Period<'_>) -> Option<Failure<'o>> {
+    let is_first_start = period.outage?.cause == IncidentCause::NotStarted;
+    // A start can fail before the leader has recorded that the group was set online.
+    let since = ms_before(period.start, if is_first_start { SLACK_MS } else { 0 });
+    let later = observations.iter().skip(observations.partition_point(|observation| observation.at < since));
+    let mut during = later.take_while(|observation| period.end.is_none_or(|end| observation.at < end));
+    during.find_map(|observation| {
+        let Fact::Failed { node, start_ms, detail } = &observation.fact else { return None };
+        let attempted = start_ms.or(is_first_start.then_some(0)).map(|ms| ms_before(observation.at, ms));
+        Some(Failure { node, detail, attempted })
+    })
 }
 
 /// Whether the group should run according to its observations.
@@ -105,7 +137,15 @@ impl<'o> PeriodBuilder<'o> {
         if let Some(current) = self.periods.last_mut() {
             current.end = Some(start);
         }
-        self.periods.push(Period { kind, start, end: None, node, outage: None, recovery: None });
+        self.periods.push(Period {
+            kind,
+            start,
+            end: None,
+            node,
+            outage: None,
+            recovery: None,
+            failure: None,
+        });
     }
 
     fn begin_outage(&mut self, end: End<'o>, node: Option<&'o NodeName>) {
@@ -134,9 +174,9 @@ impl<'o> PeriodBuilder<'o> {
         self.begin_period(kind, span.start, Some(node));
     }
 
-    fn end_span(&mut self, index: usize, span: &Span<'o>) {
+    fn end_span(&mut self, index: usize, span: &Span<'o>, gaps: &[QuorumGap]) {
         self.serving.remove(&index);
-        let Some(end) = span.resolve_end() else { return };
+        let Some(end) = span.resolve_end(gaps) else { return };
         self.is_wanted &= !end.is_offline;
         if !self.serving.is_empty() {
             return;

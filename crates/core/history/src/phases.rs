@@ -18,6 +18,8 @@ struct PhaseBuilder {
     reached: Timestamp,
     /// The end of the outage.
     end: Timestamp,
+    /// When the first attempt that failed began.
+    failed_attempt: Option<Timestamp>,
 }
 
 impl PhaseBuilder {
@@ -33,6 +35,11 @@ impl PhaseBuilder {
 
     /// Adds a time in which the cluster had quorum, and the group was not starting yet.
     fn wait_until(&mut self, outage: &End<'_>, until: Timestamp) {
+        self.wait_for_first_attempt(outage, self.failed_attempt.map_or(until, |attempt| attempt.min(until)));
+        self.extend_to(PhaseKind::Recovery, until);
+    }
+
+    fn wait_for_first_attempt(&mut self, outage: &End<'_>, until: Timestamp) {
         let phase = match (outage.cause, outage.loss.map(|(_, loss)| loss.wait_ms)) {
             (_, Some(Some(wait_ms)))
                 if until > ms_after(self.reached, wait_ms.saturating_add(TAKEOVER_SLACK_MS)) =>
@@ -59,7 +66,8 @@ pub(crate) fn build_phases(
 ) -> Vec<IncidentPhase> {
     let end = period.end.unwrap_or(now);
     let starting = period.recovery.map_or(end, |(starting, _)| starting);
-    let mut builder = PhaseBuilder { phases: Vec::new(), reached: period.start, end };
+    let failed_attempt = period.failure.and_then(|failure| failure.attempted);
+    let mut builder = PhaseBuilder { phases: Vec::new(), reached: period.start, end, failed_attempt };
     if let Some((detected, _)) = outage.loss {
         builder.extend_to(PhaseKind::Detection, detected.min(starting));
     }

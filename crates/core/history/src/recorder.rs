@@ -95,11 +95,14 @@ impl Recorder {
         let is_enabled = here.state.supports_protocol(3);
         for transition in transitions {
             match transition.change {
-                Change::Serving { .. } => {
-                    self.serving.insert(transition.group.clone(), (transition.generation, transition.at))
+                Change::Serving { generation, .. } => {
+                    self.serving.insert(transition.group.clone(), (generation, transition.at));
                 }
-                Change::Stopped { .. } => self.serving.remove(&transition.group),
-            };
+                Change::Stopped { .. } => {
+                    self.serving.remove(&transition.group);
+                }
+                Change::Failed { .. } => {}
+            }
             if is_enabled {
                 record_transition(store, transition, here);
             }
@@ -230,10 +233,11 @@ impl Recorder {
 }
 
 fn record_transition(store: &mut Store, transition: Transition, here: &Situation<'_>) {
-    let Transition { group, generation, at, change } = transition;
-    let instance = Instance { generation, node: here.me.clone() };
+    let Transition { group, at, change } = transition;
+    let own_instance = |generation| Instance { generation, node: here.me.clone() };
     let fact = match change {
-        Change::Serving { start_ms } => {
+        Change::Serving { generation, start_ms } => {
+            let instance = own_instance(generation);
             let spans = build_spans(store.observations_of(Some(&group)));
             let is_open = spans.iter().any(|span| *span.instance == instance && span.stopped.is_none());
             // The previous daemon left the span open, and the instance had to be started again.
@@ -243,12 +247,26 @@ fn record_transition(store: &mut Store, transition: Transition, here: &Situation
             }
             serving_fact(&group, generation, start_ms.unwrap_or(0), here)
         }
-        Change::Stopped { cause: StopCause::LeaseExpired, detail } if here.is_reachable => {
-            Fact::Stopped { instance, cause: StopCause::LeaseExpiredWhileReachable, detail }
+        Change::Stopped { generation, cause, detail } => {
+            let was_reachable = cause == StopCause::LeaseExpired && here.is_reachable;
+            let cause = if was_reachable { StopCause::LeaseExpiredWhileReachable } else { cause };
+            Fact::Stopped { instance: own_instance(generation), cause, detail }
         }
-        Change::Stopped { cause, detail } => Fact::Stopped { instance, cause, detail },
+        Change::Failed { .. } if has_recorded_failure(store, &group, here.me) => return,
+        Change::Failed { start_ms, detail } => Fact::Failed { node: here.me.clone(), start_ms, detail },
     };
     store.add_own(Some(&group), at, fact);
+}
+
+/// Whether a node has recorded a failure since the last change of the group. An incident shows only its first failure,
+/// and endless retries must not displace the observation with which it began.
+fn has_recorded_failure(store: &Store, group: &GroupName, me: &NodeName) -> bool {
+    let newest_first = store.observations_of(Some(group)).iter().rev();
+    let mut nodes = newest_first.map_while(|observation| match &observation.fact {
+        Fact::Failed { node, .. } => Some(node),
+        _ => None,
+    });
+    nodes.any(|node| node == me)
 }
 
 fn record_desired_state(store: &mut Store, group: &GroupName, here: &Situation<'_>) {

@@ -1,6 +1,7 @@
 //! Derives the spans in which instances served, and reconciles conflicting observations about their ends.
 
 use crate::observation::{Fact, Instance, Loss, Observation, StopCause};
+use crate::phases::QuorumGap;
 use crate::{ms_after, ms_before};
 use api::IncidentCause;
 use model::Timestamp;
@@ -25,6 +26,8 @@ pub(crate) struct Span<'o> {
     pub(crate) stopped: Option<(Timestamp, StopCause, &'o str)>,
     /// The end according to another node, unless the owner has refuted it.
     pub(crate) lost: Option<(Timestamp, &'o Loss)>,
+    /// An observer with quorum is among those that report the loss.
+    is_loss_confirmed: bool,
     /// When a successor that excludes this instance began to start.
     pub(crate) superseded: Option<Timestamp>,
 }
@@ -52,7 +55,7 @@ pub(crate) fn build_spans(observations: &[Arc<Observation>]) -> Vec<Span<'_>> {
         let span = observation.fact.instance().and_then(|instance| spans.get_mut(*latest.get(instance)?));
         match (&observation.fact, span) {
             (Fact::Serving { .. }, Some(span)) if span.stopped.is_none() => {
-                (span.lost, span.superseded) = (None, None);
+                (span.lost, span.is_loss_confirmed, span.superseded) = (None, false, None);
             }
             (Fact::Serving { instance, start_ms, primary, exclusive }, _) => {
                 let starting = ms_before(at, *start_ms);
@@ -69,18 +72,14 @@ pub(crate) fn build_spans(observations: &[Arc<Observation>]) -> Vec<Span<'_>> {
                     exclusive: *exclusive,
                     stopped: None,
                     lost: None,
+                    is_loss_confirmed: false,
                     superseded: None,
                 });
             }
             (Fact::Stopped { cause, detail, .. }, Some(span)) => {
                 span.stopped.get_or_insert((at, *cause, detail));
             }
-            // Each observer proves that the owner was alive until `at`, so the latest one is the most accurate.
-            (Fact::Lost(loss), Some(span))
-                if !loss.is_estimate || span.lost.is_none_or(|(_, known)| known.is_estimate) =>
-            {
-                span.lost = Some((at, loss));
-            }
+            (Fact::Lost(loss), Some(span)) => span.add_loss(at, loss),
             _ => {}
         }
     }
@@ -93,19 +92,28 @@ impl Fact {
         match self {
             Self::Serving { instance, .. } | Self::Stopped { instance, .. } => Some(instance),
             Self::Lost(loss) => Some(&loss.instance),
-            Self::Wanted { .. } | Self::QuorumRestored { .. } => None,
+            Self::Failed { .. } | Self::Wanted { .. } | Self::QuorumRestored { .. } => None,
         }
     }
 }
 
 impl<'o> Span<'o> {
+    fn add_loss(&mut self, at: Timestamp, loss: &'o Loss) {
+        self.is_loss_confirmed |= loss.has_quorum;
+        // Each observer proves that the owner was alive until `at`, so the latest one is the most accurate.
+        if !loss.is_estimate || self.lost.is_none_or(|(_, known)| known.is_estimate) {
+            self.lost = Some((at, loss));
+        }
+    }
+
     /// The end of the span, which is always after its start; `None` while the instance serves.
-    pub(crate) fn resolve_end(&self) -> Option<End<'o>> {
+    pub(crate) fn resolve_end(&self, gaps: &[QuorumGap]) -> Option<End<'o>> {
         let end = match (self.stopped, self.lost) {
-            (Some((at, cause, detail)), _) => self.reconcile_stop(at, cause, detail),
-            (None, Some((at, loss))) => {
-                End { is_unconfirmed: !loss.has_quorum && self.superseded.is_none(), ..self.end_by_loss(at) }
-            }
+            (Some((at, cause, detail)), _) => self.reconcile_stop(at, cause, detail, gaps),
+            (None, Some((at, _))) => End {
+                is_unconfirmed: !self.is_loss_confirmed && self.superseded.is_none(),
+                ..self.end_by_loss(at)
+            },
             (None, None) => End::new(self.superseded?, IncidentCause::Unknown, ""),
         };
         let at = self.superseded.map_or(end.at, |superseded| end.at.min(superseded));
@@ -117,12 +125,34 @@ impl<'o> Span<'o> {
         End { loss, ..End::new(at, IncidentCause::NodeLost, "") }
     }
 
-    /// Combines the owner's account with that of the other nodes.
-    fn reconcile_stop(&self, at: Timestamp, cause: StopCause, detail: &'o str) -> End<'o> {
+    /// Whether no majority continued without the owner, whose lease expired at `expired`. An observer can report a loss
+    /// with quorum nevertheless: just before it notices its own isolation, or just after the partition has ended.
+    fn was_cluster_without_quorum(&self, expired: Timestamp, loss: &Loss, gaps: &[QuorumGap]) -> bool {
+        // By this time, every node has noticed the loss of quorum, and an ordinary election has finished.
+        let settled = ms_after(expired, loss.lease_ms.saturating_add(SLACK_MS));
+        gaps.iter().any(|(lost, restored)| {
+            // A gap is the view of one node. A successor that started during it proves that others had quorum.
+            (*lost..*restored).contains(&settled)
+                && self.superseded.is_none_or(|superseded| ms_after(superseded, SLACK_MS) >= *restored)
+        })
+    }
+
+    /// Combines the owner's account with that of the other nodes. Only a majority overrules the owner.
+    fn reconcile_stop(
+        &self,
+        at: Timestamp,
+        cause: StopCause,
+        detail: &'o str,
+        gaps: &[QuorumGap],
+    ) -> End<'o> {
         let measured = self.lost.filter(|(_, loss)| !loss.is_estimate);
+        let is_expiry = matches!(cause, StopCause::LeaseExpired | StopCause::LeaseExpiredWhileReachable);
         // If the owner served for longer than a lease after it fell silent, it was the observer that was cut off.
         let silent_from = measured
             .filter(|(lost_at, loss)| at <= ms_after(*lost_at, loss.lease_ms.saturating_add(SLACK_MS)))
+            .filter(|(_, loss)| {
+                self.is_loss_confirmed && !(is_expiry && self.was_cluster_without_quorum(at, loss, gaps))
+            })
             .map(|(lost_at, _)| lost_at);
         match (cause, silent_from) {
             (StopCause::Crash, _) => self.end_by_loss(measured.map_or(at, |(lost_at, _)| lost_at.max(at))),

@@ -2,6 +2,7 @@
 
 use crate::observation::{BATCH_LEN_MAX, Fact, Observation, VersionVector};
 use crate::periods::build_periods;
+use crate::phases::QuorumGap;
 use crate::spans::build_spans;
 use model::{GroupName, Incarnation, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,7 +130,7 @@ impl Store {
     /// Discards `count` observations of a group, but keeps those of instances that still serve if there are others.
     fn discard_oldest(&mut self, group: &Option<GroupName>, count: usize) {
         let Some(mut list) = self.by_group.remove(group) else { return };
-        let open = build_spans(&list).into_iter().filter(|span| span.resolve_end().is_none());
+        let open = build_spans(&list).into_iter().filter(|span| span.resolve_end(&[]).is_none());
         let open: BTreeSet<usize> = open.map(|span| span.opened_by).collect();
         let candidates = (0..list.len()).filter(|index| !open.contains(index) || open.len() == list.len());
         let oldest: Vec<usize> = candidates.take(count).collect();
@@ -144,7 +145,7 @@ impl Store {
 
     fn compute_totals(&self, group: Option<&GroupName>, now: Timestamp) -> Totals {
         let mut totals = Totals::default();
-        for period in build_periods(self.observations_of(group), now) {
+        for period in build_periods(self.observations_of(group), &self.quorum_gaps(), now) {
             if period.outage.is_some_and(|outage| !outage.is_unconfirmed) {
                 totals.downtime_ms += period.overlap_ms(self.counted_since, now);
                 totals.failovers += u64::from(period.is_failover() && period.end >= Some(self.counted_since));
@@ -166,6 +167,17 @@ impl Store {
     /// The observations of a group, or those about the cluster, sorted by time.
     pub(crate) fn observations_of(&self, group: Option<&GroupName>) -> &[Arc<Observation>] {
         self.by_group.get(&group.cloned()).map_or(&[], Vec::as_slice)
+    }
+
+    /// The past times without quorum, sorted by their end.
+    pub(crate) fn quorum_gaps(&self) -> Vec<QuorumGap> {
+        let gaps = self.observations_of(None).iter().filter_map(|observation| match observation.fact {
+            Fact::QuorumRestored { after_ms } => {
+                Some((crate::ms_before(observation.at, after_ms), observation.at))
+            }
+            _ => None,
+        });
+        gaps.collect()
     }
 
     /// The groups that have observations, including removed ones.

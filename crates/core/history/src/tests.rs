@@ -93,6 +93,97 @@ fn owner_refutes_loss_reported_by_minority() {
 }
 
 #[test]
+fn owner_without_quorum_is_not_reported_as_lost() {
+    for observer_has_quorum in [false, true] {
+        for cause in [StopCause::LeaseExpired, StopCause::LeaseExpiredWhileReachable] {
+            let mut store = store_with([
+                (0, serving(1)),
+                (10_000, lost(1, observer_has_quorum)),
+                (11_200, stopped(1, cause)),
+                (21_000, serving(2)),
+            ]);
+            Recorder::record_quorum(&mut store, at(11_400), at(20_900));
+            let incident = history_since(&store, 0).incidents.remove(0);
+            assert_eq!((incident.cause, incident.start), (IncidentCause::NoQuorum, at(11_200).to_string()));
+            assert_eq!(store.report_totals(&web(), at(NOW_MS)).downtime_ms, 9_800);
+        }
+    }
+}
+
+#[test]
+fn only_majority_overrules_owner() {
+    for (has_quorum, expected) in
+        [(true, (IncidentCause::NodeLost, 1_500)), (false, (IncidentCause::LeaseExpired, 300))]
+    {
+        let mut store = store_with([
+            (0, serving(1)),
+            (10_000, lost(1, has_quorum)),
+            (10_001, lost(1, false)),
+            (11_201, stopped(1, StopCause::LeaseExpired)),
+            (11_501, serving(2)),
+        ]);
+        // The previous owner returns and becomes the leader.
+        Recorder::record_quorum(&mut store, at(11_000), at(30_000));
+        let incident = history_since(&store, 0).incidents.remove(0);
+        assert_eq!((incident.cause, incident.duration_ms), expected);
+    }
+}
+
+fn failed_start(start_ms: u64) -> Fact {
+    Fact::Failed { node: instance(1).node, start_ms: Some(start_ms), detail: "app: bad root".to_owned() }
+}
+
+#[test]
+fn failed_start_is_in_reason_and_counts_as_recovery() {
+    let store = store_with([
+        (0, serving(1)),
+        (10_000, stopped(1, StopCause::Ordered)),
+        (10_500, failed_start(470)),
+        (11_080, serving(1)),
+    ]);
+    let incident = history_since(&store, 0).incidents.remove(0);
+    assert_eq!(incident.reason, "stopped on n1; then a failure on n1: app: bad root");
+    assert_eq!(incident.describe_phases(), "stop 30 ms, recovery 1 s, start 50 ms");
+
+    let store = store_with([(79_950, failed_start(20)), (80_000, Fact::Wanted { online: true })]);
+    let incident = history_since(&store, 0).incidents.remove(0);
+    assert!(incident.reason.ends_with("promptly; then a failure on n1: app: bad root"), "{incident:?}");
+    assert_eq!(incident.describe_phases(), "recovery 20 s");
+}
+
+#[test]
+fn tracker_reports_each_failure_once() {
+    use crate::tracker::Change;
+    use execution::runner::{Interruption, ServiceStatus};
+    let mut tracker = Tracker::default();
+    for (ms, is_serving, has_failed) in [
+        (0, true, false),
+        (10, false, true),
+        (20, false, true),
+        (30, false, false),
+        (70, false, true),
+        (80, false, true),
+    ] {
+        let status = ServiceStatus {
+            group: web(),
+            serving: is_serving.then_some(Generation(1)),
+            is_starting: !is_serving && !has_failed,
+            interruption: has_failed.then(|| Interruption::Failure("app: bad root".to_owned())),
+        };
+        tracker.observe_status(at(ms), &ClusterState::default(), status);
+    }
+    let changes: Vec<Change> =
+        tracker.take_transitions().into_iter().map(|transition| transition.change).collect();
+    assert!(
+        matches!(
+            changes[..],
+            [Change::Serving { .. }, Change::Stopped { .. }, Change::Failed { start_ms: Some(40), .. }]
+        ),
+        "{changes:?}"
+    );
+}
+
+#[test]
 fn time_offline_on_request_is_not_downtime() {
     let wanted = Fact::Wanted { online: true };
     let store = store_with([

@@ -7,7 +7,7 @@ use crate::{ms_before, to_ms};
 use execution::runner::{Interruption, ServiceStatus};
 use model::stored::ClusterState;
 use model::{Generation, GroupName, Timestamp};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The maximum number of queued transitions. Beyond it, the oldest are dropped.
 const QUEUE_LEN_MAX: usize = 20_000;
@@ -15,11 +15,10 @@ const QUEUE_LEN_MAX: usize = 20_000;
 /// The maximum length of the cause of a stop, in bytes.
 const DETAIL_BYTES_MAX: usize = 300;
 
-/// The start or the end of the service of a local instance.
+/// The start or the end of the service of a local instance, or a failure while it does not serve.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transition {
     pub(crate) group: GroupName,
-    pub(crate) generation: Generation,
     pub(crate) at: Timestamp,
     pub(crate) change: Change,
 }
@@ -28,10 +27,17 @@ pub struct Transition {
 pub(crate) enum Change {
     /// `start_ms` is `None` if the instance was found running.
     Serving {
+        generation: Generation,
         start_ms: Option<u64>,
     },
     Stopped {
+        generation: Generation,
         cause: StopCause,
+        detail: String,
+    },
+    /// `start_ms` is `None` if no start or promotion was in progress.
+    Failed {
+        start_ms: Option<u64>,
         detail: String,
     },
 }
@@ -42,6 +48,8 @@ pub struct Tracker {
     serving: BTreeMap<GroupName, Generation>,
     /// When the current attempt to start or promote began.
     starting: BTreeMap<GroupName, Timestamp>,
+    /// The instances whose current failure has been processed.
+    failed: BTreeSet<GroupName>,
     queue: VecDeque<Transition>,
 }
 
@@ -49,22 +57,37 @@ impl Tracker {
     /// Processes the current state of an instance.
     pub fn observe_status(&mut self, now: Timestamp, state: &ClusterState, status: ServiceStatus) {
         let ServiceStatus { group, serving, is_starting, interruption } = status;
+        self.observe_failure(now, &group, interruption.as_ref());
         if let Some(generation) = self.serving.get(&group).copied() {
             if serving == Some(generation) {
                 return;
             }
             self.serving.remove(&group);
-            let (at, change) = describe_stop(now, is_wanted_offline(state, &group), interruption.as_ref());
-            self.enqueue(Transition { group: group.clone(), generation, at, change });
+            let (at, change) =
+                describe_stop(now, generation, is_wanted_offline(state, &group), interruption.as_ref());
+            self.enqueue(Transition { group: group.clone(), at, change });
         }
         if let Some(generation) = serving {
             let start_ms = self.starting.remove(&group).map(|since| to_ms(now.since(since)));
             self.serving.insert(group.clone(), generation);
-            self.enqueue(Transition { group, generation, at: now, change: Change::Serving { start_ms } });
+            self.enqueue(Transition { group, at: now, change: Change::Serving { generation, start_ms } });
         } else if interruption.is_some() {
             self.starting.remove(&group);
         } else if is_starting {
             self.starting.entry(group).or_insert(now);
+        }
+    }
+
+    /// Queues a new failure, unless it ends the service: the stop then has it as its cause.
+    fn observe_failure(&mut self, now: Timestamp, group: &GroupName, interruption: Option<&Interruption>) {
+        let Some(Interruption::Failure(detail)) = interruption else {
+            self.failed.remove(group);
+            return;
+        };
+        if self.failed.insert(group.clone()) && !self.serving.contains_key(group) {
+            let start_ms = self.starting.get(group).map(|since| to_ms(now.since(*since)));
+            let change = Change::Failed { start_ms, detail: truncate_detail(detail) };
+            self.enqueue(Transition { group: group.clone(), at: now, change });
         }
     }
 
@@ -88,7 +111,12 @@ pub(crate) fn is_wanted_offline(state: &ClusterState, group: &GroupName) -> bool
     is_removed || state.is_wanted_offline(group)
 }
 
-fn describe_stop(now: Timestamp, is_offline: bool, why: Option<&Interruption>) -> (Timestamp, Change) {
+fn describe_stop(
+    now: Timestamp,
+    generation: Generation,
+    is_offline: bool,
+    why: Option<&Interruption>,
+) -> (Timestamp, Change) {
     let (at, cause, detail) = match why {
         _ if is_offline => (now, StopCause::Offline, ""),
         Some(Interruption::LeaseExpired(ago)) => (ms_before(now, to_ms(*ago)), StopCause::LeaseExpired, ""),
@@ -97,6 +125,9 @@ fn describe_stop(now: Timestamp, is_offline: bool, why: Option<&Interruption>) -
         Some(Interruption::Ordered(detail)) => (now, StopCause::Ordered, detail.as_str()),
         None => (now, StopCause::Ordered, ""),
     };
-    let detail = detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)].to_owned();
-    (at, Change::Stopped { cause, detail })
+    (at, Change::Stopped { generation, cause, detail: truncate_detail(detail) })
+}
+
+fn truncate_detail(detail: &str) -> String {
+    detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)].to_owned()
 }

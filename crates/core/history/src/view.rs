@@ -1,10 +1,9 @@
 //! Builds the response of the API: availability, incidents and timelines for a period.
 
-use crate::observation::Fact;
 use crate::periods::{Period, build_periods};
 use crate::phases::{QuorumGap, build_phases};
 use crate::store::Store;
-use crate::{ms_before, to_ms};
+use crate::to_ms;
 use api::{GroupHistory, History, HistoryPeriod, Incident, IncidentCause, PhaseKind};
 use model::desired::ExclusiveClaim;
 use model::stored::ClusterState;
@@ -41,9 +40,9 @@ pub fn build_history(
     let Selection { since, until, .. } = *selection;
     let names: BTreeSet<&GroupName> =
         state.spec.groups.iter().map(|spec| &spec.name).chain(store.group_names()).collect();
-    let mut groups = Vec::new();
+    let (mut groups, mut gaps) = (Vec::new(), store.quorum_gaps());
     for name in names.into_iter().filter(|name| selection.group.as_ref().is_none_or(|group| group == *name)) {
-        let mut periods = build_periods(store.observations_of(Some(name)), now);
+        let mut periods = build_periods(store.observations_of(Some(name)), &gaps, now);
         let current = periods.last().map(|period| period_to_api(period, now));
         periods.retain(|period| period.start <= until && period.end.is_none_or(|end| end >= since));
         let summary = GroupHistory { current, ..summarize_group(state, name, &periods, selection) };
@@ -55,7 +54,7 @@ pub fn build_history(
     let all = groups.iter().flat_map(|(_, name, periods)| periods.iter().map(move |period| (*name, period)));
     let mut outages: Vec<_> = all.filter(|(_, period)| period.outage.is_some()).collect();
     outages.sort_by_key(|(name, period)| (Reverse(period.start), *name));
-    let gaps = quorum_gaps(store, no_quorum_since.map(|lost| (lost, now)));
+    gaps.extend(no_quorum_since.map(|lost| (lost, now)));
     let page = outages.iter().skip(selection.incidents.start).take(selection.incidents.len());
     let incidents = page.filter_map(|(name, period)| incident_to_api(name, period, &gaps, now)).collect();
     let incident_count = outages.len() as u64;
@@ -81,14 +80,6 @@ pub(crate) fn group_addresses(state: &ClusterState, group: &GroupName) -> Vec<Ip
         _ => None,
     });
     addresses.collect()
-}
-
-fn quorum_gaps(store: &Store, current: Option<QuorumGap>) -> Vec<QuorumGap> {
-    let past = store.observations_of(None).iter().filter_map(|observation| match observation.fact {
-        Fact::QuorumRestored { after_ms } => Some((ms_before(observation.at, after_ms), observation.at)),
-        _ => None,
-    });
-    past.chain(current).collect()
 }
 
 fn summarize_group(
@@ -140,13 +131,17 @@ fn incident_to_api(
         }
         cause => cause,
     };
+    let mut reason = describe_cause(cause, node.as_deref().unwrap_or_default(), outage.detail);
+    if let Some(failure) = period.failure.filter(|failure| failure.detail != outage.detail) {
+        reason = format!("{reason}; then a failure on {}: {}", failure.node, failure.detail);
+    }
     Some(Incident {
         group: group.to_string(),
         start,
         end,
         duration_ms,
         cause,
-        reason: describe_cause(cause, node.as_deref().unwrap_or_default(), outage.detail),
+        reason,
         node,
         recovered_on: period.recovery.map(|(_, node)| node.to_string()),
         is_failover: period.is_failover(),

@@ -114,10 +114,16 @@ fn page_url(query: &HistoryQuery, incident_page: u32, group_page: u32) -> String
 }
 
 fn page_links(list: &str, page: u32, pages: u64, url: impl Fn(u32) -> String) -> Markup {
-    html! { @if pages > 1 || page > 1 {
+    let last = u32::try_from(pages.max(1)).unwrap_or(u32::MAX);
+    html! { @if page > last {
+        p .verbs {
+            span .quiet { "There is no page " (page) "." }
+            a href=(url(last)) { "Last page of " (list) }
+        }
+    } @else if pages > 1 {
         p .verbs {
             @if page > 1 { a href=(url(page - 1)) { "Previous " (list) } }
-            span .quiet { "Page " (page) " of " (pages.max(1)) }
+            span .quiet { "Page " (page) " of " (pages) }
             @if u64::from(page) < pages { a href=(url(page.saturating_add(1))) { "Next " (list) } }
         }
     } }

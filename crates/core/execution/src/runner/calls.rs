@@ -358,7 +358,7 @@ impl Runner {
                 self.mark_offline(group, name);
             }
             (State::Online | State::Changed, Verdict::NotRunning) => {
-                self.mark_failed(clock, group, name, false, "the resource is no longer running".to_owned());
+                self.mark_failed(clock, group, name, false, exit_reason(outcome));
             }
             (State::Online | State::Changed, Verdict::Failed { failure }) => {
                 self.note_failure_in_role(group, name, failure);
@@ -408,7 +408,7 @@ impl Runner {
             Verdict::Running { role } => self.mark_online(group, name, Some(role), outcome),
             Verdict::Done => self.mark_online(group, name, None, outcome),
             Verdict::NotRunning if resource.state.is_serving() => {
-                self.mark_failed(clock, group, name, false, "the resource is no longer running".to_owned());
+                self.mark_failed(clock, group, name, false, exit_reason(outcome));
             }
             Verdict::NotRunning => {
                 if resource.state == State::Unknown && resource.has_start_note {
@@ -563,6 +563,15 @@ pub(super) fn is_stopped(outcome: &Outcome) -> bool {
 
 pub(super) fn outcome_text(outcome: &Outcome) -> String {
     outcome.to_string().chars().take(REASON_LEN_MAX).collect()
+}
+
+/// The failure reason of a resource that has stopped by itself, with the exit status if the monitor reports it.
+fn exit_reason(outcome: &Outcome) -> String {
+    let separator = if outcome.text.is_empty() { "" } else { ": " };
+    format!("the resource is no longer running{separator}{}", outcome.text)
+        .chars()
+        .take(REASON_LEN_MAX)
+        .collect()
 }
 
 fn call_timeout(spec: &ResourceSpec, verb: Verb) -> Duration {

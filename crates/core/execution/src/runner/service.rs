@@ -34,6 +34,17 @@ pub enum Interruption {
     Ordered(String),
 }
 
+impl LocalResource {
+    /// Whether the resource is stopped because its last start failed. A start that the resource type rejects never
+    /// reaches the state `Failed`, and a newcomer is reported as starting while it waits for its retry.
+    fn is_start_blocked(&self, clock: Clock) -> bool {
+        let is_backing_off =
+            self.newcomer.as_ref().is_some_and(|newcomer| newcomer.is_backing_off(clock.boot));
+        let is_rejected = self.obstacle.as_ref().is_some_and(|obstacle| !obstacle.cause.is_unconfirmed());
+        (self.state == State::Offline || self.awaits_start_retry()) && (is_backing_off || is_rejected)
+    }
+}
+
 impl LocalGroup {
     /// The resources that clients depend on: not the optional ones, and not those that are being added or removed.
     fn required_resources(&self) -> impl Iterator<Item = &LocalResource> {
@@ -81,7 +92,8 @@ impl Runner {
             });
         }
         let failure = local.required_resources().find_map(|resource| {
-            let has_failed = matches!(resource.state, State::Failed | State::StopFailed);
+            let has_failed = matches!(resource.state, State::Failed | State::StopFailed)
+                || resource.is_start_blocked(clock);
             let pending = resource.pending_failure.as_ref().map(|failure| &failure.reason);
             let reason = pending.or(has_failed.then_some(&resource.text))?;
             Some(Interruption::Failure(format!("{}: {reason}", resource.spec.name)))

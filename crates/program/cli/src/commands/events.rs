@@ -7,6 +7,7 @@ use crate::failure::CliError;
 use crate::out::Out;
 use crate::paint::{Tone, sanitize, tone};
 use crate::render::events::line;
+use api::client::Client;
 use api::{EventQuery, Events};
 use model::{NodeName, Timestamp};
 
@@ -16,7 +17,7 @@ pub(crate) struct Args {
     /// Keep printing new events until interrupted
     #[arg(short, long)]
     follow: bool,
-    /// Show events since this time: an RFC 3339 timestamp, or a duration before now such as 15m
+    /// Show events since this time: an RFC 3339 timestamp, a date (midnight UTC), or a duration before now such as 15m
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<String>,
     /// Show events until this time, in the same form
@@ -79,6 +80,9 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         context.out.data(&lines)?;
     }
     warn_unresponsive(&found, context.out);
+    if found.events.is_empty() {
+        note_unknown_names(&client, &query, context.out).await;
+    }
     // A script that asks only for the latest events expects nothing on standard error.
     if let Some(cursor) = found.older.filter(|_| query.before.is_some() || context.out.stderr_is_terminal()) {
         context.out.message(&format!("for older events, add `--before {}`", sanitize(&cursor)));
@@ -98,12 +102,43 @@ pub(super) fn warn_unresponsive(found: &Events, out: &mut Out) {
     }
 }
 
+/// Explains an empty result if the query names a node or a group that the cluster does not have. This is not an error,
+/// because the events of removed nodes and groups remain searchable.
+pub(super) async fn note_unknown_names(client: &Client, query: &EventQuery, out: &mut Out) {
+    if query.node.is_none() && query.about.is_none() && query.group.is_none() {
+        return;
+    }
+    let Ok(status) = client.status().await else { return };
+    let mut note = |kind: &str, name: &str| {
+        out.message(&format!(
+            "note: no events match, and the cluster has no {kind} named `{name}`; `steadfast status` lists the {kind}s"
+        ));
+    };
+    let about = query.about.iter().filter(|about| query.node.as_ref() != Some(*about));
+    for name in query.node.iter().chain(about) {
+        if *name != status.node && !status.nodes.iter().any(|node| node.name == *name) {
+            note("node", name);
+        }
+    }
+    if let Some(name) =
+        query.group.as_ref().filter(|name| !status.groups.iter().any(|group| group.name == **name))
+    {
+        note("group", name);
+    }
+}
+
 /// Validates `--since` or `--until` so that a typo is a usage error. The daemon interprets the value using its own clock.
 pub(super) fn parse_since(text: &str) -> Result<String, String> {
     if super::duration(text).is_ok() || text.parse::<Timestamp>().is_ok() {
         return Ok(text.to_owned());
     }
-    Err("expected a duration such as 15m, or a time such as 2026-11-22T18:30:00Z".to_owned())
+    // Older daemons do not accept a date.
+    let midnight = format!("{text}T00:00:00Z");
+    if midnight.parse::<Timestamp>().is_ok() {
+        return Ok(midnight);
+    }
+    Err("expected a duration such as 15m, a date such as 2026-11-22, or a time such as 2026-11-22T18:30:00Z"
+        .to_owned())
 }
 
 fn parse_event_id(text: &str) -> Result<u32, String> {
@@ -126,6 +161,8 @@ mod tests {
     fn filters_are_validated_locally() {
         assert!(parse_since("15m").is_ok() && parse_since("2026-11-22T18:30:00+01:00").is_ok());
         assert!(parse_since("yesterday").is_err() && parse_since("0s").is_err());
+        assert_eq!(parse_since("2026-12-26").unwrap(), "2026-12-26T00:00:00Z");
+        assert!(parse_since("2026-02-30").is_err() && parse_since("2026-12").is_err());
         assert_eq!(parse_event_id("node_evicted").unwrap(), 1011);
         assert_eq!(parse_event_id("39999").unwrap(), 39999);
         assert!(parse_event_id("node_evictde").unwrap_err().contains("NODE_EVICTED"));

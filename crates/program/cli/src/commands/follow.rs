@@ -1,7 +1,7 @@
 //! `steadfast events --follow`: streams events, and reconnects when the node restarts.
 
 use super::Format;
-use super::events::warn_unresponsive;
+use super::events::{note_unknown_names, warn_unresponsive};
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::out::Out;
@@ -42,6 +42,9 @@ pub(crate) async fn run(
         // Fetch more than is printed and mark the rest as seen, so that older events are not printed later.
         let mut past = client.events(&EventQuery { limit: None, ..query.clone() }).await?;
         warn_unresponsive(&past, out);
+        if past.events.is_empty() {
+            note_unknown_names(client, &query, out).await;
+        }
         let printed = query.limit.map_or(INITIAL_EVENT_COUNT, |limit| limit as usize);
         let latest = past.events.split_off(past.events.len().saturating_sub(printed));
         for event in &past.events {

@@ -15,7 +15,7 @@ pub(crate) struct Args {
     /// Show only this group, with its state changes
     #[arg(value_name = "GROUP")]
     group: Option<GroupName>,
-    /// Start of the period: an RFC 3339 timestamp, or a duration before now such as 7d
+    /// Start of the period: an RFC 3339 timestamp, a date (midnight UTC), or a duration before now such as 7d
     /// [default: 30 days before its end]
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<String>,

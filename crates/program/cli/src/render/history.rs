@@ -22,6 +22,8 @@ pub(crate) fn render_history(history: &History, page: u32, limit: u32, width: Op
             "Page {page} of {pages}. For older incidents, add `--page {}`.\n",
             u64::from(page) + 1
         ));
+    } else if u64::from(page) > pages {
+        parts.push(format!("There is no page {page}. The oldest incidents are on `--page {pages}`.\n"));
     } else if page > 1 {
         parts.push(format!("Page {page} of {pages}.\n"));
     }
@@ -79,7 +81,13 @@ mod tests {
             "incidents": [{"group": "web", "start": "S", "end": "E", "duration_ms": 1500, "cause": "failure",
                 "reason": "bad\u{1b}[2J", "node": "n1", "recovered_on": "n2", "is_failover": true,
                 "is_unconfirmed": false, "phases": [{"phase": "lease-wait", "duration_ms": 1500}]}]});
-        let text = paint(&render_history(&serde_json::from_value(history).unwrap(), 1, 1, None), false);
+        let history: History = serde_json::from_value(history).unwrap();
+        let past_end = render_history(&History { incidents: Vec::new(), ..history.clone() }, 9, 1, None);
+        assert!(
+            past_end.ends_with("There is no page 9. The oldest incidents are on `--page 2`.\n"),
+            "{past_end}"
+        );
+        let text = paint(&render_history(&history, 1, 1, None), false);
         for expected in
             ["99.9999%", "web down for 1.5 s", "lease wait 1.5 s", "failed over to n2", "--page 2"]
         {

@@ -28,6 +28,7 @@ struct Trigger {
     history_changes: u64,
     up: BTreeSet<NodeName>,
     leader: Option<NodeId>,
+    has_quorum: bool,
     has_lease: bool,
 }
 
@@ -109,8 +110,18 @@ impl Observer {
         self.silent.extend(futures::future::join_all(silences).await);
     }
 
+    async fn update_packet_sample(&mut self, node: &Arc<Node>, has_lease: bool, is_renewing: bool) {
+        if is_renewing {
+            self.packets = None;
+        } else if has_lease && self.packets.is_none() && !node.running.is_empty() {
+            self.packets = sample_packets(node).await;
+        }
+    }
+
     async fn run_recorder(&mut self, node: &Arc<Node>) {
-        let (now, state, timers, leader) = (clock::wall(), node.state(), node.timers(), node.quorum().leader);
+        let (now, state, timers, quorum) = (clock::wall(), node.state(), node.timers(), node.quorum());
+        // A leader that is cut off may see the other nodes go down before it steps down.
+        let (leader, has_quorum) = (quorum.leader, quorum.leader.is_some() && quorum.is_reachable());
         let (Some(left_resources), Some(_)) = (node.outages.left_resources.get().copied(), &state.cluster)
         else {
             return;
@@ -118,15 +129,12 @@ impl Observer {
         let remaining = node.running.lease_remaining().unwrap_or_default();
         let is_renewing = remaining + timers.heartbeat * MISSED_RENEWALS_MIN > timers.lease;
         let has_lease = !remaining.is_zero();
-        let needs_sample = has_lease && !is_renewing && self.packets.is_none();
         let transitions = lock_ignoring_poison(&node.outages.tracker).0.take_transitions();
         let (up, history_changes) = (self.up.keys().cloned().collect(), node.outages.change_count());
-        let trigger = Trigger { revision: state.revision, history_changes, up, leader, has_lease };
+        let trigger =
+            Trigger { revision: state.revision, history_changes, up, leader, has_quorum, has_lease };
         let packets = self.packets.clone();
-        self.packets.take_if(|_| is_renewing);
-        if needs_sample && !node.running.is_empty() {
-            self.packets = sample_packets(node).await;
-        }
+        self.update_packet_sample(node, has_lease, is_renewing).await;
         if transitions.is_empty() && self.trigger.as_ref() == Some(&trigger) {
             return;
         }
@@ -145,7 +153,7 @@ impl Observer {
                 has_lease,
                 is_reachable: packets
                     .is_some_and(|(addresses, count)| traffic::received_packets(&addresses) > count),
-                has_quorum: leader.is_some(),
+                has_quorum,
                 records_losses,
                 up: &up,
                 silent: &silent,

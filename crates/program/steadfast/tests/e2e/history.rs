@@ -42,6 +42,16 @@ fn check_event_search(node: Node<'_>) {
     }
     assert_eq!(paged[..all.len()], all[..]);
     assert_eq!(node.events("--until 1d"), []);
+    assert_eq!(node.events("--until 2001-01-01"), []);
+    for (filter, unknown) in [
+        ("--about n9", "node named `n9`"),
+        ("--node n9", "node named `n9`"),
+        ("--group nope", "group named `nope`"),
+    ] {
+        let done = node.run(&format!("events {filter}")).exited(0);
+        assert!(done.stdout.is_empty() && done.stderr.contains(unknown), "{filter}: {}", done.stderr);
+    }
+    assert!(!node.run("events --about n3 --group web --until 1d").exited(0).stderr.contains("note:"));
     node.run("events --before 7").refused(&["not a cursor"]);
 }
 
@@ -113,6 +123,60 @@ fn history_survives_loss_of_quorum_and_of_all_nodes() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
+fn history_does_not_blame_owner_when_both_other_nodes_are_cut_off() {
+    let cluster = formed!(3 of 4);
+    let _referee = start_serving(&cluster, FILE);
+    let [n1, n2, n3, _] = cluster.all();
+    for node in [n1, n2] {
+        eventually("the history to show web", || {
+            history_of_web(node).is_some_and(|found| found.groups[0].uptime_ms > 0)
+        });
+    }
+    [n1, n2].iter().for_each(|node| cluster.lab().isolate(node.host()).unwrap());
+    let during = wait_for("n3 to show a long outage without quorum", || {
+        let newest = history_of_web(n3)?.incidents.into_iter().next()?;
+        (newest.cause == IncidentCause::NoQuorum && newest.duration_ms > 4_000).then_some(newest)
+    });
+    cluster.lab().heal().unwrap();
+    for node in [n1, n2, n3] {
+        assert_eq!(wait_for_incident(node, IncidentCause::NoQuorum).start, during.start);
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn history_records_failed_start_before_rollback() {
+    let cluster = formed!(3 of 4);
+    let with_command = |command: &str| {
+        let process = format!("type = \"process\"\ncommand = [\"/bin/sh\", \"-c\", \"{command}\"]");
+        FILE.replacen("type = \"dummy\"", &process, 1)
+    };
+    let _referee = start_serving(&cluster, &with_command("exec sleep 1000"));
+    let [n1, ..] = cluster.all::<4>();
+    n1.run_with("apply --file - --skip-validation --rollback-on-failure", &with_command("exit 7")).exited(1);
+    let incident = wait_for_incident(n1, IncidentCause::Stopped);
+    assert!(
+        incident.reason.contains("then a failure on n3: app: ") && incident.reason.contains("code 7"),
+        "{incident:?}"
+    );
+    assert!(has_phase(&incident, PhaseKind::Recovery), "{incident:?}");
+
+    // The resource type rejects this start.
+    wait_until_group_on(n1, "web", "n3");
+    let missing = with_command("exit 7").replace("/bin/sh", "/missing");
+    n1.run_with("apply --file - --skip-validation --rollback-on-failure", &missing).exited(1);
+    let rejected = wait_for("the second incident to end", || {
+        let newest = history_of_web(n1)?.incidents.into_iter().next()?;
+        (newest.start != incident.start && newest.end.is_some()).then_some(newest)
+    });
+    assert!(
+        rejected.reason.contains("/missing") && has_phase(&rejected, PhaseKind::Recovery),
+        "{rejected:?}"
+    );
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
 fn history_records_resource_failure_and_stop_on_request() {
     let cluster = formed!(3 of 4);
     let process = r#"type = "process"
@@ -122,6 +186,7 @@ command = ["/bin/sh", "-c", "until rm /run/fail 2>/dev/null; do sleep 0.1; done;
     n3.write_file("/run/fail", "");
     let incident = wait_for_incident(n1, IncidentCause::Failure);
     assert!(incident.reason.starts_with("failure on n3: app: "), "{incident:?}");
+    assert!(incident.reason.contains("exited with code 1"), "{incident:?}");
     eventually("the failure to be counted", || counter_of_web(n1, "failures") >= 1.0);
     n1.ok("group offline web");
     let history = wait_for("web to be recorded as offline", || {

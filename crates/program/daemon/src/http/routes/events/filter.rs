@@ -40,9 +40,10 @@ fn parse_level(text: &str) -> Option<Level> {
 
 fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp, Problem> {
     let Some(ago) = parse_duration(text) else {
-        return text.parse().map_err(|_| {
+        return text.parse().or_else(|_| format!("{text}T00:00:00Z").parse()).map_err(|_| {
             bad_request(format!(
-                "`{text}` is neither a time such as 2026-11-22T18:30:00Z nor a duration such as 15m"
+                "`{text}` is neither a time such as 2026-11-22T18:30:00Z, a date such as 2026-11-22, nor a duration \
+                 such as 15m"
             ))
         });
     };
@@ -50,7 +51,7 @@ fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp, Problem> {
     Ok(Timestamp::from_unix_ms(now.unix_ms().saturating_sub(ago_ms)))
 }
 
-/// Parses the bounds of a period. Each is a timestamp, or a duration before `now`.
+/// Parses the bounds of a period. Each is a timestamp, a date (midnight UTC), or a duration before `now`.
 pub(crate) fn parse_period(
     since: Option<&str>,
     until: Option<&str>,
@@ -159,6 +160,8 @@ mod tests {
             (json!({"about": "n2"}), true),
             (json!({"about": "n1"}), false),
             (json!({"until": "2026-11-22T19:30:00+01:00"}), true),
+            (json!({"since": "2026-11-22", "until": "2026-11-23"}), true),
+            (json!({"until": "2026-11-22"}), false),
             (json!({"until": "2026-11-22T18:29:59Z"}), false),
         ] {
             assert_eq!(filter(query.clone()).unwrap().matches(&lost), expected, "{query}");
