@@ -3,6 +3,7 @@
 use crate::diagnostic::Diagnostic;
 use crate::findings::Findings;
 use crate::parse::Parsed;
+use crate::read::WebhookSecret;
 use model::desired::{Channel, ResourceSpec, Value};
 use model::{ClusterName, NodeName};
 use std::collections::BTreeSet;
@@ -54,13 +55,27 @@ fn check_synchronous_replicas(parsed: &Parsed, members: &[NodeName], findings: &
     }
 }
 
-/// Reports the references to secrets that the cluster does not have.
+/// Reports the references to secrets that the cluster does not have, and warns of values that a webhook cannot use.
+///
+/// An unusable value is not an error, because it must not block an unrelated change or a rollback.
 #[must_use]
 pub fn check_secrets(parsed: &Parsed, secrets: &model::stored::Secrets) -> Vec<Diagnostic> {
     let mut findings = Findings::new(&parsed.text);
     for name in parsed.secrets.iter().filter(|name| !secrets.contains_key(&name.value)) {
         let message = format!("no secret named `{0}`; create it with `steadfast secret set {0}`", name.value);
         findings.error_near(&name.span, message, name.value.as_str(), secrets.keys().map(AsRef::as_ref));
+    }
+    for located in &parsed.webhook_secrets {
+        let WebhookSecret { reference, rule, label } = &located.value;
+        if secrets.contains_key(&reference.secret) && !rule.accepts(&reference.resolve(secrets)) {
+            let message = format!(
+                "with the value of secret `{0}`, {label} is not {1}, so every delivery will fail; correct the value \
+                 with `steadfast secret set {0}`",
+                reference.secret,
+                rule.description()
+            );
+            findings.warning(&located.span, message);
+        }
     }
     findings.into_list()
 }

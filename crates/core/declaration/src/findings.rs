@@ -15,6 +15,8 @@ pub(crate) struct Findings<'t> {
     warnings: BoundedList,
     /// The references to secrets. Whether the secrets exist is checked against the cluster.
     pub(crate) secrets: Vec<Located<model::SecretName>>,
+    /// The references whose values must have a certain format.
+    pub(crate) webhook_secrets: Vec<Located<crate::read::WebhookSecret>>,
 }
 
 #[derive(Default)]
@@ -30,6 +32,7 @@ impl<'t> Findings<'t> {
             errors: BoundedList::default(),
             warnings: BoundedList::default(),
             secrets: Vec::new(),
+            webhook_secrets: Vec::new(),
         }
     }
 

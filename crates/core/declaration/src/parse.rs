@@ -51,6 +51,8 @@ pub struct Parsed {
     pub(crate) mentions: Vec<Located<NodeName>>,
     /// Every reference to a secret.
     pub(crate) secrets: Vec<Located<model::SecretName>>,
+    /// Every reference to a secret in a webhook.
+    pub(crate) webhook_secrets: Vec<Located<read::WebhookSecret>>,
     /// Every resource whose parameters can be validated only with the metadata of its type.
     pub(crate) agents: Vec<LocatedAgent>,
     /// Every group that has primaries.
@@ -171,6 +173,7 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
         cluster_span: cluster.name.span,
         mentions,
         secrets: std::mem::take(&mut findings.secrets),
+        webhook_secrets: std::mem::take(&mut findings.webhook_secrets),
         agents,
         roles,
         synchronous_replicas,

@@ -39,3 +39,4 @@ pub(crate) use resource::{LocatedAgent, LocatedResource, common_keys};
 pub(crate) use rule::LocatedRule;
 pub(crate) use section::Section;
 pub(crate) use types::{LocatedType, types};
+pub(crate) use webhook::WebhookSecret;

@@ -104,3 +104,21 @@ fn form_keeps_a_reference_when_another_line_of_its_field_changes() {
     let expected = Value::List(vec!["PW=hunter2".into(), "A=b".into()]);
     assert_eq!(resolved(&document.text(), "environment"), expected);
 }
+
+#[test]
+fn secret_that_a_webhook_cannot_use_causes_a_warning_without_its_value() {
+    let check = |keys: &str| {
+        check_secrets(&parse(&format!("{START}[[notify]]\nname = 'ops'\n{keys}")).unwrap(), &secrets())
+    };
+    for (keys, line, expected) in [
+        ("headers.A = { secret = 'password' }\nwebhook = { secret = 'password' }", 6, "is not a URL"),
+        ("webhook = 'http://a'\nproxy = { secret = 'password' }", 6, "is not a URL"),
+        ("headers.A = { secret = 'password', suffix = \"\\n\" }\nwebhook = 'http://a'", 5, "is not one line"),
+    ] {
+        let [found] = check(keys).try_into().unwrap();
+        assert_eq!((found.severity, found.line), (declaration::Severity::Warning, line), "{keys}");
+        assert!(found.message.contains(expected) && !format!("{found:?}").contains("hunter2"), "{found:?}");
+    }
+    assert!(check("webhook = { prefix = 'https://a/', secret = 'password' }").is_empty());
+    assert_eq!(check("webhook = { secret = 'missing' }").len(), 1);
+}

@@ -2,8 +2,8 @@
 
 use super::{Section, secrets};
 use crate::findings::Findings;
-use crate::place::excerpt;
-use model::desired::{Channel, TextOrSecret, WebhookFormat, WebhookSpec};
+use crate::place::{Located, excerpt};
+use model::desired::{Channel, SecretReference, TextOrSecret, WebhookFormat, WebhookSpec};
 use std::collections::BTreeMap;
 
 /// The keys that are valid only together with `webhook`.
@@ -15,20 +15,45 @@ const HEADERS_MAX: usize = 16;
 /// Headers that describe the framing of the request, which only the HTTP client knows.
 const RESERVED_HEADERS: [&str; 2] = ["content-length", "transfer-encoding"];
 
-/// The check of a literal string, and its description for messages.
-type TextRule = (fn(&str) -> bool, &'static str);
+/// The format that a string must have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TextRule {
+    Url,
+    Line,
+}
 
-const URL: TextRule = (WebhookSpec::is_valid_url, "a URL that begins with https:// or http://");
+impl TextRule {
+    pub(crate) fn accepts(self, text: &str) -> bool {
+        match self {
+            Self::Url => WebhookSpec::is_valid_url(text),
+            Self::Line => WebhookSpec::is_valid_header_value(text),
+        }
+    }
 
-const LINE: TextRule = (WebhookSpec::is_valid_header_value, "one line of text");
+    pub(crate) fn description(self) -> &'static str {
+        match self {
+            Self::Url => "a URL that begins with https:// or http://",
+            Self::Line => "one line of text",
+        }
+    }
+}
+
+/// A reference to a secret, with the rule for the string that it resolves to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct WebhookSecret {
+    pub(crate) reference: SecretReference,
+    pub(crate) rule: TextRule,
+    /// The name of the key in messages.
+    pub(crate) label: String,
+}
 
 pub(super) fn read_webhook(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Channel> {
     let formats = WebhookFormat::ALL.map(|format| (format.as_str(), format));
-    let url = read_text_or_secret(section, "webhook", URL, findings);
+    let url = read_text_or_secret(section, "webhook", TextRule::Url, findings);
     let format = section.one_of("format", &formats, findings).unwrap_or(WebhookFormat::Event);
     let headers = read_headers(section, findings);
-    let routing_key = read_text_or_secret(section, "routing_key", LINE, findings);
-    let proxy = read_text_or_secret(section, "proxy", URL, findings);
+    let routing_key = read_text_or_secret(section, "routing_key", TextRule::Line, findings);
+    let proxy = read_text_or_secret(section, "proxy", TextRule::Url, findings);
     if section.get("routing_key").is_some() != (format == WebhookFormat::Pagerduty) {
         let message = format!(
             "{} requires both or neither of `routing_key` and `format = \"pagerduty\"`",
@@ -51,20 +76,23 @@ pub(super) fn reject_webhook_keys(section: &Section<'_>, findings: &mut Findings
     }
 }
 
-/// Reads a string or a reference. The value of a secret is checked before each delivery, because it can change.
+/// Reads a string or a reference. The value of a secret is checked against the cluster, and before each delivery.
 fn read_text_or_secret(
     section: &Section<'_>,
     key: &str,
-    (is_valid, expected): TextRule,
+    rule: TextRule,
     findings: &mut Findings<'_>,
 ) -> Option<TextOrSecret> {
     let (value, label) = (section.get(key)?, format!("`{}` of {}", excerpt(key), section.label));
     if secrets::is_reference(value) {
-        return secrets::read_reference(value, &label, findings).map(TextOrSecret::Secret);
+        let reference = secrets::read_reference(value, &label, findings)?;
+        let secret = WebhookSecret { reference: reference.clone(), rule, label };
+        findings.webhook_secrets.push(Located { value: secret, span: value.span() });
+        return Some(TextOrSecret::Secret(reference));
     }
     let text = section.text(key, findings)?.value;
-    if !is_valid(text) {
-        findings.error(&value.span(), format!("{label} must be {expected}"));
+    if !rule.accepts(text) {
+        findings.error(&value.span(), format!("{label} must be {}", rule.description()));
         return None;
     }
     Some(TextOrSecret::Text(text.to_owned()))
@@ -90,7 +118,7 @@ fn read_headers(section: &Section<'_>, findings: &mut Findings<'_>) -> BTreeMap<
                 "is a key of `[[notify]]`: move it directly under that header"
             }
             name => {
-                let value = read_text_or_secret(&table, name, LINE, findings);
+                let value = read_text_or_secret(&table, name, TextRule::Line, findings);
                 headers.extend(value.map(|value| (name.to_owned(), value)));
                 continue;
             }
