@@ -15,14 +15,14 @@ pub(crate) const FIELD_CHARS_MAX: usize = 500;
 pub(crate) const FIELD_ITEMS_MAX: usize = 64;
 
 /// Renders the message of `entry`, substituting its placeholders. A part in `[…]` is omitted if one of its fields is
-/// absent or an empty list.
+/// absent or an empty list, or is program output that the preceding text already quotes.
 pub(crate) fn message(entry: &Entry, fields: &Map<String, Value>) -> String {
     let mut out = String::with_capacity(entry.message.len() + 64);
     let mut rest = entry.message;
     while let Some((before, after)) = rest.split_once('[') {
         out.push_str(&fill_placeholders(entry, before, fields));
         let (part, after) = after.split_once(']').unwrap_or((after, ""));
-        if has_all_values(part, fields) {
+        if has_all_values(part, fields) && !repeats_output(&out, part, fields) {
             out.push_str(&fill_placeholders(entry, part, fields));
         }
         rest = after;
@@ -30,10 +30,23 @@ pub(crate) fn message(entry: &Entry, fields: &Map<String, Value>) -> String {
     out + &fill_placeholders(entry, rest, fields)
 }
 
+fn placeholder_names(text: &str) -> impl Iterator<Item = &str> {
+    text.split('{').skip(1).map(|after| after.split('}').next().unwrap_or_default())
+}
+
+/// Whether `part` shows program output, all of which is quoted at the end of `preceding`. The error of an OCF agent
+/// quotes a line of its output, without the marker of an exit reason.
+fn repeats_output(preceding: &str, part: &str, fields: &Map<String, Value>) -> bool {
+    let outputs = placeholder_names(part).filter(|name| is_output_field(name));
+    outputs.filter_map(|name| fields.get(name)?.as_str()).any(|output| {
+        let output = output.strip_prefix("ocf-exit-reason:").unwrap_or(output);
+        preceding.ends_with(&format!(": {}", escape(output.trim())))
+    })
+}
+
 /// Whether every placeholder in `text` has a value other than null or an empty list.
 fn has_all_values(text: &str, fields: &Map<String, Value>) -> bool {
-    let mut names = text.split('{').skip(1).map(|after| after.split('}').next().unwrap_or_default());
-    names.all(|name| match fields.get(name) {
+    placeholder_names(text).all(|name| match fields.get(name) {
         None | Some(Value::Null) => false,
         Some(Value::Array(items)) => !items.is_empty(),
         Some(_) => true,

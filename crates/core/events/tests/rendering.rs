@@ -74,7 +74,7 @@ fn failure_event_keeps_the_end_of_the_output() {
     assert!(output.starts_with('…') && output.ends_with("é\nFATAL: no space left"), "{output}");
     assert_eq!(output.chars().count(), 501);
     assert!(
-        record.text.contains("Output: …") && record.text.ends_with("é\\nFATAL: no space left"),
+        record.text.contains("exited; output: …") && record.text.ends_with("é\\nFATAL: no space left"),
         "{}",
         record.text
     );

@@ -214,18 +214,18 @@ impl LeaderLoop {
         let Decisions { clear_failures, planned } = self.leader.poll(&inputs, version);
         clear_failures.into_iter().for_each(|group| self.steps.clear_failures(group));
         if let Some(planned) = planned {
-            self.execute(node, state, planned);
+            self.execute(node, state, &reports, planned);
         }
     }
 
     /// Publishes a plan, sends its requests, and records it.
-    fn execute(&mut self, node: &Node, state: Arc<ClusterState>, planned: Planned) {
+    fn execute(&mut self, node: &Node, state: Arc<ClusterState>, reports: &Reports, planned: Planned) {
         let Planned { view, plan, cause, dispatches } = planned;
         let revision = state.revision;
         tracing::debug!(cause, steps = plan.steps.len(), revision = revision.0, "planned");
         node.leading.lock().plan = Some(Arc::new(plan.clone()));
         self.steps.dispatch(dispatches, state.supports_protocol(2));
-        self.raised.report_new(node, &state);
+        self.raised.report_new(node, &state, reports);
         if let Some(cause) = cause {
             let (time, version) = (clock::wall(), SoftwareVersion::current());
             node.plan_record.add(MadePlan { time, cause, revision, version, state, view, plan });

@@ -92,6 +92,20 @@ mod tests {
     }
 
     #[test]
+    fn output_is_separated_from_the_error_and_is_not_repeated() {
+        for (problem, output, expected) in [
+            ("code 1: FATAL: broken", "FATAL: broken\n", "code 1: FATAL: broken"),
+            ("code 1: no disk", "ocf-exit-reason:no disk\n", "code 1: no disk"),
+            ("code 1: b", "a\nb\n", "code 1: b; output: a\\nb"),
+            ("code 7", "7\n", "code 7; output: 7"),
+        ] {
+            let outcome = Outcome::failed(Failure::Generic, problem).with_output(output);
+            let (_, text) = event_for("dummy", &outcome).unwrap();
+            assert_eq!(text, format!("Resource web/ip of type dummy failed (online): {expected}"));
+        }
+    }
+
+    #[test]
     fn non_failure_raises_no_event() {
         assert_eq!(event_for("dummy", &Outcome::done()), None);
         for failure in [Failure::NotLoadable, Failure::Cancelled, Failure::Unimplemented] {

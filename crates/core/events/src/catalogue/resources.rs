@@ -52,7 +52,7 @@ catalogue! {
         /// the last output of the plug-in
         printed: Option<String> = "none",
     } => "The resource types {types} cannot be used on this node, because the plug-in {plugin} failed to start: \
-          {problem}[ Output: {printed}]"
+          {problem}[; output: {printed}]"
     cause: "The library was loaded, but its startup function returned an error, crashed or hung, or it implements \
             another version of the plug-in interface.",
     remedy: "The error comes from the plug-in itself: contact its vendor. `steadfast type test TYPE --library FILE` \
@@ -67,7 +67,7 @@ catalogue! {
         problem: String,
         /// the last output of the file system check
         output: Option<String> = "none",
-    } => "The data of resource {resource} of type {kind} is damaged: {problem}[ Output: {output}]"
+    } => "The data of resource {resource} of type {kind} is damaged: {problem}[; output: {output}]"
     cause: "The file system check found errors that it does not repair automatically. The disk, its cable or its \
             controller may be failing, or two hosts wrote to the disk at the same time.",
     remedy: "Keep the group offline, make a copy of the device, and repair the file system manually (`fsck`). Then \
@@ -84,7 +84,7 @@ catalogue! {
         problem: String,
         /// the last output of the resource
         output: Option<String> = "none",
-    } => "Resource {resource} of type {kind} failed ({occasion}): {problem}[ Output: {output}]"
+    } => "Resource {resource} of type {kind} failed ({occasion}): {problem}[; output: {output}]"
     cause: "The resource's service exited, does not respond, or could not be brought online or offline. The error and \
             the output come from the resource type.",
     remedy: "`steadfast logs GROUP/RESOURCE` shows more output, and `steadfast status` the current state of the group. \

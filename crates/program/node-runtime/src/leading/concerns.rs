@@ -3,6 +3,7 @@
 //! Each condition is logged once, when it begins. `status` shows it as an alarm for as long as it lasts.
 
 use crate::node::Node;
+use execution::Reports;
 use model::stored::ClusterState;
 use model::{GroupName, NodeId};
 use planner::Takeover;
@@ -19,10 +20,11 @@ enum Concern {
 }
 
 impl ReportedConcerns {
-    /// Re-evaluates all groups, and logs an event for each new condition.
-    pub(super) fn report_new(&mut self, node: &Node, state: &ClusterState) {
+    /// Re-evaluates all groups, and logs an event for each new condition. `state` and `reports` are the inputs of the
+    /// current plan.
+    pub(super) fn report_new(&mut self, node: &Node, state: &ClusterState, reports: &Reports) {
         let mut current = BTreeSet::new();
-        for (group, state, reason) in crate::status::groups::group_states(node) {
+        for (group, state, reason) in crate::status::groups::group_states(node, state, reports) {
             if state.is_failed_or_partial() {
                 let concern = Concern::Failed(group.clone());
                 if !self.0.contains(&concern) {

@@ -82,19 +82,20 @@ struct GroupInputs<'k> {
 }
 
 /// Calls `show` for each configured group, and collects the results.
-fn map_groups<R>(node: &Node, show: impl Fn(&GroupInputs<'_>, &GroupSpec, &GroupRecord) -> R) -> Vec<R> {
-    let (mut reports, _) = node.leading.reports();
-    if let Some(report) = node.running.report(0) {
-        reports.merge(report);
-    }
-    let (state, plan) = (node.state(), node.leading.plan());
-    let down = view::node_availabilities(node, &state)
+fn map_groups<R>(
+    node: &Node,
+    state: &ClusterState,
+    reports: &Reports,
+    show: impl Fn(&GroupInputs<'_>, &GroupSpec, &GroupRecord) -> R,
+) -> Vec<R> {
+    let plan = node.leading.plan();
+    let down = view::node_availabilities(node, state)
         .filter(|(.., availability)| *availability == NodeAvailability::Down);
     let down: BTreeSet<NodeId> = down.map(|(id, ..)| id).collect();
     let steps = plan.iter().flat_map(|plan| &plan.steps);
     let known = GroupInputs {
         node,
-        state: &state,
+        state,
         plan: plan.as_deref(),
         reports: reports
             .iter()
@@ -105,7 +106,7 @@ fn map_groups<R>(node: &Node, show: impl Fn(&GroupInputs<'_>, &GroupSpec, &Group
             .flat_map(|plan| &plan.report.groups)
             .map(|report| (&report.group, report))
             .collect(),
-        moving: steps.filter(|step| !waits_to_start(&reports, step)).map(|step| &step.group).collect(),
+        moving: steps.filter(|step| !waits_to_start(reports, step)).map(|step| &step.group).collect(),
     };
     let empty_record = GroupRecord::default();
     let record = |spec: &GroupSpec| state.groups.get(&spec.name).unwrap_or(&empty_record);
@@ -113,7 +114,13 @@ fn map_groups<R>(node: &Node, show: impl Fn(&GroupInputs<'_>, &GroupSpec, &Group
 }
 
 fn group_statuses(node: &Node, forecast: &Forecast) -> Vec<GroupStatus> {
-    map_groups(node, |known, spec, record| known.group_status(spec, record, forecast.get(&spec.name)))
+    let (mut reports, _) = node.leading.reports();
+    if let Some(report) = node.running.report(0) {
+        reports.merge(report);
+    }
+    map_groups(node, &node.state(), &reports, |known, spec, record| {
+        known.group_status(spec, record, forecast.get(&spec.name))
+    })
 }
 
 /// The alarms from the forecast. A group that has failed, or waits for a confirmation, has a more specific one already.
@@ -125,9 +132,14 @@ fn forecast_alarms(node: &Node, forecast: &Forecast, groups: &[GroupStatus]) -> 
     forecast::group_forecast_alarms(node, forecast, |group| with_alarm.contains(group.as_str()))
 }
 
-/// The state of each group, and the planner's reason for its placement.
-pub fn group_states(node: &Node) -> Vec<(GroupName, GroupState, String)> {
-    map_groups(node, |known, spec, record| {
+/// The state of each group, and the planner's reason for its placement. `state` and `reports` must be the inputs of the
+/// current plan: with newer ones, the reason would describe an earlier state.
+pub fn group_states(
+    node: &Node,
+    state: &ClusterState,
+    reports: &Reports,
+) -> Vec<(GroupName, GroupState, String)> {
+    map_groups(node, state, reports, |known, spec, record| {
         let resources = known.resource_statuses(spec);
         (spec.name.clone(), known.group_state(spec, record, &resources), known.reason(spec))
     })

@@ -107,6 +107,9 @@ fn failing_agent_causes_at_most_three_emails_including_the_all_clear() {
     wait_until_all_online(nodes[0]);
     assert_one_all_clear("ops", &nodes);
     assert_one_all_clear("web", &nodes);
+    for event in nodes.iter().flat_map(|node| node.events_with_id(events::GroupFailed::ENTRY.id)) {
+        assert!(!event.text.contains("no change needed"), "{}", event.text);
+    }
 }
 
 #[test]

@@ -266,7 +266,7 @@ fn immediate_exit_fails_start_with_output() {
         let name = fixture.name.as_str();
         daemon.open_with(name, "process", [script("echo no configuration >&2; exit 3")], NO_CHECKS).await;
         let outcome = daemon.call(name, Verb::Online).await;
-        assert!(outcome.text.contains("exited with code 3"), "{outcome}");
+        assert!(outcome.text.ends_with("exited with code 3"), "{outcome}");
         assert_eq!(
             (failure(&outcome), outcome.output.as_str()),
             (Some(Failure::Generic), "no configuration\n")

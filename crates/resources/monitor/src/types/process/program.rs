@@ -138,15 +138,14 @@ impl Program {
         {
             let why = self.exit_outcome(identity);
             let left = self.members();
-            let hint = match left.is_empty() {
-                true => "; the program must stay in the foreground".to_owned(),
-                false => format!(
-                    " and left {} behind, which were killed; the program must stay in the foreground (many \
-                     programs have an option for that)",
-                    Pids(&left)
-                ),
-            };
-            let text = format!("the program exited immediately: {}{hint}", why.text);
+            let mut text = format!("the program exited immediately: {}", why.text);
+            if !left.is_empty() {
+                text += &format!(" and left {} behind, which were killed", Pids(&left));
+            }
+            // A program that daemonizes exits with code 0. Any other status is an error of the program.
+            if *ending.borrow() == Some(describe_exit(ExitStatus::default())) {
+                text += "; the program must stay in the foreground (many programs have an option for that)";
+            }
             return match self.kill_all(KILL_TIMEOUT).await {
                 Ok(()) => failed(text).with_output(&why.output),
                 Err(other) => other,
