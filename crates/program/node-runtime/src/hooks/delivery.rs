@@ -46,7 +46,7 @@ pub(super) async fn deliver_event(
     match channel {
         Channel::Command(command) => run_command(command, &payload).await,
         Channel::Mail(to) => {
-            let (subject, body) = format_email(&cluster, about, event);
+            let (subject, body) = format_email(&cluster, event);
             send_email(to, &subject, &body).await
         }
         Channel::Webhook(url) => webhook::post_json(&WebhookSpec::from_url(url), &secrets, &payload).await,
@@ -78,12 +78,11 @@ pub(super) async fn send_email(to: &[String], subject: &str, body: &str) -> Resu
 }
 
 /// The subject and the body of the email for one event.
-fn format_email(cluster: &str, about: &str, event: &EventRecord) -> (String, String) {
-    let EventRecord { id, name, level, time, node, text, .. } = event;
-    let group = event.group().map(|group| format!("{group} on ")).unwrap_or_default();
+fn format_email(cluster: &str, event: &EventRecord) -> (String, String) {
+    let EventRecord { id, level, time, node, text, .. } = event;
     let advice = events::entry(*id)
         .map(|entry| format!("Cause: {}\n\nRemedy: {}\n\n", entry.cause, entry.remedy))
         .unwrap_or_default();
     let body = format!("{text}\n\n{advice}Event {id} at {time}, reported by {node}.\n");
-    (format!("[{cluster}] {level}: {name} {group}{about}"), body)
+    (format!("[{cluster}] {level}: {}", incidents::Occurrence::from_event(event).headline()), body)
 }

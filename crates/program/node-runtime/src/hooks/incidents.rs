@@ -18,7 +18,7 @@ mod sending;
 mod tests;
 
 pub use message::Message;
-pub(super) use occurrence::Severity;
+pub(super) use occurrence::{Occurrence, Severity};
 pub use sending::deliver_message;
 pub(super) use sending::post_test;
 
@@ -29,7 +29,7 @@ use model::desired::{Channel, ClusterSpec, NotifySpec, WebhookFormat};
 use model::stored::{EventRecord, Secrets};
 use model::{HookName, NodeId};
 use node_data::clock;
-use occurrence::{Occurrence, Subject};
+use occurrence::Subject;
 use peer_network::paths;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};

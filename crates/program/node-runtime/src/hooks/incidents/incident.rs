@@ -160,11 +160,16 @@ impl Incident {
 
     /// Whether an event is probably a cause or a consequence of this incident.
     pub(super) fn is_related(&self, occurrence: &Occurrence, now: Timestamp) -> bool {
+        let is_new_failure = occurrence.is_independent_error() && self.recovered_at().is_some();
         self.entries.iter().any(|entry| {
             let own = &entry.occurrence;
+            // An event can arrive late, and a node reports the cause of its loss only after its return.
+            let is_explained = !is_new_failure
+                || entry.ended.is_none_or(|ended| occurrence.time <= ended)
+                || (own.subject == occurrence.subject && occurrence.affected_node().is_some());
             let has_changed = now.since(entry.ended.unwrap_or(entry.added)) < CORRELATION_WINDOW;
             let has_same_group = own.is_group_failure() && own.subject == occurrence.subject;
-            (own.is_root_cause() && has_changed)
+            (own.is_root_cause() && has_changed && is_explained)
                 || (has_same_group && entry.is_active_within(self.quiet_period(), now))
         })
     }

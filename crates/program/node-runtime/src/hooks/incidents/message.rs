@@ -50,10 +50,8 @@ impl Message {
             Phase::Resolved => "resolved",
             _ => self.main.severity.as_str(),
         };
-        let group = self.main.group().map(|group| format!("{group} on ")).unwrap_or_default();
         let suffix = if self.phase == Phase::Updated { " (update)" } else { "" };
-        let title =
-            format!("[{}] {state}: {} {group}{}{suffix}", self.cluster, self.main.name, self.main.node);
+        let title = format!("[{}] {state}: {}{suffix}", self.cluster, self.main.headline());
         title.chars().filter(|character| (' '..='~').contains(character)).collect()
     }
 
@@ -87,10 +85,13 @@ impl Message {
         });
         listed.truncate(EVENTS_LISTED_MAX);
         listed.sort_by_key(|(index, entry)| (entry.occurrence.time, *index));
-        for (_, Entry { occurrence: Occurrence { time, node, name, event, text, .. }, ended, .. }) in &listed
-        {
+        for (_, Entry { occurrence, ended, .. }) in &listed {
+            let Occurrence { time, node, name, event, text, .. } = occurrence;
             let state = if ended.is_none() && self.phase != Phase::Opened { ", still active" } else { "" };
-            lines.push(format!("{time} {node} {name} ({event}{state}): {text}"));
+            lines.push(match occurrence.affected_node() {
+                Some(node) => format!("{time} {node} {name} ({event}{state}): {text}"),
+                None => format!("{time} {name} ({event}, reported by {node}{state}): {text}"),
+            });
         }
         if listed.len() < entries.len() {
             lines.push("Further events are omitted; `steadfast events` lists them.".to_owned());
@@ -128,8 +129,11 @@ impl Message {
         let labels = |main: &Occurrence| {
             let mut labels = json!({
                 "alertname": main.name, "severity": short_severity(main.severity), "cluster": self.cluster,
-                "incident": self.incident.id, "node": main.node, "service": "steadfast",
+                "incident": self.incident.id, "service": "steadfast",
             });
+            if let Some(node) = main.affected_node() {
+                labels["node"] = node.into();
+            }
             if let Some(group) = main.group() {
                 labels["group"] = group.into();
             }
@@ -160,7 +164,8 @@ impl Message {
             return json!({ "routing_key": routing_key, "dedup_key": dedup_key, "event_action": "resolve" });
         }
         let mut payload = json!({
-            "summary": format!("[{}] {}", self.cluster, self.main.text), "source": self.main.node,
+            "summary": format!("[{}] {}", self.cluster, self.main.text),
+            "source": self.main.affected_node().unwrap_or(&self.cluster),
             "severity": short_severity(self.main.severity), "timestamp": self.main.time.to_string(),
             "group": self.cluster, "class": self.main.name, "custom_details": { "events": self.all_lines() },
         });

@@ -13,6 +13,7 @@ pub(super) const QUORUM_LOST: u32 = events::QuorumLost::ENTRY.id;
 pub(super) const GROUP_DOWN: u32 = events::GroupDown::ENTRY.id;
 pub(super) const GROUP_DEGRADED: u32 = events::GroupDegraded::ENTRY.id;
 pub(super) const GROUP_UNPROTECTED: u32 = events::GroupUnprotected::ENTRY.id;
+pub(super) const ROLLED_BACK: u32 = events::ConfigurationRolledBack::ENTRY.id;
 
 /// The events that report that a service is unavailable.
 const OUTAGES: [u32; 4] =
@@ -20,6 +21,15 @@ const OUTAGES: [u32; 4] =
 
 /// The events that report a failure from which a group may recover.
 const RESOURCE_FAILURES: [u32; 2] = [events::ResourceFailed::ENTRY.id, events::AddressInUse::ENTRY.id];
+
+/// The events that the leader logs about a group, wherever the group runs.
+const LEADER_EVENTS: [u32; 5] = [
+    events::GroupFailed::ENTRY.id,
+    GROUP_DOWN,
+    GROUP_DEGRADED,
+    GROUP_UNPROTECTED,
+    events::GroupAlarmCleared::ENTRY.id,
+];
 
 /// The level of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,21 +71,27 @@ pub(super) enum Subject {
 
 /// One event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Occurrence {
+pub(in crate::hooks) struct Occurrence {
     pub(super) event: u32,
     pub(super) name: String,
     pub(super) severity: Severity,
     pub(super) subject: Subject,
     /// The node that the event is about, or else the node that logged it.
     pub(super) node: String,
+    /// Whether the event is about a group or the cluster as a whole, so that `node` has only reported it.
+    #[serde(default)]
+    is_cluster_wide: bool,
     /// One line without control characters.
     pub(super) text: String,
     pub(super) time: Timestamp,
 }
 
 impl Occurrence {
-    pub(super) fn from_event(event: &EventRecord) -> Self {
-        let node = event.fields.get("node").and_then(|name| name.as_str()).unwrap_or(event.node.as_str());
+    pub(in crate::hooks) fn from_event(event: &EventRecord) -> Self {
+        let named = event.fields.get("node").and_then(|name| name.as_str());
+        let is_cluster_wide = named.is_none()
+            && (event.revision.is_some() || event.id == ROLLED_BACK || LEADER_EVENTS.contains(&event.id));
+        let node = named.unwrap_or(event.node.as_str());
         // The node name of a rejected join request is chosen by the client.
         let node: String = node.chars().filter(char::is_ascii_graphic).take(64).collect();
         let subject = match event.group() {
@@ -90,6 +106,7 @@ impl Occurrence {
             severity,
             subject,
             node,
+            is_cluster_wide,
             text: single_line(&event.text),
             time: event.time,
         }
@@ -99,6 +116,20 @@ impl Occurrence {
         match &self.subject {
             Subject::Group(group) => Some(group),
             Subject::Quorum | Subject::Node(_) | Subject::Others => None,
+        }
+    }
+
+    /// The node that the event is about, if any.
+    pub(super) fn affected_node(&self) -> Option<&str> {
+        (!self.is_cluster_wide).then_some(&self.node)
+    }
+
+    /// The name of the event, followed by the group and the node that it is about.
+    pub(in crate::hooks) fn headline(&self) -> String {
+        match (self.group(), self.affected_node()) {
+            (Some(group), Some(node)) => format!("{} {group} on {node}", self.name),
+            (Some(subject), None) | (None, Some(subject)) => format!("{} {subject}", self.name),
+            (None, None) => self.name.clone(),
         }
     }
 
@@ -125,6 +156,13 @@ impl Occurrence {
     /// Whether the event is a failure that lasts until its group runs as configured.
     pub(super) fn is_group_failure(&self) -> bool {
         self.subject != Subject::Quorum && (self.is_outage() || RESOURCE_FAILURES.contains(&self.event))
+    }
+
+    /// Whether the event is an error that the return of a node or of the quorum does not explain. `GROUP_DOWN` is
+    /// raised with a delay, so it can report a group that has yet to start again.
+    pub(super) fn is_independent_error(&self) -> bool {
+        let is_error = self.severity >= Severity::Error || self.event == ROLLED_BACK;
+        is_error && !self.is_root_cause() && self.event != GROUP_DOWN
     }
 
     /// Whether a recipient that knows of this event needs no further message for `later`.

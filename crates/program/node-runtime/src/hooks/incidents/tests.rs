@@ -4,13 +4,16 @@ use super::conditions::Conditions;
 use super::incident::Phase::{self, Opened, Resolved, Updated};
 use super::ledger::Ledger;
 use super::message::Message;
-use super::occurrence::{GROUP_DOWN, GROUP_UNPROTECTED, NODE_DOWN, Occurrence, QUORUM_LOST, Subject};
+use super::occurrence::{
+    GROUP_DOWN, GROUP_UNPROTECTED, NODE_DOWN, Occurrence, QUORUM_LOST, ROLLED_BACK, Subject,
+};
 use model::Timestamp;
 use model::desired::{Channel, NotifySpec, WebhookFormat};
 use model::stored::EventRecord;
 use std::time::Duration;
 
 const RESOURCE_FAILED: u32 = events::ResourceFailed::ENTRY.id;
+const GROUP_FAILED: u32 = events::GroupFailed::ENTRY.id;
 const GROUP_OWNED: u32 = events::GroupOwned::ENTRY.id;
 
 /// A sender and the messages that it has delivered.
@@ -98,7 +101,7 @@ fn agent_that_keeps_failing_causes_one_message_one_update_and_one_all_clear() {
     }
     assert_eq!(sender.messages.len(), 1);
     sender.begin_condition(GROUP_DOWN, "web");
-    sender.log_event(events::GroupFailed::ENTRY.id, "web");
+    sender.log_event(GROUP_FAILED, "web");
     assert_eq!(sender.run_for(3_600), [Updated]);
     assert_eq!(sender.recover(), [Resolved]);
     assert!(sender.last_email().starts_with("[shop] resolved: GROUP_DOWN web"), "{}", sender.last_email());
@@ -297,4 +300,50 @@ fn event_text_stays_text_in_every_format() {
     let [firing, resolved] = [0, 1].map(|index| json(index, WebhookFormat::Alertmanager));
     assert_eq!(firing[0]["labels"], resolved[0]["labels"]);
     assert_eq!(resolved[0]["endsAt"], sender.messages[1].time.to_string());
+}
+
+#[test]
+fn reporter_of_a_group_failure_is_not_named_as_the_failed_node() {
+    let mut sender = Sender::new("n3");
+    sender.log_event(GROUP_FAILED, "web");
+    assert_eq!(sender.run_for(10), [Opened]);
+    let (email, message) = (sender.last_email(), &sender.messages[0]);
+    assert!(email.starts_with("[shop] error: GROUP_FAILED web\n"), "{email}");
+    assert!(email.contains("Z GROUP_FAILED (1205, reported by n3): "), "{email}");
+    assert_eq!(message.to_json(WebhookFormat::Alertmanager, "")[0]["labels"].get("node"), None);
+    assert_eq!(message.to_json(WebhookFormat::Pagerduty, "key")["payload"]["source"], "shop");
+    assert_eq!(sender.occurrence(ROLLED_BACK, "web", "").affected_node(), None);
+}
+
+#[test]
+fn failure_after_a_recovery_is_a_new_incident() {
+    for cause in [QUORUM_LOST, NODE_DOWN] {
+        let mut sender = Sender::new("n1");
+        sender.begin_condition(cause, "n2");
+        assert_eq!(sender.run_for(10), [Opened]);
+        sender.conditions.active.clear();
+        assert_eq!(sender.run_for(19), []);
+        sender.log_event(GROUP_FAILED, "web");
+        sender.log_event(ROLLED_BACK, "web");
+        assert_eq!(sender.run_for(6), [Opened]);
+        let email = sender.last_email();
+        assert!(email.contains("GROUP_FAILED") && email.contains("ROLLED_BACK"), "{email}");
+        assert_eq!(sender.run_for(10), [Resolved]);
+        let email = sender.last_email();
+        assert!(email.contains("after 11 s") && !email.contains("web"), "{email}");
+        assert_eq!(sender.recover(), [Resolved]);
+    }
+}
+
+#[test]
+fn late_consequences_of_a_lost_quorum_stay_in_its_incident() {
+    let mut sender = Sender::new("n1");
+    sender.begin_condition(QUORUM_LOST, "n1");
+    assert_eq!(sender.run_for(10), [Opened]);
+    let delayed = sender.occurrence(RESOURCE_FAILED, "db", "Logged during the outage.");
+    sender.conditions.active.clear();
+    sender.run_for(12);
+    sender.ledger.record_event(delayed, "n1", sender.now);
+    sender.log_event(GROUP_DOWN, "web");
+    assert_eq!(sender.recover(), [Resolved]);
 }
