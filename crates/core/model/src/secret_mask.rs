@@ -66,13 +66,39 @@ impl SecretMask {
     /// before truncating the text. Other encodings, such as base64, are not recognized.
     #[must_use]
     pub fn apply(&self, text: &str) -> String {
+        self.apply_and_hide_from(text, text.len())
+    }
+
+    /// Like [`Self::apply`], for a text that may end within a value. The beginning of a value at the end of the text is
+    /// replaced too, if it has at least [`SECRET_BYTES_MIN`] bytes.
+    #[must_use]
+    pub fn apply_to_incomplete(&self, bytes: &[u8]) -> String {
+        let (text, length) = (String::from_utf8_lossy(bytes), self.incomplete_value_length(bytes));
+        if length < SECRET_BYTES_MIN {
+            return self.apply(&text);
+        }
+        self.apply_and_hide_from(&text, String::from_utf8_lossy(&bytes[..bytes.len() - length]).len())
+    }
+
+    /// Returns the length of the longest suffix of `bytes` that further bytes could complete to a value, or 0.
+    #[must_use]
+    pub fn incomplete_value_length(&self, bytes: &[u8]) -> usize {
+        let longest_prefix = |pattern: &String| {
+            (1..pattern.len()).rev().find(|length| bytes.ends_with(&pattern.as_bytes()[..*length]))
+        };
+        self.by_prefix.values().flatten().filter_map(longest_prefix).max().unwrap_or(0)
+    }
+
+    /// Replaces each value, and the rest of the text from index `rest`.
+    fn apply_and_hide_from(&self, text: &str, rest: usize) -> String {
         if self.is_empty() {
             return text.to_owned();
         }
         let (mut masked, mut hidden_until) = (String::with_capacity(text.len()), 0);
         for (start, character) in text.char_indices() {
             let is_hidden = start < hidden_until;
-            match self.longest_match(&text[start..]) {
+            match (start == rest).then_some(text.len() - rest).or_else(|| self.longest_match(&text[start..]))
+            {
                 // Overlapping values are replaced together, so that no part of either remains.
                 Some(length) => {
                     masked.push_str(if is_hidden { "" } else { REPLACEMENT });
@@ -118,6 +144,20 @@ mod tests {
     fn overlapping_and_nested_values_leave_no_part() {
         assert_eq!(mask(&["abcd", "abcdef", "efgh"], "<abcdefgh>"), "<(secret)>");
         assert_eq!(mask(&["secret"], "secret"), "(secret)", "the replacement is not scanned again");
+    }
+
+    #[test]
+    fn beginning_of_a_value_is_masked_at_the_end_of_an_incomplete_text() {
+        let mut mask = SecretMask::default();
+        mask.add_value("abcd-abcd");
+        mask.add_value("key-€uro");
+        assert_eq!(
+            ["x", "x a", "x abcd-ab"].map(|text| mask.incomplete_value_length(text.as_bytes())),
+            [0, 1, 7]
+        );
+        assert_eq!(mask.apply_to_incomplete(b"data"), "data");
+        assert_eq!(mask.apply_to_incomplete(b"x abcd-abcd"), "x (secret)");
+        assert_eq!(mask.apply_to_incomplete(b"\xff key-\xe2"), "\u{fffd} (secret)");
     }
 
     #[test]

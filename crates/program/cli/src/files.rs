@@ -10,6 +10,18 @@ use std::path::{Path, PathBuf};
 /// with thousands of groups is still smaller.
 const CLUSTER_CONFIG_BYTES_MAX: u64 = 2 << 20;
 
+/// Returns the directory in which the file `path` is to be created. Fails if it does not exist.
+pub(crate) fn existing_parent_dir(path: &Path) -> io::Result<&Path> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    match dir.try_exists()? {
+        true => Ok(dir),
+        false => Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            format!("directory {} does not exist", dir.display()),
+        )),
+    }
+}
+
 /// Reads a cluster configuration (`-` is standard input). Returns its text and its name for use in messages.
 pub(crate) fn read_cluster_config(path: &Path) -> Result<(String, String), CliError> {
     if path.as_os_str() == "-" {

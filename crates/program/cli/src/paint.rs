@@ -55,10 +55,12 @@ pub(crate) fn paint(text: &str, colour: bool) -> String {
 /// bidirectional controls and tone markers become visible escapes.
 pub(crate) fn sanitize(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
+    let mut chars = text.chars().peekable();
+    while let Some(c) = chars.next() {
         match c {
             '\n' | '\t' => out.push(' '),
-            '\r' => {}
+            // Part of a line ending.
+            '\r' if matches!(chars.peek(), None | Some('\n')) => {}
             '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}' => {
                 out.extend(c.escape_unicode());
             }
@@ -84,6 +86,7 @@ mod tests {
     #[test]
     fn untrusted_text_is_escaped() {
         assert_eq!(sanitize("a\r\nb\tc"), "a b c");
+        assert_eq!(sanitize("cr\rX\r"), "cr\\u{d}X");
         assert_eq!(sanitize("\u{1b}]0;x\u{7}"), "\\u{1b}]0;x\\u{7}");
         assert_eq!(paint(&sanitize(&tone("up", Tone::Good)), true), "\\u{e0101}up\\u{e0100}");
         assert_eq!(sanitize("Grüße, 東京"), "Grüße, 東京");

@@ -107,21 +107,23 @@ pub(crate) async fn read_local_logs(node: &Node, request: LogRequest) -> Result<
         lines: request.lines.min(api::LogQuery::LINES_MAX) as usize,
         bytes: RESPONSE_BYTES_MAX / sources.len().max(1),
     };
+    let masker = Arc::new(compute::run_short(move || Masker::for_state(&state)).await?);
     let mut excerpts = Vec::new();
     for (id, unit) in sources {
         let after = request.after.get(&id.to_string()).cloned();
         let excerpt = match unit {
             Some(unit) => journal::read_unit(&unit, after, limits, until).await,
             None => {
-                let path = id.log_file(node.monitors.run_dir());
-                let excerpt = compute::run_short(move || file::read_log(&path, after.as_ref(), limits));
+                let (path, masker) = (id.log_file(node.monitors.run_dir()), masker.clone());
+                let excerpt =
+                    compute::run_short(move || file::read_log(&path, after.as_ref(), limits, &masker));
                 excerpt.await?.map_err(|error| error.to_string())
             }
         };
         excerpts.push((id, excerpt));
     }
     let name = node.name().clone();
-    compute::run_short(move || assemble_logs(&name, &state, request.after, excerpts)).await
+    compute::run_short(move || assemble_logs(&name, &masker, request.after, excerpts)).await
 }
 
 /// Returns the selected resources, each with the name of its systemd unit if it is one.
@@ -140,11 +142,10 @@ fn select_sources(state: &Arc<ClusterState>, request: &LogRequest) -> Vec<(Resou
 
 fn assemble_logs(
     node: &NodeName,
-    state: &ClusterState,
+    masker: &Masker,
     positions: Positions,
     excerpts: Vec<(ResourceId, Result<Excerpt, String>)>,
 ) -> NodeLogs {
-    let masker = Masker::for_state(state);
     let mut logs = NodeLogs { positions, ..NodeLogs::default() };
     for (id, excerpt) in excerpts {
         let excerpt = excerpt.unwrap_or_else(|why| {

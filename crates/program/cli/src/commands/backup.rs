@@ -76,7 +76,9 @@ fn write_error(path: &Path) -> CliError {
 /// Accepts a path that does not exist, an empty regular file, or an earlier backup.
 fn require_replaceable(path: &Path) -> Result<(), CliError> {
     let is_replaceable = match std::fs::symlink_metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            files::existing_parent_dir(path).map(|_| true)
+        }
         Err(error) => Err(error),
         Ok(metadata) if !metadata.is_file() => {
             let next = "specify a file name, or - for standard output";
@@ -96,9 +98,12 @@ fn require_replaceable(path: &Path) -> Result<(), CliError> {
 
 /// Writes a file with mode 0600. After a failure or a crash, the path has either its old or its new contents.
 fn replace_file(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut file = tempfile::NamedTempFile::new_in(dir)?;
-    file.write_all(contents)?;
+    let dir = files::existing_parent_dir(path)?;
+    // The errors of `tempfile` name the temporary file, which means nothing to the user.
+    let mut file = tempfile::NamedTempFile::new_in(dir).map_err(|error| {
+        io::Error::other(format!("cannot create a file in {}: {}", dir.display(), error.kind()))
+    })?;
+    file.as_file_mut().write_all(contents)?;
     file.as_file().sync_all()?;
     file.persist(path)?;
     File::open(dir)?.sync_all()

@@ -4,7 +4,7 @@ use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
-use crate::files::NewFiles;
+use crate::files::{NewFiles, existing_parent_dir};
 use crate::paint::{Tone, sanitize, tone};
 use api::ReportQuery;
 use std::io::{self, Read as _};
@@ -79,7 +79,9 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
 fn create_file(path: &Path) -> Result<NewFiles, CliError> {
     let name = path.file_name().and_then(|name| name.to_str());
     let name = name.ok_or_else(|| CliError::usage(format!("{} is not a file name", path.display())))?;
-    NewFiles::create(path.parent().unwrap_or(Path::new("")), &[name])
+    let dir = existing_parent_dir(path)
+        .map_err(|error| CliError::new(format!("cannot create {}", path.display())).because(error))?;
+    NewFiles::create(dir, &[name])
 }
 
 /// Reads the summary from the path and the contents of the archive's `README.txt`.

@@ -4,6 +4,7 @@
 //! log is full. It copies the file's tail to the backup and truncates the file when a running program has filled it. A
 //! position identifies both cases by the inode and by a checksum of the preceding bytes.
 
+use super::masking::Masker;
 use super::{Excerpt, LINE_BYTES_MAX, Limits, Position};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -18,7 +19,7 @@ const READ_BYTES_MAX: u64 = 2 << 20;
 /// The number of bytes before a position that its checksum covers.
 const CHECKSUM_BYTES: usize = 256;
 
-/// A reader that follows a log waits this long for the rest of an unterminated line.
+/// A reader that follows a log waits this long for the rest of an unterminated line that cannot end within a secret.
 const PARTIAL_LINE_DELAY: Duration = Duration::from_secs(2);
 
 /// The inode, the offset, and the checksum of the bytes before the offset.
@@ -68,15 +69,23 @@ impl FileTail {
         line_ends.find(|index| self.checksum_before(*index) == checksum)
     }
 
-    /// Returns the index after the last complete line, unless the rest is unlikely to be completed soon.
-    fn end_of_settled_lines(&self) -> usize {
+    /// Returns the index at which the next read continues. It precedes an unterminated line that may end within a
+    /// secret, whose two parts would not be recognized, or that is likely to be completed while the reader follows.
+    fn resume_index(&self, is_following: bool, masker: &Masker) -> usize {
         let end = self.bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |newline| newline + 1);
-        if self.is_being_written && self.bytes.len() - end < LINE_BYTES_MAX { end } else { self.bytes.len() }
+        let rest = &self.bytes[end..];
+        let is_growing = is_following && self.is_being_written && rest.len() < LINE_BYTES_MAX;
+        if is_growing || masker.may_end_within_secret(rest) { end } else { self.bytes.len() }
     }
 }
 
 /// Reads the latest lines of the log at `path`, or the lines after a position. A missing log is empty.
-pub(super) fn read_log(path: &Path, after: Option<&Position>, limits: Limits) -> io::Result<Excerpt> {
+pub(super) fn read_log(
+    path: &Path,
+    after: Option<&Position>,
+    limits: Limits,
+    masker: &Masker,
+) -> io::Result<Excerpt> {
     let after = match after {
         Some(Position::File(position)) => Some(*position),
         _ => None,
@@ -95,12 +104,14 @@ pub(super) fn read_log(path: &Path, after: Option<&Position>, limits: Limits) ->
         if was_truncated { backup.find_by_checksum(position) } else { backup.index_of(position) }
     });
     let start = resumed.unwrap_or(0);
-    let end = if after.is_some() { current.end_of_settled_lines().max(start) } else { current.bytes.len() };
-    let parts = [&backup.bytes[resumed_in_backup.unwrap_or(0)..], &current.bytes[start..end]];
+    let end = current.resume_index(after.is_some(), masker).max(start);
+    // The first read may be the only one, so it includes the unterminated line.
+    let shown_end = if after.is_some() { end } else { current.bytes.len() };
+    let parts = [&backup.bytes[resumed_in_backup.unwrap_or(0)..], &current.bytes[start..shown_end]];
     let lines = parts.into_iter().flat_map(|part| part.split_inclusive(|byte| *byte == b'\n'));
     // One line more than the limit shows that the limit was exceeded.
     let mut lines: Vec<_> =
-        lines.rev().take(limits.lines + 1).map(|line| (None, decode_line(line))).collect();
+        lines.rev().take(limits.lines + 1).map(|line| (None, decode_line(line, masker))).collect();
     lines.reverse();
     let position = FilePosition(current.inode, current.start + end as u64, current.checksum_before(end));
     let is_position_lost = after.is_some() && resumed.is_none() && resumed_in_backup.is_none();
@@ -109,13 +120,17 @@ pub(super) fn read_log(path: &Path, after: Option<&Position>, limits: Limits) ->
     Ok(excerpt)
 }
 
-fn decode_line(bytes: &[u8]) -> String {
+fn decode_line(bytes: &[u8], masker: &Masker) -> String {
+    if !bytes.ends_with(b"\n") && masker.may_end_within_secret(bytes) {
+        return masker.mask_unterminated_line(bytes);
+    }
     String::from_utf8_lossy(bytes).trim_end_matches(['\n', '\r']).to_owned()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::logs::masking::tests::masker_for;
     use std::io::Write as _;
     use std::path::PathBuf;
 
@@ -144,9 +159,11 @@ mod tests {
 
         /// Returns the new lines joined by `|`, after `gap:` if lines were skipped.
         fn read_new(&mut self) -> String {
-            let excerpt = read_log(&self.path(""), self.position.as_ref(), LIMITS).unwrap();
+            let masker = masker_for(&serde_json::json!({ "password": "Swordfish-1234" }));
+            let excerpt = read_log(&self.path(""), self.position.as_ref(), LIMITS, &masker).unwrap();
             self.position = excerpt.position.or(self.position.take());
-            let lines: Vec<_> = excerpt.lines.into_iter().map(|(_, text)| text).collect();
+            let lines: Vec<_> =
+                excerpt.lines.into_iter().map(|(_, text)| masker.mask_secrets(text)).collect();
             format!("{}{}", if excerpt.has_gap { "gap:" } else { "" }, lines.join("|"))
         }
     }
@@ -199,6 +216,34 @@ mod tests {
         assert_eq!(log.read_new(), "one");
         log.append("o\nFATAL").set_modified(now() - PARTIAL_LINE_DELAY).unwrap();
         assert_eq!(log.read_new(), "two|FATAL");
+    }
+
+    #[test]
+    fn secret_that_is_written_in_two_parts_is_masked_wherever_it_is_split() {
+        let (secret, long_ago) = ("Swordfish-1234", std::time::SystemTime::UNIX_EPOCH);
+        for before in ["is ".to_owned(), "x".repeat(LINE_BYTES_MAX)] {
+            for (first, second) in (1..secret.len()).map(|index| secret.split_at(index)) {
+                let mut log = FollowedLog::new();
+                log.append("");
+                log.read_new();
+                log.append(format!("{before}{first}")).set_modified(long_ago).unwrap();
+                assert_eq!(log.read_new(), "");
+                log.append(format!("{second}\n"));
+                assert_eq!(log.read_new(), format!("{before}(secret)"));
+            }
+        }
+    }
+
+    #[test]
+    fn partial_secret_is_masked_in_the_first_read_and_after_the_program_has_exited() {
+        let mut log = FollowedLog::new();
+        log.append("is Swordf");
+        assert_eq!(log.read_new(), "is (secret)");
+        log.append("ish-1234\nlast Sword");
+        assert_eq!(log.read_new(), "is (secret)");
+        std::fs::rename(log.path(""), log.path(".1")).unwrap();
+        log.append("new\n");
+        assert_eq!(log.read_new(), "last (secret)|new");
     }
 
     #[test]

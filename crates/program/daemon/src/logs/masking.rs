@@ -53,6 +53,16 @@ impl Masker {
         if self.0.is_empty() { text } else { self.0.apply(&text) }
     }
 
+    /// Whether further output could complete a secret that begins at the end of `bytes`.
+    pub(super) fn may_end_within_secret(&self, bytes: &[u8]) -> bool {
+        self.0.incomplete_value_length(bytes) > 0
+    }
+
+    /// Decodes a line that has no newline, and replaces its secrets, including the beginning of one at its end.
+    pub(super) fn mask_unterminated_line(&self, bytes: &[u8]) -> String {
+        self.0.apply_to_incomplete(bytes)
+    }
+
     /// Masks every string in a JSON document.
     pub(crate) fn mask_json(&self, value: &mut serde_json::Value) {
         match value {
@@ -112,11 +122,11 @@ fn secrets_in_text(text: &str) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use serde_json::json;
 
-    fn masker_for(parameters: &serde_json::Value) -> Masker {
+    pub(in crate::logs) fn masker_for(parameters: &serde_json::Value) -> Masker {
         let resource =
             json!({ "name": "app", "type": "dummy", "exclusive": "none", "parameters": parameters });
         let webhook = json!({ "name": "chat", "channel": { "webhook": "https://chat.example/T0" }, "level": null,

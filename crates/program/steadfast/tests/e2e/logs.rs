@@ -109,6 +109,10 @@ fn create_report(node: Node<'_>, file: &str, options: &str) -> (serde_json::Valu
 /// Checks the default file name, standard output, and the destinations that are rejected.
 fn assert_report_destinations(node: Node<'_>, existing_file: &str) {
     node.run(&format!("report --out {existing_file}")).refused(&["cannot create", "exists"]);
+    for command in ["report --out", "backup"] {
+        node.run(&format!("{command} /steadfast/none/x"))
+            .refused(&["directory /steadfast/none does not exist"]);
+    }
     for options in ["--out - --json", "--out /"] {
         node.run(&format!("report {options}")).exited(2);
     }

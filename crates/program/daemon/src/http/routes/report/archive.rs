@@ -19,7 +19,8 @@ components.json          The files that resources depend on, and their differenc
 nodes/NODE/status.json   The cluster status according to this node.
 nodes/NODE/system.json   The software, the kernel and the node configuration.
 nodes/NODE/events.json   The node's latest events.
-nodes/NODE/daemon.log    The end of the journal of steadfast.service.
+nodes/NODE/daemon.log    The end of the journal of steadfast.service. Absent if the journal has no such entries,
+                         as on a host where systemd does not run the daemon. Collect its standard error there.
 nodes/NODE/logs/         The end of the output of each resource.
 
 The report contains no keys, tokens or passwords of the cluster. Events and logs contain the output of
