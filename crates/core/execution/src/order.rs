@@ -122,7 +122,7 @@ impl ObstacleCause {
     }
 
     /// Parses the cause from a report, if the report has one.
-    fn from_report(report: &ResourceReport) -> Option<Self> {
+    pub(crate) fn from_report(report: &ResourceReport) -> Option<Self> {
         let is_down = matches!(report.state, State::Offline | State::Failed);
         let is_unconfirmed = report.text.starts_with(Self::UNCONFIRMED_PREFIX);
         let is_cause = is_unconfirmed || report.text.starts_with(Self::CONFIRMED_PREFIX);
@@ -162,6 +162,11 @@ pub(crate) fn newcomer_failure_reason(why: &str) -> String {
 #[must_use]
 pub fn is_newcomer_failure(reason: &str) -> bool {
     reason.starts_with(NEWCOMER_PREFIX)
+}
+
+/// Returns a failure reason without the mark of a resource that is new or changed in a running group.
+pub(crate) fn without_newcomer_prefix(reason: &str) -> &str {
+    reason.strip_prefix(NEWCOMER_PREFIX).unwrap_or(reason)
 }
 
 impl ResourceReport {

@@ -40,8 +40,10 @@ fn require_no_membership(node: &Node) -> Result<(), Problem> {
     let Some(identity) = node.identity.borrow().clone() else { return Ok(()) };
     let name = node.name();
     let text = format!("this node is already a member of cluster {}", identity.cluster_name);
-    Err(Problem::new(ProblemKind::Conflict, text)
-        .next(format!("to remove this node, run on another member: steadfast node evict {name}")))
+    Err(Problem::new(ProblemKind::Conflict, text).next(format!(
+        "to accept an existing membership of the same cluster, add --if-not-member; to remove this node, run on \
+         another member: steadfast node evict {name}"
+    )))
 }
 
 /// Installs a new identity. The order of the steps is safe against a crash at any point.

@@ -1,7 +1,7 @@
 //! Determines on the leader whether the groups that a change affects are running, and when that result is final.
 
 use super::with_dependents;
-use crate::order::{Report, Reports};
+use crate::order::{ObstacleCause, Report, Reports, without_newcomer_prefix};
 use crate::overview::node_name;
 use model::desired::{GroupSpec, OnFail, ResourceSpec};
 use model::stored::ClusterState;
@@ -153,11 +153,14 @@ impl Observed<'_> {
         {
             let node =
                 node_name(self.state, failure.node).map_or_else(String::new, |node| format!(" on {node}"));
-            return (Stage::Failed, format!("{} failed{node}: {}", failure.resource, failure.reason));
+            let reason = without_newcomer_prefix(&failure.reason);
+            return (Stage::Failed, format!("{} failed{node}: {reason}", failure.resource));
         }
         let mut steps = self.plan.steps.iter().filter(|step| step.group == spec.name);
         match steps.find(|step| !step.resource.as_ref().is_some_and(is_ignored)) {
-            Some(step) => (Stage::Pending, format!("waiting to {}{}", step.summary(), self.messages(spec))),
+            Some(step) => {
+                (Stage::Pending, format!("waiting to {}{}", step.summary(), self.messages(spec, "")))
+            }
             None => self.settled_group(spec, &needed),
         }
     }
@@ -171,9 +174,15 @@ impl Observed<'_> {
             owned.iter().flat_map(|copy| needed.iter().map(|resource| copy.resources.get(&resource.name)));
         let states: BTreeSet<State> = states.map(|state| state.copied().unwrap_or(State::Offline)).collect();
         if states.contains(&State::Starting) || states.contains(&State::Stopping) {
-            return (Stage::Pending, format!("a resource is starting or stopping{}", self.messages(spec)));
+            return (
+                Stage::Pending,
+                format!("a resource is starting or stopping{}", self.messages(spec, "")),
+            );
         }
         if owned.is_empty() || states.iter().any(|state| *state != State::Online) {
+            if self.state.stopped {
+                return (Stage::Done, "not validated or started: the cluster is stopped".to_owned());
+            }
             if self.offline.contains(&spec.name) {
                 return (
                     Stage::Done,
@@ -182,7 +191,7 @@ impl Observed<'_> {
             }
             let planned = self.plan.report.groups.iter().find(|report| report.group == spec.name);
             let reason = planned.map_or("the group is not running", |report| &report.reason);
-            return (Stage::Blocked, format!("{reason}{}", self.messages(spec)));
+            return (Stage::Blocked, format!("{reason}{}", self.messages(spec, reason)));
         }
         let problem = self.nodes.iter().find_map(|(node, report)| {
             Some((node, report.groups.get(&spec.name)?.replication.as_ref()?.problem.as_ref()?))
@@ -198,12 +207,16 @@ impl Observed<'_> {
         (Stage::Done, format!("online on {}", nodes.join(", ")))
     }
 
-    /// The messages of the group's resources that are not running, each preceded by a semicolon.
-    fn messages(&self, spec: &GroupSpec) -> String {
+    /// The messages of the group's resources that are not running, each preceded by a semicolon. Those that
+    /// `reason` already contains are omitted.
+    fn messages(&self, spec: &GroupSpec, reason: &str) -> String {
         let messages = self.nodes.iter().flat_map(|(node, report)| {
             let resources = report.groups.get(&spec.name).into_iter().flat_map(|copy| &copy.resources);
-            let down =
-                resources.filter(|(_, resource)| !resource.state.is_serving() && !resource.text.is_empty());
+            let down = resources.filter(|(_, resource)| {
+                let cause = ObstacleCause::from_report(resource);
+                let is_repeated = cause.is_some_and(|cause| reason.contains(cause.reason()));
+                !resource.state.is_serving() && !resource.text.is_empty() && !is_repeated
+            });
             down.map(move |(name, resource)| format!("; {name} on {node}: {}", resource.text))
         });
         messages.take(MESSAGES_MAX).collect()

@@ -97,7 +97,7 @@ fn only_a_failure_after_the_change_fails_it() {
             node: NodeId(1),
             at: Timestamp::from_unix_ms(at_ms),
             at_start: false,
-            reason: "exited with code 1".to_owned(),
+            reason: crate::order::newcomer_failure_reason("exited with code 1"),
         });
         let progress = evaluate(&state, 5, "online");
         assert_eq!(progress.stage, stage);
@@ -116,6 +116,9 @@ fn group_that_cannot_start_is_blocked_unless_it_is_offline_or_in_maintenance() {
     state.groups.values_mut().for_each(|record| record.copies.clear());
     let blocked = released(&state);
     assert!(blocked.stage == Stage::Blocked && blocked.reason.contains("no such program"), "{blocked:?}");
+    assert_eq!(blocked.reason.matches("no such program").count(), 1, "{blocked:?}");
+    let stopped = released(&ClusterState { stopped: true, ..state.clone() });
+    assert_eq!(stopped.reason, "not validated or started: the cluster is stopped");
     state.groups.values_mut().for_each(|record| record.wanted_offline = true);
     assert_eq!(released(&state).stage, Stage::Done);
 }

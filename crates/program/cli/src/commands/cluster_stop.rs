@@ -6,6 +6,8 @@ use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::paint::sanitize;
 use api::{Changed, GroupState, GroupStatus, PlanInputs, PlanInputsQuery};
+use model::desired::{ClusterSpec, GroupSpec};
+use planner::View;
 use planner::foresight::fully_settled;
 use std::collections::BTreeSet;
 
@@ -26,10 +28,10 @@ pub(super) async fn run(
     let inputs = client.plan_inputs(&PlanInputsQuery::default()).await?;
     let exit = match stopped {
         true => wait_until_stopped(&inputs, &changed, context).await?,
-        false => wait_until_started(inputs, &changed, context).await?,
+        false => wait_until_started(&inputs, &changed, context).await?,
     };
     if exit == Exit::Done {
-        report_exceptions(stopped, context).await?;
+        report_exceptions(stopped, &inputs, context).await?;
     }
     Ok(exit)
 }
@@ -53,11 +55,11 @@ fn is_stopped(group: &GroupStatus) -> bool {
 
 /// Waits for the groups that the planner can place, and for their primaries.
 async fn wait_until_started(
-    inputs: PlanInputs,
+    inputs: &PlanInputs,
     changed: &Changed,
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
-    let settled = fully_settled(&inputs.spec, planner::View { stopped: false, ..inputs.view });
+    let settled = fully_settled(&inputs.spec, View { stopped: false, ..inputs.view.clone() });
     let placed = settled.groups.iter().filter(|(_, group)| !group.copies.is_empty() && !group.maintenance);
     let names: BTreeSet<&str> = placed.map(|(name, _)| name.as_str()).collect();
     let is_expected = |group: &GroupStatus| names.contains(group.name.as_str());
@@ -68,14 +70,97 @@ async fn wait_until_started(
     wait(context, changed, is_expected, is_done, Some("steadfast cluster stop")).await
 }
 
-/// Names the groups that the command has not waited for, with the reason for their state.
-async fn report_exceptions(stopped: bool, context: &mut Context<'_>) -> Result<(), CliError> {
+/// Names the groups that the command has not waited for, with the reason for their state. After a start, fails if one
+/// of them should be online.
+async fn report_exceptions(
+    stopped: bool,
+    inputs: &PlanInputs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
     let expected = if stopped { GroupState::Offline } else { GroupState::Online };
     let groups = context.client()?.groups().await?;
     let (reached, others): (Vec<_>, Vec<_>) = groups.iter().partition(|group| group.state == expected);
+    let exempt = ExemptGroups::new(&inputs.spec, &inputs.view);
+    let (others, failed): (Vec<_>, Vec<_>) =
+        others.into_iter().partition(|group| stopped || exempt.allows(&group.name, group.state));
+    let describe =
+        |group: &GroupStatus| sanitize(&format!("{} is {}: {}", group.name, group.state, group.reason));
     for group in others {
-        context.out.message(&sanitize(&format!("{} is {}: {}", group.name, group.state, group.reason)));
+        context.out.message(&describe(group));
     }
-    context.out.message(&format!("{} of {} groups are {expected}", reached.len(), groups.len()));
-    Ok(())
+    let summary = format!("{} of {} groups are {expected}", reached.len(), groups.len());
+    let Some(first) = failed.first() else {
+        context.out.message(&summary);
+        return Ok(());
+    };
+    let error = CliError::new(format!("the cluster is started, but only {summary}"));
+    let error = failed.iter().map(|group| describe(group)).fold(error, CliError::because);
+    Err(error.next(format!("steadfast explain {}", first.name)))
+}
+
+/// The groups that `cluster start` is not meant to start.
+struct ExemptGroups<'s> {
+    /// The groups that are set offline, unmanaged or in maintenance mode.
+    direct: BTreeSet<&'s str>,
+    /// These, and the groups that depend on them, directly or transitively.
+    with_dependents: BTreeSet<&'s str>,
+}
+
+impl<'s> ExemptGroups<'s> {
+    fn new(spec: &'s ClusterSpec, view: &View) -> Self {
+        let is_exempt = |group: &&GroupSpec| {
+            let is_held =
+                view.groups.get(&group.name).is_some_and(|group| group.wanted_offline || group.maintenance);
+            is_held || group.policy.unmanaged || spec.maintenance
+        };
+        let direct: BTreeSet<_> =
+            spec.groups.iter().filter(is_exempt).map(|group| group.name.as_str()).collect();
+        let mut with_dependents = direct.clone();
+        loop {
+            let known = with_dependents.len();
+            for group in &spec.groups {
+                let after = group.policy.start_after.iter().flat_map(|any| any.names());
+                if after
+                    .chain(&group.policy.runs_with)
+                    .any(|needed| with_dependents.contains(needed.group.as_str()))
+                {
+                    with_dependents.insert(group.name.as_str());
+                }
+            }
+            if with_dependents.len() == known {
+                return Self { direct, with_dependents };
+            }
+        }
+    }
+
+    /// Whether a group that is not online may be in `state`. A dependency explains why it is offline, but no failure.
+    fn allows(&self, group: &str, state: GroupState) -> bool {
+        self.direct.contains(group) || (state == GroupState::Offline && self.with_dependents.contains(group))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use planner::GroupView;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn start_exempts_only_groups_that_are_not_meant_to_run() {
+        let spec: ClusterSpec = from_value(json!({"groups": [
+            {"name": "proxy", "policy": {"runs_with": ["app"]}},
+            {"name": "app", "policy": {"start_after": ["db"]}},
+            {"name": "db"},
+            {"name": "legacy", "policy": {"unmanaged": true}},
+            {"name": "web"},
+        ]}))
+        .unwrap();
+        let offline = GroupView { wanted_offline: true, ..GroupView::default() };
+        let view = View { groups: [("db".parse().unwrap(), offline)].into(), ..View::default() };
+        let exempt = ExemptGroups::new(&spec, &view);
+        let allowed =
+            |state| ["proxy", "app", "db", "legacy", "web"].map(|group| exempt.allows(group, state));
+        assert_eq!(allowed(GroupState::Offline), [true, true, true, true, false]);
+        assert_eq!(allowed(GroupState::Failed), [false, false, true, true, false]);
+    }
 }

@@ -65,14 +65,22 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             let found = client.config_diff(&query).await?;
             match format.json {
                 true => context.out.json(&found)?,
+                false if found.diff.is_empty() => {
+                    context.out.message(&format!("versions {} and {} are identical", found.from, found.to));
+                }
                 false => context.out.data(&render_lines(&found.diff, diff_tone))?,
             }
         }
         Command::Rollback { version, options } => {
             let (dry_run, skip_validation) = (options.dry_run, options.skip_validation);
+            // The number only labels diagnostics. The node determines the previous version again, atomically.
+            let number = match version {
+                Some(number) => Some(number),
+                None => client.config_versions().await?.last().and_then(|info| info.version.checked_sub(1)),
+            };
             let response =
                 client.config_rollback(&RollbackRequest { version, dry_run, skip_validation }).await;
-            let name = version
+            let name = number
                 .map_or_else(|| "the previous version".to_owned(), |number| format!("version {number}"));
             return report_and_wait(context, &options, &name, response).await;
         }

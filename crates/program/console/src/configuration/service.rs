@@ -70,7 +70,11 @@ static SERVICES: [Service; 6] = [
         summary: "A foreground program behind a virtual IP.",
         resource: ("web", "app"),
         settings: &[
-            Setting::lines("command", "", "The absolute path of the program, followed by its arguments."),
+            Setting::lines(
+                "command",
+                "",
+                "The absolute path of the program on the first line, then its arguments.",
+            ),
             Setting::text("user", "The user that runs the program."),
         ],
         files: example_files!("process"),

@@ -75,7 +75,9 @@ fn stopped_cluster_stays_stopped_until_it_is_started() {
         again["revision"].is_u64() && n1.events_with_id(events::ClusterStopRequested::ENTRY.id).len() == 1
     );
     n1.run("group online app").refused(&["the cluster is stopped", "steadfast cluster start"]);
-    n1.run_with("apply --wait --file -", &configuration(n1, 1)).ok();
+    let applied = n1.run_with("apply --wait --file -", &configuration(n1, 1)).exited(0);
+    assert!(applied.stderr.contains("app/main is neither validated nor started"), "{applied:?}");
+    assert!(!applied.stdout.contains("is restarted"), "{applied:?}");
     n1.ok("group offline app");
 
     n1.stop();
@@ -87,6 +89,20 @@ fn stopped_cluster_stays_stopped_until_it_is_started() {
     assert!(n1.run("cluster start").exited(0).stderr.contains("app is offline"));
     let states: Vec<_> = n1.status().groups.iter().map(|group| group.state).collect();
     assert_eq!(states, [GroupState::Online, GroupState::Offline]);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn cluster_start_fails_with_the_name_of_a_group_that_cannot_run() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    let broken =
+        "[[group]]\nname = 'bad'\n[[group.resource]]\nname = 'a'\ntype = 'process'\ncommand = ['/bin/hs']\n";
+    let text = configuration(n1, 0);
+    n1.run_with("apply --wait --file -", &format!("{text}{broken}")).exited(1);
+    n1.run("cluster start").refused(&["only 2 of 3 groups are online", "bad is", "steadfast explain bad"]);
+    n1.ok("group offline bad");
+    n1.ok("cluster start");
 }
 
 #[test]

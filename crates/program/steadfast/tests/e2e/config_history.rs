@@ -44,6 +44,7 @@ fn versions_are_listed_compared_and_restored_and_survive_a_crash() {
     assert_eq!(n1.request_locally("GET", "/v1/config/versions/x", "").status, 400);
     assert_eq!(n1.request_locally("POST", "/v1/config/wait", r#"{"timeout_ms": 86400001}"#).status, 400);
     n1.ok("config rollback");
+    assert_eq!(n1.run("config diff 1 1").exited(0).stderr, "versions 1 and 1 are identical\n");
     assert_eq!(n1.ok("export"), texts[0]);
 
     let before = history(n1);
@@ -77,6 +78,7 @@ fn changed_resource_that_its_owner_rejects_is_not_stopped() {
         ]);
     }
     apply(n1, "--dry-run --skip-validation", &wrong).exited(3);
+    apply(n1, "", &FILE.replace("/bin/sh", "/bin/sh -e")).refused(&["each argument is a separate item"]);
     assert_eq!((n1.ok("export"), starts(n3), history(n1).len()), (FILE.to_owned(), 1, 2));
 }
 
@@ -111,6 +113,7 @@ fn apply_waits_for_the_change_and_rolls_back_a_failure() {
     ]);
     assert_eq!(n1.ok("export"), missing, "--wait alone does not roll back");
     n1.ok("config rollback --wait");
+    n1.run("config rollback --dry-run").refused(&["version 5:13:8: ", "restore another version"]);
     let removed = apply(n1, "--wait", "[cluster]\nname = 'shop'\n").exited(0);
     assert!(removed.stderr.contains("web: stopped and removed"), "{removed:?}");
 }

@@ -85,7 +85,7 @@ fn status_json_contains_documented_fields() {
 fn member_cannot_form_or_join_another_cluster() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
-    n2.run("init --name other").refused(&["already", "shop", "steadfast node evict n2"]);
+    n2.run("init --name other").refused(&["already", "shop", "--if-not-member", "steadfast node evict n2"]);
     n2.join_with(n1, &n1.token("")).refused(&["already", "shop"]);
     cluster.wait_until_settled(&[n1, n2]);
 }

@@ -113,7 +113,12 @@ impl ProcessSpec {
     /// Checks the paths and the user on this node, and builds the job.
     async fn build_job(&self) -> Result<Job, Outcome> {
         if !test_path("-e", &self.program, AccessUser::Root).await? {
-            let text = format!("`{}` is not installed on this node", self.program.display());
+            let mut text = format!("`{}` is not installed on this node", self.program.display());
+            if self.program.to_string_lossy().contains(' ') {
+                text.push_str(
+                    "; each argument is a separate item of `command`, or a separate line in the console",
+                );
+            }
             return Err(Outcome::failed(Failure::NotInstalled, text));
         }
         if !test_path("-d", &self.working_dir, AccessUser::Root).await? {

@@ -145,7 +145,11 @@ impl Comparison {
         // An unchanged text is not written again, even if this version interprets it differently.
         let spec = if changed { &requested_spec } else { &*state.spec };
         let diff = declaration::diff(&state.spec, spec, changed).lines();
-        let interrupts = declaration::interruptions(&state.spec, spec);
+        let mut interrupts = declaration::interruptions(&state.spec, spec);
+        // Each line begins with `GROUP/RESOURCE`.
+        interrupts.retain(|line| {
+            line.split_once('/').is_none_or(|(group, _)| !validation::is_stopped_on_request(state, group))
+        });
         let is_valid = against.iter().all(|found| found.severity != Severity::Error);
         let forecast = if is_valid { forecast::after_apply(state, view, spec) } else { Default::default() };
         let (given, warnings) = (parsed.cluster, parsed.warnings);

@@ -123,5 +123,10 @@ pub async fn roll_back(
     let version = version.map_or_else(|| previous_version(current_version(&state)), Ok)?;
     let request =
         ApplyRequest { text: version_text(&state, version).await?, dry_run, if_revision, skip_validation };
-    apply::apply(State(node), administrator, Body(request)).await
+    apply::apply(State(node), administrator, Body(request)).await.map_err(|mut error| {
+        for next in error.0.next.iter_mut().filter(|next| *next == apply::validation::NEXT_STEP) {
+            "restore another version, or repeat the command with --skip-validation".clone_into(next);
+        }
+        error
+    })
 }

@@ -12,9 +12,9 @@ use axum::extract::State;
 use declaration::{Diagnostic, ResourceFinding, Severity};
 use execution::config_change::{Candidate, find_candidates};
 use futures::StreamExt as _;
-use model::NodeId;
 use model::desired::{ClusterSpec, ResourceSpec};
 use model::stored::ClusterState;
+use model::{GroupName, NodeId};
 use node_runtime::Node;
 use peer_network::paths;
 use resource_api::{Checks, Failure, Instance, Outcome, ResourceId, Verb, Verdict};
@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The advice after a rejection.
-pub(super) const NEXT_STEP: &str = "correct the file, or repeat the command with --skip-validation";
+pub(in crate::http) const NEXT_STEP: &str = "correct the file, or repeat the command with --skip-validation";
 
 /// The time that a node has for all its resources. It must leave room for the write within the client's timeout.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,20 +64,39 @@ pub(super) async fn validate_change(
     let (before, after) = (state.spec.clone(), spec.clone());
     let candidates = run_off_thread(move || find_candidates(&before, &after)).await?;
     let mut by_owner: BTreeMap<NodeId, Vec<&Candidate>> = BTreeMap::new();
+    let mut findings = Vec::new();
     for candidate in &candidates {
-        let owners =
-            state.groups.get(&candidate.id.group).into_iter().flat_map(|record| record.copies.keys());
+        let group = &candidate.id.group;
+        if is_stopped_on_request(state, group.as_str()) {
+            findings.push(stopped_warning(candidate, state.stopped));
+        }
+        let owners = state.groups.get(group).into_iter().flat_map(|record| record.copies.keys());
         for owner in owners.filter(|owner| node.id() == Some(**owner) || node.is_up(**owner)) {
             by_owner.entry(*owner).or_default().push(candidate);
         }
     }
     let requests = by_owner.iter().map(|(owner, candidates)| validate_on(node, *owner, candidates));
-    let findings: Vec<_> = futures::future::join_all(requests).await.into_iter().flatten().collect();
+    findings.extend(futures::future::join_all(requests).await.into_iter().flatten());
     if findings.is_empty() {
         return Ok(Vec::new());
     }
     let text = text.to_owned();
     run_off_thread(move || declaration::locate_findings(&text, findings)).await
+}
+
+/// Whether a group has no owner because it is set offline or the cluster is stopped.
+pub(super) fn is_stopped_on_request(state: &ClusterState, group: &str) -> bool {
+    group.parse::<GroupName>().is_ok_and(|group| {
+        state.is_wanted_offline(&group)
+            && state.groups.get(&group).is_none_or(|record| record.copies.is_empty())
+    })
+}
+
+fn stopped_warning(candidate: &Candidate, is_cluster_stopped: bool) -> ResourceFinding {
+    let id = candidate.id.clone();
+    let cause = if is_cluster_stopped { "the cluster is stopped" } else { "its group is set offline" };
+    let message = format!("{id} is neither validated nor started, because {cause}");
+    ResourceFinding { id, severity: Severity::Warning, message }
 }
 
 async fn validate_on(node: &Node, owner: NodeId, candidates: &[&Candidate]) -> Vec<ResourceFinding> {
