@@ -35,7 +35,12 @@ fn downgraded_library_excludes_only_affected_node() {
             "mkdir -p x{LIBRARY_DIR}; cp libhelper.so.3.0 x{LIBRARY}; tar -C x -cf old.tar .; tar -C / -xf old.tar"
         ),
     );
-    eventually("n1 to see n2 as not ready", || !not_ready(n1, "n2").is_empty());
+    // tar removes the file before it writes the new one, so the first report may be that it is missing.
+    for node in [n1, n3] {
+        eventually("n2 to be reported with an older library", || {
+            not_ready(node, "n2").iter().any(|entry| entry.reason.contains("older"))
+        });
+    }
     let [known] = not_ready(n3, "n2").try_into().expect("only the dependent resource is affected");
     assert_eq!((known.kind.as_str(), known.resource.as_deref()), ("process", Some("data")));
     assert_eq!(known.degree, ReadinessLevel::NotReady);
