@@ -91,6 +91,9 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
             "`fence`, `[[notify]]` and `[[check]]` have no effect until you run `steadfast cluster upgrade`";
         findings.warning(&parsed.cluster_span, message);
     }
+    if version < 3 {
+        crate::imported::require_protocol_3(parsed, &mut findings);
+    }
     let has_extended_webhook = spec.notify.iter().any(|to| matches!(to.channel, Channel::ExtendedWebhook(_)));
     if version < 3 && (has_extended_webhook || !parsed.secrets.is_empty()) {
         let message = "secrets, and `format`, `headers` and `proxy` of a webhook, require protocol 3; upgrade all \

@@ -7,6 +7,7 @@ mod circles;
 mod claims;
 mod clones;
 mod dependencies;
+mod instance_names;
 mod links;
 mod order;
 mod resource_policy;
@@ -38,6 +39,7 @@ pub(crate) fn groups(
             findings.warning(&group.span, format!("{} has no resources and no effect", group.label()));
         }
     }
+    instance_names::check(groups, findings);
     let links = links::resolve_links(groups, findings);
     order::check(groups, &links, findings);
     together::check(groups, nodes, &links, findings);

@@ -26,6 +26,7 @@ mod diagnostic;
 mod diff;
 pub mod edit;
 mod findings;
+mod imported;
 mod invisible;
 mod locate;
 pub mod merge;
@@ -44,10 +45,12 @@ pub use against::{check_against, check_protocol, check_secrets};
 pub use agents::{TypeDescriptions, check_agents, check_agents_offline};
 pub use diagnostic::{Diagnostic, Severity, render};
 pub use diff::{Change, ChangeKind, Diff, Item, KeyChange, diff, interruptions};
+pub use imported::{PLACEHOLDER, check_initial_attributes, check_placeholders};
 pub use locate::{ResourceFinding, locate_findings};
 pub use nesting::find_excessive_nesting;
 pub use parse::{
-    GROUPS_MAX, LIBRARIES_MAX, NODES_MAX, Parsed, RESOURCES_MAX, TEXT_BYTES_MAX, TYPES_MAX, parse,
+    FAILURES_MAX, GROUPS_MAX, LIBRARIES_MAX, NODES_MAX, Parsed, RESOURCES_MAX, TEXT_BYTES_MAX, TYPES_MAX,
+    parse,
 };
 pub use starting::default_configuration;
 pub use types::{Kind, Parameter, ResourceType, resource_type, types};

@@ -32,6 +32,10 @@ pub const TYPES_MAX: usize = 1_000;
 /// The maximum number of plug-in libraries. Each needs a process of several megabytes on every node.
 pub const LIBRARIES_MAX: usize = 64;
 
+/// The maximum count in a failure limit. Each failure is stored with its time for as long as it counts, and
+/// more than one failure per second over 15 minutes is effectively no limit.
+pub const FAILURES_MAX: u32 = 1_000;
+
 /// The largest file for which all syntax errors are listed; for a larger one, only the first is. Garbage can
 /// produce one error per byte, and each error takes several hundred bytes of memory.
 const ALL_SYNTAX_ERRORS_BYTES_MAX: usize = 64 << 10;
@@ -158,6 +162,7 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
         assume_pause_below_ms: cluster.assume_pause_below_ms,
         maintenance: cluster.maintenance,
         one_at_a_time: cluster.one_at_a_time.iter().map(|list| names(list)).collect(),
+        initial_attributes: initial_attributes(&cluster.initial_attributes, &nodes),
         nodes: nodes.into_iter().map(|node| node.spec).collect(),
         types: types.iter().map(type_spec).collect(),
         groups: keep_apart(groups.into_iter().map(|group| group.spec).collect::<Option<_>>()?, &apart),
@@ -179,6 +184,13 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
         synchronous_replicas,
         types,
     })
+}
+
+fn initial_attributes(
+    of_cluster: &[model::desired::InitialAttribute],
+    nodes: &[read::LocatedNode],
+) -> Vec<model::desired::InitialAttribute> {
+    of_cluster.iter().chain(nodes.iter().flat_map(|node| &node.initial_attributes)).cloned().collect()
 }
 
 /// Adds mutual anti-affinity between the groups of each pair.

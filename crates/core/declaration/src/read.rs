@@ -9,6 +9,7 @@ mod defaults;
 mod group;
 mod hooks;
 mod hours;
+mod initial_attributes;
 mod keys;
 mod lists;
 mod node;

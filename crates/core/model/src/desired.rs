@@ -9,6 +9,7 @@ mod exclusive_claims;
 mod group;
 mod hooks;
 mod implied;
+mod initial_attribute;
 mod local_data;
 mod name_index;
 mod placing;
@@ -23,6 +24,7 @@ pub use exclusive_claims::{ExclusiveClaim, normalize_path};
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};
 pub use hooks::{Channel, CheckSpec, NotifySpec, WebhookFormat, WebhookSpec};
 pub use implied::ImpliedOrder;
+pub use initial_attribute::InitialAttribute;
 pub use name_index::GroupNameIndex;
 pub use placing::{
     AnyOf, Clones, FailureLimit, GroupPolicy, MultipleActivePolicy, ParseLimitError, ParseTargetError,
@@ -76,6 +78,9 @@ pub struct ClusterSpec {
     /// The node checks, which run on every node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<CheckSpec>,
+    /// The initial values of attributes that agents store. Since protocol 3.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub initial_attributes: Vec<InitialAttribute>,
     /// An index of `groups` by name.
     #[serde(skip)]
     pub places: GroupNameIndex,
@@ -88,6 +93,7 @@ impl ClusterSpec {
             resource.parameters.retain(|name, _| PLACEMENT_PARAMETERS.contains(&name.as_str()));
         }
         (self.notify, self.checks) = Default::default();
+        self.initial_attributes.clear();
     }
 
     /// Looks up a group by name.

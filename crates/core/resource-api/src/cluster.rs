@@ -83,6 +83,17 @@ pub struct ClusterInstance {
     pub node: String,
     /// The role in which it runs.
     pub role: Role,
+    /// The `instance_name` of the resource.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance_name: Option<String>,
+}
+
+impl ClusterInstance {
+    /// The name by which agents know the resource.
+    #[must_use]
+    pub fn agent_name(&self) -> String {
+        self.instance_name.clone().unwrap_or_else(|| self.id.agent_name())
+    }
 }
 
 impl Cluster {

@@ -1,6 +1,6 @@
 //! The identity and configuration of a resource, as passed to a monitor.
 
-use model::desired::Value;
+use model::desired::{ResourceSpec, Value};
 use model::{GroupName, ResourceName, TypeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -46,7 +46,7 @@ impl ResourceId {
         Path::new(&format!("{PARENT_SLICE}.slice")).join(self.slice_name())
     }
 
-    /// The name passed to agents: `GROUP.RESOURCE`. Agents use it in regular expressions and in the names of files,
+    /// The default name for agents: `GROUP.RESOURCE`. Agents use it in regular expressions and in the names of files,
     /// containers and attributes, so it contains only letters, digits, `_`, `-` and `.`. Dots in the group name are
     /// doubled. This keeps names unique, because no resource name starts with a dot.
     #[must_use]
@@ -80,7 +80,26 @@ pub struct Instance {
     pub reserved: bool,
 }
 
+/// The parameter that carries `instance_name`. Like every `CRM_meta_` parameter, it is exempt from validation.
+const NAME_PARAMETER: &str = "CRM_meta_instance_name";
+
 impl Instance {
+    /// The parameters that a monitor receives for a resource.
+    #[must_use]
+    pub fn parameters_of(spec: &ResourceSpec) -> BTreeMap<String, Value> {
+        let mut parameters = spec.parameters.clone();
+        parameters.remove(NAME_PARAMETER);
+        let name = spec.policy.instance_name.clone();
+        parameters.extend(name.map(|name| (NAME_PARAMETER.to_owned(), Value::Text(name))));
+        parameters
+    }
+
+    /// The name by which an agent knows the resource: its `instance_name`, or else [`ResourceId::agent_name`].
+    #[must_use]
+    pub fn agent_name(&self) -> String {
+        self.text(NAME_PARAMETER).unwrap_or_else(|| self.id.agent_name())
+    }
+
     /// Returns a parameter as the string that agents and plug-ins receive. List items are joined with spaces.
     #[must_use]
     pub fn text(&self, name: &str) -> Option<String> {

@@ -36,10 +36,14 @@ pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, ParseErr
             }
         };
         match parsed {
+            Some((section @ "fencing-topology", levels)) => {
+                sections.entry(section).or_default().extend(levels.children)
+            }
             Some((section, element)) => sections.entry(section).or_default().push(element),
             None => {
                 let origin = Origin { line, subject: "this statement".to_owned() };
-                report.no_equivalent(
+                // The statement may be a resource or a mandatory constraint.
+                report.lost(
                     &origin,
                     "could not parse the statement; import the output of `cibadmin -Q` instead",
                 );
@@ -103,9 +107,32 @@ fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)>
         ["bundle", id, ..] => ("resources", named("bundle", id)),
         ["alert", id, ..] => ("alerts", named("alert", id)),
         ["role" | "acl_target" | "acl_group" | "user", id, ..] => ("acls", named("acl", id)),
-        ["fencing_topology", ..] => ("fencing-topology", named("fencing-level", "fencing_topology")),
+        ["fencing_topology", ref rest @ ..] => ("fencing-topology", parse_fencing_levels(rest, line)?),
         _ => return None,
     })
+}
+
+/// Parses `[TARGET:] DEVICES...`, repeated. Each word of comma-separated devices is a level.
+fn parse_fencing_levels(words: &[&str], line: u32) -> Option<Element> {
+    let (mut levels, mut target) =
+        (Element::new("fencing-levels", line, &[]), vec![("target-pattern", ".*")]);
+    for (index, word) in words.iter().enumerate() {
+        if let Some(attribute) = word.strip_prefix("attr:") {
+            let (name, value) = attribute.trim_end_matches(':').split_once('=')?;
+            target = vec![("target-attribute", name), ("target-value", value)];
+        } else if let Some(pattern) = word.strip_prefix("pattern:") {
+            target = vec![("target-pattern", pattern.trim_end_matches(':'))];
+        } else if let Some(node) = word.strip_suffix(':') {
+            target = vec![("target", node)];
+        } else {
+            let mut level = Element::new("fencing-level", line, &target);
+            level.set("id", "fencing_topology");
+            level.set("index", &index.to_string());
+            level.set("devices", word);
+            levels.children.push(level);
+        }
+    }
+    Some(levels)
 }
 
 fn parse_node(id: &str, name: &str, rest: &[&str], line: u32) -> Option<Element> {
@@ -211,7 +238,7 @@ fn nest_resources(resources: &mut Vec<Element>, report: &mut Report) {
                     .filter(|at| members.contains(&resources[**at].name.as_str()))
                 {
                     Some(at) => *child = std::mem::take(&mut resources[*at]),
-                    None => report.no_equivalent(
+                    None => report.lost(
                         &origin,
                         format!("member `{}` is missing or belongs to another resource", child.text("id")),
                     ),

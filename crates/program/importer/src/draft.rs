@@ -9,6 +9,18 @@ use std::fmt::Write as _;
 /// The maximum number of validation passes. Each reports a few dozen errors, and removing a group can cause new ones.
 const PASSES_MAX: usize = 40;
 
+/// Keys whose values are mandatory constraints.
+const MANDATORY_KEYS: [&str; 6] =
+    ["runs_with", "never_with", "start_after", "depends_on", "possible_owners", "one_at_a_time"];
+
+/// The headers of the sections that define resources, or decide where they may run.
+const ESSENTIAL_HEADERS: [&str; 4] = ["[[group]]", "[[group.resource]]", "[[node]]", "[[check]]"];
+
+/// Formats text as TOML comments. A comment must not contain control characters.
+pub(crate) fn commented(text: &str) -> String {
+    text.lines().map(|line| format!("# {}\n", line.replace(char::is_control, " "))).collect()
+}
+
 /// A TOML string.
 pub(crate) fn quoted(text: &str) -> String {
     let escaped = text.chars().map(|char| match char {
@@ -60,8 +72,43 @@ pub(crate) struct Section {
     pub(crate) is_disabled: bool,
 }
 
-/// For each line of the file: its fragments, each with its starting column.
-type Lines<'d> = Vec<Vec<(usize, &'d Fragment)>>;
+/// A fragment in the text of the file.
+#[derive(Clone, Copy)]
+struct Piece<'d> {
+    /// The starting column.
+    column: usize,
+    section: &'d Section,
+    /// The key and one of its values; `None` if an error here rejects the whole section.
+    value: Option<(&'d str, &'d Fragment)>,
+}
+
+impl Piece<'_> {
+    /// Comments the piece out, and reports what is missing as a result.
+    fn reject(self, error: &str, report: &mut Report) {
+        let header = self.section.header.text.split("  #").next().unwrap_or_default();
+        let (fragment, what, is_lost) = match self.value {
+            Some((key, value)) => (
+                value,
+                format!("`{key}`"),
+                MANDATORY_KEYS.contains(&key) || header == "[group.resource.parameters]",
+            ),
+            None => {
+                let is_lost = ESSENTIAL_HEADERS.contains(&header) || self.section.excludes_nodes();
+                (&self.section.header, format!("the section `{header}`"), is_lost)
+            }
+        };
+        fragment.is_rejected.set(true);
+        let text = format!("{what} is only a comment in the new file because of an error: {error}");
+        if is_lost {
+            report.lost(&fragment.origin, text)
+        } else {
+            report.no_equivalent(&fragment.origin, text)
+        }
+    }
+}
+
+/// The pieces of each line of the file.
+type Lines<'d> = Vec<Vec<Piece<'d>>>;
 
 impl Section {
     pub(crate) fn new(header: &str, origin: &Origin) -> Self {
@@ -113,11 +160,17 @@ impl Section {
         self.values(key, ["{ ", " }"]).push(Fragment::new(format!("{} = {value}", toml_key(name)), origin));
     }
 
+    /// Whether the section is a rule with `never` or `only`.
+    fn excludes_nodes(&self) -> bool {
+        let effects = self.entries.iter().filter(|entry| entry.key == "then");
+        effects.flat_map(|entry| &entry.values).any(|value| value.text.starts_with('"'))
+    }
+
     fn write<'d>(&'d self, is_comment: bool, text: &mut String, lines: &mut Lines<'d>) {
         let is_comment = is_comment || self.is_disabled || self.header.is_rejected.get();
         let prefix = if is_comment { "# " } else { "" };
         let _ = write!(text, "\n{prefix}{}\n", self.header.text);
-        lines.extend([Vec::new(), vec![(0, &self.header)]]);
+        lines.extend([Vec::new(), vec![Piece { column: 0, section: self, value: None }]]);
         // Removing one condition would change the meaning of a rule, so a rule is rejected as a whole.
         let is_rule = self.header.text.starts_with("[[group.rule]]");
         for entry in &self.entries {
@@ -128,7 +181,8 @@ impl Section {
                     (format!("{prefix}{} = {}", toml_key(&entry.key), entry.brackets[0]), Vec::new());
                 for value in entry.values.iter().filter(|value| value.is_rejected.get() == is_refused) {
                     line += if pieces.is_empty() { "" } else { ", " };
-                    pieces.push((line.len(), if is_essential { &self.header } else { value }));
+                    let rejectable = (!is_essential).then_some((entry.key.as_str(), value));
+                    pieces.push(Piece { column: line.len(), section: self, value: rejectable });
                     line += &value.text;
                 }
                 if !pieces.is_empty() {
@@ -145,13 +199,9 @@ impl Section {
 #[derive(Debug)]
 pub(crate) struct Draft(pub(crate) Vec<Section>);
 
-fn fragment_at<'d>(lines: &Lines<'d>, found: &Diagnostic) -> Option<&'d Fragment> {
+fn piece_at<'d>(lines: &Lines<'d>, found: &Diagnostic) -> Option<Piece<'d>> {
     let pieces = lines.get((found.line as usize).checked_sub(1)?)?;
-    pieces
-        .iter()
-        .rfind(|(column, _)| *column < found.column as usize)
-        .or(pieces.first())
-        .map(|(_, piece)| *piece)
+    pieces.iter().rfind(|piece| piece.column < found.column as usize).or(pieces.first()).copied()
 }
 
 impl Draft {
@@ -170,7 +220,7 @@ impl Draft {
             };
             errors.retain(|found| found.severity == Severity::Error);
             let refused: Vec<_> =
-                errors.iter().filter_map(|error| Some((fragment_at(&lines, error)?, error))).collect();
+                errors.iter().filter_map(|error| Some((piece_at(&lines, error)?, error))).collect();
             if refused.is_empty() || passes.next().is_none() {
                 let why = errors.first().map_or("", |error| &error.message);
                 report.no_equivalent(
@@ -180,14 +230,7 @@ impl Draft {
                 return (text, None);
             }
             for (piece, error) in refused {
-                piece.is_rejected.set(true);
-                report.no_equivalent(
-                    &piece.origin,
-                    format!(
-                        "written as only a comment in the new file because of an error: {}",
-                        error.message
-                    ),
-                );
+                piece.reject(&error.message, report);
             }
         }
     }

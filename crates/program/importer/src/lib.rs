@@ -18,7 +18,8 @@ mod secrets;
 mod words;
 mod xml;
 
-pub use report::{Finding, ParseError, Verdict};
+pub use pacemaker::FenceFile;
+pub use report::{Finding, ParseError, Verdict, lost_parts};
 
 use model::desired::ClusterSpec;
 
@@ -29,12 +30,59 @@ pub struct Import {
     pub file: String,
     /// The result for each part of the input, in line order.
     pub findings: Vec<Finding>,
+    /// The files of the fence devices that the configuration refers to. It also ends with them, as comments.
+    pub fence_files: Vec<FenceFile>,
     /// The parsed configuration; `None` if it exceeds a limit, which a finding reports.
     #[serde(skip)]
     pub spec: Option<ClusterSpec>,
     /// The state of the old cluster, if the input is a CIB with a status.
     #[serde(skip)]
     pub state: Option<compare::OldState>,
+}
+
+impl Import {
+    /// The findings about resources and mandatory constraints that are missing in the file.
+    pub fn losses(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|finding| finding.is_lost)
+    }
+
+    fn new(draft: draft::Draft, extras: pacemaker::Extras, mut report: report::Report) -> Self {
+        let (body, spec) = draft.into_valid_file(&mut report);
+        let (findings, mut file) = (report.into_findings(), String::new());
+        let lost = lost_parts(&findings);
+        if !lost.is_empty() {
+            file += "# INCOMPLETE: these resources or mandatory constraints were not imported. The report explains why.\n";
+            file.extend(lost.iter().map(|part| draft::commented(&format!("  {part}"))));
+        }
+        file += &body;
+        for FenceFile { path, text } in &extras.fence_files {
+            file += &format!("\n# Install as {path} on every node, with owner root and mode 0600:\n");
+            file += &draft::commented(text);
+        }
+        Self { file, findings, fence_files: extras.fence_files, spec, state: extras.state }
+    }
+}
+
+/// Whether the text is a listing of `pcs`, whose format changes with every version and omits parts of the CIB.
+fn is_pcs_listing(text: &str) -> bool {
+    text.lines().map(str::trim).any(|line| {
+        ["Cluster Name:", "Cluster name:", "pcs resource create ", "pcs -f "]
+            .iter()
+            .any(|start| line.starts_with(start))
+            || line.starts_with("Resource: ") && line.contains("(class=")
+    })
+}
+
+/// The command to suggest after [`import`] has failed on this text.
+#[must_use]
+pub fn next_step(text: &str) -> &'static str {
+    if ["vrrp_", "virtual_server", "global_defs"].iter().any(|keyword| text.contains(keyword)) {
+        "keepalived --config-test --use-file FILE"
+    } else if is_pcs_listing(text) {
+        "pcs cluster cib > cib.xml; steadfast import cib.xml"
+    } else {
+        "cibadmin -Q > cib.xml; steadfast import cib.xml"
+    }
 }
 
 /// Decodes a file in UTF-8, UTF-16 or Latin-1, and normalizes its line endings.
@@ -67,10 +115,15 @@ pub fn import(text: &str) -> Result<Import, ParseError> {
         text.lines().filter_map(|line| line.split_whitespace().next()).any(|first| words.contains(&first))
     };
     let mut report = report::Report::default();
-    let (draft, state) = if text.trim_start().starts_with('<') {
+    let (draft, extras) = if text.trim_start().starts_with('<') {
         pacemaker::translate(&xml::parse(text)?, &mut report)?
     } else if begins_a_line(&["vrrp_instance", "virtual_server", "global_defs"]) {
-        (keepalived::translate(text, &mut report)?, None)
+        (keepalived::translate(text, &mut report)?, pacemaker::Extras::default())
+    } else if is_pcs_listing(text) {
+        return Err(ParseError::new(
+            1,
+            "this is a listing or a script of pcs, which cannot be imported; export the CIB instead",
+        ));
     } else if begins_a_line(&["primitive", "node", "property"]) {
         pacemaker::translate(&crmsh::parse(text, &mut report)?, &mut report)?
     } else {
@@ -79,6 +132,5 @@ pub fn import(text: &str) -> Result<Import, ParseError> {
             "unknown format; expected a CIB, the output of `crm configure show`, or a keepalived.conf",
         ));
     };
-    let (file, spec) = draft.into_valid_file(&mut report);
-    Ok(Import { file, findings: report.into_findings(), spec, state })
+    Ok(Import::new(draft, extras, report))
 }

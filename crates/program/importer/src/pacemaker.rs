@@ -1,27 +1,45 @@
 //! Translates a Pacemaker configuration. Each top-level resource, group or clone becomes a group.
 
+mod attributes;
 mod cib;
 mod cluster;
+mod cycles;
+mod fencing;
 mod implied;
 mod location;
+mod order;
 mod primitive;
 mod relations;
 mod resources;
 mod rules;
 mod status;
 
+pub use fencing::FenceFile;
+
 use crate::compare::OldState;
 use crate::draft::{Draft, Section, quoted_list};
 use crate::report::{Origin, ParseError, Report};
 use crate::xml::Element;
-use cib::{Cib, INFINITY, Pairs};
+use cib::{Cib, INFINITY, Pairs, parse_score};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The results of a translation besides the cluster configuration.
+#[derive(Default)]
+pub(crate) struct Extras {
+    pub(crate) state: Option<OldState>,
+    pub(crate) fence_files: Vec<FenceFile>,
+}
+
+/// A relation to another group: its index, the name that is written for it, and the constraint.
+type Link = (usize, String, Origin);
 
 struct Node {
     old_name: String,
     name: String,
     /// The permanent attributes, with `#uname`, `#id` and `#kind`.
     attributes: BTreeMap<String, String>,
+    /// The permanent attributes that belong into the file.
+    exported: Vec<attributes::Attribute>,
     capacity: BTreeMap<String, u64>,
     section: Section,
 }
@@ -43,8 +61,13 @@ struct Group {
     near: BTreeMap<String, (i64, Origin)>,
     rules: Vec<Section>,
     priority: i64,
-    /// The groups in its `runs_with`, each with the name that is written there.
-    follows: Vec<(usize, String, Origin)>,
+    /// The groups in its `runs_with`.
+    follows: Vec<Link>,
+    /// The groups in its `prefer_after`.
+    prefers_after: Vec<Link>,
+    /// The groups that are alternatives in its `start_after`.
+    waits_for_any: Vec<usize>,
+    has_only_addresses: bool,
     /// The groups of its `never_with`.
     yields_to: Vec<usize>,
     /// Whether a rule bans the group from every node.
@@ -71,6 +94,13 @@ struct Translation<'c> {
     by_id: BTreeMap<String, Vec<usize>>,
     /// The ids of fence resources and of their clones and groups.
     fences: BTreeSet<String>,
+    fence_devices: Vec<fencing::Device<'c>>,
+    /// The node attributes that rules test.
+    tested_attributes: BTreeSet<String>,
+    /// The IDs of the primitives with an OCF agent.
+    agent_ids: Vec<&'c str>,
+    /// The `first` and `then` of each asymmetrical order, and whether it orders starts.
+    one_way_orders: BTreeSet<(&'c str, &'c str, bool)>,
     /// The primitives below each id.
     primitives: BTreeMap<String, Vec<String>>,
     /// `failure-timeout` by primitive ID.
@@ -82,10 +112,7 @@ struct Translation<'c> {
 }
 
 /// Translates `<cib>` or `<configuration>`.
-pub(crate) fn translate(
-    root: &Element,
-    report: &mut Report,
-) -> Result<(Draft, Option<OldState>), ParseError> {
+pub(crate) fn translate(root: &Element, report: &mut Report) -> Result<(Draft, Extras), ParseError> {
     let configuration =
         root.children_named("configuration").next().or((root.name == "configuration").then_some(root));
     let configuration = configuration.ok_or(ParseError::new(
@@ -103,6 +130,10 @@ pub(crate) fn translate(
         groups: Vec::new(),
         by_id: BTreeMap::new(),
         fences: BTreeSet::new(),
+        fence_devices: Vec::new(),
+        tested_attributes: BTreeSet::new(),
+        agent_ids: Vec::new(),
+        one_way_orders: order::one_way_orders(configuration),
         primitives: BTreeMap::new(),
         failure_timeouts_ms: BTreeMap::new(),
         contained: Vec::new(),
@@ -110,19 +141,46 @@ pub(crate) fn translate(
         cib,
         report,
     };
-    translation.add_properties();
     translation.add_nodes(configuration);
+    translation.add_properties();
     configuration.grandchildren("resources").for_each(|resource| translation.add_resource(resource));
     translation.add_other_sections(configuration);
-    configuration.grandchildren("constraints").for_each(|constraint| translation.add_constraint(constraint));
+    // The translation of an order depends on the colocations.
+    let mut constraints: Vec<_> = configuration.grandchildren("constraints").collect();
+    constraints.sort_by_key(|constraint| constraint.name == "rsc_order");
+    constraints.into_iter().for_each(|constraint| translation.add_constraint(constraint));
     translation.add_containers();
-    let state = translation.old_state(root);
-    Ok((translation.into_draft(), state))
+    translation.add_node_attributes();
+    let extras =
+        Extras { fence_files: translation.add_fencing(configuration), state: translation.old_state(root) };
+    Ok((translation.into_draft(), extras))
 }
 
 impl<'c> Translation<'c> {
+    /// Whether Pacemaker stops a resource rather than violate the constraint. An unknown score counts as mandatory.
+    fn is_mandatory(&self, constraint: &'c Element) -> bool {
+        let parts = constraint.children.iter().map(|part| self.cib.resolve(part).unwrap_or(part));
+        let scores = [constraint].into_iter().chain(parts).filter_map(|part| part.get("score"));
+        let scores: Vec<_> = scores.map(parse_score).collect();
+        let are_finite = !scores.is_empty()
+            && scores.iter().all(|score| score.is_some_and(|score| score.abs() < INFINITY));
+        match constraint.name.as_str() {
+            "rsc_order" => !order::is_optional(constraint),
+            // A negative score bans a node, and in an opt-in cluster any other score admits one.
+            "rsc_location" => {
+                self.properties.flag("symmetric-cluster") == Some(false)
+                    || scores.iter().any(|score| score.is_none_or(|score| score < 0))
+                    || scores.is_empty()
+            }
+            _ => !are_finite,
+        }
+    }
+
     fn add_constraint(&mut self, constraint: &'c Element) {
         let origin = constraint.origin();
+        if self.is_mandatory(constraint) {
+            self.report.mark_mandatory(&origin);
+        }
         let added = match constraint.name.as_str() {
             _ if constraint.children_named("lifetime").next().is_some() => {
                 Err("`lifetime` is not supported; use a rule with `until`".to_owned())
@@ -177,6 +235,8 @@ impl<'c> Translation<'c> {
     }
 
     fn into_draft(mut self) -> Draft {
+        cycles::add_colocations(&mut self.groups, self.report);
+        cycles::add_optional_orders(&mut self.groups, self.report);
         implied::expand_colocation_chains(&mut self.groups);
         implied::lower_yielding_groups(&mut self.groups, self.report);
         let is_opt_in = self.properties.flag("symmetric-cluster") == Some(false);

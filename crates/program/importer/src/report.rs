@@ -26,6 +26,8 @@ pub struct Finding {
     pub verdict: Verdict,
     /// The difference or the suggested alternative; empty if the meaning is the same.
     pub text: String,
+    /// Whether a resource or a mandatory constraint is missing in the file as a result.
+    pub is_lost: bool,
 }
 
 /// The input cannot be parsed. The error never quotes the input, which may contain passwords.
@@ -44,18 +46,45 @@ impl ParseError {
 }
 
 /// A part of the input.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Origin {
     pub(crate) line: u32,
     pub(crate) subject: String,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Report(BTreeSet<Finding>);
+pub(crate) struct Report {
+    findings: BTreeSet<Finding>,
+    mandatory: BTreeSet<Origin>,
+}
 
 impl Report {
     fn add(&mut self, origin: &Origin, verdict: Verdict, text: String) {
-        self.0.insert(Finding { line: origin.line, subject: origin.subject.clone(), verdict, text });
+        let is_lost = verdict == Verdict::NoEquivalent && self.mandatory.contains(origin);
+        self.findings.insert(Finding {
+            line: origin.line,
+            subject: origin.subject.clone(),
+            verdict,
+            text,
+            is_lost,
+        });
+    }
+
+    /// Declares a part as a mandatory constraint. From now on, anything in it that has no equivalent is a loss.
+    pub(crate) fn mark_mandatory(&mut self, origin: &Origin) {
+        self.mandatory.insert(origin.clone());
+    }
+
+    /// Records that a resource or a mandatory constraint is not in the file.
+    pub(crate) fn lost(&mut self, origin: &Origin, text: impl Into<String>) {
+        let (line, subject) = (origin.line, origin.subject.clone());
+        self.findings.insert(Finding {
+            line,
+            subject,
+            verdict: Verdict::NoEquivalent,
+            text: text.into(),
+            is_lost: true,
+        });
     }
 
     /// Records an exact translation. Any other finding for the same part overrides it.
@@ -72,11 +101,21 @@ impl Report {
     }
 
     pub(crate) fn into_findings(self) -> Vec<Finding> {
-        let mut findings: Vec<Finding> = self.0.into_iter().collect();
+        let mut findings: Vec<Finding> = self.findings.into_iter().collect();
         findings.dedup_by(|finding, before| {
             finding.verdict == Verdict::Same
                 && (finding.line, &finding.subject) == (before.line, &before.subject)
         });
         findings
     }
+}
+
+/// Lists the parts that were lost, each once, as `SUBJECT (line N)`.
+#[must_use]
+pub fn lost_parts(findings: &[Finding]) -> Vec<String> {
+    let lost = findings.iter().filter(|finding| finding.is_lost);
+    let mut parts: Vec<String> =
+        lost.map(|finding| format!("{} (line {})", finding.subject, finding.line)).collect();
+    parts.dedup();
+    parts
 }

@@ -2,28 +2,141 @@
 
 use crate::report::{Origin, Report};
 use crate::words::compile_pattern;
+use declaration::PLACEHOLDER;
 use regex_lite::Regex;
 use std::sync::LazyLock;
 
-/// Replaces a redacted value in the file.
-const PLACEHOLDER: &str = "CHANGE-ME";
+/// Parts of the names of secrets.
+const SECRET_WORDS: [&str; 8] =
+    ["pass", "pwd", "secret", "token", "credential", "community", "cookie", "auth"];
+
+/// Words that merely contain one of [`SECRET_WORDS`].
+const HARMLESS_WORDS: [&str; 4] = ["passive", "bypass", "passthrough", "authorit"];
+
+/// The ends of names that describe a secret or its use, such as `auth_type`.
+const DESCRIPTIVE_ENDS: [&str; 10] =
+    ["type", "method", "mode", "prot", "protocol", "plugin", "url", "user", "timeout", "port"];
+
+/// Programs whose short options never take a password.
+const PROGRAMS_WITHOUT_PASSWORDS: [&str; 16] = [
+    "arping",
+    "fping",
+    "grep",
+    "ip",
+    "mkdir",
+    "nc",
+    "netstat",
+    "pg_isready",
+    "pgrep",
+    "ping",
+    "ping6",
+    "ps",
+    "psql",
+    "ss",
+    "systemctl",
+    "test",
+];
+
+/// Programs whose `-p` or `-P` takes a password, even if it looks like a port.
+const PROGRAMS_WITH_PASSWORDS: [&str; 2] = ["ipmitool", "sshpass"];
 
 pub(crate) fn is_secret(name: &str, value: &str) -> bool {
-    const WORDS: [&str; 8] = ["pass", "pwd", "secret", "token", "credential", "community", "cookie", "auth"];
-    // `password=…`, `user:password@host`, and the options of database clients and curl.
-    static VALUE: LazyLock<Regex> = LazyLock::new(|| {
-        compile_pattern(
-            r"(?i)(pass\w*|pwd|secret\w*|token|key|auth\w*|bearer)\W?[=: ]|[:/][^\s:/@]+@|\s-[paw] ?\S|(-u|--user) ?\S+[:%]",
-        )
-    });
-    let name = name.to_lowercase();
+    // Most values are plain words, and the patterns are slow.
+    let is_plain = !value.contains(['=', ':', ' ', '@', '-', '%']);
+    is_secret_setting(name, value)
+        || !is_plain && (has_secret_setting(value) || has_login(value) || has_password_option(value))
+}
+
+/// Whether a parameter, variable or long option with this name holds a secret.
+fn is_secret_setting(name: &str, value: &str) -> bool {
+    let name = HARMLESS_WORDS.iter().fold(name.to_lowercase(), |name, word| name.replace(word, ""));
     let ends_with = |ends: &[&str]| ends.iter().any(|end| name.ends_with(end));
-    let names_a_file = value.starts_with('/') && ends_with(&["file", "path", "dir", "script"]);
-    let names_a_secret = WORDS.iter().any(|word| name.contains(word)) || ends_with(&["pw", "key"]);
-    // Most values are plain words, and the pattern is slow.
-    let is_plain = !value.contains(['=', ':', ' ', '@', '-']);
-    !value.is_empty()
-        && (names_a_secret && !names_a_file || !is_plain && VALUE.is_match(&format!(" {value}")))
+    if ends_with(&["user", "username", "login"]) {
+        // Samba's `USER%PASSWORD`.
+        return value.split([',', ' ']).next().is_some_and(|user| user.contains('%'));
+    }
+    let names_a_file =
+        value.starts_with('/') && ends_with(&["file", "path", "dir", "script", "key", "credentials"]);
+    let is_flag = ["", "true", "false", "yes", "no", "on", "off"].contains(&value);
+    (SECRET_WORDS.iter().any(|word| name.contains(word)) || ends_with(&["pw", "key", "passphrase"]))
+        && !(names_a_file || is_flag || ends_with(&DESCRIPTIVE_ENDS))
+}
+
+/// Finds `NAME=SECRET`, `NAME: SECRET`, `--NAME SECRET` and `password SECRET` inside a value.
+fn has_secret_setting(value: &str) -> bool {
+    static NAME: LazyLock<Regex> =
+        LazyLock::new(|| compile_pattern(r#"([\w.-]+)["']?(\s*[=:]\s*|\s+)["']?"#));
+    NAME.captures_iter(value).any(|found| {
+        let (name, end) = (found[1].to_lowercase(), found.get(0).map_or(0, |all| all.end()));
+        let is_assignment = !found[2].trim().is_empty();
+        let is_keyword =
+            ["password", "passwd", "secret", "token", "requirepass", "masterauth"].contains(&name.as_str());
+        let argument = value[end..].split([' ', ',']).next().unwrap_or_default();
+        ["bearer", "identified"].contains(&name.as_str())
+            || (is_assignment || is_keyword || name.starts_with('-')) && is_secret_setting(&name, argument)
+    })
+}
+
+/// Finds `USER:PASSWORD@HOST`, also in a URL, and Oracle's `USER/PASSWORD@SERVICE`.
+fn has_login(value: &str) -> bool {
+    // The network of a Lustre server, and the digest of a container image.
+    static NO_HOST: LazyLock<Regex> =
+        LazyLock::new(|| compile_pattern(r"^((tcp|o2ib|gni|kfi|lo)\d*([:,]|$)|sha\d+:)"));
+    value.split_whitespace().any(|word| {
+        let (is_url, word) = word.split_once("://").map_or((false, word), |(_, rest)| (true, rest));
+        let Some((login, host)) = word.trim_start_matches("mailto:").rsplit_once('@') else { return false };
+        let is_oracle = !is_url && !login.starts_with('/') && login.matches('/').count() == 1;
+        (login.contains(':') || is_oracle) && !NO_HOST.is_match(host)
+    })
+}
+
+/// Finds the short options with which database clients, `curl` and similar programs take a password.
+fn has_password_option(value: &str) -> bool {
+    value.split([';', '|', '&']).any(|command| {
+        let words: Vec<&str> =
+            command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
+        let is_one_of =
+            |word: &str, programs: &[&str]| programs.contains(&word.rsplit('/').next().unwrap_or(word));
+        if words.first().is_some_and(|program| is_one_of(program, &PROGRAMS_WITHOUT_PASSWORDS)) {
+            return false;
+        }
+        let takes_password = words.iter().any(|word| is_one_of(word, &PROGRAMS_WITH_PASSWORDS));
+        words.iter().enumerate().any(|(index, word)| {
+            let options = ["--user=", "--user", "-p", "-P", "-a", "-w", "-u", "-U"];
+            let Some((option, attached)) =
+                options.iter().find_map(|option| Some((*option, word.strip_prefix(option)?)))
+            else {
+                return false;
+            };
+            let next =
+                words.get(index + 1).copied().filter(|next| !next.starts_with('-')).unwrap_or_default();
+            match (option, attached) {
+                ("-p" | "-P", _) if takes_password => true,
+                // `mysql -p1234` is a password. A port is rarely attached to its option.
+                ("-p", _) if attached.parse::<u16>().is_ok() => true,
+                (_, "") => is_password_argument(option, next),
+                _ => is_password_argument(option, attached),
+            }
+        })
+    })
+}
+
+fn is_password_argument(option: &str, argument: &str) -> bool {
+    // An address, or the ports that a container publishes.
+    static ENDPOINT: LazyLock<Regex> = LazyLock::new(|| {
+        compile_pattern(r"^(\[[0-9a-f:]+\]|\d+)([.:-]+\d+)+(/tcp|/udp|/sctp)?$|^\d+/(tcp|udp)$")
+    });
+    let is_port_or_count = argument.parse::<u16>().is_ok();
+    match option {
+        "-p" | "-P" | "-w" if is_port_or_count => false,
+        "-p" | "-P" | "-w" | "-a" => {
+            !(argument.is_empty() || argument.starts_with('/') || ENDPOINT.is_match(argument))
+        }
+        // The `USER:GROUP` of a container is numeric, or has the same name twice.
+        _ => argument.split_once([':', '%']).is_some_and(|(user, password)| {
+            user != password && [user, password].iter().any(|part| part.parse::<u32>().is_err())
+        }),
+    }
 }
 
 /// Returns the value. If it may be a secret, returns a placeholder instead and adds a finding.

@@ -22,7 +22,7 @@ fn drbd_database_is_imported_in_old_and_new_syntax() {
         "shop",
         &["node = { pingd = 'not set' }\nthen = 'never'", "node = { pingd = '<= 0' }\nthen = 'never'"],
     );
-    assert_finding(&import, 19, Verdict::NoEquivalent, "agent=fence_ipmilan");
+    assert_finding(&import, 19, Verdict::NoEquivalent, "`agent=fence_ipmilan`");
     assert!(!import.file.contains("rejected"), "{}", import.file);
     let newer = CRM
         .replace("ms storage", "clone storage")

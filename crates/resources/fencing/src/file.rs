@@ -48,6 +48,12 @@ pub(crate) fn parse(text: &str, agent_dir: &Path) -> Result<Device, String> {
         };
         match (name.trim(), outlets.last_mut()) {
             ("agent", _) => outlets.push(new_outlet(value.trim())?),
+            // `steadfast import` writes this in place of a password.
+            (option, _) if value.contains("CHANGE-ME") => {
+                return Err(format!(
+                    "`{option}` is still CHANGE-ME; replace it with the value from the old configuration"
+                ));
+            }
             ("action", _) => return Err("`action` is set by the cluster; remove that line".to_owned()),
             ("pcmk_off_timeout", Some(outlet)) => {
                 outlet.power_timeout =

@@ -89,11 +89,24 @@ pub struct MonitorContext {
 pub(crate) struct ClusterFacts {
     pub(crate) notes: Notes,
     pub(crate) cluster: Cluster,
+    /// The names by which agents know the open resources.
+    pub(crate) agent_names: std::collections::BTreeMap<resource_api::ResourceId, String>,
+}
+
+impl ClusterFacts {
+    pub(crate) fn new(notes: Notes, cluster: Cluster) -> Self {
+        Self { notes, cluster, agent_names: std::collections::BTreeMap::new() }
+    }
+
+    /// The name by which its agent knows a resource of this monitor.
+    pub(crate) fn agent_name(&self, id: &resource_api::ResourceId) -> String {
+        self.agent_names.get(id).cloned().unwrap_or_else(|| id.agent_name())
+    }
 }
 
 impl MonitorContext {
     pub(crate) fn new(place: MonitorEnvironment, outbox: Arc<Outbox>) -> Self {
-        let known = ClusterFacts { notes: Notes::default(), cluster: Cluster::single_node(&place.node) };
+        let known = ClusterFacts::new(Notes::default(), Cluster::single_node(&place.node));
         let (note_received, cluster_changed) = Default::default();
         Self { place, outbox, facts: Mutex::new(known), note_received, cluster_changed }
     }

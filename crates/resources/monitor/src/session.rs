@@ -155,6 +155,7 @@ impl ResourceTable {
                 self.send_command(&id, ResourceCommand::Forget);
                 self.open.remove(&id);
                 self.context.cluster_facts().notes.remove_resource(&id);
+                self.context.cluster_facts().agent_names.remove(&id);
             }
             ToMonitor::Note { note } => {
                 // A note beyond the limit here was also beyond the limit of the monitor that sent it.
@@ -216,6 +217,7 @@ impl ResourceTable {
 
     fn open_resource(&mut self, instance: Instance) {
         let id = instance.id.clone();
+        self.context.cluster_facts().agent_names.insert(id.clone(), instance.agent_name());
         let found = self.types.find(&instance.kind);
         let resource = match found {
             Some(kind) => kind.open(&instance, &self.context),

@@ -25,6 +25,10 @@ pub(super) fn cluster_keys(spec: &ClusterSpec) -> Keys {
     keys.extend((when != WhenNoneReady::default()).then(|| key("when_none_ready", quoted(&when.as_str()))));
     let lists: Vec<String> = spec.one_at_a_time.iter().map(|list| quoted_list(list)).collect();
     keys.extend((!lists.is_empty()).then(|| key("one_at_a_time", bracketed(&lists))));
+    keys.extend(spec.initial_attributes.iter().map(|attribute| {
+        let table = attribute.node.as_ref().map_or(String::new(), |node| format!("node.{node}."));
+        key(&format!("{table}initial_attributes.{}", attribute.name), quoted(&attribute.value))
+    }));
     keys.extend(spec.notify.iter().map(|hook| entry("notify", &hook.name, notify_value(hook))));
     keys.extend(spec.checks.iter().map(|hook| entry("check", &hook.name, check_value(hook))));
     keys
@@ -192,6 +196,8 @@ fn resource_policy_keys(policy: &ResourcePolicy, keys: &mut Keys) {
         live_migration,
         looks_alive_ms,
         is_alive_ms,
+        check_within_ms,
+        instance_name,
         online_within_ms,
         offline_within_ms,
     } = policy;
@@ -201,11 +207,13 @@ fn resource_policy_keys(policy: &ResourcePolicy, keys: &mut Keys) {
     keys.extend(flag("unmanaged", *unmanaged));
     keys.extend(unordered.then(|| key("depends_on", "[]".to_owned())));
     keys.extend(flag("live_migration", *live_migration));
+    keys.extend(instance_name.iter().map(|name| key("instance_name", quoted(name))));
     let times = [
         ("looks_alive", looks_alive_ms),
         ("is_alive", is_alive_ms),
         ("online_within", online_within_ms),
         ("offline_within", offline_within_ms),
+        ("check_within", check_within_ms),
     ];
     keys.extend(times.into_iter().filter_map(|(name, ms)| ms.map(|ms| key(name, quoted(&Ms(ms))))));
 }

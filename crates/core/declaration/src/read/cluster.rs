@@ -1,11 +1,12 @@
 //! Reads the `[cluster]` section.
 
+use super::initial_attributes::read_initial_attributes;
 use super::section::parse_or_report;
 use super::{Section, keys};
 use crate::findings::Findings;
 use crate::place::Located;
 use crate::spans::normalize_duration_in;
-use model::desired::{Profile, StallPolicy, WhenNoneReady};
+use model::desired::{InitialAttribute, Profile, StallPolicy, WhenNoneReady};
 use model::{ClusterName, GroupName};
 use std::ops::RangeInclusive;
 
@@ -21,6 +22,7 @@ pub(crate) struct LocatedCluster {
     pub(crate) maintenance: bool,
     pub(crate) when_none_ready: WhenNoneReady,
     pub(crate) one_at_a_time: Vec<Vec<Located<GroupName>>>,
+    pub(crate) initial_attributes: Vec<InitialAttribute>,
 }
 
 /// Reads the `[cluster]` section. Returns `None` only if an error was reported.
@@ -42,6 +44,7 @@ pub(crate) fn cluster(root: &Section<'_>, findings: &mut Findings<'_>) -> Option
     let words = WhenNoneReady::ALL.map(|word| (word.as_str(), word));
     let when_none_ready = section.one_of("when_none_ready", &words, findings).unwrap_or_default();
     let one_at_a_time = section.lists("one_at_a_time", findings);
+    let initial_attributes = read_initial_attributes(&section, None, findings);
     let name = name?;
     Some(LocatedCluster {
         name,
@@ -51,6 +54,7 @@ pub(crate) fn cluster(root: &Section<'_>, findings: &mut Findings<'_>) -> Option
         maintenance,
         when_none_ready,
         one_at_a_time,
+        initial_attributes,
     })
 }
 

@@ -17,8 +17,8 @@ pub(super) const GROUP_KEYS: [&str; 10] = [
     "found_twice",
 ];
 
-pub(super) const RESOURCE_KEYS: [&str; 5] =
-    ["on_fail", "looks_alive", "is_alive", "online_within", "offline_within"];
+pub(super) const RESOURCE_KEYS: [&str; 6] =
+    ["on_fail", "looks_alive", "is_alive", "online_within", "offline_within", "check_within"];
 
 /// Copies the defaults into each section. The copies keep their spans, so an error is reported at the default.
 pub(crate) fn apply_defaults(file: &mut DeTable<'_>, findings: &mut Findings<'_>) {

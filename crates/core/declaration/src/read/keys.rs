@@ -8,7 +8,7 @@ use super::{group, placing};
 
 pub(crate) const TOP_LEVEL: [&str; 7] = ["cluster", "node", "type", "group", "defaults", "notify", "check"];
 
-pub(crate) const CLUSTER: [&str; 7] = [
+pub(crate) const CLUSTER: [&str; 8] = [
     "name",
     "profile",
     "stall_policy",
@@ -16,9 +16,11 @@ pub(crate) const CLUSTER: [&str; 7] = [
     "maintenance",
     "when_none_ready",
     "one_at_a_time",
+    "initial_attributes",
 ];
 
-pub(crate) const NODE: [&str; 5] = ["name", "failure_domain", "attributes", "capacity", "fence"];
+pub(crate) const NODE: [&str; 6] =
+    ["name", "failure_domain", "attributes", "capacity", "fence", "initial_attributes"];
 
 pub(crate) const TYPE: [&str; 2] = ["name", "library"];
 
@@ -32,7 +34,8 @@ pub(crate) fn group_keys() -> impl Iterator<Item = &'static str> {
 
 /// Keys that a free-form table would silently accept, as (table, keys, header that they belong under). For
 /// example, `failure_domain = "a"` under `[node.attributes]` would define an attribute.
-const MISPLACED_IN_FREE_FORM_TABLES: [(&str, &[&str], &str); 5] = [
+const MISPLACED_IN_FREE_FORM_TABLES: [(&str, &[&str], &str); 6] = [
+    ("initial_attributes", &["failure_domain", "fence"], "`[[node]]`"),
     ("attributes", &["failure_domain", "fence"], "`[[node]]`"),
     ("scores", &["priority", "stickiness"], "`[[group]]`"),
     ("near", &["priority", "stickiness"], "`[[group]]`"),

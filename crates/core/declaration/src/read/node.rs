@@ -1,11 +1,12 @@
 //! Reads the `[[node]]` sections: attributes, capacities, failure domains and fence devices.
 
+use super::initial_attributes::read_initial_attributes;
 use super::values::{CustomName, read_custom_value};
 use super::{Section, keys};
 use crate::findings::Findings;
 use crate::parse::NODES_MAX;
 use crate::place::{Located, excerpt};
-use model::desired::{Condition, NodeSpec};
+use model::desired::{Condition, InitialAttribute, NodeSpec};
 use model::{AbsolutePath, NodeName};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,6 +15,7 @@ use std::ops::RangeInclusive;
 pub(crate) struct LocatedNode {
     pub(crate) name: Located<NodeName>,
     pub(crate) spec: NodeSpec,
+    pub(crate) initial_attributes: Vec<InitialAttribute>,
 }
 
 /// The allowed amounts in `capacity` and `uses`. The sum over all groups in a file fits in 64 bits, and a
@@ -49,9 +51,11 @@ fn read_node(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Locat
     let capacity = capacity.into_iter().map(|(name, amount)| (name.value.0, amount)).collect();
     let fence = section.names::<AbsolutePath>("fence", findings);
     let fence = fence.into_iter().map(|path| path.value).collect();
+    let initial_attributes =
+        read_initial_attributes(section, name.as_ref().map(|name| &name.value), findings);
     let name = name?;
     let spec = NodeSpec { name: name.value.clone(), failure_domain, attributes, capacity, fence };
-    Some(LocatedNode { name, spec })
+    Some(LocatedNode { name, spec, initial_attributes })
 }
 
 /// Reads a table of named amounts: `capacity` of a node or `uses` of a group.

@@ -7,7 +7,7 @@ use model::desired::{OnFail, ResourcePolicy};
 use std::ops::RangeInclusive;
 
 /// Keys of every resource besides its name, type and dependencies.
-pub(super) const KEYS: [&str; 9] = [
+pub(super) const KEYS: [&str; 11] = [
     "on_fail",
     "optional",
     "restarts",
@@ -17,6 +17,8 @@ pub(super) const KEYS: [&str; 9] = [
     "is_alive",
     "online_within",
     "offline_within",
+    "check_within",
+    "instance_name",
 ];
 
 /// The allowed health check intervals: from 100 ms (below that, a node would do nothing but run checks) to
@@ -38,6 +40,7 @@ pub(crate) struct LocatedResourcePolicy {
     pub(crate) live_migration: Option<Span>,
     pub(crate) looks_alive: Option<Span>,
     pub(crate) is_alive: Option<Span>,
+    pub(crate) instance_name: Option<Span>,
 }
 
 pub(super) fn read_resource_policy(
@@ -50,6 +53,7 @@ pub(super) fn read_resource_policy(
     let unmanaged = section.flag("unmanaged", findings);
     let mut timeout = |key| section.duration(key, TIMEOUT_RANGE_MS, findings).map(|at| at.value);
     let (online_within_ms, offline_within_ms) = (timeout("online_within"), timeout("offline_within"));
+    let check_within_ms = timeout("check_within");
     let mut interval = |key| section.duration(key, CHECK_INTERVAL_RANGE_MS, findings).map(|at| at.value);
     let (looks_alive_ms, is_alive_ms) = (interval("looks_alive"), interval("is_alive"));
     let value = ResourcePolicy {
@@ -63,6 +67,8 @@ pub(super) fn read_resource_policy(
         live_migration: flag(&section.flag("live_migration", findings)),
         looks_alive_ms,
         is_alive_ms,
+        check_within_ms,
+        instance_name: read_instance_name(section, findings),
         online_within_ms,
         offline_within_ms,
     };
@@ -75,5 +81,23 @@ pub(super) fn read_resource_policy(
         live_migration: span_of("live_migration"),
         looks_alive: span_of("looks_alive"),
         is_alive: span_of("is_alive"),
+        instance_name: span_of("instance_name"),
     }
+}
+
+/// Reads `instance_name`. Agents use it unquoted in file names, regular expressions and commands.
+fn read_instance_name(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<String> {
+    let name = section.text("instance_name", findings)?;
+    let is_valid = (1..=255).contains(&name.value.len())
+        && !name.value.starts_with(['.', '-', ':'])
+        && name.value.chars().all(|c| c.is_ascii_alphanumeric() || "_.-:".contains(c));
+    if !is_valid {
+        let message = format!(
+            "`instance_name` of {} must be 1 to 255 letters, digits, `_`, `.`, `-` and `:`, beginning with a letter, a \
+             digit or `_`",
+            section.label
+        );
+        findings.error(&name.span, message);
+    }
+    is_valid.then(|| name.value.to_owned())
 }

@@ -133,6 +133,9 @@ fn cluster_key(key: &str) -> (Value, &'static str) {
             one_of(&WhenNoneReady::ALL.map(WhenNoneReady::as_str)),
             "What to do if no node has a group's validated components.",
         ),
+        "initial_attributes" => {
+            (map(&string()), "Initial values of the cluster attributes that agents store.")
+        }
         "one_at_a_time" => (list(&names()), "Lists of groups of which only one starts at a time."),
         other => panic!("describe the key `{other}`"),
     }
@@ -143,6 +146,7 @@ fn node_key(key: &str) -> (Value, &'static str) {
         "name" => (string(), "The node's name."),
         "failure_domain" => (string(), "The rack, room or hypervisor that the node fails with."),
         "attributes" => (scalars(), "Properties that rules can test."),
+        "initial_attributes" => (map(&string()), "Initial values of the node attributes that agents store."),
         "capacity" => (amounts(), "Named quantities against which the `uses` of groups are counted."),
         "fence" => (names(), "Paths of the files that describe the node's fence devices."),
         other => panic!("describe the key `{other}`"),
@@ -241,6 +245,8 @@ fn resource_key(key: &str) -> (Value, &'static str) {
         "is_alive" => (string(), "The interval between thorough health checks, such as \"60s\"."),
         "online_within" => (string(), "The start timeout, such as \"3m\"."),
         "offline_within" => (string(), "The stop timeout, such as \"1m\"."),
+        "check_within" => (string(), "The timeout of a health check, such as \"40s\"."),
+        "instance_name" => (string(), "The name by which an OCF agent knows the resource."),
         "parameters" => (json!({ "type": "object" }), "The parameters of an OCF agent or plug-in."),
         other => panic!("describe the key `{other}`"),
     }

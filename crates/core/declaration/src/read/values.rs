@@ -5,6 +5,7 @@ use super::section::{parse_or_report, report_wrong_header};
 use super::{Section, keys};
 use crate::findings::Findings;
 use crate::invisible::{describe_invisible, strip_invisible};
+use crate::parse::FAILURES_MAX;
 use crate::place::{Located, excerpt};
 use crate::spans::normalize_duration_in;
 use crate::types::Kind;
@@ -14,10 +15,6 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 use toml::de::DeValue;
-
-/// The maximum count in a failure limit. Each failure is stored with its time for as long as it counts, and
-/// more than one failure per second over 15 minutes is effectively no limit.
-const FAILURES_MAX: u32 = 1_000;
 
 /// A user-defined name of an attribute or a capacity.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

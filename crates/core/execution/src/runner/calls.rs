@@ -581,6 +581,9 @@ fn call_timeout(spec: &ResourceSpec, verb: Verb) -> Duration {
         Verb::Offline | Verb::Demote => configured(spec.policy.offline_within_ms, DEFAULT_OFFLINE_TIMEOUT),
         Verb::Terminate => TERMINATE_TIMEOUT,
         Verb::Validate => VALIDATE_TIMEOUT,
-        _ => Duration::from_millis(Checks::default().is_alive_deadline_ms),
+        _ => configured(
+            spec.policy.check_within_ms,
+            Duration::from_millis(Checks::default().is_alive_deadline_ms),
+        ),
     }
 }

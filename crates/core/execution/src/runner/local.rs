@@ -146,18 +146,19 @@ impl LocalResource {
 
     /// The description of the resource that is sent to its monitor.
     pub(super) fn to_instance(&self, group: &GroupName) -> Instance {
-        let ResourceSpec { name, kind, policy, parameters, .. } = &self.spec;
+        let ResourceSpec { name, kind, policy, .. } = &self.spec;
         let defaults = Checks::default();
         let checks = Checks {
             looks_alive_ms: policy.looks_alive_ms.unwrap_or(defaults.looks_alive_ms),
             is_alive_ms: policy.is_alive_ms.unwrap_or(defaults.is_alive_ms),
-            ..defaults
+            looks_alive_deadline_ms: policy.check_within_ms.unwrap_or(defaults.looks_alive_deadline_ms),
+            is_alive_deadline_ms: policy.check_within_ms.unwrap_or(defaults.is_alive_deadline_ms),
         };
         let id = ResourceId { group: group.clone(), resource: name.clone() };
         Instance {
             id,
             kind: kind.clone(),
-            parameters: parameters.clone(),
+            parameters: Instance::parameters_of(&self.spec),
             checks,
             reserved: !policy.unmanaged,
         }

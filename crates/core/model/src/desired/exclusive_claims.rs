@@ -56,6 +56,10 @@ impl ResourceSpec {
     /// Whether one can replace the other without a restart: the type and the parameters that need one are equal.
     #[must_use]
     pub fn runs_like(&self, other: &Self) -> bool {
+        self.has_same_definition(other) && self.policy.instance_name == other.policy.instance_name
+    }
+
+    fn has_same_definition(&self, other: &Self) -> bool {
         self.kind == other.kind && self.restart_parameters().eq(other.restart_parameters())
     }
 
@@ -69,7 +73,7 @@ impl ResourceSpec {
         let things = (self.exclusive_claim(), other.exclusive_claim());
         match things {
             (Some((_, claim)), Some((_, other))) => claim == other,
-            (None, None) => self.runs_like(other),
+            (None, None) => self.has_same_definition(other),
             _ => false,
         }
     }

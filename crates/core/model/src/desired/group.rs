@@ -131,6 +131,12 @@ pub struct ResourcePolicy {
     /// The interval of the thorough health check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub is_alive_ms: Option<u64>,
+    /// The timeout of one health check or probe. Since protocol 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check_within_ms: Option<u64>,
+    /// The name by which an OCF agent knows the resource; `None` means `GROUP.RESOURCE`. Since protocol 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instance_name: Option<String>,
     /// The start timeout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub online_within_ms: Option<u64>,

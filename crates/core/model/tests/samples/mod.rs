@@ -172,6 +172,7 @@ fn spec() -> ClusterSpec {
     ClusterSpec {
         notify: Vec::new(),
         checks: Vec::new(),
+        initial_attributes: Vec::new(),
         when_none_ready: WhenNoneReady::Stay,
         profile: Profile::Fast,
         maintenance: true,

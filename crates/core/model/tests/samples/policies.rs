@@ -75,6 +75,9 @@ pub(super) fn resource_policy() -> ResourcePolicy {
         live_migration: true,
         looks_alive_ms: Some(5_000),
         is_alive_ms: Some(60_000),
+        // The samples of protocol 1 must not change.
+        check_within_ms: None,
+        instance_name: None,
         online_within_ms: Some(180_000),
         offline_within_ms: Some(90_000),
     }

@@ -1,10 +1,11 @@
 //! Attributes that resource agents store in the database: cluster attributes, and persistent node attributes.
 //!
-//! Only the agents interpret them. They have no effect on the state machine and are not part of the cluster
-//! configuration.
+//! Only the agents interpret them. They have no effect on the state machine. The cluster configuration provides at
+//! most their initial values.
 
 use super::{Accepted, CommandResult};
 use model::NodeId;
+use model::desired::InitialAttribute;
 use model::stored::{ClusterState, Rejection};
 
 /// The maximum number of attributes of one node, or of the cluster. Known agents use about three each.
@@ -36,4 +37,21 @@ pub(super) fn set(
         Some(value) => attributes.insert(name.to_owned(), value.clone()).as_ref() != Some(value),
     };
     Ok(if changed { Accepted::without_event() } else { Accepted::unchanged() })
+}
+
+/// Stores the initial values of the attributes that have no value. Skips nodes that are not members.
+pub(super) fn initialize(state: &mut ClusterState, added: &[&InitialAttribute]) {
+    for InitialAttribute { node, name, value } in added.iter().copied() {
+        let attributes = match node {
+            None => Some(&mut state.attributes),
+            Some(node) => state
+                .nodes
+                .values_mut()
+                .find(|member| member.name == *node)
+                .map(|member| &mut member.attributes),
+        };
+        if let Some(attributes) = attributes.filter(|attributes| attributes.len() < ATTRIBUTES_MAX) {
+            attributes.entry(name.clone()).or_insert_with(|| value.clone());
+        }
+    }
 }

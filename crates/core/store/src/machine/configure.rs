@@ -40,6 +40,9 @@ pub(super) fn configure(
     if state.supports_protocol(2) {
         record_former_resources(state, &before);
     }
+    if state.supports_protocol(3) {
+        super::attributes::initialize(state, &new.spec.added_initial_attributes(&before));
+    }
     needs::widen(state);
     ownership::prune_groups(state);
     if state.supports_protocol(3) && *state.declaration != *new.text {

@@ -9,8 +9,10 @@ use crate::failure::CliError;
 use crate::files::read_bounded;
 use crate::paint::sanitize;
 use crate::render::wrap;
-use importer::{Finding, Verdict};
-use std::path::PathBuf;
+use importer::{FenceFile, Finding, Verdict};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
 
 /// The maximum input size, enough for a CIB with the history of thousands of resources.
 const INPUT_BYTES_MAX: u64 = 128 << 20;
@@ -28,15 +30,20 @@ pub(crate) struct Args {
     /// after each single failure; exit with code 3 if they differ. Requires a CIB, and crm_simulate for the failures
     #[arg(long)]
     compare: bool,
+    /// Fail if a resource or a mandatory constraint cannot be imported. The configuration and the report are still
+    /// printed
+    #[arg(long, conflicts_with = "compare")]
+    strict: bool,
+    /// Also write the files of the fence devices to this directory. Existing files are not replaced
+    #[arg(long, value_name = "DIR", conflicts_with = "compare")]
+    fence_dir: Option<PathBuf>,
     #[command(flatten)]
     format: Format,
 }
 
 pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
-    let failure = || {
-        CliError::new(format!("cannot import {}", args.file.display()))
-            .next("cibadmin -Q > cib.xml; steadfast import cib.xml")
-    };
+    let cannot_import = || CliError::new(format!("cannot import {}", args.file.display()));
+    let failure = || cannot_import().next("steadfast import --help");
     let bytes = match args.file.as_os_str() == "-" {
         true => read_bounded(std::io::stdin(), INPUT_BYTES_MAX),
         false => std::fs::File::open(&args.file).and_then(|file| read_bounded(file, INPUT_BYTES_MAX)),
@@ -46,8 +53,11 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliErr
         return Err(failure().because(format!("the input is larger than {} MiB", INPUT_BYTES_MAX >> 20)));
     }
     let text = importer::decode(&bytes);
-    let import = importer::import(&text)
-        .map_err(|error| failure().because(format!("line {}: {}", error.line, error.reason)))?;
+    let import = importer::import(&text).map_err(|error| {
+        cannot_import()
+            .because(format!("line {}: {}", error.line, error.reason))
+            .next(importer::next_step(&text))
+    })?;
     if args.compare {
         return compare::run(&text, &import, args.format, context);
     }
@@ -59,10 +69,35 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliErr
         let width = context.out.width().or(Some(80));
         context.out.message_block(&render_report(&import.findings, width));
     }
+    if let Some(dir) = &args.fence_dir {
+        import.fence_files.iter().try_for_each(|file| write_fence_file(dir, file))?;
+    }
+    if args.strict && import.losses().next().is_some() {
+        return Err(CliError::new("the import is incomplete")
+            .because("a resource or a mandatory constraint is missing in the generated configuration")
+            .next(
+                "add the parts that are listed at the top of the file by hand, or remove them from the input",
+            ));
+    }
     let unusable = || {
         CliError::new("the generated configuration is not valid").next("see `the whole file` in the report")
     };
     import.spec.map(|_| Exit::Done).ok_or_else(unusable)
+}
+
+/// Creates the file with mode 0600, because it is going to hold a password.
+fn write_fence_file(dir: &Path, file: &FenceFile) -> Result<(), CliError> {
+    let path = dir.join(Path::new(&file.path).file_name().unwrap_or_default());
+    let write = || {
+        std::fs::create_dir_all(dir)?;
+        let mut options = std::fs::OpenOptions::new();
+        options.write(true).create_new(true).mode(0o600).open(&path)?.write_all(file.text.as_bytes())
+    };
+    write().map_err(|error| {
+        CliError::new(format!("cannot write {}", path.display()))
+            .because(error)
+            .next("pass a new or empty directory to --fence-dir")
+    })
 }
 
 fn render_report(findings: &[Finding], width: Option<u16>) -> String {
@@ -89,6 +124,14 @@ fn render_report(findings: &[Finding], width: Option<u16>) -> String {
                 .filter(|item| !item.is_empty())
                 .map(|line| wrap(&format!("* {}", sanitize(line)), width, 2) + "\n"),
         );
+    }
+    let lost = importer::lost_parts(findings);
+    if !lost.is_empty() {
+        let line = format!(
+            "INCOMPLETE: these resources or mandatory constraints were not imported: {}",
+            lost.join(", ")
+        );
+        text += &format!("\n{}\n", wrap(&sanitize(&line), width, 2));
     }
     text
 }

@@ -1,8 +1,8 @@
 //! The cluster's properties, its nodes, and the sections that are neither resources nor constraints.
 
+use super::attributes::Attribute;
 use super::{Node, Translation};
-use crate::draft::{Section, quoted};
-use crate::secrets::redact_secret;
+use crate::draft::Section;
 use crate::words::dns_label;
 use crate::xml::Element;
 use std::collections::BTreeMap;
@@ -11,6 +11,21 @@ use std::collections::BTreeMap;
 const GENERATED_PROPERTIES: [&str; 5] =
     ["dc-version", "cluster-infrastructure", "last-lrm-refresh", "have-watchdog", "expected-quorum-votes"];
 
+/// The other cluster options of all Pacemaker versions. A property that is not listed is an attribute of an agent.
+const UNSUPPORTED_OPTIONS: &str = "batch-limit cluster-delay cluster-ipc-limit cluster-recheck-interval \
+    concurrent-fencing crmd-finalization-timeout crmd-integration-timeout crmd-transition-delay dc-deadtime \
+    default-action-timeout default-migration-threshold default-resource-failure-stickiness election-timeout enable-acl \
+    enable-startup-probes fence-reaction fence-remote-without-quorum is-managed-default join-finalization-timeout \
+    join-integration-timeout load-threshold migration-limit node-action-limit node-pending-timeout notification-agent \
+    notification-recipient priority-fencing-delay remove-after-stop shutdown-escalation shutdown-lock \
+    shutdown-lock-limit start-failure-is-fatal startup-fencing stop-orphan-actions stop-orphan-resources \
+    stop-removed-actions stop-removed-resources transition-delay transition-idle-timeout";
+
+fn is_pacemaker_option(name: &str) -> bool {
+    UNSUPPORTED_OPTIONS.split_whitespace().any(|option| option == name)
+        || ["stonith-", "fencing-", "pe-", "node-health-"].iter().any(|prefix| name.starts_with(prefix))
+}
+
 impl<'c> Translation<'c> {
     pub(super) fn add_properties(&mut self) {
         let name = self.properties.get("cluster-name").map(dns_label).filter(|name| !name.is_empty());
@@ -18,13 +33,15 @@ impl<'c> Translation<'c> {
         if self.properties.flag("maintenance-mode") == Some(true) {
             self.cluster.set("maintenance", true);
         }
+        let properties = self.properties.clone();
         for (name, pair) in
-            self.properties.0.iter().filter(|(name, _)| !GENERATED_PROPERTIES.contains(&name.as_str()))
+            properties.0.iter().filter(|(name, _)| !GENERATED_PROPERTIES.contains(&name.as_str()))
         {
             let origin = pair.origin();
             match (name.as_str(), pair.text("value")) {
                 ("cluster-name" | "maintenance-mode" | "symmetric-cluster" | "stop-all-resources", _)
-                | ("default-resource-stickiness", _)
+                | ("default-resource-stickiness" | "stonith-action" | "fencing-action", _)
+                | ("stonith-timeout" | "fencing-timeout", _)
                 | ("no-quorum-policy", "stop")
                 | ("placement-strategy", "default" | "balanced") => self.report.same(&origin),
                 ("no-quorum-policy", _) => {
@@ -40,7 +57,10 @@ impl<'c> Translation<'c> {
                     &origin,
                     "only groups with shared storage need fencing or a watchdog; `steadfast apply` lists them",
                 ),
-                _ => self.report.no_equivalent(&origin, "unsupported property; `profile` sets all timers"),
+                _ if is_pacemaker_option(name) => {
+                    self.report.no_equivalent(&origin, "unsupported property; `profile` sets all timers");
+                }
+                _ => self.add_cluster_attribute(pair),
             }
         }
         self.report_unsupported_meta(&self.resource_defaults.clone());
@@ -72,12 +92,11 @@ impl<'c> Translation<'c> {
             let (short, origin) = (short_name(node), node.origin());
             let name = if short_names[&short] == 1 { short } else { dns_label(node.text("uname")) };
             if ["remote", "ping"].contains(&node.text("type")) {
-                self.report
-                    .no_equivalent(&origin, "remote nodes are not supported; make the machine a full member");
+                self.report.lost(&origin, "remote nodes are not supported; make the machine a full member");
             } else if self.nodes.len() == declaration::NODES_MAX
                 || self.nodes.iter().any(|known| known.name == name)
             {
-                self.report.no_equivalent(&origin, "duplicate node name, or too many nodes");
+                self.report.lost(&origin, "duplicate node name, or too many nodes");
             } else {
                 self.add_node(node, name);
             }
@@ -90,11 +109,12 @@ impl<'c> Translation<'c> {
         self.report.same(&origin);
         if name != old_name {
             self.report
-                .differs(&origin, format!("renamed to {name} because a node name must be one DNS label"));
+                .differs(&origin, format!("renamed to {name} because a node name must be one DNS label; agents see the new name, and some connect to it"));
         }
         let built_in = [("#uname", old_name.as_str()), ("#id", node.text("id")), ("#kind", "cluster")];
         let mut attributes = BTreeMap::from(built_in.map(|(key, value)| (key.to_owned(), value.to_owned())));
         let pairs = self.cib.pairs([node], "instance_attributes", self.report);
+        let mut exported = Vec::new();
         for (key, pair) in &pairs.0 {
             attributes.insert(key.clone(), pair.text("value").to_owned());
             match (key.as_str(), pairs.flag(key)) {
@@ -107,20 +127,18 @@ impl<'c> Translation<'c> {
                     self.report.differs(&origin, format!("the node is in maintenance mode; {advice}"));
                 }
                 ("standby" | "maintenance", _) => {}
-                _ if key.starts_with("master-") => {}
-                _ => section.insert(
-                    "attributes",
-                    key,
-                    quoted(redact_secret(key, pair.text("value"), &origin, self.report)),
-                    &pair.origin(),
+                _ if key.starts_with("master-") => self.report.differs(
+                    &origin,
+                    "permanent promotion scores are not imported; the agent sets them again when its instances start",
                 ),
+                _ => exported.push(Attribute { name: key.clone(), value: pair.text("value").to_owned(), origin: pair.origin() }),
             }
         }
         let capacity = self.utilization(&[node]);
         for (key, amount) in &capacity {
             section.insert("capacity", key, amount, &origin);
         }
-        self.nodes.push(Node { old_name, name, attributes, capacity, section });
+        self.nodes.push(Node { old_name, name, attributes, exported, capacity, section });
     }
 
     pub(super) fn utilization(&mut self, parents: &[&'c Element]) -> BTreeMap<String, u64> {
@@ -148,14 +166,11 @@ impl<'c> Translation<'c> {
         for section in &configuration.children {
             let advice = match section.name.as_str() {
                 "crm_config" | "nodes" | "resources" | "constraints" | "rsc_defaults" | "op_defaults"
-                | "tags" => continue,
+                | "tags" | "fencing-topology" => continue,
                 "alerts" => {
                     "alert agents expect different variables; add a [[notify]] for email, a webhook or a command"
                 }
                 "acls" => "use the roles viewer and operator: `steadfast credential create NAME --role ROLE`",
-                "fencing-topology" => {
-                    "list the fence device files in the node's `fence`, in the order of the levels"
-                }
                 _ => {
                     self.report.no_equivalent(&section.origin(), "unknown section");
                     continue;

@@ -11,6 +11,9 @@ use std::collections::BTreeSet;
 /// The score that replaces the value of an attribute set by an agent, such as `pingd`.
 const ATTRIBUTE_SCORE: i64 = 1_000;
 
+/// The prefix of the IDs of the constraints that DRBD's `crm-fence-peer` handlers create.
+const DRBD_BAN_PREFIX: &str = "drbd-fence-by-handler";
+
 /// A score for the nodes that meet any of the alternatives.
 struct Preference {
     any_of: Vec<Alternative>,
@@ -21,6 +24,14 @@ impl<'c> Translation<'c> {
     pub(super) fn add_location(&mut self, constraint: &'c Element) -> Result<(), String> {
         let origin = constraint.origin();
         self.report_unknown(constraint, "rsc rsc-pattern node score role rule resource_set", &origin);
+        if constraint.text("id").starts_with(DRBD_BAN_PREFIX) {
+            self.report.differs(
+                &origin,
+                "DRBD's fence-peer handler set this temporary ban because a replica is out of date, and here it is a \
+                 permanent rule; wait until the resync has finished and the handler has removed the ban, then import \
+                 again",
+            );
+        }
         let groups = self.located_groups(constraint)?;
         let mut all = Vec::new();
         if let Some(node) = constraint.get("node") {
@@ -143,6 +154,7 @@ impl<'c> Translation<'c> {
             nodes.map(|(_, node)| Alternative::of_attribute("#uname", &node.old_name)).collect();
         for alternative in if is_static { &by_name } else { any_of } {
             self.needs_uname |= alternative.node.iter().any(|(attribute, _)| attribute == "#uname");
+            self.tested_attributes.extend(alternative.node.iter().map(|(attribute, _)| attribute.clone()));
             match rule_section(alternative, is_primary, *score, origin) {
                 Some(rule) => group.rules.push(rule),
                 None => self

@@ -3,9 +3,9 @@
 use super::Translation;
 use super::cib::{INFINITY, Pairs, parse_flag};
 use crate::draft::Section;
-use crate::secrets::redact_secret;
 use crate::words::{format_duration, parse_duration_ms, valid_name};
 use crate::xml::Element;
+use declaration::FAILURES_MAX;
 
 /// The failure counting window for a resource whose failures never expired in Pacemaker.
 const FAILURE_WINDOW_MS: u64 = 86_400_000;
@@ -40,6 +40,15 @@ impl<'c> Translation<'c> {
                 );
                 Ok(format!("ocf:pacemaker:{name}"))
             }
+            ("ocf", provider, "drbd") => {
+                self.report.differs(
+                    &origin,
+                    "DRBD's handlers crm-fence-peer and crm-unfence-peer write to Pacemaker's configuration and fail \
+                     without it; replace them with Steadfast's handlers as docs/drbd.md describes, and switch only \
+                     while all replicas are UpToDate",
+                );
+                Ok(format!("ocf:{provider}:{name}"))
+            }
             ("ocf", provider, _) => Ok(format!("ocf:{provider}:{name}")),
             ("systemd" | "service", ..) => Ok(format!("systemd:{name}")),
             ("lsb" | "upstart", ..) => {
@@ -50,17 +59,15 @@ impl<'c> Translation<'c> {
             }
             ("stonith", ..) => {
                 self.fences.insert(id.to_owned());
-                Err(format!(
-                    "a fence device is not a resource; write `agent={name}` and its options to a file, and list that \
-                     file in the node's `fence`"
-                ))
+                self.add_fence_device(element, template, &meta);
+                return None;
             }
             _ => Err(
                 "unknown class or template; wrap the service in a systemd unit, or use the type `process`"
                     .to_owned(),
             ),
         };
-        let kind = kind.map_err(|why| self.report.no_equivalent(&origin, why)).ok()?;
+        let kind = kind.map_err(|why| self.report.lost(&origin, why)).ok()?;
         Some(Primitive { id, kind, meta, sources: [element].into_iter().chain(template).collect() })
     }
 
@@ -68,30 +75,50 @@ impl<'c> Translation<'c> {
         let origin = primitive.sources[0].origin();
         let mut section = Section::named("[[group.resource]]", &valid_name(primitive.id), &origin);
         section.set_text("type", &primitive.kind);
-        let span_ms = primitive.meta.get("failure-timeout").and_then(parse_duration_ms).filter(|ms| *ms > 0);
-        self.failure_timeouts_ms.extend(span_ms.map(|ms| (primitive.id.to_owned(), ms)));
-        self.contained.extend(primitive.meta.0.get("container").map(|pair| (primitive.id, *pair)));
-        match primitive.meta.score("migration-threshold") {
-            Some(1) => section.set_text("restarts", "never"),
-            Some(count @ 2..INFINITY) => {
-                section.set_text(
-                    "restarts",
-                    &format!("{} in {}", count - 1, format_duration(span_ms.unwrap_or(FAILURE_WINDOW_MS))),
-                );
-                if span_ms.is_none() {
-                    self.report.differs(&origin, "failures of the resource now expire after one day");
-                }
-            }
-            _ => {}
+        if primitive.kind.starts_with("ocf:") {
+            section.set_text("instance_name", primitive.id);
+            self.agent_ids.push(primitive.id);
         }
+        self.contained.extend(primitive.meta.0.get("container").map(|pair| (primitive.id, *pair)));
+        self.set_restarts(primitive, &mut section);
         self.add_operations(primitive, &mut section);
         let pairs = self.cib.pairs(primitive.sources.iter().copied(), "instance_attributes", self.report);
         let mut parameters = Section::new("[group.resource.parameters]", &origin);
         for (name, pair) in &pairs.0 {
-            parameters.set_text(name, redact_secret(name, pair.text("value"), &origin, self.report));
+            parameters.set_text(name, &self.parameter_value(name, pair.text("value"), &origin));
         }
         section.children.extend((!pairs.0.is_empty()).then_some(parameters));
         section
+    }
+
+    fn set_restarts(&mut self, primitive: &Primitive<'c>, section: &mut Section) {
+        let origin = section.origin();
+        let span_ms = primitive.meta.get("failure-timeout").and_then(parse_duration_ms).filter(|ms| *ms > 0);
+        self.failure_timeouts_ms.extend(span_ms.map(|ms| (primitive.id.to_owned(), ms)));
+        let restarts = match primitive.meta.score("migration-threshold") {
+            Some(1) => return section.set_text("restarts", "never"),
+            Some(threshold @ 2..) => threshold - 1,
+            // 0 disables the threshold.
+            Some(_) => INFINITY,
+            None => {
+                return self.report.differs(
+                    &self.cluster.origin(),
+                    "resources without a `migration-threshold` were restarted on their node without limit; they now \
+                     fail over after 3 restarts in 15 minutes (see `restarts`)",
+                );
+            }
+        };
+        let (count, span) =
+            (restarts.min(FAILURES_MAX.into()), format_duration(span_ms.unwrap_or(FAILURE_WINDOW_MS)));
+        section.set_text("restarts", &format!("{count} in {span}"));
+        if count < restarts {
+            self.report.differs(
+                &origin,
+                format!("`restarts` is {count} in {span}, because no higher count is allowed"),
+            );
+        } else if span_ms.is_none() {
+            self.report.differs(&origin, "failures of the resource now expire after one day");
+        }
     }
 
     fn set_on_fail(&mut self, on_fail: Option<&str>, section: &mut Section) {
@@ -139,11 +166,13 @@ impl<'c> Translation<'c> {
                 self.report.differs(&origin, "the resource was not monitored; it is now checked every 5 s");
             }
         }
-        if values("monitor", "timeout").filter_map(parse_duration_ms).any(|ms| ms > 40_000) {
-            self.report.differs(
-                &origin,
-                "a health check fails after two attempts of 20 s, which is sooner than the original timeout",
-            );
+        let monitors = all.iter().filter(|op| op.text("name") == "monitor");
+        let timeouts =
+            monitors.map(|op| op.get("timeout").or(defaults.get("timeout")).and_then(parse_duration_ms));
+        if let Some(ms) =
+            timeouts.max().unwrap_or_else(|| defaults.get("timeout").and_then(parse_duration_ms))
+        {
+            section.set_text("check_within", &format_duration(ms));
         }
         let on_fail = values("monitor", "on-fail").chain(defaults.get("on-fail")).next();
         self.set_on_fail(on_fail, section);

@@ -1,26 +1,26 @@
-//! Translates colocation and order constraints between two resources or between resource sets.
+//! Translates colocation constraints, and reads the resource sets that order constraints use too.
 
 use super::Translation;
 use super::cib::{INFINITY, add_scores, is_promoted, is_unpromoted, parse_flag, parse_score};
-use crate::draft::{quoted, quoted_list};
+use crate::draft::quoted;
 use crate::report::Origin;
 use crate::xml::Element;
 
 /// Sets relate every member to every other one, so their size is bounded.
-const MEMBERS_MAX: usize = 200;
+pub(super) const MEMBERS_MAX: usize = 200;
 
 /// A group in a constraint, with its role or action.
 #[derive(Clone, Copy)]
-struct Member<'c> {
-    group: usize,
-    id: &'c str,
-    qualifier: &'c str,
+pub(super) struct Member<'c> {
+    pub(super) group: usize,
+    pub(super) id: &'c str,
+    pub(super) qualifier: &'c str,
 }
 
-struct Set<'c> {
-    members: Vec<Member<'c>>,
-    is_sequential: bool,
-    requires_all: bool,
+pub(super) struct Set<'c> {
+    pub(super) members: Vec<Member<'c>>,
+    pub(super) is_sequential: bool,
+    pub(super) requires_all: bool,
     score: Option<i64>,
 }
 
@@ -30,7 +30,7 @@ impl<'c> Translation<'c> {
     }
 
     /// Returns the sets of a constraint. A plain one gets a set for each of `ends`: an ID with a role or action.
-    fn sets(
+    pub(super) fn sets(
         &mut self,
         constraint: &'c Element,
         ends: [(&'c str, &'c str); 2],
@@ -67,7 +67,7 @@ impl<'c> Translation<'c> {
         Ok(sets)
     }
 
-    fn target_name(&self, member: Member<'_>, is_primary: bool) -> String {
+    pub(super) fn target_name(&self, member: Member<'_>, is_primary: bool) -> String {
         let group = &self.groups[member.group];
         if is_primary && group.has_primaries { format!("{}:primary", group.name) } else { group.name.clone() }
     }
@@ -87,7 +87,9 @@ impl<'c> Translation<'c> {
         let ends = [("rsc", "rsc-role"), ("with-rsc", "with-rsc-role")]
             .map(|(id, role)| (constraint.text(id), constraint.text(role)));
         if ends.iter().all(|(id, _)| self.cib.find("template", id).or(self.cib.find("tag", id)).is_some()) {
-            return Err("the constraint names two templates or tags, so Pacemaker ignored it too".to_owned());
+            self.report
+                .differs(&origin, "omitted: it names two templates or tags, so Pacemaker ignored it too");
+            return Ok(());
         }
         let sets = self.sets(constraint, ends, "role")?;
         let score =
@@ -131,10 +133,9 @@ impl<'c> Translation<'c> {
             return self.colocate_primary(member, with, score, origin);
         }
         if is_promoted(with.qualifier) && !has_role(with, is_promoted) {
-            return self.report.no_equivalent(
-                origin,
-                format!("the constraint had no effect: `{}` is never promoted", with.id),
-            );
+            return self
+                .report
+                .differs(origin, format!("the constraint had no effect: `{}` is never promoted", with.id));
         }
         if has_role(with, is_unpromoted) {
             if score == -INFINITY {
@@ -165,7 +166,7 @@ impl<'c> Translation<'c> {
     }
 
     /// A stopped member is omitted from its group. The groups that depended on it must not start as a result.
-    fn forbid_if_stopped(&mut self, dependent: usize, needed: Member<'c>, origin: &Origin) {
+    pub(super) fn forbid_if_stopped(&mut self, dependent: usize, needed: Member<'c>, origin: &Origin) {
         if self.groups[needed.group].is_partly_stopped(needed.id) {
             self.groups[dependent].forbid(false, "the group depends on a resource that was stopped");
             self.report.differs(
@@ -184,7 +185,7 @@ impl<'c> Translation<'c> {
                 self.members(id, "", &origin).into_iter().zip(self.members(pair.text("value"), "", &origin))
             {
                 self.colocate(inner, outer, INFINITY, &origin);
-                self.order(outer, inner, "start_after", &origin);
+                self.order(outer, inner, super::order::Strength::MANDATORY, &origin);
             }
         }
     }
@@ -201,116 +202,13 @@ impl<'c> Translation<'c> {
             group.yields_to.push(with.group);
         }
         match score {
-            INFINITY => group.section.push("runs_with", quoted(&target), origin),
+            // `cycles` writes these.
+            INFINITY => {}
             _ if score == -INFINITY => group.section.push("never_with", quoted(&target), origin),
             _ => {
                 let (sum, _) = group.near.entry(target).or_insert((0, origin.clone()));
                 *sum = add_scores(*sum, score);
             }
         }
-    }
-
-    pub(super) fn add_order(&mut self, constraint: &'c Element) -> Result<(), String> {
-        let origin = constraint.origin();
-        self.report_unknown(
-            constraint,
-            "first then first-action then-action kind score symmetrical require-all resource_set",
-            &origin,
-        );
-        let action = constraint.text("first-action");
-        let ends = [
-            (constraint.text("first"), action),
-            (constraint.text("then"), constraint.get("then-action").unwrap_or(action)),
-        ];
-        let sets = self.sets(constraint, ends, "action")?;
-        let key = match constraint.text("kind").to_lowercase().as_str() {
-            "serialize" => {
-                let names: Vec<_> = sets
-                    .iter()
-                    .flat_map(|set| &set.members)
-                    .map(|member| self.target_name(*member, false))
-                    .collect();
-                self.cluster.push("one_at_a_time", quoted_list(&names), &origin);
-                return Ok(());
-            }
-            "optional" => "prefer_after",
-            "" if parse_score(constraint.text("score")) == Some(0) => "prefer_after",
-            _ => "start_after",
-        };
-        if key == "start_after" && parse_flag(constraint.text("symmetrical")) == Some(false) {
-            self.report
-                .differs(&origin, "the order is symmetrical now: the later group stops with the earlier one");
-        }
-        for pair in sets.iter().filter(|set| set.is_sequential).flat_map(|set| set.members.windows(2)) {
-            self.order(pair[0], pair[1], key, &origin);
-        }
-        sets.windows(2).for_each(|pair| self.order_sets(&pair[0], &pair[1], key, &origin));
-        if parse_flag(constraint.text("require-all")) == Some(false) {
-            // One instance of the first clone, on any node, is sufficient.
-            for first in &sets[0].members {
-                self.groups[first.group].clones.iter_mut().for_each(|clones| clones.set("interleave", false));
-            }
-        }
-        Ok(())
-    }
-
-    fn order_sets(&mut self, earlier: &Set<'c>, later: &Set<'c>, key: &'static str, origin: &Origin) {
-        let count = |set: &Set<'_>| if set.is_sequential { 1 } else { MEMBERS_MAX };
-        for then in later.members.iter().take(count(later)) {
-            if earlier.requires_all || key != "start_after" || earlier.members.len() < 2 {
-                for first in earlier.members.iter().rev().take(count(earlier)) {
-                    self.order(*first, *then, key, origin);
-                }
-            } else {
-                let choice: Vec<_> = earlier
-                    .members
-                    .iter()
-                    .map(|member| self.target_name(*member, member.qualifier == "promote"))
-                    .collect();
-                self.groups[then.group].section.push(key, quoted_list(&choice), origin);
-            }
-        }
-    }
-
-    fn order(&mut self, first: Member<'c>, then: Member<'c>, mut key: &'static str, origin: &Origin) {
-        let starts = |member: Member<'_>| ["", "start", "promote"].contains(&member.qualifier);
-        let is_of_primary = |member: Member<'_>| {
-            ["promote", "demote"].contains(&member.qualifier) && self.groups[member.group].has_primaries
-        };
-        let (first, then) = match (starts(first), starts(then)) {
-            (true, true) => (first, then),
-            (false, false) => (then, first),
-            _ => {
-                return self.report.no_equivalent(
-                    origin,
-                    "a start cannot wait for a stop, or a stop for a start; see `never_with`",
-                );
-            }
-        };
-        if first.group == then.group {
-            return self.report.differs(
-                origin,
-                "both resources are in one group, where `depends_on` sets the order; check it",
-            );
-        }
-        if is_of_primary(then) {
-            key = "prefer_after";
-            self.report
-                .differs(origin, "a promotion cannot wait for another group; only the starts are ordered");
-        }
-        let [earlier, later] = [first, then].map(|member| &self.groups[member.group]);
-        if earlier.clones.is_some()
-            && later.clones.is_some()
-            && earlier.is_interleaved != later.is_interleaved
-        {
-            self.report
-                .differs(origin, "`interleave` of the earlier clone applies, not that of the later clone");
-        }
-        let target = self.target_name(first, is_of_primary(first) && key == "start_after");
-        if key == "start_after" {
-            self.forbid_if_stopped(then.group, first, origin);
-            self.groups[then.group].waits_for.push(first.group);
-        }
-        self.groups[then.group].section.push(key, quoted(&target), origin);
     }
 }

@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 /// Meta attributes that are either translated or have no effect in Steadfast.
 const KNOWN_META: &str = "resource-stickiness priority target-role is-managed maintenance migration-threshold \
     failure-timeout multiple-active critical clone-max clone-min promoted-max promoted-node-max promotable interleave \
-    ordered container notify description comment";
+    ordered container notify allow-migrate description comment";
+
+const ADDRESS_AGENTS: [&str; 3] = ["ocf:heartbeat:IPaddr", "ocf:heartbeat:IPaddr2", "ocf:heartbeat:IPv6addr"];
 
 impl<'c> Translation<'c> {
     pub(super) fn report_unsupported_meta(&mut self, meta: &Pairs<'c>) {
@@ -21,17 +23,12 @@ impl<'c> Translation<'c> {
         {
             let origin = pair.origin();
             match (name.as_str(), meta.flag(name)) {
-                ("globally-unique" | "allow-migrate", Some(false))
-                | ("clone-node-max" | "collocated", Some(true)) => {}
+                ("globally-unique", Some(false)) | ("clone-node-max" | "collocated", Some(true)) => {}
                 ("globally-unique" | "clone-node-max", _) => {
                     self.report.differs(
                         &origin,
                         "instances are identical, and a node runs one at most; use separate groups if they differ",
                     );
-                }
-                ("allow-migrate", _) => {
-                    self.report
-                        .differs(&origin, "live migration is not supported; a move is a stop and a start");
                 }
                 ("collocated", _) => {
                     self.report.differs(&origin, "the resources of a group always run on the same node");
@@ -72,14 +69,14 @@ impl<'c> Translation<'c> {
             }
             "template" => Vec::new(),
             "bundle" => {
-                self.report.no_equivalent(
+                self.report.lost(
                     &origin,
                     "Pacemaker bundles are not supported; use a group with ocf:heartbeat:podman and its address",
                 );
                 Vec::new()
             }
             other => {
-                self.report.no_equivalent(&origin, format!("unknown resource kind <{other}>"));
+                self.report.lost(&origin, format!("unknown resource kind <{other}>"));
                 Vec::new()
             }
         };
@@ -119,6 +116,11 @@ impl<'c> Translation<'c> {
             rules: Vec::new(),
             priority: primitives.iter().filter_map(|member| member.meta.score("priority")).max().unwrap_or(0),
             follows: Vec::new(),
+            prefers_after: Vec::new(),
+            waits_for_any: Vec::new(),
+            has_only_addresses: primitives
+                .iter()
+                .all(|primitive| ADDRESS_AGENTS.contains(&primitive.kind.as_str())),
             yields_to: Vec::new(),
             is_forbidden: false,
             stopped_members: Vec::new(),
@@ -220,13 +222,17 @@ impl<'c> Translation<'c> {
             if is_unmanaged(primitive) && !are_all_unmanaged {
                 section.set("unmanaged", true);
             }
+            // Pacemaker never migrates the instances of a clone.
+            if group.clones.is_none() && primitive.meta.flag("allow-migrate") == Some(true) {
+                section.set("live_migration", true);
+            }
             if index > 0 && primitive.meta.flag("critical") == Some(false) {
                 section.set("optional", true);
             }
             section.is_disabled = first_stopped.is_some_and(|first| (1..=index).contains(&first));
             if section.is_disabled {
                 group.stopped_members.push(primitive.id.to_owned());
-                self.report.differs(
+                self.report.lost(
                     &section.origin(),
                     "the resource was stopped while its group ran, so it is commented out in the new file",
                 );

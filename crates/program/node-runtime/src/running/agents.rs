@@ -87,6 +87,7 @@ fn collect_instances(node: &Node, state: &ClusterState) -> Vec<ClusterInstance> 
                 (true, true) => Role::Primary,
             };
             all.extend(spec.resources.iter().map(|resource| ClusterInstance {
+                instance_name: resource.policy.instance_name.clone(),
                 id: ResourceId { group: spec.name.clone(), resource: resource.name.clone() },
                 kind: resource.kind.clone(),
                 node: name.to_string(),

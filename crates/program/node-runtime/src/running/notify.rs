@@ -234,7 +234,10 @@ fn notify_arguments(
     notice: &CloneNotification,
 ) -> BTreeMap<String, String> {
     let (primaries, replicas) = nodes_by_role(node, state, notice);
-    notify_variables(notice, &primaries, &replicas)
+    let mut resources = state.spec.group(&notice.id.group).into_iter().flat_map(|group| &group.resources);
+    let resource = resources.find(|resource| resource.name == notice.id.resource);
+    let name = resource.and_then(|resource| resource.policy.instance_name.clone());
+    notify_variables(notice, &name.unwrap_or_else(|| notice.id.agent_name()), &primaries, &replicas)
 }
 
 /// The nodes with a primary and the nodes with a replica, before the action or the recovery.
@@ -269,6 +272,7 @@ fn nodes_by_role(
 
 fn notify_variables(
     notice: &CloneNotification,
+    name: &str,
     primaries: &[String],
     replicas: &[String],
 ) -> BTreeMap<String, String> {
@@ -277,7 +281,6 @@ fn notify_variables(
         let value = if value.is_empty() { " ".to_owned() } else { value };
         all.insert(format!("notify_{name}"), value);
     };
-    let name = notice.id.agent_name();
     let active: Vec<String> = primaries.iter().chain(replicas).cloned().collect();
     let role_lists = [
         ("active", &active[..]),
@@ -288,13 +291,13 @@ fn notify_variables(
     ];
     for (list, nodes) in role_lists {
         put(&format!("{list}_uname"), nodes.join(" "));
-        put(&format!("{list}_resource"), vec![name.as_str(); nodes.len()].join(" "));
+        put(&format!("{list}_resource"), vec![name; nodes.len()].join(" "));
     }
     for verb in [Verb::Online, Verb::Offline, Verb::Promote, Verb::Demote] {
         let Some(word) = ocf_action(verb) else { continue };
         let is_subject = notice.is_listed_for(verb);
         put(&format!("{word}_uname"), if is_subject { notice.node.to_string() } else { String::new() });
-        put(&format!("{word}_resource"), if is_subject { name.clone() } else { String::new() });
+        put(&format!("{word}_resource"), if is_subject { name.to_owned() } else { String::new() });
     }
     put("type", if notice.done { "post" } else { "pre" }.to_owned());
     put("operation", ocf_action(notice.verb).unwrap_or_default().to_owned());
@@ -313,8 +316,12 @@ mod tests {
     #[test]
     fn recovery_lists_the_instance_for_all_of_its_actions() {
         let lists = |verb| {
-            let all =
-                notify_variables(&CloneNotification { recovery: true, ..notice_about_n2(verb) }, &[], &[]);
+            let all = notify_variables(
+                &CloneNotification { recovery: true, ..notice_about_n2(verb) },
+                "db.data",
+                &[],
+                &[],
+            );
             ["demote", "stop", "start", "promote"]
                 .map(|action| all[&format!("notify_{action}_uname")].clone())
         };
@@ -326,7 +333,7 @@ mod tests {
     #[test]
     fn notify_variables_match_pacemaker_with_space_for_empty_list() {
         let notice = notice_about_n2(Verb::Promote);
-        let all = notify_variables(&notice, &[], &["n1".to_owned(), "n2".to_owned()]);
+        let all = notify_variables(&notice, "db.data", &[], &["n1".to_owned(), "n2".to_owned()]);
         let is = |name: &str, value: &str| assert_eq!(all[&format!("notify_{name}")], value, "{name}");
         is("type", "pre");
         is("operation", "promote");

@@ -140,6 +140,8 @@ impl Comparison {
         against.extend(declaration::check_agents(&parsed, agents));
         against.extend(declaration::check_protocol(&parsed, state.version()));
         against.extend(declaration::check_secrets(&parsed, &state.secrets));
+        against.extend(declaration::check_placeholders(&parsed));
+        against.extend(declaration::check_initial_attributes(&parsed, &state.spec, &members));
         let changed = text != current_text(state);
         let requested_spec = parsed.spec.for_protocol(state.version());
         // An unchanged text is not written again, even if this version interprets it differently.

@@ -97,7 +97,7 @@ impl AgentPaths {
         let tools = tools::bin_dir(resource.run_dir);
         add("PATH", [tools.as_os_str(), PATH.as_ref()].join(OsStr::new(":")));
         add("HA_SBIN_DIR", tools.into());
-        let name = resource.instance.id.agent_name();
+        let name = resource.instance.agent_name();
         add("HA_LOGTAG", format!("{}({name})", named.agent).into());
         add("OCF_RESOURCE_INSTANCE", name.into());
         variables.extend(process_mark(resource).variables().iter().cloned());

@@ -295,7 +295,8 @@ impl Redis {
             return;
         }
         session.attribute_checked_at = Instant::now();
-        let (name, node) = (format!("{}_REPL_INFO", self.id.agent_name()), &self.context.place.node);
+        let agent_name = self.context.cluster_facts().agent_name(&self.id);
+        let (name, node) = (format!("{agent_name}_REPL_INFO"), &self.context.place.node);
         if self.context.cluster_facts().notes.cluster_attribute(&name) != Some(node.as_str()) {
             let note = Note::ClusterAttribute { name, value: Some(node.clone()) };
             self.context.send(FromMonitor::Note { note });

@@ -280,7 +280,9 @@ fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &st
     for group in &after.groups {
         for new in &group.resources {
             let old = find_resource(&before, group.name.as_str(), new.name.as_str());
-            if old.is_some_and(|old| old.kind != new.kind || old.parameters != new.parameters) {
+            if old.is_some_and(|old| {
+                old.kind != new.kind || old.parameters != new.parameters || !old.runs_like(new)
+            }) {
                 mark_changed(&mut view, &group.name, new.name.as_str());
             }
         }

@@ -249,7 +249,7 @@ mod tests {
         notes.apply(Note::ClusterAttribute { name: "REPL_INFO".to_owned(), value }).unwrap();
         let node = |name: &str, online, number| ClusterNode { name: name.to_owned(), online, number };
         let nodes = vec![node("n1", true, 4), node("n2", false, 7)];
-        ClusterFacts { notes, cluster: Cluster { nodes, ..Cluster::single_node("n1") } }
+        ClusterFacts::new(notes, Cluster { nodes, ..Cluster::single_node("n1") })
     }
 
     #[test]

@@ -92,8 +92,9 @@ impl CommandExecutor<'_> {
         match command {
             Command::Score { resource, node, what: action } => {
                 if let Some(resource) = resource {
-                    // Pacemaker ignores the instance number of a clone (`NAME:1`).
-                    self.own_resource(resource.split_once(':').map_or(&resource, |(name, _)| name))?;
+                    // Pacemaker ignores the instance number of an anonymous clone (`NAME:1`).
+                    let unnumbered = resource.split_once(':').map_or(resource.as_str(), |(name, _)| name);
+                    self.own_resource(&resource).or_else(|_| self.own_resource(unnumbered))?;
                 }
                 self.handle_score(node.unwrap_or(local_node), action)
             }
@@ -229,7 +230,7 @@ impl CommandExecutor<'_> {
     /// Returns the ID of the calling agent's resource, after checking that `name` refers to it.
     fn own_resource(&self, name: &str) -> ToolResult<ResourceId> {
         let id = self.caller_id()?;
-        let own = id.agent_name();
+        let own = self.facts.agent_name(&id);
         (name == own)
             .then_some(id)
             .ok_or_else(|| (REFUSED, format!("{name:?} is not the calling resource {own:?}")))
@@ -300,7 +301,7 @@ fn format_attribute(scope: &str, name: &str, value: &str, quiet: bool) -> String
 
 /// Formats the nodes on which a resource runs. The DRBD agent searches for the older term `Master`.
 fn format_locations(cluster: &Cluster, resource: &str, quiet: bool) -> ToolResult<String> {
-    let all = cluster.instances.iter().filter(|instance| instance.id.agent_name() == resource);
+    let all = cluster.instances.iter().filter(|instance| instance.agent_name() == resource);
     let line = |instance: &resource_api::cluster::ClusterInstance| match (quiet, instance.role) {
         (true, _) => format!("{}\n", instance.node),
         (false, Role::Primary) => format!("resource {resource} is running on: {} Master\n", instance.node),
@@ -333,7 +334,7 @@ mod tests {
     use resource_api::{Cluster, Notes, Role};
 
     fn cluster_facts() -> ClusterFacts {
-        ClusterFacts { notes: Notes::default(), cluster: Cluster::single_node("n1") }
+        ClusterFacts::new(Notes::default(), Cluster::single_node("n1"))
     }
 
     fn tool_request(line: &str) -> ToolRequest {
@@ -461,6 +462,7 @@ mod tests {
                 kind: "ocf:heartbeat:pgsql".parse().unwrap(),
                 node: "n3".to_owned(),
                 role: Role::Primary,
+                instance_name: None,
             }],
             ..Cluster::single_node("n1")
         };

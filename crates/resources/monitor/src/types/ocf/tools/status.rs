@@ -29,7 +29,7 @@ pub(super) fn render_text(cluster: &Cluster) -> String {
     }
     out.push_str("\nActive Resources:\n");
     for instance in &cluster.instances {
-        let (name, kind) = (instance.id.agent_name(), instance.kind.as_str().replacen(':', "::", 1));
+        let (name, kind) = (instance.agent_name(), instance.kind.as_str().replacen(':', "::", 1));
         let _ = writeln!(out, "  * {name}\t({kind}):\t {} {}", role_name(instance.role), instance.node);
     }
     out
@@ -69,7 +69,7 @@ pub(super) fn render_xml(cluster: &Cluster, legacy: bool) -> String {
     out.push_str("  </nodes>\n  <resources>\n");
     for instance in &cluster.instances {
         let role = role_name(instance.role);
-        let (name, kind, node) = (instance.id.agent_name(), &instance.kind, escape(&instance.node));
+        let (name, kind, node) = (instance.agent_name(), &instance.kind, escape(&instance.node));
         let at = cluster.nodes.iter().position(|node| node.name == instance.node);
         let number =
             at.map_or_else(String::new, |at| super::document::node_number(at + 1, cluster.nodes[at].number));
@@ -113,6 +113,7 @@ mod tests {
             kind: "ocf:heartbeat:pgsql".parse().unwrap(),
             node: "n2".to_owned(),
             role: Role::Primary,
+            instance_name: None,
         };
         let cluster = Cluster {
             nodes: vec![node("n1", true), node("n2\"<", false)],
