@@ -25,7 +25,7 @@ enum Marker {
 
 /// Debian and Ubuntu have all these packages in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Marker); 49] = [
+const PACKAGES: [(&str, Marker); 51] = [
     ("aide", Marker::Program("aide")),
     ("ansible-core", Marker::Program("ansible-playbook")),
     ("apache2-bin", Marker::Program("apache2")),
@@ -55,6 +55,7 @@ const PACKAGES: [(&str, Marker); 49] = [
     ("mmdebstrap", Marker::Program("mmdebstrap")),
     ("nfs-ganesha", Marker::Program("ganesha.nfsd")),
     ("nfs-ganesha-vfs", Marker::Library("ganesha/libfsalvfs.so")),
+    ("nfs-kernel-server", Marker::Program("rpc.nfsd")),
     ("nftables", Marker::Program("nft")),
     ("nginx-light", Marker::Program("nginx")),
     ("pacemaker", Marker::Program("pacemakerd")),
@@ -63,6 +64,7 @@ const PACKAGES: [(&str, Marker); 49] = [
     ("postgresql", Marker::Versioned("postgresql", "bin/initdb")),
     ("prometheus", Marker::Program("promtool")),
     ("prometheus-alertmanager", Marker::Program("prometheus-alertmanager")),
+    ("psmisc", Marker::Program("killall")),
     ("python3", Marker::Program("python3")),
     ("python3-apt", Marker::File("lib/python3/dist-packages/apt/__init__.py")),
     ("python3-etcd", Marker::File("lib/python3/dist-packages/etcd/__init__.py")),

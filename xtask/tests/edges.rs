@@ -14,12 +14,13 @@ const LAYERS: [&str; 5] =
     ["crates/core/", "crates/components/", "crates/resources/", "crates/program/", "crates/testing/"];
 
 /// Crates of pure decisions: values in, values out.
-const PURE: [&str; 11] = [
+const PURE: [&str; 12] = [
     "articles",
     "baselines",
     "declaration",
     "events",
     "execution",
+    "history",
     "lease",
     "membership",
     "model",

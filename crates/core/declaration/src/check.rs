@@ -9,6 +9,7 @@ mod clones;
 mod dependencies;
 mod instance_names;
 mod links;
+mod nfs;
 mod order;
 mod resource_policy;
 mod rules;
@@ -35,6 +36,7 @@ pub(crate) fn groups(
         check_unique(names, "resource", &format!("in {}", group.label()), findings);
         dependencies::check(group, groups, findings);
         resource_policy::check(group, findings);
+        nfs::check(group, findings);
         if group.resources.is_empty() {
             findings.warning(&group.span, format!("{} has no resources and no effect", group.label()));
         }

@@ -30,6 +30,7 @@
 mod calls;
 mod local;
 mod maintenance;
+mod mount_options;
 mod newcomers;
 mod notes;
 mod obstacles;

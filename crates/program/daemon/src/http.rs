@@ -33,6 +33,7 @@ use std::sync::Arc;
 pub fn router(node: Arc<Node>, components: component_manager::Node) -> Router {
     routes::all_routes(&node)
         .fallback(problem::no_such_path)
+        .method_not_allowed_fallback(problem::method_not_allowed)
         .layer(Extension(Arc::new(watcher::Watcher::new(node.clone(), components.clone()))))
         .layer(Extension(components))
         .layer(Extension(Arc::new(session::SignInCodes::default())))

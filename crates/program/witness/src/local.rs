@@ -20,6 +20,7 @@ pub(crate) fn router(witness: Arc<Witness>) -> Router {
         .route(paths::STATUS, get(status))
         .route(paths::JOIN, post(join_cluster))
         .fallback(unsupported_route)
+        .method_not_allowed_fallback(daemon::http::problem::method_not_allowed)
         .with_state(witness)
 }
 

@@ -47,6 +47,7 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
         .route(RAFT, post(handle_raft_message))
         .route(HELLO, post(handle_hello))
         .route(RETIRE, post(handle_retire))
+        .method_not_allowed_fallback(daemon::http::problem::method_not_allowed)
         .layer(DefaultBodyLimit::max(MAX_MESSAGE_BYTES + (1 << 20)));
     loop {
         let bound = async {

@@ -93,6 +93,8 @@ pub(super) struct LocalResource {
     pub(super) stop_reason: Option<String>,
     /// The disks and addresses of the group on which the resource implicitly depends.
     pub(super) implicit_dependencies: Vec<ResourceName>,
+    /// The resource is a disk that is mounted with `dirsync`, because it holds the files of an NFS server.
+    pub(super) needs_dirsync: bool,
     /// The resource is being probed because this address is present on the node although the resource is offline.
     pub(super) stray_address: Option<IpAddr>,
     /// The interfaces that were down when this address was last validated on a standby.
@@ -126,6 +128,7 @@ impl LocalResource {
             keeps_gate: false,
             stop_reason: None,
             implicit_dependencies: Vec::new(),
+            needs_dirsync: false,
             stray_address: None,
             links_down: Vec::new(),
             obstacle_backoff: None,
@@ -155,13 +158,11 @@ impl LocalResource {
             is_alive_deadline_ms: policy.check_within_ms.unwrap_or(defaults.is_alive_deadline_ms),
         };
         let id = ResourceId { group: group.clone(), resource: name.clone() };
-        Instance {
-            id,
-            kind: kind.clone(),
-            parameters: Instance::parameters_of(&self.spec),
-            checks,
-            reserved: !policy.unmanaged,
+        let mut parameters = Instance::parameters_of(&self.spec);
+        if self.needs_dirsync {
+            super::mount_options::add_dirsync(&mut parameters);
         }
+        Instance { id, kind: kind.clone(), parameters, checks, reserved: !policy.unmanaged }
     }
 }
 

@@ -39,17 +39,23 @@ impl Runner {
         local.is_stop_order_outdated = true;
         let mut unknown = Vec::new();
         for item in &spec.resources {
+            let needs_dirsync = super::mount_options::needs_dirsync(spec, item);
             match local.resources.get_mut(&item.name) {
                 None => {
                     let mut resource =
                         Self::new_resource(&mut self.start_notes, &resource_id(&spec.name, &item.name), item);
                     resource.newcomer = local.runs_other_than(&item.name).then(Newcomer::default);
                     resource.is_added = resource.newcomer.is_some();
+                    resource.needs_dirsync = needs_dirsync;
                     self.effects.push(Effect::RegisterResource(resource.to_instance(&spec.name)));
                     local.resources.insert(item.name.clone(), resource);
                     unknown.push(item.name.clone());
                 }
                 Some(resource) => {
+                    if std::mem::replace(&mut resource.needs_dirsync, needs_dirsync) != needs_dirsync {
+                        // A mounted disk is not restarted for this. The option applies to its next mount.
+                        self.effects.push(Effect::RegisterResource(resource.to_instance(&spec.name)));
+                    }
                     resource.pending_spec = Some(Some(item.clone()));
                     if resource.awaits_start_retry() {
                         // The resource is not running. The leader will order a new start.
@@ -61,13 +67,7 @@ impl Runner {
                 }
             }
         }
-        for item in &spec.resources {
-            if let Some(resource) = local.resources.get_mut(&item.name) {
-                let implied = spec.implied_order(item);
-                resource.implicit_dependencies =
-                    implied.disks.into_iter().chain(implied.addresses).cloned().collect();
-            }
-        }
+        set_implicit_dependencies(local, spec);
         let removed = local
             .resources
             .iter_mut()
@@ -121,6 +121,16 @@ impl Runner {
             self.effects.push(Effect::UnregisterResource(resource_id(name, &removed)));
         }
         // The group's entry stays even if it is empty, so that an incremental report tells the leader of the removal.
+    }
+}
+
+fn set_implicit_dependencies(local: &mut LocalGroup, spec: &GroupSpec) {
+    for item in &spec.resources {
+        if let Some(resource) = local.resources.get_mut(&item.name) {
+            let implied = spec.implied_order(item);
+            resource.implicit_dependencies =
+                implied.disks.into_iter().chain(implied.addresses).cloned().collect();
+        }
     }
 }
 

@@ -58,8 +58,10 @@ fn read_backup(path: &Path) -> Result<(Vec<u8>, BackupInfo), CliError> {
         }
     };
     let failure = || CliError::new(format!("cannot read a backup from {name}"));
-    let file = file.map_err(|error| failure().because(error))?;
-    let backup = backup_file::decode(&file).map_err(|error| failure().because(error))?;
+    let next = "steadfast restore FILE, with a readable file that `steadfast backup FILE` wrote";
+    let file = file.map_err(|error| failure().because(error).next(next))?;
+    let next = "steadfast restore --verify-only FILE checks another backup";
+    let backup = backup_file::decode(&file).map_err(|error| failure().because(error).next(next))?;
     Ok((file, BackupInfo::from(&backup)))
 }
 

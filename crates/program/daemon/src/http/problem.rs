@@ -2,7 +2,7 @@
 
 use api::{Problem, ProblemKind};
 use axum::Json;
-use axum::http::{StatusCode, Uri};
+use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use component_manager::RequestError;
 use node_runtime::WriteError;
@@ -59,4 +59,13 @@ pub async fn no_such_path(uri: Uri) -> ApiError {
         Problem::new(ProblemKind::NotFound, format!("`{path}` does not exist in this version of the API"))
             .next(format!("GET {} lists the available endpoints", api::paths::OPENAPI)),
     )
+}
+
+/// The fallback handler for a method that an existing path does not support. The router adds the `Allow` header.
+pub async fn method_not_allowed(method: Method, uri: Uri) -> Response {
+    let request: String = format!("{method} {}", uri.path()).chars().take(200).collect();
+    // Clients of earlier versions cannot parse a new kind of problem.
+    let problem = Problem::new(ProblemKind::BadRequest, format!("the method of `{request}` is not allowed"))
+        .next("repeat the request with a method from the `Allow` header of this response");
+    (StatusCode::METHOD_NOT_ALLOWED, ApiError(problem)).into_response()
 }

@@ -30,7 +30,9 @@ pub(crate) fn collect_alarms(
     alarms.extend(crate::tiebreaker::shared_disk_alarms(node));
     crate::leading::reachability::merge_alarms(&mut alarms, &known.alarms);
     for group in known.groups.iter().filter(|group| group.state.is_failed_or_partial()) {
-        let about = group.owner.clone().unwrap_or_else(|| node.name().to_string());
+        let about = known.failed_on.get(&group.name).or(group.owners.first()).cloned();
+        let about = about.or_else(|| last_failed_node(state, &group.name));
+        let about = about.unwrap_or_else(|| node.name().to_string());
         let failed = group.resources.iter().filter(|resource| resource.state == ResourceState::Failed);
         let causes = failed.filter_map(|res| Some(format!("; {}: {}", res.name, res.reason.as_ref()?)));
         let causes: String = causes.collect();
@@ -47,6 +49,13 @@ pub(crate) fn collect_alarms(
     alarms.extend(crate::leading::fencing::records::fence_device_alarms(node, state));
     alarms.extend(crate::running::alarms::unsafe_gates(state, node.name().as_str()));
     alarms
+}
+
+/// The node of a group's most recent failure.
+fn last_failed_node(state: &ClusterState, group: &str) -> Option<String> {
+    let record = state.groups.get(&GroupName::new(group).ok()?)?;
+    let failure = record.failures.iter().max_by_key(|failure| failure.at)?;
+    execution::overview::node_name(state, failure.node).map(|name| name.to_string())
 }
 
 /// The alarms about this node.

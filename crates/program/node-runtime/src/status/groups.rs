@@ -34,6 +34,9 @@ pub struct ClusterGroups {
     pub groups: Vec<GroupStatus>,
     /// The alarms that only the leader can determine; empty on a follower.
     pub alarms: Vec<Alarm>,
+    /// For each group with a failed resource, a node that reports the failure. Absent in responses of version 0.2.0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failed_on: BTreeMap<String, String>,
 }
 
 /// The groups as the leader knows them, or as this node does if no leader responds.
@@ -57,9 +60,11 @@ pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
         alarms.extend(super::alarms::slow_witness_alarm(&here));
         alarms.extend(crate::leading::reachability::reachability_alarms(&here));
         let forecast = forecast::current_forecast(&here).unwrap_or_default();
-        let groups = group_statuses(&here, &forecast);
+        let (groups, failed_on): (Vec<_>, Vec<_>) = group_statuses(&here, &forecast).into_iter().unzip();
+        let failed_on = groups.iter().zip(failed_on);
+        let failed_on = failed_on.filter_map(|(group, node)| Some((group.name.clone(), node?))).collect();
         alarms.extend(forecast_alarms(&here, &forecast, &groups));
-        ClusterGroups { groups, alarms }
+        ClusterGroups { groups, alarms, failed_on }
     });
     match result.await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(result) => result,
@@ -113,13 +118,14 @@ fn map_groups<R>(
     state.spec.groups.iter().map(|spec| show(&known, spec, record(spec))).collect()
 }
 
-fn group_statuses(node: &Node, forecast: &Forecast) -> Vec<GroupStatus> {
+/// The status of each group, and a node on which one of its resources has failed.
+fn group_statuses(node: &Node, forecast: &Forecast) -> Vec<(GroupStatus, Option<String>)> {
     let (mut reports, _) = node.leading.reports();
     if let Some(report) = node.running.report(0) {
         reports.merge(report);
     }
     map_groups(node, &node.state(), &reports, |known, spec, record| {
-        known.group_status(spec, record, forecast.get(&spec.name))
+        (known.group_status(spec, record, forecast.get(&spec.name)), known.failed_node(spec, record))
     })
 }
 
@@ -140,7 +146,7 @@ pub fn group_states(
     reports: &Reports,
 ) -> Vec<(GroupName, GroupState, String)> {
     map_groups(node, state, reports, |known, spec, record| {
-        let resources = known.resource_statuses(spec);
+        let resources = known.resource_statuses(spec, record);
         (spec.name.clone(), known.group_state(spec, record, &resources), known.reason(spec))
     })
 }
@@ -165,19 +171,41 @@ impl GroupInputs<'_> {
         group_state(spec, record, resources, is_wanted, is_moving)
     }
 
-    fn resource_statuses(&self, spec: &GroupSpec) -> Vec<ResourceStatus> {
-        let copies: Vec<&CopyReport> =
-            self.reports.iter().filter_map(|report| report.groups.get(&spec.name)).collect();
+    /// The reports about a group, with the nodes that sent them.
+    fn copies(&self, spec: &GroupSpec) -> Vec<(NodeId, &CopyReport)> {
+        self.reports.iter().filter_map(|report| Some((report.node, report.groups.get(&spec.name)?))).collect()
+    }
+
+    /// A node on which a resource of the group has failed, preferably an owner.
+    fn failed_node(&self, spec: &GroupSpec, record: &GroupRecord) -> Option<String> {
+        let has_failed = |report: &ResourceReport| resource_state(report) == ResourceState::Failed;
+        let failed =
+            self.copies(spec).into_iter().filter(|(_, copy)| copy.resources.values().any(has_failed));
+        let node = failed.map(|(node, _)| node).max_by_key(|node| record.copies.contains_key(node))?;
+        Some(self.node.members.name(node))
+    }
+
+    fn resource_statuses(&self, spec: &GroupSpec, record: &GroupRecord) -> Vec<ResourceStatus> {
+        let copies = self.copies(spec);
+        let is_owner = |node: NodeId| record.copies.contains_key(&node);
         let statuses = spec.resources.iter().map(|resource| {
-            let reported = copies.iter().filter_map(|copy| copy.resources.get(&resource.name));
-            let reported = reported.max_by_key(|report| state_severity(resource_state(report)));
-            let state = reported.map_or(ResourceState::Offline, resource_state);
-            ResourceStatus {
-                name: resource.name.to_string(),
-                kind: resource.kind.to_string(),
-                state,
-                reason: reported.map(|report| report.text.clone()).filter(|text| !text.is_empty()),
-            }
+            let reported =
+                copies.iter().filter_map(|(node, copy)| Some((*node, copy.resources.get(&resource.name)?)));
+            // The obstacle of a standby does not explain the state of a resource on the owner.
+            let reported = reported
+                .filter(|(node, report)| {
+                    report.state != State::Offline || is_owner(*node) || record.copies.is_empty()
+                })
+                .max_by_key(|(node, report)| (state_severity(resource_state(report)), is_owner(*node)));
+            let state = reported.map_or(ResourceState::Offline, |(_, report)| resource_state(report));
+            // Messages say "this node", which readers take for the owner.
+            let reason = reported.filter(|(_, report)| !report.text.is_empty()).map(|(node, report)| {
+                match is_owner(node) && (record.copies.len() == 1 || state == ResourceState::Online) {
+                    true => report.text.clone(),
+                    false => format!("on {}: {}", self.node.members.name(node), report.text),
+                }
+            });
+            ResourceStatus { name: resource.name.to_string(), kind: resource.kind.to_string(), state, reason }
         });
         statuses.collect()
     }
@@ -189,7 +217,7 @@ impl GroupInputs<'_> {
         forecast: Option<&GroupForecast>,
     ) -> GroupStatus {
         let state = self.state;
-        let resources = self.resource_statuses(spec);
+        let resources = self.resource_statuses(spec, record);
         let owner = record.copies.iter().next();
         let bound = owner.map(|(id, copy)| {
             takeover_wait::bound_for_profile(state, state.spec.profile, &spec.name, *id, copy)

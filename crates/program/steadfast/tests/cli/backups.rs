@@ -20,6 +20,7 @@ fn unusable_backup_is_rejected_before_any_request() {
         let result = run(command(&format!("restore {path} --socket /nonexistent/socket")));
         assert!(result.code == Some(1) && result.stderr.contains(path), "{result:?}");
         assert!(result.stderr.contains(cause), "{cause}: {result:?}");
+        assert!(result.stderr.contains("next: steadfast restore "), "{result:?}");
     };
     assert_rejected(&path, "No such file");
     assert_rejected("/dev/zero", "larger than 32 MiB");

@@ -204,3 +204,19 @@ fn allow_open_files(files: u64) {
         setrlimit(Resource::Nofile, Rlimit { current: Some(files), maximum }).unwrap();
     }
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn unsupported_method_is_answered_with_a_problem() {
+    let cluster = hosts!(2);
+    let [node, witness] = cluster.all();
+    node.start();
+    witness.start_witness();
+    for server in [node, witness] {
+        let response = server.request_locally("DELETE", api::paths::STATUS, "");
+        let problem = response.problem();
+        assert_eq!((response.status, problem.kind), (405, api::ProblemKind::BadRequest));
+        assert!(problem.message.contains("DELETE /v1/status") && problem.next.is_some(), "{problem:?}");
+        assert!(response.head.contains("allow: GET"), "{response:?}");
+    }
+}

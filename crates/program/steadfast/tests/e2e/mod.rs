@@ -34,6 +34,7 @@ mod failover;
 mod failover_badly;
 mod fence_trust;
 mod fencing;
+mod file_servers;
 mod forecast;
 mod form_and_join;
 mod full_disk;

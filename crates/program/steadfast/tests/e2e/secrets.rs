@@ -46,7 +46,8 @@ fn secret_reaches_resources_and_appears_in_no_output() {
     for invalid in ["", "abc", "with\0nul", &"a".repeat(8_193), &"a".repeat(100_000)] {
         n1.run_with("secret set db", invalid).refused(&[]);
     }
-    n1.run("secret remove db").refused(&["no secret named"]);
+    let unknown = n1.run("secret remove db").refused(&["no secret named", "next: steadfast secret list"]);
+    assert!(!unknown.contains("secret set"), "{unknown}");
     n1.run_with("secret set db", &format!("{VALUE}\n")).ok();
     let applied = n1.apply(FILE).exited(0);
     eventually("both resources have the value", || {

@@ -236,3 +236,32 @@ fn type_test_needs_no_daemon_and_detects_a_lying_agent() {
     let json: serde_json::Value = serde_json::from_str(&n1.ok("type test dummy --json")).unwrap();
     assert!(json.as_array().unwrap().iter().all(|step| step["result"] != "failed"), "{json}");
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn group_status_and_alarm_name_the_affected_node() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    cluster.nodes().for_each(mount_agent_dir);
+    install_agent(n1, "Honest", HONEST);
+    let file = "[cluster]\nname = 'shop'\n[[group]]\nname = 'web'\n[[group.resource]]\nname = 'a'\n\
+                type = 'ocf:e2e:Honest'\nexclusive = 'none'\n[group.resource.parameters]\naddress = 'x'\n";
+    n1.apply(file).ok();
+    crate::e2e::failover::wait_until_group_on(n2, "web", "n1");
+    n1.ok("group offline web");
+    let reason = wait_for("the obstacle on n2", || n1.status().groups[0].resources[0].reason.clone());
+    assert!(reason.starts_with("on n2: ") && reason.contains("there is no agent"), "{reason}");
+    assert!(n1.ok("group show web").contains("on n2: "));
+
+    let file = "[cluster]\nname = 'shop'\n[[group]]\nname = 'batch'\npossible_owners = ['n2']\n\
+                [[group.resource]]\nname = 'a'\ntype = 'process'\ncommand = ['/bin/false']\n";
+    n1.apply(file).ok();
+    for node in [n1, n2] {
+        let alarm = wait_for("alarm 1205 for a group without an owner", || {
+            let status = node.status();
+            let is_unowned = status.groups.iter().all(|group| group.owner.is_none());
+            status.alarms.into_iter().find(|alarm| is_unowned && alarm.event == events::GroupFailed::ENTRY.id)
+        });
+        assert_eq!(alarm.node, "n2", "{alarm:?}");
+    }
+}

@@ -152,7 +152,7 @@ fn check_lifecycle(fixture: &Fixture) {
         assert!(!fixture.state_dir().exists(), "a probe has no side effects");
         assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
         for _ in 0..2 {
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+            assert_eq!(daemon.call(name, Verb::Online).await.verdict, Outcome::done().verdict);
         }
         assert_eq!(daemon.call(name, Verb::LooksAlive).await, Outcome::running());
         assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
@@ -160,12 +160,12 @@ fn check_lifecycle(fixture: &Fixture) {
     let pid = fixture.pid("n1");
     fixture.with_monitor("n1", async |mut daemon| {
         fixture.open(&mut daemon, &[]).await;
-        assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::running());
+        assert_eq!(daemon.call(name, Verb::Probe).await.verdict, Outcome::running().verdict);
         assert_eq!(fixture.pid("n1"), pid);
         daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
         kill(pid);
         assert!(!daemon.wait_for_change(name).await.is_success());
-        assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+        assert_eq!(daemon.call(name, Verb::Online).await.verdict, Outcome::done().verdict);
     });
     let mode = fs::metadata(fixture.state_dir()).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode, 0o700, "{mode:o}");
@@ -183,7 +183,7 @@ fn check_move(fixture: &Fixture) {
     fixture.with_monitor("n2", async |mut daemon| {
         fixture.open(&mut daemon, &[]).await;
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
-        assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+        assert_eq!(daemon.call(name, Verb::Online).await.verdict, Outcome::done().verdict);
     });
 }
 
@@ -215,7 +215,7 @@ fn nfs_share_completes_lifecycle() {
             fixture
                 .open(&mut daemon, &[(changed, value), ("state_directory", text(state.to_str().unwrap()))])
                 .await;
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+            assert_eq!(daemon.call(name, Verb::Online).await.verdict, Outcome::done().verdict);
             let read = fixture.run_nfs_client("/usr/bin/nfs-cat", &[], "greeting");
             assert_eq!(read.is_some(), changed == "read_only");
             assert!(
@@ -258,7 +258,7 @@ fn smb_share_completes_lifecycle_and_requires_password() {
             fixture.open(&mut daemon, &[]).await;
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
             fixture.open(&mut daemon, &[(changed, value)]).await;
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+            assert_eq!(daemon.call(name, Verb::Online).await.verdict, Outcome::done().verdict);
             assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
             let output = fixture.run_smbclient("nobody%secret", "del copy");
             assert_eq!(output.contains("NT_STATUS_"), changed == "read_only", "{output}");
@@ -332,7 +332,7 @@ fn custom_state_directory_is_used() {
         let name = fixture.name.as_str();
         fixture.with_monitor("n1", async |mut daemon| {
             fixture.open(&mut daemon, &at).await;
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+            assert_eq!(daemon.call(name, Verb::Online).await.verdict, Outcome::done().verdict);
             assert!(fs::read_dir(&state).unwrap().count() > 1 && !fixture.state_dir().exists());
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
             let deep = fixture.dir.path().join("x".repeat(90));

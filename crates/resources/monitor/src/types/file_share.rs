@@ -9,6 +9,7 @@
 //! directory (`share.rs`). `nfs.rs` and `smb.rs` describe how the servers use it, and their restrictions.
 
 mod nfs;
+mod recovery;
 mod share;
 mod smb;
 mod wire;
@@ -23,7 +24,7 @@ use share::{Protocol, Share, create_private_dir, create_state_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// Both servers exit within milliseconds of SIGTERM, unless they are blocked on a disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,15 +100,39 @@ impl ShareResource {
         let done = |outcome: Result<(), Outcome>| outcome.map_or_else(|why| why, |()| Outcome::done());
         match request.verb {
             Verb::Validate => done(self.check_prerequisites().await.map(drop)),
-            Verb::Probe => self.server.program.probe(),
-            Verb::Online => done(
-                self.server.online(request.deadline, || self.prepare_job(), || self.check_health()).await,
-            ),
+            Verb::Probe => self.add_durability_warning(self.server.program.probe()).await,
+            Verb::Online => {
+                let online =
+                    self.server.online(request.deadline, || self.prepare_job(), || self.check_health());
+                self.add_durability_warning(done(online.await)).await
+            }
             Verb::Offline => self.server.program.stop(request.deadline).await,
             Verb::Terminate => self.server.program.kill().await,
             Verb::LooksAlive => self.server.looks_alive().await,
             Verb::IsAlive => self.server.is_alive(self.check_health()).await,
             other => unimplemented(other),
+        }
+    }
+
+    /// Adds a status text to a successful outcome if a power failure can undo what the NFS server has acknowledged.
+    async fn add_durability_warning(&self, outcome: Outcome) -> Outcome {
+        if self.share.protocol != Protocol::Nfs || !outcome.is_success() {
+            return outcome;
+        }
+        let share = self.share.clone();
+        let dirs =
+            run_blocking(move || Ok([share.resolve_state_dir()?, share.path].map(fs::canonicalize))).await;
+        let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+        let mut dirs = dirs.into_iter().flatten().flatten();
+        match dirs.find_map(|dir| recovery::mount_without_dirsync(&mounts, &dir)) {
+            None => outcome,
+            Some(mount_point) => {
+                let text = format!(
+                    "clients can lose new files and locks in a power failure, because {mount_point} is not mounted \
+                     with `dirsync`; a `physical-disk` in this group gets that option at its next start"
+                );
+                Outcome { text, ..outcome }
+            }
         }
     }
 
@@ -146,11 +171,20 @@ impl ShareResource {
     /// Creates the directories and the server configuration, and returns the job that runs the server.
     async fn prepare_job(&self) -> Result<Job, Outcome> {
         let (program, state) = self.check_prerequisites().await?;
-        let (share, run) = (self.share.clone(), self.run_dir.clone());
-        let config = run_blocking(move || write_config(&share, &state, &run)).await?;
+        let (share, run, state_dir) = (self.share.clone(), self.run_dir.clone(), state.clone());
+        let config = run_blocking(move || write_config(&share, &state_dir, &run)).await?;
         let job = Job::new(program).env("PATH", SEARCH_PATH);
         Ok(match self.share.protocol {
             Protocol::Nfs => {
+                let epoch = run_blocking(move || {
+                    recovery::prepare_start(&state, SystemTime::now()).map_err(|error| {
+                        failed(format!(
+                            "cannot update the NFS recovery state in {}: {error}",
+                            state.display()
+                        ))
+                    })
+                });
+                let job = job.arg("-E").arg(epoch.await?.to_string());
                 let job = job.arg("-F").arg("-L").arg("STDERR").arg("-f").arg(config);
                 // Keep Ganesha off the system bus: its bus name would let other processes control it, and only one
                 // of several shares could own that name.

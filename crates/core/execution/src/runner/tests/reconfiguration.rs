@@ -263,3 +263,24 @@ fn new_resource_exiting_during_probation_does_not_count_against_group() {
         assert_eq!(crate::order::is_newcomer_failure(&failures[0].reason), is_newcomer);
     }
 }
+
+#[test]
+fn disk_is_registered_with_dirsync_while_it_holds_an_nfs_share() {
+    let mut node = TestNode::new();
+    let shares = [
+        ("nfs", "/srv/data/projects", true),
+        ("smb", "/srv/data/projects", false),
+        ("nfs", "/srv/data", true),
+        ("nfs", "/srv/database", false),
+    ];
+    for (revision, (protocol, path, is_synchronous)) in (1..).zip(shares) {
+        let mut spec = spec(&[("disk", "physical-disk"), ("share", "file-share")]);
+        let text = |name: &str, value: &str| (name.to_owned(), Value::Text(value.to_owned()));
+        spec.groups[0].resources[0].parameters = [text("mount_point", "/srv/data/")].into();
+        spec.groups[0].resources[1].parameters = [text("protocol", protocol), text("path", path)].into();
+        node.apply_ownership(revision, &spec, None);
+        let disk = &node.registered[&ResourceId { group: group("web"), resource: resource("disk") }];
+        let expected = is_synchronous.then(|| Value::List(vec!["dirsync".to_owned()]));
+        assert_eq!(disk.parameters.get("options"), expected.as_ref(), "{protocol} {path}");
+    }
+}

@@ -8,8 +8,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use model::SecretName;
 use model::desired::SecretUser;
-use model::stored::{Command, SECRET_BYTES_MAX, SECRET_BYTES_MIN};
-use node_runtime::Node;
+use model::stored::{Command, Rejection, SECRET_BYTES_MAX, SECRET_BYTES_MIN};
+use node_runtime::{Node, WriteError};
 use std::sync::Arc;
 
 /// Lists the secrets, without their values.
@@ -66,7 +66,14 @@ pub async fn remove_secret(
     Administrator(actor): Administrator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
-    let written = node.write(actor, Command::SetSecret { name: parse(&name)?, value: None }).await?;
+    let written = match node.write(actor, Command::SetSecret { name: parse(&name)?, value: None }).await {
+        // The text of this rejection advises creating the secret, which suits a configuration that refers to it.
+        Err(WriteError::Rejected(Rejection::UnknownSecret { name })) => {
+            let problem = Problem::new(ProblemKind::NotFound, format!("no secret named `{name}`"));
+            return Err(problem.next("steadfast secret list").into());
+        }
+        written => written?,
+    };
     node.catch_up(written.revision).await;
     Ok(Json(Changed { revision: written.revision.0, text: format!("secret {name} was removed") }))
 }

@@ -23,8 +23,12 @@ impl Conditions {
         let (state, quorum) = (node.state(), node.quorum());
         let mut alarms = crate::leading::reachability::reachability_alarms(node);
         alarms.extend(alarms::slow_witness_alarm(node));
-        let alarms =
-            alarms::collect_alarms(node, &state, &quorum, &ClusterGroups { groups: Vec::new(), alarms });
+        let alarms = alarms::collect_alarms(
+            node,
+            &state,
+            &quorum,
+            &ClusterGroups { groups: Vec::new(), alarms, failed_on: Default::default() },
+        );
         let mut active: BTreeSet<_> =
             alarms.into_iter().map(|alarm| (alarm.event, Subject::Node(alarm.node))).collect();
         if !quorum.has {

@@ -3,6 +3,8 @@
 //! * **NFSv4 only**: it needs one port and no portmapper, and its locks survive a failover. Client state is kept in
 //!   the recovery directory, on the same disk as the data. During its grace period, the next owner lets clients
 //!   reclaim their state and grants it to no other client.
+//! * **The server has the same identity on every node.** By default its scope and owner are derived from the host
+//!   name, and an NFS 4.1 client does not reclaim its locks from a server with another scope (RFC 8881, 8.4.2.1).
 //! * **Root is always squashed to `nobody`.** Any other user ID that a client sends is trusted (`sec=sys`), so only
 //!   the listed clients are admitted.
 
@@ -24,11 +26,12 @@ const MAJOR_VERSION_MIN: u32 = 4;
 /// Timeout for `ganesha.nfsd -v`, which takes a few milliseconds.
 const VERSION_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time in seconds for which an idle client keeps its state. The grace period must be longer, or a client that renewed
-/// its lease just before the server exited would reclaim too late. After a failover with clients, no file can be
-/// opened or locked during the grace period, so Ganesha's defaults (60 s and 90 s) are too long.
+/// Time in seconds for which an idle client keeps its state. After a failover with clients, no file can be opened or
+/// locked during the grace period, so Ganesha's defaults (60 s and 90 s) are too long.
 const LEASE_S: u32 = 20;
-const GRACE_S: u32 = 30;
+
+/// An idle client needs up to one lease period to notice the failover, and up to another to reconnect.
+const GRACE_S: u32 = 2 * LEASE_S;
 
 /// The user and group ID of `nobody` on every distribution. Ganesha's default is 4294967294.
 const NOBODY: u32 = 65_534;
@@ -60,6 +63,8 @@ fn refuse_old_version(version_output: &str) -> Result<(), Outcome> {
 pub(super) fn render_config(share: &Share, state: &Path, run: &Path) -> String {
     let clients: Vec<String> = share.clients.iter().map(format_clients).collect();
     let access = if share.read_only { "RO" } else { "RW" };
+    // Clients treat servers with the same owner as one, so two shares on a node must differ in it.
+    let identity = format!("steadfast/{}/{}", share.listen, share.name);
     let mut text = String::from("# Made anew at each start.\n");
     // Writing to a `String` cannot fail.
     let _ = write!(
@@ -72,7 +77,8 @@ pub(super) fn render_config(share: &Share, state: &Path, run: &Path) -> String {
     let _ = write!(
         text,
         "NFSv4 {{\n  RecoveryBackend = fs;\n  RecoveryRoot = \"{}\";\n  Lease_Lifetime = {LEASE_S};\n  \
-         Grace_Period = {GRACE_S};\n  Only_Numeric_Owners = true;\n}}\n",
+         Grace_Period = {GRACE_S};\n  Only_Numeric_Owners = true;\n  Server_Scope = \"{identity}\";\n  \
+         Server_Owner = \"{identity}\";\n}}\n",
         state.display()
     );
     let _ = write!(text, "NFS_KRB5 {{\n  Active_krb5 = false;\n  CCacheDir = \"{}\";\n}}\n", run.display());

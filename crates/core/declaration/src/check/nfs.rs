@@ -1,0 +1,90 @@
+//! Warns of configurations of the kernel NFS server that fail over, but return errors to the clients.
+
+use crate::findings::Findings;
+use crate::read::LocatedGroup;
+use model::desired::{GroupSpec, ResourceSpec};
+use std::collections::BTreeSet;
+
+const SERVER: &str = "ocf:heartbeat:nfsserver";
+const EXPORT: &str = "ocf:heartbeat:exportfs";
+
+/// The parameters of `nfsserver` without which clients cannot reclaim their locks, and what to set them to.
+const RECLAIM_PARAMETERS: [(&str, &str); 2] = [
+    ("nfs_shared_infodir", "a directory on the group's disk"),
+    ("nfs_server_scope", "the group's virtual IP"),
+];
+
+pub(super) fn check(group: &LocatedGroup, findings: &mut Findings<'_>) {
+    // The instances of a clone do not move.
+    let Some(spec) = group.spec.as_ref().filter(|spec| spec.policy.clones.is_none()) else { return };
+    for located in &group.resources {
+        let Some(resource) = &located.spec else { continue };
+        let label = located.label();
+        for (parameter, value) in RECLAIM_PARAMETERS {
+            if resource.kind.as_str() == SERVER && !resource.parameters.contains_key(parameter) {
+                let message = format!(
+                    "NFS clients lose their locks in a failover, because {label} has no `{parameter}`; set it to {value}"
+                );
+                findings.warning(&located.span, message);
+            }
+        }
+        if let Some(export) = export_after_address(spec, resource) {
+            let message = format!(
+                "NFS clients get \"Stale file handle\" in a failover, because {label} can be online without the export \
+                 `{0}`; add \"{0}\" to `depends_on` of {label}",
+                export.name
+            );
+            findings.warning(&located.span, message);
+        }
+    }
+}
+
+/// If `address` is a virtual IP, returns an export of the group that precedes none of the group's addresses. With
+/// several addresses, each may serve its own exports.
+fn export_after_address<'g>(group: &'g GroupSpec, address: &ResourceSpec) -> Option<&'g ResourceSpec> {
+    let mut exports = group.resources.iter().filter(|resource| resource.kind.as_str() == EXPORT).peekable();
+    if !address.is_address() || exports.peek().is_none() {
+        return None;
+    }
+    let mut pending: Vec<&ResourceSpec> =
+        group.resources.iter().filter(|resource| resource.is_address()).collect();
+    // One warning for the group is enough.
+    if pending.first()?.name != address.name {
+        return None;
+    }
+    let mut earlier = BTreeSet::new();
+    while let Some(current) = pending.pop() {
+        for name in current.depends_on.iter().flat_map(|any| any.names()).filter(|name| earlier.insert(*name))
+        {
+            pending.extend(group.resources.iter().find(|resource| resource.name == *name));
+        }
+    }
+    exports.find(|export| !earlier.contains(&export.name))
+}
+
+#[cfg(test)]
+mod tests {
+    const EXAMPLE: &str = include_str!("../../../../../examples/nfs/kernel/cluster.toml");
+
+    fn warnings(text: &str) -> String {
+        crate::render(&crate::parse(text).unwrap().warnings, "cluster.toml")
+    }
+
+    #[test]
+    fn examples_cause_no_warning() {
+        assert_eq!(warnings(EXAMPLE), "");
+        assert_eq!(warnings(include_str!("../../../../../examples/nfs/file-share/cluster.toml")), "");
+    }
+
+    #[test]
+    fn each_missing_setting_causes_one_warning() {
+        for (line, advice) in [
+            ("nfs_shared_infodir =", "has no `nfs_shared_infodir`"),
+            ("nfs_server_scope =", "has no `nfs_server_scope`"),
+            ("depends_on = [\"export\"]", "add \"export\" to `depends_on` of resource `ip`"),
+        ] {
+            let found = warnings(&EXAMPLE.replace(line, "#"));
+            assert!(found.contains(advice) && found.matches("warning:").count() == 1, "{found}");
+        }
+    }
+}
