@@ -6,6 +6,7 @@ mod cases;
 mod diff;
 mod hints;
 mod hooks_and_defaults;
+mod imported;
 mod properties;
 mod secrets_and_webhooks;
 mod stored;

@@ -299,6 +299,41 @@ fn show(state: &ClusterState) -> String {
 }
 
 #[test]
+fn initial_attributes_are_stored_once_and_replace_nothing() {
+    let mut runner = ScriptRunner::default();
+    runner.run("form shop n1 at 1 protocol 3-3");
+    runner.run("attribute taken is agent");
+    let configure = |runner: &mut ScriptRunner, value: &str| {
+        let initial = [(None, "taken"), (None, "primary"), (Some("n1"), "mark"), (Some("n9"), "mark")];
+        let initial = initial.map(|(node, name): (Option<&str>, &str)| model::desired::InitialAttribute {
+            node: node.map(|node| node.parse().unwrap()),
+            name: name.to_owned(),
+            value: value.to_owned(),
+        });
+        let spec = ClusterSpec { initial_attributes: initial.into(), ..ClusterSpec::default() };
+        runner.requests += 1;
+        runner.propose(Proposal {
+            request: RequestId([runner.requests; 16]),
+            at: Timestamp::from_unix_ms(0),
+            actor: Actor::Local { node: "n1".parse().unwrap(), uid: 0 },
+            command: Command::Configure {
+                cluster: "shop".parse().unwrap(),
+                spec,
+                text: value.to_owned(),
+                if_revision: None,
+            },
+        });
+    };
+    configure(&mut runner, "first");
+    assert_eq!(runner.state.attributes["taken"], "agent");
+    assert_eq!(runner.state.nodes[&NodeId(1)].attributes["mark"], "first");
+    runner.run("attribute mark of 1");
+    configure(&mut runner, "second");
+    assert_eq!(runner.state.attributes["primary"], "first");
+    assert!(runner.state.nodes[&NodeId(1)].attributes.is_empty(), "a deleted attribute stays deleted");
+}
+
+#[test]
 fn version_is_active_once_all_members_support_it_and_one_requires_it() {
     let mut runner = ScriptRunner::default();
     runner.run("form shop n1 at 1 protocol 1-2");

@@ -66,6 +66,10 @@ pub struct Difference {
     pub new: Vec<String>,
 }
 
+pub(crate) fn without_instance_number(id: &str) -> &str {
+    id.split(':').next().unwrap_or(id)
+}
+
 /// The primitives whose nodes or roles differ.
 #[must_use]
 pub fn differences(old: &Placement, new: &Placement) -> Vec<Difference> {
@@ -99,14 +103,16 @@ impl OldState {
         });
         let running =
             up().flat_map(|(index, node)| node.resources.keys().map(move |id| (index, &node.old_name, id)));
-        let imported = running.filter(|(.., id)| self.primitives.get(*id).is_some_and(|ids| !ids.is_empty()));
+        let imported = running.filter(|(.., id)| {
+            self.primitives.get(without_instance_number(id)).is_some_and(|ids| !ids.is_empty())
+        });
         of_nodes.chain(imported.map(|(index, node, id)| {
             let mut state = self.clone();
             state.nodes[index].failures.insert(id.clone(), i64::MAX);
-            // 4 is an error that bans the resource from this node.
+            // 4 is an error that bans the resource from this node. Unlike a monitor, `asyncmon` needs no configured interval.
             Failure {
                 title: format!("{id} fails on {node}"),
-                option: format!("--op-inject={id}_monitor_10000@{node}=4"),
+                option: format!("--op-inject={id}_asyncmon_0@{node}=4"),
                 state,
             }
         }))
@@ -118,7 +124,10 @@ impl OldState {
         let mut placement = Placement::new();
         for node in &self.nodes {
             for (id, (_, is_primary)) in node.resources.iter().filter(|(id, _)| !self.fences.contains(*id)) {
-                placement.entry(id.clone()).or_default().push((node.old_name.clone(), *is_primary));
+                placement
+                    .entry(without_instance_number(id).to_owned())
+                    .or_default()
+                    .push((node.old_name.clone(), *is_primary));
             }
         }
         placement
@@ -149,7 +158,9 @@ impl OldState {
             };
             let is_primary =
                 rest.iter().any(|word| word.starts_with("Promoted") || word.starts_with("Master"));
-            let places = rest.iter().filter(|word| self.nodes.iter().any(|node| node.old_name == **word));
+            // Pacemaker lists the resources of a lost node until the node is fenced, although they serve nobody.
+            let nodes = self.nodes.iter().filter(|node| node.availability != NodeAvailability::Down);
+            let places = rest.iter().filter(|word| nodes.clone().any(|node| node.old_name == **word));
             // Primitives that were not imported count too. Orphans are skipped because they are no longer configured.
             let Some(members) = self.primitives.get(id).filter(|_| !self.fences.contains(id)) else {
                 continue;
@@ -272,7 +283,7 @@ fn member_resources<'g>(
     group: &'g GroupSpec,
 ) -> impl Iterator<Item = (&'g String, &'g model::desired::ResourceSpec)> {
     old.members.iter().filter_map(|id| {
-        let name = valid_name(id);
+        let name = valid_name(without_instance_number(id));
         Some((id, group.resources.iter().find(|resource| resource.name.as_str() == name)?))
     })
 }

@@ -5,6 +5,7 @@ mod cib;
 mod cluster;
 mod cycles;
 mod fencing;
+mod health;
 mod implied;
 mod location;
 mod order;
@@ -13,6 +14,7 @@ mod relations;
 mod resources;
 mod rules;
 mod status;
+mod unique_clones;
 
 pub use fencing::FenceFile;
 
@@ -68,6 +70,8 @@ struct Group {
     /// The groups that are alternatives in its `start_after`.
     waits_for_any: Vec<usize>,
     has_only_addresses: bool,
+    /// `allow-unhealthy-nodes`.
+    ignores_health: bool,
     /// The groups of its `never_with`.
     yields_to: Vec<usize>,
     /// Whether a rule bans the group from every node.
@@ -95,6 +99,10 @@ struct Translation<'c> {
     /// The ids of fence resources and of their clones and groups.
     fences: BTreeSet<String>,
     fence_devices: Vec<fencing::Device<'c>>,
+    /// The health attributes that the imported agents set.
+    health_attributes: BTreeSet<String>,
+    /// The IDs that other resources depend on through a constraint.
+    needed_ids: BTreeSet<&'c str>,
     /// The node attributes that rules test.
     tested_attributes: BTreeSet<String>,
     /// The IDs of the primitives with an OCF agent.
@@ -119,28 +127,7 @@ pub(crate) fn translate(root: &Element, report: &mut Report) -> Result<(Draft, E
         root.line,
         "the XML has no <configuration> element; use `cibadmin -Q` to print the whole CIB",
     ))?;
-    let cib = Cib::new(configuration);
-    let mut pairs = |section, set| cib.pairs(configuration.children_named(section), set, report);
-    let mut translation = Translation {
-        properties: pairs("crm_config", "cluster_property_set"),
-        resource_defaults: pairs("rsc_defaults", "meta_attributes"),
-        operation_defaults: pairs("op_defaults", "meta_attributes"),
-        cluster: Section::new("[cluster]", &configuration.origin()),
-        nodes: Vec::new(),
-        groups: Vec::new(),
-        by_id: BTreeMap::new(),
-        fences: BTreeSet::new(),
-        fence_devices: Vec::new(),
-        tested_attributes: BTreeSet::new(),
-        agent_ids: Vec::new(),
-        one_way_orders: order::one_way_orders(configuration),
-        primitives: BTreeMap::new(),
-        failure_timeouts_ms: BTreeMap::new(),
-        contained: Vec::new(),
-        needs_uname: false,
-        cib,
-        report,
-    };
+    let mut translation = Translation::new(configuration, report);
     translation.add_nodes(configuration);
     translation.add_properties();
     configuration.grandchildren("resources").for_each(|resource| translation.add_resource(resource));
@@ -150,6 +137,7 @@ pub(crate) fn translate(root: &Element, report: &mut Report) -> Result<(Draft, E
     constraints.sort_by_key(|constraint| constraint.name == "rsc_order");
     constraints.into_iter().for_each(|constraint| translation.add_constraint(constraint));
     translation.add_containers();
+    translation.add_health_rules(root);
     translation.add_node_attributes();
     let extras =
         Extras { fence_files: translation.add_fencing(configuration), state: translation.old_state(root) };
@@ -157,6 +145,33 @@ pub(crate) fn translate(root: &Element, report: &mut Report) -> Result<(Draft, E
 }
 
 impl<'c> Translation<'c> {
+    fn new(configuration: &'c Element, report: &'c mut Report) -> Self {
+        let cib = Cib::new(configuration);
+        let mut pairs = |section, set| cib.pairs(configuration.children_named(section), set, report);
+        Self {
+            properties: pairs("crm_config", "cluster_property_set"),
+            resource_defaults: pairs("rsc_defaults", "meta_attributes"),
+            operation_defaults: pairs("op_defaults", "meta_attributes"),
+            cluster: Section::new("[cluster]", &configuration.origin()),
+            nodes: Vec::new(),
+            groups: Vec::new(),
+            by_id: BTreeMap::new(),
+            fences: BTreeSet::new(),
+            fence_devices: Vec::new(),
+            health_attributes: BTreeSet::new(),
+            needed_ids: unique_clones::needed_ids(configuration),
+            tested_attributes: BTreeSet::new(),
+            agent_ids: Vec::new(),
+            one_way_orders: order::one_way_orders(configuration),
+            primitives: BTreeMap::new(),
+            failure_timeouts_ms: BTreeMap::new(),
+            contained: Vec::new(),
+            needs_uname: false,
+            cib,
+            report,
+        }
+    }
+
     /// Whether Pacemaker stops a resource rather than violate the constraint. An unknown score counts as mandatory.
     fn is_mandatory(&self, constraint: &'c Element) -> bool {
         let parts = constraint.children.iter().map(|part| self.cib.resolve(part).unwrap_or(part));

@@ -25,10 +25,57 @@ fn embedded_passwords_are_redacted() {
         "-a 123456",
         "--user a:hunter2",
         "http://a/?token=hunter2",
+        "--env=APP_PW=hunter2",
+        "-v /a:/b -e API_KEY=hunter2",
+        "vers=3.0,user=backup%hunter2",
+        "smbclient -U backup%hunter2",
+        "curl -u admin:hunter2 localhost",
+        "--password hunter2",
+        "redis://:hunter2@db",
+        "app:hunter2@tcp(db)/shop",
+        "sqlplus scott/hunter2@orcl",
+        "sshpass -p 1234 ssh a",
+        "mysqladmin -p1234 ping",
+        "ping -c 1 a && redis-cli -a hunter2",
+        "ldapsearch -w hunter2",
+        "-H 'Authorization: Bearer hunter2'",
     ] {
         let file =
             imported(&format!("primitive a Dummy params options=\"{value}\" password_file=/etc/a")).file;
         assert!(file.contains("options = \"CHANGE-ME\"") && file.contains("/etc/a"), "{file}");
+    }
+}
+
+#[test]
+fn values_that_only_resemble_passwords_are_kept() {
+    for (name, value) in [
+        ("options", "-p 6432 -c shared_buffers=1GB"),
+        ("options", "-p 127.0.0.1:8443:443/tcp -p 53/udp -p8080:80 -u 1000:1000 -w /srv"),
+        ("options", "/bin/ping -c 2 -W 3 -w 5 gateway"),
+        ("options", "pgrep -a nginx"),
+        ("options", "credentials=/etc/cifs.secret,username=backup"),
+        ("device", "mds1@o2ib0:mds2@o2ib0:/scratch"),
+        ("image", "registry.example.com/shop:1@sha256:0123"),
+        ("uri", "qemu+ssh://root@peer/system"),
+        ("ssl_key", "/etc/ssl/private/a.key"),
+        ("auth_type", "md5"),
+        ("passive_ports", "4000-4100"),
+        ("check_password", "false"),
+    ] {
+        let file = imported(&format!("primitive a Dummy params {name}=\"{value}\"")).file;
+        assert!(file.contains(value), "{name}: {value}");
+    }
+}
+
+#[test]
+fn advice_after_a_parse_error_fits_the_format() {
+    for (text, advice) in [
+        ("Cluster Name: a\nResources:\n", "pcs cluster cib"),
+        ("Resources:\n Resource: a (class=ocf provider=heartbeat type=Dummy)\n", "pcs cluster cib"),
+        ("vrrp_instance a {", "keepalived --config-test"),
+        ("<cib>", "cibadmin -Q"),
+    ] {
+        assert!(import(text).is_err() && importer::next_step(text).starts_with(advice), "{text}");
     }
 }
 

@@ -3,7 +3,10 @@
 
 mod bad_input;
 mod cib;
+mod fence_devices;
+mod losses;
 mod other_syntaxes;
+mod same_behaviour;
 
 use importer::{Import, Verdict};
 
@@ -16,6 +19,20 @@ fn imported(text: &str) -> Import {
     let import = importer::import(text).unwrap();
     declaration::parse(&import.file).unwrap();
     import
+}
+
+/// Imports crmsh statements for a cluster of the nodes `n1` and `n2`. The statements begin on line 3.
+fn two_nodes(statements: &str) -> Import {
+    imported(&format!("node 1: n1\nnode 2: n2\n{statements}\n"))
+}
+
+/// The findings about a part that are not `Same`.
+fn remarks<'i>(import: &'i Import, subject: &str) -> Vec<&'i str> {
+    let all = import
+        .findings
+        .iter()
+        .filter(|finding| finding.subject == subject && finding.verdict != Verdict::Same);
+    all.map(|finding| finding.text.as_str()).collect()
 }
 
 /// Asserts that the named group contains these lines, and that they are not commented out.

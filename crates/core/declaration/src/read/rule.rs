@@ -76,13 +76,21 @@ fn read_conditions(section: &Section<'_>, findings: &mut Findings<'_>) -> Vec<(L
                 }
             }
         });
-        let name = parse_or_report::<CustomName>(&name, findings);
+        let name = read_attribute_name(&name, findings);
         conditions.extend(name.zip(condition).map(|(name, condition)| {
             let name = Located { value: name.value.0, span: name.span };
             (name, condition)
         }));
     }
     conditions
+}
+
+/// Reads the name of a tested attribute. The names of the attributes that health agents set begin with `#health`.
+fn read_attribute_name(name: &Located<&str>, findings: &mut Findings<'_>) -> Option<Located<CustomName>> {
+    if name.value.starts_with("#health") && name.value[1..].parse::<CustomName>().is_ok() {
+        return Some(Located { value: CustomName(name.value.to_owned()), span: name.span.clone() });
+    }
+    parse_or_report(name, findings)
 }
 
 fn read_schedule(section: &Section<'_>, findings: &mut Findings<'_>) -> TimeWindow {

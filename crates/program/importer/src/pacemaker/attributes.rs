@@ -11,7 +11,7 @@ use crate::secrets::redact_secret;
 use crate::xml::Element;
 
 /// The prefixes of attributes that agents name after themselves instead of after their resource.
-const AGENT_PREFIXES: [&str; 4] = ["hana_", "lpa_", "rmq-", "ocf-"];
+const AGENT_PREFIXES: [&str; 5] = ["hana_", "lpa_", "rmq-", "ocf-", super::health::HEALTH_PREFIX];
 
 /// Parameters that list cluster nodes. Elsewhere, the name of a node may be meant as a host name.
 const NODE_LIST_PARAMETERS: [&str; 4] = ["node_list", "nodelist", "nodes", "allowed_cluster_nodes"];
@@ -85,7 +85,7 @@ impl<'c> Translation<'c> {
                     self.nodes[index].section.insert("initial_attributes", &name, value, &origin);
                 }
                 // Rules see stored attributes too, but `plan` without a cluster knows only `attributes`.
-                if is_tested || !is_stored {
+                if is_tested && !name.starts_with('#') || !is_stored {
                     let value = quoted(redact_secret(&name, &value, &origin, self.report));
                     self.nodes[index].section.insert("attributes", &name, value, &origin);
                 }

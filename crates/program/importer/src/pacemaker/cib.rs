@@ -109,7 +109,7 @@ impl<'c> Cib<'c> {
             for set in sets {
                 if set.children_named("rule").next().is_some() {
                     report.no_equivalent(
-                        &set.origin(),
+                        &if parent.get("id").is_some() { parent.origin() } else { set.origin() },
                         "settings cannot depend on a rule; write the values into each resource",
                     );
                     continue;

@@ -42,6 +42,7 @@ impl<'c> Translation<'c> {
                 ("cluster-name" | "maintenance-mode" | "symmetric-cluster" | "stop-all-resources", _)
                 | ("default-resource-stickiness" | "stonith-action" | "fencing-action", _)
                 | ("stonith-timeout" | "fencing-timeout", _)
+                | ("node-health-strategy" | "node-health-red" | "node-health-yellow" | "node-health-green", _)
                 | ("no-quorum-policy", "stop")
                 | ("placement-strategy", "default" | "balanced") => self.report.same(&origin),
                 ("no-quorum-policy", _) => {

@@ -2,6 +2,7 @@
 
 use super::Translation;
 use super::cib::{INFINITY, Pairs, parse_flag};
+use super::unique_clones::CloneInstance;
 use crate::draft::Section;
 use crate::words::{format_duration, parse_duration_ms, valid_name};
 use crate::xml::Element;
@@ -10,12 +11,29 @@ use declaration::FAILURES_MAX;
 /// The failure counting window for a resource whose failures never expired in Pacemaker.
 const FAILURE_WINDOW_MS: u64 = 86_400_000;
 
+const ADDRESS_AGENTS: [&str; 3] = ["ocf:heartbeat:IPaddr", "ocf:heartbeat:IPaddr2", "ocf:heartbeat:IPv6addr"];
+
+#[derive(Clone)]
 pub(super) struct Primitive<'c> {
     pub(super) id: &'c str,
     pub(super) kind: String,
     pub(super) meta: Pairs<'c>,
     /// The primitive, its template, its group and its clone. Parameters are looked up in this order.
     pub(super) sources: Vec<&'c Element>,
+    /// Set if the primitive belongs to a clone that is split into groups.
+    pub(super) instance: Option<CloneInstance>,
+}
+
+impl Primitive<'_> {
+    pub(super) fn is_address(&self) -> bool {
+        ADDRESS_AGENTS.contains(&self.kind.as_str())
+    }
+
+    /// The name that Pacemaker passes to the agent.
+    pub(super) fn instance_name(&self) -> String {
+        self.instance
+            .map_or_else(|| self.id.to_owned(), |instance| format!("{}:{}", self.id, instance.number))
+    }
 }
 
 impl<'c> Translation<'c> {
@@ -68,7 +86,13 @@ impl<'c> Translation<'c> {
             ),
         };
         let kind = kind.map_err(|why| self.report.lost(&origin, why)).ok()?;
-        Some(Primitive { id, kind, meta, sources: [element].into_iter().chain(template).collect() })
+        Some(Primitive {
+            id,
+            kind,
+            meta,
+            sources: [element].into_iter().chain(template).collect(),
+            instance: None,
+        })
     }
 
     pub(super) fn resource_section(&mut self, primitive: &Primitive<'c>) -> Section {
@@ -76,7 +100,8 @@ impl<'c> Translation<'c> {
         let mut section = Section::named("[[group.resource]]", &valid_name(primitive.id), &origin);
         section.set_text("type", &primitive.kind);
         if primitive.kind.starts_with("ocf:") {
-            section.set_text("instance_name", primitive.id);
+            section.set_text("instance_name", &primitive.instance_name());
+            self.health_attributes.extend(super::health::attribute_of_agent(&primitive.kind, primitive.id));
             self.agent_ids.push(primitive.id);
         }
         self.contained.extend(primitive.meta.0.get("container").map(|pair| (primitive.id, *pair)));
@@ -87,7 +112,8 @@ impl<'c> Translation<'c> {
         for (name, pair) in &pairs.0 {
             parameters.set_text(name, &self.parameter_value(name, pair.text("value"), &origin));
         }
-        section.children.extend((!pairs.0.is_empty()).then_some(parameters));
+        primitive.instance.into_iter().for_each(|instance| instance.add_parameters(&mut parameters));
+        section.children.extend((!pairs.0.is_empty() || primitive.instance.is_some()).then_some(parameters));
         section
     }
 

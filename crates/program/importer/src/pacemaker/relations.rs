@@ -5,6 +5,7 @@ use super::cib::{INFINITY, add_scores, is_promoted, is_unpromoted, parse_flag, p
 use crate::draft::quoted;
 use crate::report::Origin;
 use crate::xml::Element;
+use std::collections::BTreeSet;
 
 /// Sets relate every member to every other one, so their size is bounded.
 pub(super) const MEMBERS_MAX: usize = 200;
@@ -72,6 +73,13 @@ impl<'c> Translation<'c> {
         if is_primary && group.has_primaries { format!("{}:primary", group.name) } else { group.name.clone() }
     }
 
+    /// Whether every node has a different value of the attribute, so that the same value means the same node.
+    fn identifies_nodes(&self, attribute: &str) -> bool {
+        let values: BTreeSet<_> =
+            self.nodes.iter().filter_map(|node| node.attributes.get(attribute)).collect();
+        attribute == "#uname" || !values.is_empty() && values.len() == self.nodes.len()
+    }
+
     pub(super) fn add_colocation(&mut self, constraint: &'c Element) -> Result<(), String> {
         let origin = constraint.origin();
         self.report_unknown(
@@ -79,7 +87,7 @@ impl<'c> Translation<'c> {
             "rsc with-rsc rsc-role with-rsc-role score node-attribute resource_set",
             &origin,
         );
-        if !["", "#uname"].contains(&constraint.text("node-attribute")) {
+        if !self.identifies_nodes(constraint.get("node-attribute").unwrap_or("#uname")) {
             return Err(
                 "colocation is by node, not an attribute; see `apart_by` and `possible_owners`".to_owned()
             );

@@ -12,9 +12,8 @@ use std::collections::BTreeMap;
 /// Meta attributes that are either translated or have no effect in Steadfast.
 const KNOWN_META: &str = "resource-stickiness priority target-role is-managed maintenance migration-threshold \
     failure-timeout multiple-active critical clone-max clone-min promoted-max promoted-node-max promotable interleave \
-    ordered container notify allow-migrate description comment";
-
-const ADDRESS_AGENTS: [&str; 3] = ["ocf:heartbeat:IPaddr", "ocf:heartbeat:IPaddr2", "ocf:heartbeat:IPv6addr"];
+    ordered container notify allow-migrate allow-unhealthy-nodes globally-unique \
+    clone-node-max description comment";
 
 impl<'c> Translation<'c> {
     pub(super) fn report_unsupported_meta(&mut self, meta: &Pairs<'c>) {
@@ -23,13 +22,7 @@ impl<'c> Translation<'c> {
         {
             let origin = pair.origin();
             match (name.as_str(), meta.flag(name)) {
-                ("globally-unique", Some(false)) | ("clone-node-max" | "collocated", Some(true)) => {}
-                ("globally-unique" | "clone-node-max", _) => {
-                    self.report.differs(
-                        &origin,
-                        "instances are identical, and a node runs one at most; use separate groups if they differ",
-                    );
-                }
+                ("collocated", Some(true)) => {}
                 ("collocated", _) => {
                     self.report.differs(&origin, "the resources of a group always run on the same node");
                 }
@@ -95,17 +88,35 @@ impl<'c> Translation<'c> {
     pub(super) fn add_resource(&mut self, top: &'c Element) {
         let (mut ids, defaults) = (Vec::new(), self.resource_defaults.clone());
         let primitives = self.collect_primitives(top, &defaults, &mut ids);
-        let Some(first) = primitives.first() else { return };
-        let (origin, name) = (top.origin(), valid_name(top.text("id")));
-        if name != top.text("id") {
-            self.report.differs(&origin, format!("renamed to {name}"));
+        if primitives.is_empty() {
+            return;
         }
+        let name = valid_name(top.text("id"));
+        if name != top.text("id") {
+            self.report.differs(&top.origin(), format!("renamed to {name}"));
+        }
+        ids.dedup();
+        let instances = self.split_clone(top, &primitives, &ids);
+        if instances.is_empty() {
+            self.add_group(top, name.clone(), &primitives, &ids);
+        }
+        for instance in instances {
+            let of_instance =
+                |primitive: &Primitive<'c>| Primitive { instance: Some(instance), ..primitive.clone() };
+            let primitives: Vec<_> = primitives.iter().map(of_instance).collect();
+            self.add_group(top, format!("{name}-{}", instance.number), &primitives, &ids);
+        }
+    }
+
+    /// Adds a group, to which constraints refer by any of `ids`.
+    fn add_group(&mut self, top: &'c Element, name: String, primitives: &[Primitive<'c>], ids: &[&'c str]) {
+        let (origin, Some(first)) = (top.origin(), primitives.first()) else { return };
         let thresholds =
             primitives.iter().filter_map(|p| p.meta.score("migration-threshold")).filter(|count| *count > 0);
         let mut group = Group {
             section: Section::named("[[group]]", &name, &origin),
             name,
-            members: primitives.iter().map(|primitive| primitive.id.to_owned()).collect(),
+            members: primitives.iter().map(Primitive::instance_name).collect(),
             clones: None,
             instances_max: None,
             has_primaries: false,
@@ -118,9 +129,8 @@ impl<'c> Translation<'c> {
             follows: Vec::new(),
             prefers_after: Vec::new(),
             waits_for_any: Vec::new(),
-            has_only_addresses: primitives
-                .iter()
-                .all(|primitive| ADDRESS_AGENTS.contains(&primitive.kind.as_str())),
+            has_only_addresses: primitives.iter().all(Primitive::is_address),
+            ignores_health: first.meta.flag("allow-unhealthy-nodes") == Some(true),
             yields_to: Vec::new(),
             is_forbidden: false,
             stopped_members: Vec::new(),
@@ -133,11 +143,13 @@ impl<'c> Translation<'c> {
                 .section
                 .set_text("description", redact_secret("description", description, &origin, self.report));
         }
-        self.add_instances(&mut group, top, &primitives);
-        self.add_policies(&mut group, &primitives, &first.meta);
-        self.add_members(&mut group, &primitives);
-        ids.dedup();
-        ids.into_iter().for_each(|id| self.by_id.entry(id.to_owned()).or_default().push(self.groups.len()));
+        match first.instance {
+            Some(_) => drop(group.uses.insert(valid_name(top.text("id")), 1)),
+            None => self.add_instances(&mut group, top, primitives),
+        }
+        self.add_policies(&mut group, primitives, &first.meta);
+        self.add_members(&mut group, primitives);
+        ids.iter().for_each(|id| self.by_id.entry((*id).to_owned()).or_default().push(self.groups.len()));
         self.groups.push(group);
     }
 
@@ -157,8 +169,9 @@ impl<'c> Translation<'c> {
 
     fn add_policies(&mut self, group: &mut Group, primitives: &[Primitive<'c>], meta: &Pairs<'c>) {
         let origin = group.section.origin();
-        let default =
-            self.properties.score("default-resource-stickiness").unwrap_or(group.clones.is_some().into());
+        let is_clone =
+            group.clones.is_some() || primitives.iter().any(|primitive| primitive.instance.is_some());
+        let default = self.properties.score("default-resource-stickiness").unwrap_or(is_clone.into());
         let stickiness = primitives
             .iter()
             .map(|primitive| primitive.meta.score("resource-stickiness").unwrap_or(default))
@@ -223,7 +236,10 @@ impl<'c> Translation<'c> {
                 section.set("unmanaged", true);
             }
             // Pacemaker never migrates the instances of a clone.
-            if group.clones.is_none() && primitive.meta.flag("allow-migrate") == Some(true) {
+            if group.clones.is_none()
+                && primitive.instance.is_none()
+                && primitive.meta.flag("allow-migrate") == Some(true)
+            {
                 section.set("live_migration", true);
             }
             if index > 0 && primitive.meta.flag("critical") == Some(false) {

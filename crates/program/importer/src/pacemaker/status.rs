@@ -2,10 +2,10 @@
 
 use super::cib::{parse_flag, parse_score};
 use super::{Node, Translation};
-use crate::compare::{OldGroup, OldNode, OldState};
+use crate::compare::{OldGroup, OldNode, OldState, without_instance_number};
 use crate::xml::Element;
 use planner::{NodeAvailability, State};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl<'c> Translation<'c> {
     /// Reads the state of the old cluster; `None` if the CIB has no status.
@@ -15,6 +15,8 @@ impl<'c> Translation<'c> {
         let without_quorum = self.properties.get("no-quorum-policy").unwrap_or("stop");
         let unix_ms =
             root.text("execution-date").parse::<u32>().ok().map(|seconds| u64::from(seconds) * 1000);
+        let members = self.groups.iter().flat_map(|group| &group.members);
+        let numbered: BTreeSet<&str> = members.map(String::as_str).filter(|id| id.contains(':')).collect();
         let node = |node: &Node| {
             let matches_node = |entry: &&Element| {
                 entry.get("id") == node.attributes.get("#id").map(String::as_str)
@@ -23,6 +25,7 @@ impl<'c> Translation<'c> {
             let mut old = old_node(
                 node,
                 root.grandchildren("status").find(matches_node).unwrap_or(&Element::default()),
+                &numbered,
             );
             self.clear_expired_failures(&mut old, unix_ms);
             // With `ignore`, assume that the advice in the report was followed and a tiebreaker exists.
@@ -66,7 +69,12 @@ impl<'c> Translation<'c> {
     }
 }
 
-fn old_node(node: &Node, state: &Element) -> OldNode {
+/// Removes the instance number from an ID, unless it is in `numbered`: the instances that became separate groups.
+fn member_id<'i>(id: &'i str, numbered: &BTreeSet<&str>) -> &'i str {
+    if numbered.contains(id) { id } else { without_instance_number(id) }
+}
+
+fn old_node(node: &Node, state: &Element, numbered: &BTreeSet<&str>) -> OldNode {
     let transient = state.grandchildren("transient_attributes").flat_map(|set| &set.children);
     let mut attributes = node.attributes.clone();
     attributes.extend(transient.map(|pair| (pair.text("name").to_owned(), pair.text("value").to_owned())));
@@ -95,8 +103,9 @@ fn old_node(node: &Node, state: &Element) -> OldNode {
         failures: BTreeMap::new(),
     };
     for (name, value) in &old.attributes {
-        if let Some(id) = name.strip_prefix("fail-count-").and_then(|rest| rest.split(['#', ':']).next()) {
-            *old.failures.entry(id.to_owned()).or_default() += parse_score(value).unwrap_or(0);
+        if let Some(id) = name.strip_prefix("fail-count-").and_then(|rest| rest.split('#').next()) {
+            *old.failures.entry(member_id(id, numbered).to_owned()).or_default() +=
+                parse_score(value).unwrap_or(0);
         }
     }
     for resource in state
@@ -104,14 +113,13 @@ fn old_node(node: &Node, state: &Element) -> OldNode {
         .flat_map(|all| &all.children)
         .filter(|_| availability != NodeAvailability::Down)
     {
-        replay_history(&mut old, resource);
+        replay_history(&mut old, resource, member_id(resource.text("id"), numbered).to_owned());
     }
     old
 }
 
 /// Replays the recorded operations of a resource on a node to determine its current state.
-fn replay_history(node: &mut OldNode, resource: &Element) {
-    let id = resource.text("id").split(':').next().unwrap_or_default().to_owned();
+fn replay_history(node: &mut OldNode, resource: &Element, id: String) {
     let mut operations: Vec<&Element> = resource.children.iter().collect();
     // A pending operation has the call ID -1, and is sorted last.
     operations.sort_by_key(|operation| operation.text("call-id").parse::<u64>().unwrap_or(u64::MAX));

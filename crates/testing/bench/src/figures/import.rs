@@ -1,7 +1,8 @@
 //! `import`: agreement with Pacemaker's own scheduler cases, and the time for a very large CIB.
 //!
 //! The cases are not part of the project. `STEADFAST_PACEMAKER_CASES` names `cts/scheduler` in Pacemaker's
-//! sources. Each case that disagrees is printed to standard error, with the feature that it uses.
+//! sources. Each case that disagrees is printed to standard error, with the feature that it uses,
+//! unless it is held out: half of the cases only count, so that changes to the importer are not fitted to them.
 
 use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target};
@@ -59,7 +60,9 @@ fn large_cib() -> Figure {
 fn agreement(dir: &Path) -> Result<Vec<Figure>, BenchError> {
     let read =
         |path: &Path| std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()));
-    let (mut all, mut eligible, mut unreported, mut accepted) = (0, 0.0, 0.0, 0.0);
+    let (mut all, mut unreported, mut accepted) = (0, 0.0, 0.0);
+    // The agreeing and the eligible cases: of the development half, and of the held-out half.
+    let mut halves = [(0.0, 0.0); 2];
     let mut reasons: BTreeMap<&str, f64> = BTreeMap::new();
     for entry in
         std::fs::read_dir(dir.join("xml")).with_context(|| format!("read {}/xml", dir.display()))?.flatten()
@@ -73,26 +76,34 @@ fn agreement(dir: &Path) -> Result<Vec<Figure>, BenchError> {
         if summary.contains("* Fence ") || OUT_OF_SCOPE.iter().any(|mark| cib.contains(mark)) {
             continue;
         }
-        eligible += 1.0;
-        if let Some((reason, found)) = disagreement(&cib, &summary, import) {
-            eprintln!("{name}: {reason}: {}", serde_json::json!(found));
-            *reasons.entry(reason).or_default() += 1.0;
+        let is_held_out = name.bytes().map(usize::from).sum::<usize>() % 2 == 1;
+        let (agreeing, eligible) = &mut halves[usize::from(is_held_out)];
+        *eligible += 1.0;
+        match disagreement(&cib, &summary, import) {
+            None => *agreeing += 1.0,
+            Some(_) if is_held_out => {}
+            Some((reason, found)) => {
+                eprintln!("{name}: {reason}: {}", serde_json::json!(found));
+                *reasons.entry(reason).or_default() += 1.0;
+            }
         }
     }
-    let agreeing = eligible - reasons.values().sum::<f64>();
     let mut figures = vec![
         Figure::number("constraints missing in a report", unreported, "")
             .against(Target::AtMost(0.0))
             .note(format!("{all} CIBs")),
         Figure::number("truncated CIBs that were accepted", accepted, "").against(Target::AtMost(0.0)),
-        Figure::number("cases that agree in placement", 100.0 * agreeing / eligible, "%")
-            .against(Target::AtLeast(80.0))
-            .note(format!("{agreeing} of {eligible}")),
+        share("held-out cases that agree in placement", halves[1]).against(Target::AtLeast(80.0)),
+        share("development cases that agree in placement", halves[0]),
     ];
     figures.extend(
         reasons.into_iter().map(|(reason, count)| Figure::number(format!("  {reason}"), count, "cases")),
     );
     Ok(figures)
+}
+
+fn share(name: &str, (agreeing, eligible): (f64, f64)) -> Figure {
+    Figure::number(name, 100.0 * agreeing / eligible, "%").note(format!("{agreeing} of {eligible}"))
 }
 
 fn disagreement(
