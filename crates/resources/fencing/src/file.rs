@@ -110,6 +110,12 @@ mod tests {
     use std::io::Write as _;
 
     #[test]
+    fn placeholder_of_an_import_is_rejected() {
+        let error = Device::parse("agent=fence_a\npassword=CHANGE-ME\n").unwrap_err();
+        assert!(error.starts_with("`password` is still CHANGE-ME"), "{error}");
+    }
+
+    #[test]
     fn oversized_file_is_rejected_instead_of_losing_its_second_outlet() {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         write!(file, "agent=fence_a\n#{}\nagent=fence_b\n", "-".repeat(16 << 10)).unwrap();
