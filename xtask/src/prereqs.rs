@@ -25,7 +25,7 @@ enum Marker {
 
 /// Debian and Ubuntu have all these packages in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Marker); 51] = [
+const PACKAGES: [(&str, Marker); 56] = [
     ("aide", Marker::Program("aide")),
     ("ansible-core", Marker::Program("ansible-playbook")),
     ("apache2-bin", Marker::Program("apache2")),
@@ -33,9 +33,12 @@ const PACKAGES: [(&str, Marker); 51] = [
     ("bind9-dnsutils", Marker::Program("nsupdate")),
     ("bindfs", Marker::Program("bindfs")),
     ("btrfs-progs", Marker::Program("mkfs.btrfs")),
+    ("busybox-static", Marker::Program("busybox")),
     ("chromium", Marker::Program("chromium")),
     ("conntrackd", Marker::Program("conntrackd")),
+    ("containernetworking-plugins", Marker::File("lib/cni/bridge")),
     ("corosync", Marker::Program("corosync")),
+    ("crun", Marker::Program("crun")),
     ("curl", Marker::Program("curl")),
     ("dbus", Marker::File("lib/systemd/system/dbus.service")),
     ("dosfstools", Marker::Program("mkfs.vfat")),
@@ -46,6 +49,7 @@ const PACKAGES: [(&str, Marker); 51] = [
     ("gcc", Marker::Program("cc")),
     ("haproxy", Marker::Program("haproxy")),
     ("iproute2", Marker::Program("ip")),
+    ("iptables", Marker::Program("iptables")),
     ("kmod", Marker::Program("modprobe")),
     ("libc6-dev", Marker::File("include/stdio.h")),
     ("libfaketime", Marker::Library("faketime/libfaketimeMT.so.1")),
@@ -61,6 +65,7 @@ const PACKAGES: [(&str, Marker); 51] = [
     ("pacemaker", Marker::Program("pacemakerd")),
     ("pacemaker-cli-utils", Marker::Program("crm_mon")),
     ("patroni", Marker::Program("patroni")),
+    ("podman", Marker::Program("podman")),
     ("postgresql", Marker::Versioned("postgresql", "bin/initdb")),
     ("prometheus", Marker::Program("promtool")),
     ("prometheus-alertmanager", Marker::Program("prometheus-alertmanager")),

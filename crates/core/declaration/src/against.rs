@@ -112,6 +112,14 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
             );
             findings.error(&parsed.cluster_span, message);
         }
+        if group.resources.iter().any(ResourceSpec::is_container) {
+            let message = format!(
+                "group `{}` uses the type `container`, which requires protocol 3; upgrade all nodes, then run \
+                 `steadfast cluster upgrade`",
+                group.name
+            );
+            findings.error(&parsed.cluster_span, message);
+        }
         for resource in group.resources.iter().filter(|resource| is_https_check(resource)) {
             let message = format!(
                 "resource `{}/{}` checks an https:// URL, which requires protocol 3; upgrade all nodes, then run \

@@ -5,6 +5,7 @@
 
 mod clones;
 mod cluster;
+mod container;
 mod defaults;
 mod group;
 mod hooks;

@@ -26,6 +26,7 @@ pub mod executor;
 pub mod fencing;
 pub mod forecast;
 pub mod former_members;
+pub mod images;
 pub mod leader;
 pub mod member;
 pub mod occupied;

@@ -6,7 +6,7 @@
 
 use crate::order::{CopyReport, Reports, is_newcomer_failure};
 use crate::replicas::ReplicatedGroup;
-use model::desired::{GroupSpec, WhenNoneReady};
+use model::desired::{GroupSpec, ResourceSpec, WhenNoneReady};
 use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord};
 use model::{Generation, GroupName, NodeId, NodeName};
 use planner::{Degree, Failure, GroupView, InstanceView, NodeAvailability, NotReady, State, Takeover};
@@ -51,15 +51,29 @@ pub fn group_views(
     views.collect()
 }
 
-/// The node whose local disk holds the data of a group's database. `None` if the group has no such database, or if
-/// other machines can also write to that node's storage.
+/// The node whose local disk holds the data of a group's database or container, if there is one.
 #[must_use]
 pub fn data_node(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Option<NodeName> {
-    spec.local_database()?;
+    let database = spec.local_database()?;
     let home = record.home.or_else(|| record.copies.keys().next().copied())?;
     // A machine that has rejoined under the same name still has the data.
     let former = state.evicted.get(&home).map(|evicted| evicted.name.clone());
-    former.or_else(|| node_name(state, home)).filter(|_| state.shared_storage(home).is_none())
+    former.or_else(|| node_name(state, home)).filter(|_| is_data_local(state, database, home))
+}
+
+/// Whether a database's data is on a local disk of `node`. Its location is unknown, so any shared storage of the node
+/// is assumed to hold it. A container's volumes count as local until the configuration says otherwise.
+pub(crate) fn is_data_local(state: &ClusterState, database: &ResourceSpec, node: NodeId) -> bool {
+    database.is_container() || state.shared_storage(node).is_none()
+}
+
+/// The setting that allows a group with local data to be taken over.
+#[must_use]
+pub fn local_data_remedy(spec: &GroupSpec) -> String {
+    match spec.local_database().is_some_and(ResourceSpec::is_container) {
+        true => "`stay_with_volumes = false`, if the volumes are shared or disposable".to_owned(),
+        false => lease::bound::Remedy::SameData.to_string(),
+    }
 }
 
 /// The resources that a node cannot run although their types are usable: the node reports an external cause, or their

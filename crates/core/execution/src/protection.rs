@@ -54,7 +54,7 @@ pub enum GateScope {
 pub fn gate_scope(kind: &TypeName) -> GateScope {
     match kind.as_str() {
         "ip-address" | "ocf:heartbeat:IPaddr2" => GateScope::Address,
-        "process" | model::desired::POSTGRESQL => GateScope::Processes,
+        "process" | model::desired::CONTAINER | model::desired::POSTGRESQL => GateScope::Processes,
         agent if agent.starts_with("ocf:") => GateScope::Processes,
         _ if service_unit(kind).is_some() => GateScope::Unit,
         _ => GateScope::Nothing,

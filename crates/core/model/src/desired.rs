@@ -4,6 +4,7 @@
 //! `declaration` crate, and the observed state belongs to the component that observes it. Values are created only by
 //! validating constructors.
 
+mod container;
 mod device;
 mod exclusive_claims;
 mod group;
@@ -19,6 +20,7 @@ mod rule;
 mod secret_reference;
 mod storage_access;
 
+pub use container::{CONTAINER, ContainerValueError, ImageName, PublishedPort, Volume};
 pub use device::device_path;
 pub use exclusive_claims::{ExclusiveClaim, normalize_path};
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};

@@ -35,6 +35,7 @@ mod group;
 mod guard;
 mod heartbeat;
 mod identity;
+mod image;
 mod join;
 mod lease;
 mod outcome;
@@ -65,6 +66,7 @@ pub use group::{
 pub use guard::{GuardDeed, GuardNote, GuardPolicy, Permit, Permits};
 pub use heartbeat::{HEARTBEAT_BODY_LEN, Heartbeat, HeartbeatError};
 pub use identity::{Identity, MemberHint};
+pub use image::ImageRecord;
 pub use join::{
     Hello, HelloAnswer, JoinAnswer, JoinRequest, JoinToken, TOKEN_PREFIX, TokenError, WitnessBriefing,
 };

@@ -43,6 +43,7 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "monitor events", running::handle_monitor_events);
     tasks::keep_running(node, "status reports", running::reporting::run);
     tasks::keep_running(node, "lease gate", running::gates::maintain_gates);
+    tasks::keep_running(node, "container images", running::images::watch_images);
     tasks::keep_running(node, "watchdog", running::watchdog::maintain_watchdog);
     tasks::keep_running(node, "sleep prevention", running::sleep_inhibitor::inhibit_sleep);
     tasks::keep_running(node, "address lifetimes", running::lifetimes::apply_extensions);

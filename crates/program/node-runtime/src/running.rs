@@ -10,6 +10,7 @@
 //! * `alarms`: settings that cannot protect their resources.
 //! * `units`: the cgroups in which systemd services are gated.
 //! * `gates`: the lease gate of this node. `keeper`: the process that holds it while no daemon is running.
+//! * `images`: the container images on this node.
 //! * `replication`: the view and the messages of replicated groups.
 //! * `reporting`: resource reports to the leader.
 //! * `restarts`: pausing a node after repeated watchdog resets.
@@ -29,6 +30,7 @@ pub mod agents;
 pub mod alarms;
 pub(crate) mod dampening;
 pub mod gates;
+pub mod images;
 mod keeper;
 pub mod lifetimes;
 pub mod link_watch;

@@ -1,5 +1,6 @@
 //! The resource types that the monitor supports, one module per type.
 
+mod container;
 mod dummy;
 mod file_share;
 mod health_check;
@@ -36,6 +37,7 @@ impl Registry {
     pub fn for_this_machine() -> Self {
         Self::with_types([
             ("dummy", Arc::new(dummy::Dummy) as Arc<dyn ResourceType>),
+            ("container", Arc::new(container::Container::default())),
             ("file-share", Arc::new(file_share::FileShare::default())),
             ("ip-address", Arc::new(ip_address::IpAddress)),
             ("network-name", Arc::new(network_name::NetworkName)),

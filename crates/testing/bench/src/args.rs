@@ -70,6 +70,8 @@ pub(crate) enum FigureGroup {
     History,
     /// Failover time of a web server after a node failure
     Services,
+    /// Failover time of a container after a node failure; requires Podman
+    Container,
     /// Failover time of a group on shared storage after the failure of a node with a watchdog
     SharedStorage,
     /// Fencing overhead, excluding the run time of the fence agent
@@ -132,6 +134,7 @@ impl FigureGroup {
             Self::NodeLost => "Virtual IP failover",
             Self::History => "Outage history",
             Self::Services => "Web server failover",
+            Self::Container => "Container failover",
             Self::SharedStorage => "Failover with shared storage",
             Self::Fence => "Failover with fencing",
             Self::TwoOwners => "Split brain",
@@ -166,6 +169,7 @@ impl FigureGroup {
                     | Self::PacemakerComponents
                     | Self::Tickle
                     | Self::Guard
+                    | Self::Container
                     | Self::Switch
                     | Self::Postgresql
             )

@@ -114,6 +114,7 @@ fn skip_reason(wanted: FigureGroup, no_hosts: Option<&String>) -> Option<String>
     let no_hosts = no_hosts.filter(|_| wanted.needs_hosts()).cloned();
     let no_peer = || match wanted {
         FigureGroup::PacemakerComponents => pacemaker::missing(),
+        FigureGroup::Container => failover::container::missing(),
         FigureGroup::Switch => switch::missing(),
         FigureGroup::Postgresql => postgresql::missing(),
         FigureGroup::Verify => components::verify_missing(),
@@ -158,6 +159,7 @@ async fn collect_figures(
         FigureGroup::NodeLost => lost::measure(place).await,
         FigureGroup::History => figures::failover::history::measure(place).await,
         FigureGroup::Services => services::measure(place).await,
+        FigureGroup::Container => failover::container::measure(place).await,
         FigureGroup::SharedStorage => stored::measure(place).await,
         FigureGroup::Fence => fenced::measure(place).await,
         FigureGroup::TwoOwners => owners::measure(place).await,

@@ -72,6 +72,9 @@ pub(super) fn read_builtin(
     if kind.name == "health-check" {
         check_tls_parameters(section, findings);
     }
+    if kind.name == model::desired::CONTAINER {
+        super::container::check_parameters(&section.label, &parameters, findings);
+    }
     parameters
 }
 

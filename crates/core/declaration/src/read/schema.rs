@@ -315,7 +315,7 @@ fn value_schema(kind: Kind) -> Value {
         Kind::Flag => boolean(),
         Kind::Number { min, max } => integer(min, max),
         Kind::OneOf { words } => one_of(words),
-        Kind::Texts | Kind::Command => names(),
+        Kind::Texts | Kind::Command | Kind::Arguments => names(),
         Kind::Variables => list(&json!({ "anyOf": [string(), reference(&["name"])] })),
         Kind::Url => string_or_secret(),
         _ => string(),

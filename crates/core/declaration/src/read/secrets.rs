@@ -73,7 +73,7 @@ pub(super) fn read_builtin_parameter(
             return Some(Value::ListWithSecrets(items.collect()));
         }
         (Kind::Variables, None) => "must be a list, such as [{ name = \"PASSWORD\", secret = \"db\" }]",
-        (Kind::Command, _) => {
+        (Kind::Command | Kind::Arguments, _) => {
             "cannot refer to a secret, because every user can read the arguments of a process"
         }
         _ => {

@@ -26,6 +26,44 @@ const INTERVAL_KIND: Kind = Kind::Duration { min_ms: 100, max_ms: 3_600_000 };
 /// The built-in types, sorted by name. A test in `monitor` checks that the texts match the types' own metadata.
 pub(super) const TYPES: &[ResourceType] = &[
     ResourceType {
+        name: "container",
+        summary: "A Podman container.",
+        parameters: &[
+            required("image", Kind::Text, "The full name of the image. It is never pulled."),
+            optional(
+                "command",
+                Kind::Arguments,
+                "from the image",
+                "The arguments that replace the image's CMD.",
+            ),
+            optional("user", Kind::Text, "from the image", "The user in the container, as USER or UID:GID."),
+            optional("ports", Kind::Texts, "[]", "Published ports, each as [IP:]HOST:CONTAINER[/udp]."),
+            optional("volumes", Kind::Texts, "[]", "Volumes, each as SOURCE:CONTAINER_PATH[:OPTIONS]."),
+            optional(
+                "stay_with_volumes",
+                Kind::Flag,
+                "true",
+                "Whether writable local volumes prevent failover.",
+            ),
+            optional("environment", Kind::Variables, "[]", "Environment variables, each as NAME=value."),
+            optional_without_default(
+                "health_command",
+                Kind::Arguments,
+                "A command in the container; exit code 0 is a success.",
+            ),
+            optional("health_interval", INTERVAL_KIND, "10s", "The interval between health checks."),
+            optional("health_timeout", INTERVAL_KIND, "5s", "The timeout of each health check."),
+            optional(
+                "health_failures",
+                Kind::Number { min: 1, max: 100 },
+                "3",
+                "Consecutive failed checks after which the resource fails.",
+            ),
+            optional("stop_timeout", INTERVAL_KIND, "10s", "The time between the stop signal and SIGKILL."),
+        ],
+        exactly_one: &[],
+    },
+    ResourceType {
         name: "dummy",
         summary: "A resource that does nothing, for testing groups and policies.",
         parameters: &[],

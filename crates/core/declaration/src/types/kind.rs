@@ -41,6 +41,8 @@ pub enum Kind {
     Variables,
     /// A list of an absolute program path and its arguments.
     Command,
+    /// A non-empty list of arguments, of which the first need not be a path.
+    Arguments,
     /// One of a fixed set of strings.
     OneOf {
         /// The allowed values.
@@ -80,6 +82,7 @@ impl fmt::Display for Kind {
             Self::Texts => "a list of strings, such as [\"a\", \"b\"]",
             Self::Variables => "a list of variables, such as [\"LANG=C\"]",
             Self::Command => "a list of an absolute path and arguments, such as [\"/usr/bin/sleep\", \"60\"]",
+            Self::Arguments => "a list of arguments, such as [\"sleep\", \"60\"]",
             Self::OneOf { words } => return write!(f, "one of \"{}\"", words.join("\", \"")),
             Self::Number { min, max } => return write!(f, "a whole number from {min} to {max}"),
             Self::Duration { min_ms, max_ms } => {
@@ -109,8 +112,10 @@ impl Kind {
                 .filter(|number| (min..=max).contains(number))
                 .map(Value::Number)
                 .ok_or_else(|| value_error(value, None)),
-            (Self::Texts | Self::Variables | Self::Command, DeValue::Array(_)) => self.read_list(value),
-            (Self::Texts | Self::Variables | Self::Command, DeValue::String(text)) => {
+            (Self::Texts | Self::Variables | Self::Command | Self::Arguments, DeValue::Array(_)) => {
+                self.read_list(value)
+            }
+            (Self::Texts | Self::Variables | Self::Command | Self::Arguments, DeValue::String(text)) => {
                 Err(value_error(value, self.suggest_list(text)))
             }
             (Self::Flag | Self::Number { .. }, DeValue::String(text)) => {
@@ -120,9 +125,15 @@ impl Kind {
                 let found = if is_quoted { format!("{} in quotes", error.found) } else { error.found };
                 Err(ValueError { found, ..error })
             }
-            (Self::Flag | Self::Number { .. } | Self::Texts | Self::Variables | Self::Command, _) => {
-                Err(value_error(value, None))
-            }
+            (
+                Self::Flag
+                | Self::Number { .. }
+                | Self::Texts
+                | Self::Variables
+                | Self::Command
+                | Self::Arguments,
+                _,
+            ) => Err(value_error(value, None)),
             (Self::Duration { .. }, DeValue::String(text)) => match normalize_duration(text) {
                 Some(read) if self.accepts(&read) => Ok(Value::Text(read)),
                 _ => Err(value_error(value, self.suggest(text))),
@@ -142,7 +153,7 @@ impl Kind {
                 Self::Variables => is_variable(text),
                 Self::Command if index == 0 => is_path(text),
                 // Arguments may be empty or span several lines.
-                Self::Command => !text.contains('\0'),
+                Self::Command | Self::Arguments => !text.contains('\0'),
                 _ => is_line(text) && describe_invisible(text).is_none(),
             };
             if !is_valid {
@@ -159,7 +170,7 @@ impl Kind {
             }
             texts.push(text.to_owned());
         }
-        if texts.is_empty() && self == Self::Command {
+        if texts.is_empty() && matches!(self, Self::Command | Self::Arguments) {
             return Err(value_error(value, None));
         }
         Ok(Value::List(texts))
@@ -185,7 +196,12 @@ impl Kind {
             Self::OneOf { words } => words.contains(&text),
             Self::Duration { min_ms, max_ms } => parse_duration(text)
                 .is_some_and(|given| (u128::from(min_ms)..=u128::from(max_ms)).contains(&given.as_millis())),
-            Self::Flag | Self::Number { .. } | Self::Texts | Self::Variables | Self::Command => false,
+            Self::Flag
+            | Self::Number { .. }
+            | Self::Texts
+            | Self::Variables
+            | Self::Command
+            | Self::Arguments => false,
         }
     }
 
@@ -237,6 +253,7 @@ impl Kind {
     fn suggest_list(self, text: &str) -> Option<String> {
         let items: Vec<&str> = match self {
             Self::Command if is_path(text.split_whitespace().next()?) => text.split_whitespace().collect(),
+            Self::Arguments => text.split_whitespace().collect(),
             Self::Variables if is_variable(text) => vec![text],
             Self::Texts => text.split(',').map(str::trim).collect(),
             _ => return None,

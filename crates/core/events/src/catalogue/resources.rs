@@ -138,4 +138,15 @@ catalogue! {
     } => "The plug-in {plugin} can be loaded again: the resource types {types} can be used on this node."
     cause: "The problem reported by event 1058 or 1059 was fixed.",
     remedy: "No action is needed.";
+
+    20825 ImageNotReady "IMAGE_NOT_READY" Error {
+        /// the container, as GROUP/RESOURCE
+        resource: String,
+        /// the problem and the command that fixes it
+        problem: String,
+    } => "This node is not ready for the container {resource}: {problem}."
+    cause: "The node lacks the image, or has a different image under that name than the owner of the group. Images are \
+            never pulled during a start, because a failover must not depend on a registry.",
+    remedy: "Run the command in the message; the node is ready again within seconds. To update a container, load the \
+             new image under a new tag on all nodes, and then change `image` in the cluster configuration.";
 }

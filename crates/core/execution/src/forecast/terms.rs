@@ -1,7 +1,7 @@
 //! Takeover terms: how long a successor waits after the loss of a group's node, and why.
 
 use crate::{overview, protection, takeover_wait};
-use lease::bound::{MissingProtection, Remedy};
+use lease::bound::MissingProtection;
 use lease::{Bound, Wait};
 use model::desired::{GroupSpec, ResourceSpec};
 use model::stored::{ClusterState, CopyRecord, CopyStage, NeedRecord};
@@ -74,7 +74,7 @@ impl TakeoverTerms {
             wait: Wait::Never(MissingProtection::SharedData),
             is_fenced: false,
             reason: format!("{}: {}", database.name, MissingProtection::SharedData),
-            remedy: Some(Remedy::SameData.to_string()),
+            remedy: Some(overview::local_data_remedy(group)),
             next_command: Some(format!("steadfast group move {} --to NODE", group.name)),
         }
     }
@@ -130,8 +130,9 @@ pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -
                 }
                 _ => {}
             }
-            if let Some(database) =
-                group.local_database().filter(|_| is_owner && state.shared_storage(*id).is_none())
+            if let Some(database) = group
+                .local_database()
+                .filter(|database| is_owner && overview::is_data_local(state, database, *id))
             {
                 known.data_on.get_or_insert_with(|| member.name.clone());
                 terms = TakeoverTerms::for_local_data(group, database, &member.name);

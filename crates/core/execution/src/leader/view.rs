@@ -246,7 +246,7 @@ fn stored_attributes<'s>(
     of_cluster.chain(&record.attributes).map(|(name, value)| (name.clone(), value.clone()))
 }
 
-/// The types that the node cannot load, and the resources whose components differ from the baseline.
+/// The types that the node cannot load, and the resources whose components or images differ.
 fn recorded_not_ready<'s>(state: &'s ClusterState, record: &'s NodeRecord) -> impl Iterator<Item = NotReady> {
     let unloadable = record.types.iter().filter_map(|(kind, problem)| Some((kind, problem.as_ref()?)));
     let types = unloadable.map(|(kind, problem)| NotReady {
@@ -255,14 +255,16 @@ fn recorded_not_ready<'s>(state: &'s ClusterState, record: &'s NodeRecord) -> im
         reason: problem.reason.clone(),
         degree: Degree::Unable,
     });
-    types.chain(record.readiness.resources.iter().filter_map(|(path, verdict)| {
+    let verdicts =
+        record.readiness.resources.clone().into_iter().chain(crate::images::image_verdicts(state, record));
+    types.chain(verdicts.filter_map(|(path, verdict)| {
         let (group, name) = path.split_once('/')?;
         let group = state.spec.groups.iter().find(|spec| spec.name.as_str() == group)?;
         let resource = group.resources.iter().find(|spec| spec.name.as_str() == name)?;
         Some(NotReady {
             kind: resource.kind.clone(),
             resource: Some(path.clone()),
-            reason: verdict.reason.clone(),
+            reason: verdict.reason,
             degree: match verdict.degree {
                 ReadinessDegree::Lowered => Degree::Lowered,
                 ReadinessDegree::NotReady => Degree::NotReady,

@@ -1,10 +1,10 @@
 //! Determines for which resources the process gate is sufficient.
 //!
 //! A gate drops the packets of the processes in a resource's cgroup. It does not cover a process that another program
-//! starts on the resource's behalf, such as a container or a login session, because that process is in another cgroup.
+//! starts on the resource's behalf, such as a Docker container or a login session, because that process is in another cgroup.
 //! With `exclusive = "gate"`, the administrator declares that there is no such process.
 
-use model::desired::{ResourceSpec, Value, programs_of_command};
+use model::desired::{ResourceSpec, Value, Volume, programs_of_command};
 use std::fmt;
 
 /// Resource agents whose processes all stay in their cgroup. `cargo xtask agents` runs each of them to verify this.
@@ -74,6 +74,8 @@ const LAUNCHER_UNIT_PREFIXES: [&str; 9] =
 pub enum GateGap {
     /// This program starts processes in other cgroups.
     Launcher(String),
+    /// This volume gives a container access to devices or services of its node.
+    Volume(String),
     /// The processes of this resource type have not been verified to stay in their cgroup.
     Unknown,
     /// The configuration explicitly requires the resource's processes to have exited.
@@ -97,6 +99,9 @@ impl fmt::Display for GateGap {
         match self {
             Self::Launcher(program) => {
                 write!(f, "the gate does not cover processes started by `{program}`")
+            }
+            Self::Volume(volume) => {
+                write!(f, "the gate does not cover the devices and services that volume `{volume}` exposes")
             }
             Self::Unknown => f.write_str("the gate may not cover all processes that the resource starts"),
             Self::Declared => f.write_str("`exclusive = \"process\"` requires all processes to have exited"),
@@ -131,6 +136,10 @@ fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {
             Some(Value::List(command)) => gap_of_command(command),
             _ => Some(GateGap::Unknown),
         },
+        model::desired::CONTAINER => spec
+            .container_volumes()
+            .find(Volume::exposes_host)
+            .map(|volume| GateGap::Volume(volume.to_string())),
         model::desired::POSTGRESQL => None,
         _ if needs_confirmation(spec) => None,
         // A unit counts as confined unless it is a known launcher, such as a container runtime.

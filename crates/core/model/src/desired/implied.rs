@@ -109,7 +109,7 @@ impl GroupSpec {
 
     /// Whether `resource` depends on `other`, directly or transitively. All candidate implied dependencies count, so
     /// that the chosen ones cannot form a cycle.
-    fn may_depend_on(&self, resource: &ResourceSpec, other: &ResourceName) -> bool {
+    pub(super) fn may_depend_on(&self, resource: &ResourceSpec, other: &ResourceName) -> bool {
         let mut seen = BTreeSet::new();
         let mut pending = vec![resource];
         while let Some(current) = pending.pop() {

@@ -1,4 +1,4 @@
-//! Detection of databases that store their data on a node's local disk.
+//! Detection of databases and containers that store their data on a node's local disk.
 //!
 //! Any other node has stale data or none, and would serve that to clients. Such a database therefore stays with its
 //! data, and only an administrator can move it.
@@ -51,7 +51,7 @@ const DATABASE_PROGRAMS: [&str; 25] = [
 ];
 
 impl ResourceSpec {
-    /// Whether the resource is a known database, and so stores data written by clients.
+    /// Whether the resource is a known database or a container with a writable volume, and so stores data written by clients.
     #[must_use]
     pub fn is_database(&self) -> bool {
         let is_program = |name: &str| DATABASE_PROGRAMS.iter().any(|program| name.starts_with(program));
@@ -60,6 +60,7 @@ impl ResourceSpec {
             Some((_, agent)) => {
                 agent.rsplit(':').next().is_some_and(|agent| DATABASE_AGENTS.contains(&agent))
             }
+            None if self.is_container() => self.container_volumes().any(|volume| volume.is_writable()),
             None if self.kind.as_str() == super::POSTGRESQL => true,
             None => match self.parameters.get("command") {
                 Some(Value::List(command)) => {
@@ -72,14 +73,19 @@ impl ResourceSpec {
 }
 
 impl GroupSpec {
-    /// Returns a database that has no disk resource in its group and no explicit `exclusive` setting. As far as the
-    /// configuration shows, each node then has its own data.
+    /// Returns a container with a writable local volume, or a database that has no disk resource in its group and no
+    /// explicit `exclusive` setting. As far as the configuration shows, each node then has its own data.
     #[must_use]
     pub fn local_database(&self) -> Option<&ResourceSpec> {
-        if self.policy.clones.is_some() || self.resources.iter().any(ResourceSpec::is_disk) {
+        if self.policy.clones.is_some() {
             return None;
         }
-        self.resources.iter().find(|resource| resource.policy.default_exclusive && resource.is_database())
+        let container = self.resources.iter().find(|resource| self.has_local_volume(resource));
+        if container.is_some() || self.resources.iter().any(ResourceSpec::is_disk) {
+            return container;
+        }
+        let mut others = self.resources.iter().filter(|resource| !resource.is_container());
+        others.find(|resource| resource.policy.default_exclusive && resource.is_database())
     }
 }
 

@@ -142,6 +142,8 @@ impl ResourceSpec {
         match (self.kind.as_str().split_once(':'), self.parameters.get("command")) {
             (Some(("systemd", unit)), _) => access_of_program(unit),
             (Some((_, agent)), _) => agent.rsplit(':').next().and_then(access_of_agent),
+            // The processes of the built-in type stay in its cgroup, and cannot mount or activate storage.
+            (None, _) if self.is_container() => None,
             // A word with a dot is more likely a file, such as `zfs.conf`, than a program.
             (None, Some(Value::List(command))) => {
                 programs_of_command(command).filter(|word| !word.contains('.')).find_map(access_of_program)

@@ -475,6 +475,7 @@ impl Command {
             Self::SetStopped { .. } => 3,
             Self::SetSecret { .. } => 3,
             Self::IfUnchanged { command, .. } if command.since_version() > 2 => command.since_version(),
+            Self::ReportMeans { means, .. } if !means.images.is_empty() => 3,
             Self::ReportMeans { means, .. } if !means.socket_units.is_empty() => 3,
             Self::OwnAll { .. }
             | Self::IfUnchanged { .. }

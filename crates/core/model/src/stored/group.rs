@@ -38,7 +38,7 @@ pub struct GroupRecord {
     /// Resources that were removed from the configuration or changed, but may still run on an owner. Since protocol 2.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<FormerResource>,
-    /// The last owner of a database that stores its data on a local disk. Since protocol 2.
+    /// The last owner of a database that stores its data on a local disk (since protocol 2), or of a container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub home: Option<NodeId>,
     /// The instances that keep running while the daemon of their node restarts. Since protocol 3.
@@ -184,6 +184,9 @@ pub struct NodeMeans {
     /// The socket-activated services, as `GROUP/RESOURCE`. No gate can cover them. Since protocol 3.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub socket_units: BTreeSet<String>,
+    /// The images of the containers that the node may run, by name. Since protocol 3.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub images: BTreeMap<String, super::ImageRecord>,
     /// `sbd` runs on the node, so `fence_sbd` can fence it. Since protocol 2.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sbd: bool,

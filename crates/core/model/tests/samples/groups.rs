@@ -106,6 +106,7 @@ impl Samples for NodeMeans {
             storage: None,
             units: None,
             socket_units: [].into(),
+            images: [].into(),
         };
         let storage = StorageReach::samples().remove(1);
         let nftables = Self { gate: Some(GateKind::Nftables), ..Self::default() };

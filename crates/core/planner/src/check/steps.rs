@@ -215,7 +215,7 @@ fn check_implied_disk_order(
     plan: &Plan,
     violation: &mut impl FnMut(&str),
 ) {
-    let is_service = matches!(resource.kind.as_str(), "process" | "dummy" | "web-site");
+    let is_service = matches!(resource.kind.as_str(), "process" | "container" | "dummy" | "web-site");
     let has_implied_order =
         resource.depends_on.is_empty() && !resource.policy.unordered && !view.old_defaults;
     let is_plain_disk =

@@ -66,6 +66,7 @@ fn assign(state: &mut ClusterState, ctx: &CommandContext, new: &NewOwner) -> Opt
     let follows = state.groups.get(group).is_some_and(|record| follows_clean_ownership(record, ctx.at));
     let needs = needs::configured_needs(spec);
     let keeps_data = spec.local_database().is_some() && state.supports_protocol(2);
+    let has_container = spec.resources.iter().any(model::desired::ResourceSpec::is_container);
     let generation = state.last_generation.max(*if_generation).next();
     state.last_generation = generation;
     let record = state.groups.entry(group.clone()).or_default();
@@ -81,7 +82,7 @@ fn assign(state: &mut ClusterState, ctx: &CommandContext, new: &NewOwner) -> Opt
     record.generation = generation;
     record.copies.insert(*node, copy);
     restart_grace::remove_stale(record);
-    record.home = keeps_data.then_some(*node);
+    record.home = (keeps_data || has_container).then_some(*node);
     if *failover {
         record.failovers.push(ctx.at);
         let surplus = record.failovers.len().saturating_sub(FAILOVERS_MAX);

@@ -75,6 +75,7 @@ fn resource_subject(
         ("systemd", Some(unit), None) => Some((kind.to_string(), vec![Root::Unit(unit.to_owned())])),
         ("process", ..) => program("command"),
         ("health-check", ..) => program("command"),
+        ("container", ..) => programs(&["podman", "conmon"]),
         ("web-site", ..) => programs(&["nginx"]),
         ("physical-disk", ..) => programs(&["mount", "umount", "fsck", "blkid"]),
         ("file-share", ..) => match text("protocol").as_deref() {

@@ -151,7 +151,7 @@ fn help_with_default(help: &str, default: Option<&str>) -> String {
 
 fn built_in_field(parameter: &declaration::Parameter) -> Field {
     let (shape, choices) = match parameter.kind {
-        Kind::Texts | Kind::Variables | Kind::Command => (Shape::Lines, Vec::new()),
+        Kind::Texts | Kind::Variables | Kind::Command | Kind::Arguments => (Shape::Lines, Vec::new()),
         Kind::Number { .. } => (Shape::Literal, Vec::new()),
         Kind::Flag => (Shape::Literal, vec!["true", "false"]),
         Kind::OneOf { words } => (Shape::Text, words.to_vec()),

@@ -32,6 +32,7 @@ pub struct Service {
 /// A key of the service's resource that the form sets.
 #[derive(Debug)]
 struct Setting {
+    /// The key, or `RESOURCE/KEY` for another resource of the main group.
     key: &'static str,
     shape: Shape,
     /// The initial value of the field; `None` for the value in the example.
@@ -63,7 +64,7 @@ macro_rules! example_files {
 /// The `pgsql` agent's list of nodes. The form derives the group's `possible_owners` from it.
 const NODE_LIST_KEY: &str = "parameters.node_list";
 
-static SERVICES: [Service; 6] = [
+static SERVICES: [Service; 7] = [
     Service {
         name: "process",
         title: "Program",
@@ -78,6 +79,28 @@ static SERVICES: [Service; 6] = [
             Setting::text("user", "The user that runs the program."),
         ],
         files: example_files!("process"),
+    },
+    Service {
+        name: "container",
+        title: "Container",
+        summary: "A Podman container with its data on a shared disk, behind a virtual IP.",
+        resource: ("web", "app"),
+        settings: &[
+            Setting::text("image", "The full name of the image, which must be present on every node."),
+            Setting::lines("ports", "8080:8080", "The published ports, each as `HOST_PORT:CONTAINER_PORT`."),
+            Setting::lines("volumes", "/srv/data:/data", "The volumes, each as `HOST_PATH:CONTAINER_PATH`."),
+            Setting {
+                is_required: false,
+                ..Setting::lines(
+                    "health_command",
+                    "",
+                    "A command in the container, with one argument per line.",
+                )
+            },
+            Setting::text("disk/device", "The shared disk, with a file system."),
+            Setting::text("disk/mount_point", "The directory on which the disk is mounted."),
+        ],
+        files: example_files!("container"),
     },
     Service {
         name: "haproxy",
@@ -177,10 +200,12 @@ impl Service {
         let mut example = Document::parse(self.files[0]).ok();
         let to_field = |setting: &Setting| {
             let &Setting { key, shape, initial, is_required, help } = setting;
+            let (resource, parameter) = key.split_once('/').unwrap_or((resource, key));
             let section = edit::Section::Resource(group, resource);
             let value = sent.get(key).cloned().or(initial.map(str::to_owned));
-            let value =
-                value.or_else(|| Some(example.as_mut()?.value(section, key, shape))).unwrap_or_default();
+            let value = value
+                .or_else(|| Some(example.as_mut()?.value(section, parameter, shape)))
+                .unwrap_or_default();
             Field {
                 key: key.to_owned(),
                 shape,
@@ -260,7 +285,8 @@ impl Service {
             added.set(resource, "parameters.master_ip", Shape::Text, ip);
         }
         for field in settings {
-            added.set(resource, &field.key, field.shape, &field.value);
+            let (owner, key) = field.key.split_once('/').unwrap_or((self.resource.1, &field.key));
+            added.set(edit::Section::Resource(&name, owner), key, field.shape, &field.value);
             if field.key == NODE_LIST_KEY {
                 let nodes = field.value.split_whitespace().collect::<Vec<_>>().join(",");
                 added.set(edit::Section::Group(&name), "possible_owners", Shape::Names, &nodes);

@@ -11,10 +11,10 @@ use super::units::Units;
 use crate::node::Node;
 use execution::Target;
 use lease_gate::{BackendChoice, BackendKind, Gate, GateError, InterfaceScan, InterfaceScanner};
-use model::stored::{Actor, ClusterState, Command, GateKind, NodeMeans, StorageReach};
+use model::stored::{Actor, ClusterState, Command, GateKind, ImageRecord, NodeMeans, StorageReach};
 use model::{Moment, NodeId};
 use node_data::clock;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -38,6 +38,8 @@ pub struct Gates {
     tickles: TickleQueue,
     /// The storage that programs on this node can write to, as of the latest scan.
     storage: Option<StorageReach>,
+    /// The container images on this node, which are reported with the capabilities. `None` until the first lookup.
+    images: Option<BTreeMap<String, ImageRecord>>,
 }
 
 impl Gates {
@@ -54,7 +56,12 @@ impl Gates {
             lifetimes: Lifetimes::default(),
             tickles,
             storage: None,
+            images: None,
         }
+    }
+
+    pub(super) fn set_images(&mut self, images: BTreeMap<String, ImageRecord>) {
+        self.images = Some(images);
     }
 
     /// The kernel lifetimes of the virtual IPs.
@@ -130,6 +137,7 @@ impl Gates {
             cgroup_gate: kind == Some(BackendKind::Bpf) && self.cgroups.is_some(),
             watchdog: None, // filled in by the caller from the `watchdog` module
             storage: self.storage.clone(),
+            images: self.images.clone().unwrap_or_default(),
             units: units.map(|units| units.covered.clone()),
             socket_units: units.map(|units| units.socket_activated.clone()).unwrap_or_default(),
         }
@@ -376,6 +384,9 @@ pub(super) async fn report_capabilities(node: &Arc<Node>) -> bool {
         means.socket_units.clear();
     }
     let Some(member) = state.nodes.get(&id) else { return false };
+    if node.running.lock().gates.images.is_none() {
+        means.images.clone_from(&member.means.images);
+    }
     super::with_runner(node, |runner| runner.set_protection_matches_record(!member.means.overstates(&means)));
     if member.means == means {
         return true;

@@ -44,6 +44,7 @@ pub(crate) fn collect_alarms(
     for record in state.nodes.values() {
         alarms.extend(unusable_type_alarms(record));
         alarms.extend(component_alarm(record));
+        alarms.extend(crate::running::images::image_alarms(state, record));
     }
     alarms.extend(rollout_alarm(state));
     alarms.extend(crate::leading::fencing::records::fence_device_alarms(node, state));

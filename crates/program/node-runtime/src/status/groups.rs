@@ -276,7 +276,7 @@ fn local_data_explanation(spec: &GroupSpec, home: &model::NodeName) -> String {
         "no automatic takeover: the data is on a local disk of {home}\n  `steadfast group move {} --to NODE` starts \
          the group with the data on that node\n  automatic takeover is possible with {}",
         spec.name,
-        lease::bound::Remedy::SameData
+        execution::overview::local_data_remedy(spec)
     )
 }
 

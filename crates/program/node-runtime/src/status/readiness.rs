@@ -41,7 +41,7 @@ fn component_entries(
     record: &NodeRecord,
     include: impl Fn(ReadinessDegree) -> bool,
 ) -> impl Iterator<Item = NotReady> {
-    let to_entry = move |(path, verdict): (&String, &ReadinessVerdict)| {
+    let to_entry = move |(path, verdict): (String, ReadinessVerdict)| {
         let (of_group, name) = path.split_once('/')?;
         let group = state.spec.groups.iter().find(|group| group.name.as_str() == of_group)?;
         let resource = group.resources.iter().find(|resource| resource.name.as_str() == name)?;
@@ -56,8 +56,9 @@ fn component_entries(
             resource: Some(name.to_owned()),
             group: Some(of_group.to_owned()),
             degree,
-            reason: verdict.reason.clone(),
+            reason: verdict.reason,
         })
     };
-    record.readiness.resources.iter().filter_map(to_entry)
+    let images = execution::images::image_verdicts(state, record);
+    record.readiness.resources.clone().into_iter().chain(images).filter_map(to_entry)
 }

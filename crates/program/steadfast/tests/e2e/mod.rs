@@ -21,6 +21,7 @@ mod cluster_stop;
 mod components;
 mod config_history;
 mod console;
+mod container;
 mod credentials;
 mod damaged_database;
 mod declarative_file;

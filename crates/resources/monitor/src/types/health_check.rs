@@ -83,7 +83,12 @@ enum Target {
     Url(Url),
     Tcp(SocketAddr),
     Command(Job),
+    /// A command whose job is built anew for each check.
+    Embedded(JobFactory),
 }
+
+/// Builds the job of a check.
+pub(super) type JobFactory = Box<dyn Fn() -> Result<Job, Outcome> + Send + Sync>;
 
 impl Target {
     fn from_instance(instance: &Instance) -> Result<Self, Outcome> {
@@ -150,24 +155,28 @@ impl Target {
                 Ok(Err(error)) => Err(failed(format!("cannot connect to {address}: {error}"))),
                 Err(_) => Err(failed(timed_out())),
             },
-            Self::Command(job) => {
-                let program = job.program.display();
-                let ended = run(job, time_limit).await.map_err(|error| match job.program.exists() {
-                    true => failed(error.to_string()),
-                    false => Outcome::failed(Failure::NotInstalled, error.to_string()),
-                })?;
-                match ended.termination {
-                    Termination::Exited(0) => Ok(()),
-                    Termination::Exited(code) => Err(failed(format!("{program} exited with code {code}"))),
-                    Termination::Signalled(signal) => {
-                        Err(failed(format!("{program} was killed by signal {signal}")))
-                    }
-                    Termination::TimedOut => Err(failed(format!("{program}: {}", timed_out()))),
-                }
-                .map_err(|why| why.with_output(&ended.output))
-            }
+            Self::Command(job) => check_command(job, time_limit).await,
+            Self::Embedded(build_job) => check_command(&build_job()?, time_limit).await,
         }
     }
+}
+
+async fn check_command(job: &Job, time_limit: Duration) -> Result<(), Outcome> {
+    let failed = |why: String| Outcome::failed(Failure::Generic, why);
+    let program = job.program.display();
+    let ended = run(job, time_limit).await.map_err(|error| match job.program.exists() {
+        true => failed(error.to_string()),
+        false => Outcome::failed(Failure::NotInstalled, error.to_string()),
+    })?;
+    let why = match ended.termination {
+        Termination::Exited(0) => return Ok(()),
+        Termination::Exited(code) => format!("{program} exited with code {code}"),
+        Termination::Signalled(signal) => format!("{program} was killed by signal {signal}"),
+        Termination::TimedOut => {
+            format!("{program}: no response within {}", model::HumanDuration(time_limit))
+        }
+    };
+    Err(failed(why).with_output(&ended.output))
 }
 
 /// The results of the checks so far.
@@ -179,7 +188,8 @@ struct CheckHistory {
     last_checked: Option<Instant>,
 }
 
-struct HealthCheckResource {
+/// A repeated check.
+pub(super) struct HealthCheckResource {
     target: Target,
     interval: Duration,
     timeout: Duration,
@@ -190,6 +200,18 @@ struct HealthCheckResource {
 }
 
 impl HealthCheckResource {
+    /// Creates the health check of another resource, which creates and removes `online_marker` itself.
+    pub(super) fn embedded(
+        job: JobFactory,
+        interval: Duration,
+        timeout: Duration,
+        failures: u32,
+        online_marker: PathBuf,
+    ) -> Self {
+        let (target, history) = (Target::Embedded(job), Mutex::default());
+        Self { target, interval, timeout, failures, online_marker, history }
+    }
+
     async fn handle_request(&self, request: Request) -> Outcome {
         let file = |what: &str, error| {
             let text = format!("cannot {what} {}: {error}", self.online_marker.display());
@@ -238,7 +260,7 @@ impl HealthCheckResource {
     }
 
     /// Repeats the check until it succeeds. Returns the last failure early enough to report it before the deadline.
-    async fn wait_for_success(&self, deadline: Duration) -> Result<(), Outcome> {
+    pub(super) async fn wait_for_success(&self, deadline: Duration) -> Result<(), Outcome> {
         let until = Instant::now() + deadline.saturating_sub(DEADLINE_MARGIN.min(deadline / 2));
         loop {
             let left = until.saturating_duration_since(Instant::now());

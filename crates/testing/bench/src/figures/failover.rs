@@ -13,6 +13,7 @@
 //! * `switch`: migration from Pacemaker or keepalived, and rollback.
 
 pub(crate) mod cold;
+pub(crate) mod container;
 pub(crate) mod daemon;
 pub(crate) mod failed;
 pub(crate) mod fenced;

@@ -2,7 +2,8 @@
 
 use crate::place::Span;
 use crate::read::LocatedResource;
-use model::desired::{ExclusiveClaim, POSTGRESQL, Value, normalize_path};
+use model::desired::{ExclusiveClaim, POSTGRESQL, PublishedPort, ResourceSpec, Value, normalize_path};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -104,7 +105,25 @@ pub(super) fn resource_claims(resource: &LocatedResource) -> Vec<(Claim, Span)> 
         _ => None,
     };
     let server_port = (kind == POSTGRESQL).then(|| postgresql_port_claim(resource)).flatten();
-    cluster_claim.into_iter().chain(node_claim).chain(server_port).collect()
+    cluster_claim
+        .into_iter()
+        .chain(node_claim)
+        .chain(server_port)
+        .chain(published_port_claims(resource))
+        .collect()
+}
+
+/// The published TCP ports of a container.
+fn published_port_claims(resource: &LocatedResource) -> Vec<(Claim, Span)> {
+    let is_container = resource.spec.as_ref().is_some_and(ResourceSpec::is_container);
+    let Some((_, ports)) = resource.parameters.iter().find(|(name, _)| is_container && name == "ports")
+    else {
+        return Vec::new();
+    };
+    let Value::List(items) = &ports.value else { return Vec::new() };
+    let published = items.iter().filter_map(|item| item.parse::<PublishedPort>().ok());
+    let hosts: BTreeSet<_> = published.filter(|port| !port.is_udp).map(|port| port.host).collect();
+    hosts.into_iter().map(|host| (Claim::Port(host.into()), ports.span.clone())).collect()
 }
 
 /// The server listens on all addresses, because replicas connect to the node's and clients to a virtual IP.

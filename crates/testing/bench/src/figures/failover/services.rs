@@ -67,7 +67,8 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
     Ok(figures)
 }
 
-async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, BenchError> {
+/// Powers off the owner of the group, and returns the outage that an HTTP client sees.
+pub(super) async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, BenchError> {
     let leader = hosts.wait_until_stable().await?;
     let victim = (leader + 1 + round % 2) % MEMBERS;
     hosts.move_group_to(victim).await?;

@@ -1,0 +1,70 @@
+//! The type `container`, with real Podman and the image of `examples/container`.
+
+// needs-packages-full: podman crun containernetworking-plugins iptables busybox-static nftables python3
+
+mod gate;
+mod images;
+mod lifecycle;
+
+use crate::e2e::cluster::{Node, eventually};
+
+const EXAMPLE_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/container");
+
+const IMAGE: &str = "localhost/records:1";
+
+/// The name that Podman knows the resource `web/app` by.
+const CONTAINER: &str = "steadfast-web-app";
+
+/// A group that prefers n2 and cannot run on other nodes than n1 and n2. `parameters` completes its container.
+fn configuration(parameters: &str) -> String {
+    format!(
+        "[cluster]\nname = \"shop\"\n\n\
+         [[group]]\nname = \"web\"\npreferred_owners = [\"n2\"]\npossible_owners = [\"n1\", \"n2\"]\n\
+         restarts = \"100 in 15m\"\n\
+         [[group.resource]]\nname = \"ip\"\ntype = \"ip-address\"\naddress = \"10.99.0.200/24\"\n\
+         [[group.resource]]\nname = \"app\"\ntype = \"container\"\nimage = \"{IMAGE}\"\n{parameters}\n"
+    )
+}
+
+/// Runs a shell script that must succeed, and returns its output.
+fn sh(node: Node<'_>, script: &str) -> String {
+    let output = node.host().command("sh").args(["-ec", script]).output().unwrap();
+    assert!(output.status.success(), "{script} on {}: {output:?}", node.name());
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
+
+/// Hides this machine's Podman storage from a host, whose root file system may need another storage driver.
+fn reset_podman(node: Node<'_>) {
+    sh(node, "rm -rf /var/lib/containers /var/lib/cni");
+}
+
+fn build_image(node: Node<'_>) {
+    sh(node, &format!("cd {EXAMPLE_DIR}; ./install.sh"));
+}
+
+fn install(nodes: &[Node<'_>]) {
+    for node in nodes {
+        reset_podman(*node);
+        build_image(*node);
+    }
+}
+
+/// The IDs of all containers on a node, running or not.
+fn containers(node: Node<'_>) -> String {
+    sh(node, "podman ps --all --quiet")
+}
+
+/// Requests a URL of the example's service. `None` if the request fails.
+fn request(client: Node<'_>, query: &str) -> Option<String> {
+    let url = format!("http://10.99.0.200:8080/cgi-bin/records{query}");
+    let output =
+        client.host().command("timeout").args(["5", "busybox", "wget", "-q", "-O-", &url]).output().unwrap();
+    output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+}
+
+fn wait_until_gated(node: Node<'_>) {
+    eventually("the gate protects the container", || {
+        let explained = node.ok("explain web");
+        explained.contains("the kernel closes its gate") && !explained.contains("no automatic takeover")
+    });
+}

@@ -1,0 +1,111 @@
+//! Starting, adopting, recovering and removing containers.
+
+use super::{CONTAINER, configuration, containers, install, request, sh, wait_until_gated};
+use crate::e2e::cluster::{Node, eventually, wait_for};
+use crate::e2e::failover::{online_on, wait_until_group_on};
+use crate::e2e::watchdog::signal;
+
+const SERVICE: &str = r#"
+command = ["sh", "-c", "echo started; trap 'echo stopped >/data/signal; exit' TERM; httpd -f -p 8080 -h /www & wait $!"]
+ports = ["8080:8080"]
+volumes = ["/srv/data:/data"]
+environment = ["PLAIN= a=$b ", { name = "TOKEN", secret = "token" }, { name = "KEY", secret = "key" }]
+health_command = ["sh", "-c", "! test -e /sick"]
+health_interval = "1s"
+health_timeout = "20s"
+health_failures = 2
+"#;
+
+/// The example's service, whose records need not survive a failover.
+const STATELESS: &str = "ports = [\"8080:8080\"]\nvolumes = [\"/srv/data:/data\"]\nstay_with_volumes = false";
+
+/// Waits until another container than `previous` serves clients on `node`, and returns its ID.
+fn wait_for_replacement(node: Node<'_>, client: Node<'_>, previous: &str) -> String {
+    wait_for("a new container serves", || {
+        let id = Some(containers(node)).filter(|id| !id.is_empty() && id != previous)?;
+        request(client, "").and(online_on(node, "web")).map(|_| id)
+    })
+}
+
+fn assert_nothing_left(node: Node<'_>) {
+    eventually("the container is removed", || containers(node).is_empty());
+    assert_eq!(sh(node, "iptables -t nat -S | grep -e '--dports 8080' || true"), "");
+    assert_eq!(sh(node, "pgrep -x 'conmon|httpd' -r R,S,D || true"), "");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn container_is_configured_adopted_and_recovered() {
+    let cluster = formed!(3 of 4);
+    let [n1, n2, _, client] = cluster.all();
+    install(&[n1, n2]);
+    n1.run_with("secret set token", "t0ken-value").ok();
+    n1.run_with("secret set key", "line-one\nline-two").ok();
+    n1.apply(&configuration(SERVICE)).ok();
+    let first = wait_for_replacement(n2, client, "");
+    request(client, "?put=7").unwrap();
+    assert_eq!(request(client, "").unwrap(), "7\n");
+    assert_eq!(request(client, "?put=x"), None);
+    let variables = sh(n2, &format!("podman exec {CONTAINER} sh -c 'echo \"[$PLAIN][$TOKEN][$KEY]\"'"));
+    assert_eq!(variables, "[ a=$b ][t0ken-value][line-one\nline-two]");
+    let arguments = sh(n2, "cat /proc/[0-9]*/cmdline 2>/dev/null | tr '\\0' ' '");
+    assert!(arguments.contains("conmon") && !arguments.contains("t0ken") && !arguments.contains("line-one"));
+    assert!(sh(n2, "cat /run/steadfast/log/web+app").contains("started"));
+
+    signal(n2, "KILL", &["monitor"]);
+    n2.wait_for_event(events::MonitorReplaced::ENTRY);
+    wait_until_group_on(n2, "web", "n2");
+    assert_eq!(containers(n2), first, "the new monitor must adopt the container");
+
+    sh(n2, &format!("podman exec {CONTAINER} sh -c ': >/sick'"));
+    let second = wait_for_replacement(n2, client, &first);
+    assert!(n2.events("").iter().any(|event| event.text.contains("`health_command` failed")));
+    sh(n2, "pkill -KILL -x httpd");
+    let third = wait_for_replacement(n2, client, &second);
+    sh(n2, "pkill -KILL -x conmon");
+    wait_for_replacement(n2, client, &third);
+
+    sh(n2, "rm -f /srv/data/signal");
+    n1.ok("group offline web");
+    assert_eq!(n2.read_file("/srv/data/signal"), b"stopped\n", "the stop must be graceful");
+    assert_nothing_left(n2);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn container_stays_with_local_volumes_unless_configured_otherwise() {
+    let cluster = formed!(3 of 4);
+    let [n1, n2, n3, client] = cluster.all();
+    install(&[n1, n2]);
+    let local = configuration(&STATELESS.replace("false", "true"));
+    n1.write_file("/root/next.toml", &local);
+    eventually("apply prints the hint", || {
+        n1.run("apply --dry-run -f /root/next.toml").stderr.contains("steadfast group move web --to NODE")
+    });
+    n1.apply(&local).ok();
+    let first = wait_for_replacement(n2, client, "");
+    request(client, "?put=1").unwrap();
+    let explained = n1.ok("explain web");
+    assert!(
+        explained.contains("on a local disk of n2") && explained.contains("stay_with_volumes"),
+        "{explained}"
+    );
+
+    n2.host().kill().unwrap();
+    n1.until("the group waits for n2", |status| status.groups[0].reason.contains("data, which is on n2"));
+    assert_eq!(containers(n1), "");
+    n2.host().start().unwrap();
+    n2.start();
+    wait_for_replacement(n2, client, &first);
+    assert_eq!(request(client, "").unwrap(), "1\n");
+
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    n1.apply(&configuration(STATELESS)).ok();
+    wait_until_gated(n1);
+    wait_until_group_on(n1, "web", "n2");
+    n2.host().kill().unwrap();
+    wait_for_replacement(n1, client, "");
+    n2.host().start().unwrap();
+    n2.start();
+    assert_nothing_left(n2);
+}

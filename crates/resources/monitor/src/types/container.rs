@@ -1,0 +1,296 @@
+//! `container`: a Podman container that runs in the resource's cgroup.
+//!
+//! `podman run` stays in the foreground and is supervised like any other program (`process::Program`), so it survives
+//! the monitor, and its output and exit code are the container's. Podman is told not to create cgroups. The container's
+//! processes therefore remain in the resource's cgroup, where the lease gate covers their sockets although they are in
+//! another network namespace, and where they can be killed without Podman's help.
+
+mod podman;
+mod spec;
+
+use super::health_check::HealthCheckResource;
+use super::params;
+use super::process::{Children, Program};
+use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
+use model::desired::CONTAINER;
+use podman::Podman;
+use resource_api::{Failure, Instance, Kind, Outcome, ResourceId, TypeDescription, Verb};
+use spec::ContainerSpec;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// Part of the `online` deadline that is reserved for reporting a failure.
+const START_MARGIN: Duration = Duration::from_secs(1);
+
+/// Part of the `offline` deadline that is reserved for killing and removing the container.
+const STOP_MARGIN: Duration = Duration::from_secs(5);
+
+/// The interval between checks for the container's PID file during a start.
+const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Serializes the starts and removals of one container. A removal can outlast the call that began it.
+type ContainerLock = Arc<tokio::sync::Mutex<()>>;
+
+/// The `container` resource type.
+#[derive(Default)]
+pub(super) struct Container {
+    children: Children,
+    /// The locks are kept here because a resource can be opened again while its container is being removed.
+    locks: Mutex<BTreeMap<ResourceId, ContainerLock>>,
+}
+
+impl ResourceType for Container {
+    fn problem(&self) -> Option<String> {
+        podman::find_podman().err().map(|outcome| outcome.text)
+    }
+
+    fn describe(&self) -> Future<Result<TypeDescription, String>> {
+        let optional = |name, kind, default, summary| {
+            params::with_default(default, params::parameter(name, kind, summary))
+        };
+        let parameters = vec![
+            params::required(params::parameter(
+                "image",
+                Kind::Text,
+                "The full name of the image. It is never pulled.",
+            )),
+            optional("command", Kind::Text, "from the image", "The arguments that replace the image's CMD."),
+            optional("user", Kind::Text, "from the image", "The user in the container, as USER or UID:GID."),
+            optional("ports", Kind::Text, "[]", "Published ports, each as [IP:]HOST:CONTAINER[/udp]."),
+            optional("volumes", Kind::Text, "[]", "Volumes, each as SOURCE:CONTAINER_PATH[:OPTIONS]."),
+            optional(
+                "stay_with_volumes",
+                Kind::Flag,
+                "true",
+                "Whether writable local volumes prevent failover.",
+            ),
+            optional("environment", Kind::Text, "[]", "Environment variables, each as NAME=value."),
+            params::parameter(
+                "health_command",
+                Kind::Text,
+                "A command in the container; exit code 0 is a success.",
+            ),
+            optional("health_interval", Kind::Duration, "10s", "The interval between health checks."),
+            optional("health_timeout", Kind::Duration, "5s", "The timeout of each health check."),
+            optional(
+                "health_failures",
+                Kind::Number,
+                "3",
+                "Consecutive failed checks after which the resource fails.",
+            ),
+            optional("stop_timeout", Kind::Duration, "10s", "The time between the stop signal and SIGKILL."),
+        ];
+        let description = params::type_description(CONTAINER, "A Podman container.", parameters);
+        Box::pin(async move { Ok(description) })
+    }
+
+    fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
+        let (spec, id) = (ContainerSpec::from_instance(instance)?, &instance.id);
+        let program = Arc::new(Program::new(id, CONTAINER, context, &self.children, spec.stop_timeout));
+        let podman = Podman::new(id, &context.place.run_dir);
+        let health = spec.health.as_ref().map(|check| {
+            let (podman, program, command) = (podman.clone(), program.clone(), check.command.clone());
+            let pid_file = podman.pid_file();
+            // The command inherits the cgroup of `podman exec`, which must therefore be the gated one.
+            let job = Box::new(move || program.attach_job(podman.exec_job(&command)?));
+            Arc::new(HealthCheckResource::embedded(
+                job,
+                check.interval,
+                check.timeout,
+                check.failures,
+                pid_file,
+            ))
+        });
+        let lock =
+            self.locks.lock().unwrap_or_else(PoisonError::into_inner).entry(id.clone()).or_default().clone();
+        let has_cgroup = context.place.cgroup.is_some();
+        Ok(Arc::new(ContainerResource { spec, podman, program, health, lock, has_cgroup }))
+    }
+}
+
+struct ContainerResource {
+    spec: ContainerSpec,
+    podman: Podman,
+    program: Arc<Program>,
+    health: Option<Arc<HealthCheckResource>>,
+    lock: ContainerLock,
+    has_cgroup: bool,
+}
+
+impl ContainerResource {
+    /// Checks that this node has everything that a start requires.
+    async fn validate(&self) -> Result<(), Outcome> {
+        if !self.has_cgroup {
+            let why = "containers require a writable cgroup v2 hierarchy; run the daemon as root from steadfast.service";
+            return Err(Outcome::failed(Failure::NotInstalled, why));
+        }
+        let declared = self.podman.image_volumes(&self.spec.image).await?;
+        self.spec.check_image_volumes(&declared)
+    }
+
+    async fn online(&self, deadline: Duration) -> Result<(), Outcome> {
+        let until = Instant::now() + deadline.saturating_sub(START_MARGIN.min(deadline / 2));
+        let _lock = self.lock.lock().await;
+        let mut kill_guard = None;
+        if !self.program.check_running().is_success() {
+            self.validate().await?;
+            self.program.kill_leftovers().await?;
+            self.podman.remove().await?;
+            let job = self.podman.prepare_run(&self.spec)?;
+            kill_guard = Some(self.program.kill_on_drop());
+            let started = self.program.start(job).await;
+            if !started.is_success() {
+                return Err(started);
+            }
+        }
+        let ready = async {
+            let timed_out =
+                || failed("Podman did not start the container in time").with_output(&self.program.log_tail());
+            timeout_at(until, self.wait_until_running()).await.map_err(|_| timed_out())??;
+            let Some(health) = &self.health else { return Ok(()) };
+            health.wait_for_success(until.saturating_duration_since(Instant::now())).await.map_err(unhealthy)
+        };
+        tokio::select! {
+            biased;
+            exit = self.program.changed() => return Err(exited_during_start(&exit)),
+            ready = ready => ready?,
+        }
+        if let Some(guard) = kill_guard {
+            guard.disarm();
+        }
+        Ok(())
+    }
+
+    /// Waits until the container runs, and verifies that it is behind the gate.
+    async fn wait_until_running(&self) -> Result<(), Outcome> {
+        loop {
+            if let Some(pid) = self.podman.container_pid()
+                && self.podman.is_running().await
+            {
+                if self.program.members().contains(&pid) {
+                    return Ok(());
+                }
+                if process::ProcessIdentity::from_pid(pid).is_some() {
+                    self.podman.remove().await?;
+                    return Err(failed(
+                        "the container runtime moved the container out of the resource's cgroup, where the lease gate \
+                         does not cover it; install crun and make it the `runtime` in containers.conf",
+                    ));
+                }
+            }
+            sleep(START_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Stops the container through Podman, which sends the image's stop signal to the main process only.
+    async fn offline(&self, deadline: Duration) -> Result<(), Outcome> {
+        let _lock = self.lock.lock().await;
+        if let Some(main) = self.program.main_process() {
+            let margin = STOP_MARGIN.min(deadline / 2);
+            let grace = self.spec.stop_timeout.min(deadline - margin);
+            let stop = async {
+                // The PID file is written once the network is set up. Podman cannot undo an interrupted setup.
+                while self.podman.container_pid().is_none() {
+                    sleep(START_POLL_INTERVAL).await;
+                }
+                self.podman.stop(grace).await;
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                _ = main.wait_for_exit() => {}
+                _ = tokio::time::timeout(grace + margin / 2, stop) => {}
+            }
+        }
+        let killed = self.program.kill().await;
+        if !killed.is_success() {
+            return Err(killed);
+        }
+        // A broken Podman must not make the stop fail on a node where it has never started the container.
+        self.podman.remove().await.or_else(|why| if self.podman.was_created() { Err(why) } else { Ok(()) })
+    }
+
+    /// Removes a dead container without delaying the current call. A failure is reported by the next start or stop.
+    fn remove_in_background(self: Arc<Self>) {
+        if self.podman.is_removed() {
+            return;
+        }
+        tokio::spawn(async move {
+            let _lock = self.lock.lock().await;
+            if self.program.members().is_empty()
+                && let Err(why) = self.podman.remove().await
+            {
+                tracing::warn!(%why, "could not remove a stopped container");
+            }
+        });
+    }
+
+    async fn check_health(&self, request: Request) -> Outcome {
+        match (self.program.check_running(), &self.health) {
+            (running, Some(health)) if running.is_success() && self.podman.container_pid().is_some() => {
+                unhealthy(health.clone().call(request).await)
+            }
+            (state, _) => state,
+        }
+    }
+
+    async fn handle_request(self: Arc<Self>, request: Request) -> Outcome {
+        let result = match request.verb {
+            Verb::Validate => match self.validate().await {
+                Ok(()) => self.spec.check_host_paths().await,
+                invalid => invalid,
+            },
+            Verb::Online => self.online(request.deadline).await,
+            Verb::Offline => self.offline(request.deadline).await,
+            Verb::LooksAlive | Verb::IsAlive => return self.check_health(request).await,
+            Verb::Probe | Verb::Terminate => {
+                let outcome = if request.verb == Verb::Probe {
+                    self.program.probe()
+                } else {
+                    self.program.kill().await
+                };
+                // After a power failure, Podman still has the container's record, with its environment.
+                if self.program.main_process().is_none() {
+                    self.remove_in_background();
+                }
+                return outcome;
+            }
+            other => return unimplemented(other),
+        };
+        result.err().unwrap_or_else(Outcome::done)
+    }
+}
+
+impl Resource for ContainerResource {
+    fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
+        Box::pin(self.handle_request(request))
+    }
+
+    fn changed(self: Arc<Self>) -> Future<Outcome> {
+        Box::pin(async move {
+            let Some(health) = self.health.clone() else { return self.program.changed().await };
+            tokio::select! {
+                biased;
+                exit = self.program.changed() => exit,
+                verdict = health.changed() => unhealthy(verdict),
+            }
+        })
+    }
+}
+
+fn failed(text: &str) -> Outcome {
+    Outcome::failed(Failure::Generic, text)
+}
+
+fn exited_during_start(exit: &Outcome) -> Outcome {
+    failed(&format!("the container did not start: {}", exit.text)).with_output(&exit.output)
+}
+
+/// Names the health check as the cause of a failure. A success is returned unchanged.
+fn unhealthy(outcome: Outcome) -> Outcome {
+    match outcome.is_success() {
+        true => outcome,
+        false => Outcome { text: format!("`health_command` failed: {}", outcome.text), ..outcome },
+    }
+}

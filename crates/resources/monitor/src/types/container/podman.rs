@@ -1,0 +1,198 @@
+//! Runs Podman for one container.
+//!
+//! Three files in the runtime directory describe the container to later monitors. They disappear with a reboot.
+//!
+//! | File | Written by | Meaning |
+//! |---|---|---|
+//! | `id` | Podman | The container was created. Podman may delete this file together with the container. |
+//! | `pid` | the container runtime | Its network is set up, and its main process exists. |
+//! | `removed` | the monitor | Podman has no container with this name. |
+
+use super::spec::ContainerSpec;
+use crate::types::process::SEARCH_PATH;
+use model::desired::ImageName;
+use process::{Job, Termination};
+use resource_api::{Failure, Outcome, ResourceId};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The timeout of a Podman command. The deadline of the call usually ends it earlier.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Prints the paths that an image declares with `VOLUME`, one per line.
+const VOLUMES_FORMAT: &str = "--format={{range $path, $_ := .Config.Volumes}}{{println $path}}{{end}}";
+
+/// The Podman commands for one container.
+#[derive(Clone)]
+pub(super) struct Podman {
+    name: String,
+    state_dir: PathBuf,
+}
+
+impl Podman {
+    pub(super) fn new(id: &ResourceId, run_dir: &Path) -> Self {
+        let name = container_name(id.group.as_str(), id.resource.as_str());
+        Self { name, state_dir: run_dir.join("podman").join(id.file_name()) }
+    }
+
+    pub(super) fn pid_file(&self) -> PathBuf {
+        self.state_dir.join("pid")
+    }
+
+    /// The PID of the container's main process, once the runtime has created it.
+    pub(super) fn container_pid(&self) -> Option<i32> {
+        fs::read_to_string(self.pid_file()).ok()?.trim().parse().ok()
+    }
+
+    /// Whether a container was created since the last removal in this boot.
+    pub(super) fn was_created(&self) -> bool {
+        self.state_dir.join("id").exists() || self.pid_file().exists()
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        self.state_dir.join("removed").exists()
+    }
+
+    /// Records that a container is about to exist, and returns the job that runs it.
+    pub(super) fn prepare_run(&self, spec: &ContainerSpec) -> Result<Job, Outcome> {
+        self.reset_state_dir()?;
+        let job = podman_job(&["run", "--replace", "--name", &self.name])?;
+        let job = job.arg("--cidfile").arg(self.state_dir.join("id")).arg("--pidfile").arg(self.pid_file());
+        Ok(spec.complete_run_job(job))
+    }
+
+    /// The job that runs a command in the container.
+    pub(super) fn exec_job(&self, command: &[String]) -> Result<Job, Outcome> {
+        Ok(command.iter().fold(podman_job(&["exec", "--", &self.name])?, Job::arg))
+    }
+
+    /// The paths that the image declares as volumes. Fails if this node lacks the image.
+    pub(super) async fn image_volumes(&self, image: &ImageName) -> Result<Vec<String>, Outcome> {
+        match run(podman_job(&["image", "inspect", VOLUMES_FORMAT, "--", &image.to_string()])?).await {
+            Ok(paths) => Ok(paths.lines().filter(|path| !path.is_empty()).map(str::to_owned).collect()),
+            Err(why) if why.text.contains("image not known") => {
+                let text = format!(
+                    "image {image} is missing; run `podman pull {image}`, or build or load the image"
+                );
+                Err(Outcome::failed(Failure::NotInstalled, text))
+            }
+            Err(why) => Err(why),
+        }
+    }
+
+    pub(super) async fn is_running(&self) -> bool {
+        let Ok(job) = podman_job(&["container", "inspect", "--format={{.State.Running}}", &self.name]) else {
+            return false;
+        };
+        run(job).await.is_ok_and(|state| state.trim() == "true")
+    }
+
+    /// Asks the container to stop. The caller waits for its exit and kills it if necessary, so errors do not matter.
+    pub(super) async fn stop(&self, grace: Duration) {
+        let seconds = grace.as_millis().div_ceil(1_000).to_string();
+        if let Ok(job) = podman_job(&["stop", "--ignore", "--time", &seconds, &self.name]) {
+            let _ = process::run(&job, grace + COMMAND_TIMEOUT).await;
+        }
+    }
+
+    /// Removes the container with its network and anonymous volumes, unless that is known to be done.
+    pub(super) async fn remove(&self) -> Result<(), Outcome> {
+        if self.is_removed() {
+            return Ok(());
+        }
+        let id = fs::read_to_string(self.state_dir.join("id")).unwrap_or_default();
+        run(podman_job(&["rm", "--force", "--ignore", "--volumes", "--time=0", &self.name])?).await?;
+        if !id.trim().is_empty() && self.container_pid().is_none() {
+            remove_nat_rules(id.trim()).await?;
+        }
+        self.reset_state_dir()?;
+        fs::write(self.state_dir.join("removed"), "").map_err(|error| self.write_error(&error))
+    }
+
+    fn reset_state_dir(&self) -> Result<(), Outcome> {
+        match fs::remove_dir_all(&self.state_dir) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(self.write_error(&error)),
+            _ => fs::create_dir_all(&self.state_dir).map_err(|error| self.write_error(&error)),
+        }
+    }
+
+    fn write_error(&self, error: &std::io::Error) -> Outcome {
+        Outcome::failed(Failure::Generic, format!("cannot write to {}: {error}", self.state_dir.display()))
+    }
+}
+
+/// Doubling the hyphens of the group makes the name unique, because no resource name begins with a hyphen.
+fn container_name(group: &str, resource: &str) -> String {
+    format!("steadfast-{}-{resource}", group.replace('-', "--"))
+}
+
+/// Deletes the NAT rules of a container. Podman forgets them if it is killed while it sets up the network, and they
+/// would then divert the published ports of the next container.
+async fn remove_nat_rules(container_id: &str) -> Result<(), Outcome> {
+    let Some(iptables) = find_program("iptables") else { return Ok(()) };
+    let list = ["--wait", "--table", "nat", "--list-rules"].into_iter().fold(Job::new(&iptables), Job::arg);
+    let rules = run(Job { output_max: 16 << 20, ..list }).await?;
+    let Some(script) = deletion_script(&rules, container_id) else { return Ok(()) };
+    let restore = Job::new(iptables.with_file_name("iptables-restore")).arg("--wait").arg("--noflush");
+    run(Job { input: Some(script.into_bytes()), ..restore }).await.map(drop)
+}
+
+/// The input of `iptables-restore` that deletes the rules whose comment names a container; `None` if there are none.
+fn deletion_script(rules: &str, container_id: &str) -> Option<String> {
+    let own =
+        rules.lines().filter(|rule| rule.contains(container_id)).filter_map(|rule| rule.strip_prefix("-A "));
+    let deletions: String = own.flat_map(|rule| ["-D ", rule, "\n"]).collect();
+    (!deletions.is_empty()).then(|| format!("*nat\n{deletions}COMMIT\n"))
+}
+
+pub(super) fn find_podman() -> Result<PathBuf, Outcome> {
+    let why =
+        "Podman is not installed on this node; run `apt install podman crun` or `dnf install podman crun`";
+    find_program("podman").ok_or_else(|| Outcome::failed(Failure::NotInstalled, why))
+}
+
+fn find_program(name: &str) -> Option<PathBuf> {
+    SEARCH_PATH.split(':').map(|dir| Path::new(dir).join(name)).find(|path| path.is_file())
+}
+
+fn podman_job(args: &[&str]) -> Result<Job, Outcome> {
+    Ok(args.iter().fold(Job::new(find_podman()?).env("PATH", SEARCH_PATH), Job::arg))
+}
+
+/// Runs a command, and returns its standard output if it succeeds.
+async fn run(job: Job) -> Result<String, Outcome> {
+    let job = Job { separate_stderr: true, ..job };
+    let failed = |why: String| Outcome::failed(Failure::Generic, why);
+    let result = process::run(&job, COMMAND_TIMEOUT).await.map_err(|error| failed(error.to_string()))?;
+    let why = match result.termination {
+        Termination::Exited(0) => return Ok(result.output),
+        Termination::Exited(_) => {
+            result.errors.trim().lines().next_back().unwrap_or("no error message").to_owned()
+        }
+        Termination::Signalled(signal) => format!("killed by signal {signal}"),
+        Termination::TimedOut => format!("no response within {}", model::HumanDuration(COMMAND_TIMEOUT)),
+    };
+    let verb = job.args.first().map(|verb| verb.to_string_lossy()).unwrap_or_default();
+    Err(failed(format!("`{} {verb}` failed: {why}", job.program.display())).with_output(&result.errors))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_of_different_resources_differ() {
+        assert_eq!(container_name("web", "app"), "steadfast-web-app");
+        assert_ne!(container_name("a-b", "c"), container_name("a", "b-c"));
+    }
+
+    #[test]
+    fn only_the_rules_of_the_container_are_deleted() {
+        let rules = "-N DNAT-a\n-A PORTS -m comment --comment \"id: aaaa\" -j DNAT-a\n\
+                     -A PORTS -m comment --comment \"id: bbbb\" -j DNAT-b\n";
+        let expected = "*nat\n-D PORTS -m comment --comment \"id: aaaa\" -j DNAT-a\nCOMMIT\n";
+        assert_eq!(deletion_script(rules, "aaaa").as_deref(), Some(expected));
+        assert_eq!(deletion_script(rules, "cccc"), None);
+    }
+}

@@ -1,0 +1,165 @@
+//! The parameters of a container, and the arguments of `podman run` that follow from them.
+
+use crate::types::params;
+use crate::types::process::access::{AccessUser, test_path};
+use model::desired::{ContainerValueError, ImageName, PublishedPort, Value, Volume};
+use process::Job;
+use resource_api::{Failure, Instance, Outcome};
+use std::path::Path;
+use std::str::FromStr;
+use std::time::Duration;
+
+const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const DEFAULT_HEALTH_INTERVAL: Duration = Duration::from_secs(10);
+const DEFAULT_HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
+const DEFAULT_HEALTH_FAILURES: u32 = 3;
+
+/// The options of every container. They override containers.conf and the image.
+const FIXED_OPTIONS: [&str; 11] = [
+    "--rm",
+    "--pull=never",
+    // The gate is attached to the resource's cgroup, so the container must stay in it, and must not be able to leave.
+    "--cgroups=disabled",
+    "--systemd=false",
+    // Podman runs the image's health check from a systemd timer, outside the resource's cgroup.
+    "--no-healthcheck",
+    // The gate sees only the packets of IP sockets. These capabilities would allow packet sockets, kernel forwarding
+    // and tunnels, and access to devices, which no device cgroup restricts here.
+    "--cap-drop=NET_RAW,NET_ADMIN,SYS_ADMIN,SYS_MODULE,MKNOD",
+    // The packets of a user-mode or macvlan network would come from other sockets, or include ARP on the real network.
+    "--network=bridge",
+    // Killing the main process ends all other processes only in a private PID namespace.
+    "--pid=private",
+    "--restart=no",
+    "--log-opt=max-size=10mb",
+    "--env-file=/dev/stdin",
+];
+
+/// The validated parameters of a container.
+pub(super) struct ContainerSpec {
+    pub(super) image: ImageName,
+    command: Vec<String>,
+    user: Option<String>,
+    ports: Vec<PublishedPort>,
+    volumes: Vec<Volume>,
+    stays_with_volumes: bool,
+    environment: Vec<(String, String)>,
+    pub(super) health: Option<HealthSpec>,
+    pub(super) stop_timeout: Duration,
+}
+
+/// The health check of a container.
+pub(super) struct HealthSpec {
+    pub(super) command: Vec<String>,
+    pub(super) interval: Duration,
+    pub(super) timeout: Duration,
+    pub(super) failures: u32,
+}
+
+impl ContainerSpec {
+    pub(super) fn from_instance(instance: &Instance) -> Result<Self, Outcome> {
+        let list = |name| params::string_list(instance, name);
+        Ok(Self {
+            image: parse("image", params::required_string(instance, "image")?)?,
+            command: list("command")?.to_vec(),
+            user: params::optional_string(instance, "user")?.map(str::to_owned),
+            ports: list("ports")?.iter().map(|port| parse("ports", port)).collect::<Result<_, _>>()?,
+            volumes: list("volumes")?
+                .iter()
+                .map(|volume| parse("volumes", volume))
+                .collect::<Result<_, _>>()?,
+            stays_with_volumes: match instance.parameters.get("stay_with_volumes") {
+                None => true,
+                Some(Value::Flag(stays)) => *stays,
+                Some(_) => {
+                    return Err(params::invalid_parameter("stay_with_volumes", "must be true or false"));
+                }
+            },
+            environment: list("environment")?
+                .iter()
+                .map(|text| parse_variable(text))
+                .collect::<Result<_, _>>()?,
+            health: HealthSpec::from_instance(instance)?,
+            stop_timeout: params::duration(instance, "stop_timeout", DEFAULT_STOP_TIMEOUT)?,
+        })
+    }
+
+    /// Completes a `podman run` job. No value of a variable becomes an argument, which every user could read.
+    pub(super) fn complete_run_job(&self, job: Job) -> Job {
+        let mut job = FIXED_OPTIONS.into_iter().fold(job, Job::arg);
+        let mut env_file = String::new();
+        for (name, value) in &self.environment {
+            if value.contains(['\n', '\r']) {
+                // An environment file has no escapes. Podman copies this variable from its own environment.
+                job = job.env(name, value).arg(format!("--env={name}"));
+            } else {
+                env_file.extend([name.as_str(), "=", value.as_str(), "\n"]);
+            }
+        }
+        job.input = Some(env_file.into_bytes());
+        let options = (self.user.iter().map(|user| format!("--user={user}")))
+            .chain(self.ports.iter().map(|port| format!("--publish={port}")))
+            .chain(self.volumes.iter().map(|volume| format!("--volume={volume}")));
+        let job = options.fold(job, Job::arg).arg("--").arg(self.image.to_string());
+        self.command.iter().fold(job, Job::arg)
+    }
+
+    /// Rejects an image that keeps data in a volume that is not configured. Podman would use an anonymous volume, which
+    /// is deleted with the container.
+    pub(super) fn check_image_volumes(&self, declared: &[String]) -> Result<(), Outcome> {
+        let is_configured =
+            |path: &&String| self.volumes.iter().any(|volume| volume.target() == Path::new(path));
+        let Some(path) = declared.iter().find(|path| self.stays_with_volumes && !is_configured(path)) else {
+            return Ok(());
+        };
+        let why = format!(
+            "lacks {path}, where image {} keeps data that would be deleted at every stop; add \"SOURCE:{path}\", or \
+             set `stay_with_volumes = false` if the data is disposable",
+            self.image
+        );
+        Err(params::invalid_parameter("volumes", &why))
+    }
+
+    /// Checks that the host paths of the volumes exist. They are never created: a missing path usually means that a
+    /// file system is not mounted, and the service would start without its data.
+    pub(super) async fn check_host_paths(&self) -> Result<(), Outcome> {
+        for path in self.volumes.iter().filter_map(Volume::host_path) {
+            if !test_path("-e", path, AccessUser::Root).await? {
+                let why =
+                    format!("`volumes`: {} does not exist on this node; create or mount it", path.display());
+                return Err(Outcome::failed(Failure::Arguments, why));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl HealthSpec {
+    fn from_instance(instance: &Instance) -> Result<Option<Self>, Outcome> {
+        let spec = Self {
+            command: params::string_list(instance, "health_command")?.to_vec(),
+            interval: params::duration(instance, "health_interval", DEFAULT_HEALTH_INTERVAL)?,
+            timeout: params::duration(instance, "health_timeout", DEFAULT_HEALTH_TIMEOUT)?,
+            failures: params::number(instance, "health_failures", DEFAULT_HEALTH_FAILURES)?,
+        };
+        if spec.failures == 0 {
+            return Err(params::invalid_parameter("health_failures", "must be at least 1"));
+        }
+        Ok(Some(spec).filter(|spec| !spec.command.is_empty()))
+    }
+}
+
+fn parse<T: FromStr<Err = ContainerValueError>>(name: &str, text: &str) -> Result<T, Outcome> {
+    text.parse()
+        .map_err(|error| params::invalid_parameter(name, &format!("contains `{text}`, which {error}")))
+}
+
+/// Splits `NAME=value`. The error omits the text, which may contain a secret.
+fn parse_variable(text: &str) -> Result<(String, String), Outcome> {
+    let is_name =
+        |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    match text.split_once('=') {
+        Some((name, value)) if is_name(name) => Ok((name.to_owned(), value.to_owned())),
+        _ => Err(params::invalid_parameter("environment", "contains an item that is not NAME=value")),
+    }
+}
