@@ -70,6 +70,7 @@ pub mod groups;
 pub mod membership;
 pub mod network;
 pub mod replication;
+pub mod reservations;
 pub mod resources;
 pub mod security;
 pub mod versions;
@@ -81,6 +82,7 @@ pub(crate) const TOPICS: &[&[&Entry]] = &[
     database::ENTRIES,
     network::ENTRIES,
     replication::ENTRIES,
+    reservations::ENTRIES,
     resources::ENTRIES,
     components::ENTRIES,
     groups::ENTRIES,

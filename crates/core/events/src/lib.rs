@@ -30,6 +30,7 @@ pub use catalogue::groups::*;
 pub use catalogue::membership::*;
 pub use catalogue::network::*;
 pub use catalogue::replication::*;
+pub use catalogue::reservations::*;
 pub use catalogue::resources::*;
 pub use catalogue::security::*;
 pub use catalogue::versions::*;

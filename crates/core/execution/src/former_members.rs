@@ -57,7 +57,17 @@ fn former_holders(state: &ClusterState, name: &NodeName) -> Vec<NodeId> {
     let named =
         state.evicted.iter().filter(|(_, evicted_node)| evicted_node.name == *name).map(|(id, _)| *id);
     let is_unconfirmed = |id: &NodeId| state.unconfirmed_old_nodes().any(|old| old == *id);
-    named.filter(|id| is_unconfirmed(id) || instances_on(state, *id).next().is_some()).collect()
+    let may_write = |id: &NodeId| !lost_disk_groups(state, *id).is_empty();
+    named
+        .filter(|id| is_unconfirmed(id) || may_write(id) || instances_on(state, *id).next().is_some())
+        .collect()
+}
+
+/// The revoked ownerships under which only a reservation keeps a member from writing.
+#[must_use]
+pub fn lost_disk_groups(state: &ClusterState, id: NodeId) -> Vec<(GroupName, Generation)> {
+    let lost = state.reservations.former_owners.iter().filter(|former| former.node == id);
+    lost.map(|former| (former.group.clone(), former.generation)).collect()
 }
 
 /// The display names of the old nodes that a restored cluster waits for.

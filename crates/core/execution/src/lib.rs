@@ -34,6 +34,7 @@ pub mod order;
 pub mod overview;
 pub mod protection;
 pub mod replicas;
+pub mod reservations;
 pub mod runner;
 pub mod shutdown;
 pub mod takeover_wait;

@@ -4,6 +4,7 @@
 //! queried once it is lost. Crate `lease` computes the wait itself ([`lease::Bound`]).
 
 mod confined;
+mod reservation;
 
 pub use confined::{CONFINED_AGENTS, GateGap, gate_gap, needs_confirmation};
 
@@ -12,6 +13,7 @@ use lease::{Bound, Enforcement, FencingCapabilities, LeaseConfig, ProtectionNeed
 use model::desired::{Exclusive, GroupSpec, ResourceSpec, StallPolicy};
 use model::stored::{ClusterState, CopyRecord, GateKind, GroupRecord, NeedRecord, NodeMeans, RestartGrace};
 use model::{GroupName, NodeId, ResourceName, TypeName};
+use reservation::InstanceReservations;
 use std::cell::LazyCell;
 use std::time::Duration;
 
@@ -126,6 +128,8 @@ pub struct Requirement {
     pub gap: Option<GateGap>,
     /// Whether the resource writes to disks that another node can write to. No gate prevents that.
     pub writes_to_disks: bool,
+    /// Whether the reservation of those disks is a fence.
+    pub is_reserved: bool,
 }
 
 impl Requirement {
@@ -138,8 +142,14 @@ impl Requirement {
         node_gap: impl Fn(&ResourceSpec) -> Option<GateGap>,
     ) -> Self {
         let (resource, gate) = (spec.name.clone(), gate_scope(&spec.kind));
-        let mut demand =
-            Self { resource, exclusive, gate, gap: None, writes_to_disks: spec.storage_access().is_some() };
+        let mut demand = Self {
+            resource,
+            exclusive,
+            gate,
+            gap: None,
+            writes_to_disks: spec.storage_access().is_some(),
+            is_reserved: false,
+        };
         match (exclusive, gate) {
             (Exclusive::Gate, GateScope::Unit) => {
                 demand.gap = node_gap(spec).filter(|gap| matches!(gap, GateGap::Unit | GateGap::Socket));
@@ -159,12 +169,33 @@ impl Requirement {
     /// The requirement of a resource for which only the recorded need is known, not the configuration.
     fn from_need_record(need: &NeedRecord) -> Self {
         let NeedRecord { resource, exclusive } = need.clone();
-        Self { resource, exclusive, gate: GateScope::Nothing, gap: None, writes_to_disks: false }
+        Self {
+            resource,
+            exclusive,
+            gate: GateScope::Nothing,
+            gap: None,
+            writes_to_disks: false,
+            is_reserved: false,
+        }
+    }
+
+    /// Takes the reservation of the resource's disks into account.
+    fn with_reservation(self, spec: &ResourceSpec, reservations: InstanceReservations<'_>) -> Self {
+        match self.exclusive {
+            Exclusive::Process if reservations.is_fence(&spec.name) => {
+                Self { is_reserved: true, gap: None, ..self }
+            }
+            Exclusive::Process => Self { gap: reservations.gap(spec).or(self.gap), ..self },
+            Exclusive::Gate | Exclusive::None => self,
+        }
     }
 
     fn to_need(&self, means: &NodeMeans) -> ProtectionNeed {
-        let guard =
-            if self.exclusive == Exclusive::Gate { guard_for(means, self.gate) } else { Enforcement::None };
+        let guard = match self.exclusive {
+            _ if self.is_reserved => Enforcement::Reservation,
+            Exclusive::Gate => guard_for(means, self.gate),
+            Exclusive::Process | Exclusive::None => Enforcement::None,
+        };
         ProtectionNeed { resource: self.resource.clone(), exclusive: self.exclusive, enforcement: guard }
     }
 }
@@ -196,7 +227,8 @@ pub fn compute_takeover_bound<'s>(
     let empty = NodeMeans::default();
     let member = state.nodes.get(&owner).map(|member| &member.means);
     let means = member.or_else(|| state.evicted.get(&owner).map(|node| &node.means)).unwrap_or(&empty);
-    let shared_storage = LazyCell::new(|| state.shared_storage(owner).map(GateGap::Storage));
+    let reservations = InstanceReservations { state, group, generation: copy.generation };
+    let shared_storage = LazyCell::new(|| reservations.unfenced_storage(owner).map(GateGap::Storage));
     // A hypothetical instance has generation 0, and its units are assumed to be in their slices.
     let record = state.groups.get(group).filter(|_| copy.generation.0 > 0);
     let is_real = copy.generation.0 > 0;
@@ -216,7 +248,7 @@ pub fn compute_takeover_bound<'s>(
         let spec = spec_of(&need.resource);
         let mut demand = spec.map_or_else(
             || Requirement::from_need_record(need),
-            |spec| Requirement::new(spec, need.exclusive, gap),
+            |spec| Requirement::new(spec, need.exclusive, gap).with_reservation(spec, reservations),
         );
         let mut is_outdated = configured.is_some_and(|spec| !is_configured(spec, need));
         // Until it is restarted, a resource may be of an earlier type, which the current type's gate does not cover.

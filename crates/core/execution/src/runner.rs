@@ -37,6 +37,7 @@ mod obstacles;
 mod opening;
 mod reconfiguration;
 mod records;
+mod reservations;
 mod role_recovery;
 mod service;
 #[cfg(test)]

@@ -20,7 +20,8 @@
 //! process, by assumption      D ≥ (1+ρ) · [  L/(1−ρ) + 2X/(1−ρ)     + ε ]
 //! during a daemon restart     as above, with  L + G  for L, where G is the restart grace period
 //! on a virtual machine        as above, with  + P  inside the brackets
-//! reservation, not exclusive  D ≥ 0
+//! reservation                 as for a gate with an absolute deadline
+//! not exclusive               D ≥ 0
 //! all other cases             no automatic takeover
 //! ```
 //!
@@ -53,7 +54,8 @@ pub enum Enforcement {
     /// An nftables gate, whose set elements have relative timeouts. A write that opens or renews the gate is rejected
     /// if it reaches the kernel more than one lease after it was decided.
     NftablesGate,
-    /// A SCSI-3 reservation, which the new owner takes over (PREEMPT AND ABORT) before any other access.
+    /// A disk reservation, which the new owner preempts before any other access. The holder has committed that it does
+    /// not register again.
     Reservation,
     /// No mechanism.
     None,
@@ -267,14 +269,15 @@ fn build_terms(
     };
     let lease = |times| by_holder(TermKind::Lease, times, config.lease);
     let mut terms = match protection {
-        Protection::Gate => vec![lease(1)],
+        // Waiting for the lease lets an owner that is only partitioned stop before its writes begin to fail.
+        Protection::Gate | Protection::Reservation => vec![lease(1)],
         Protection::NftablesGate => vec![lease(2)],
         Protection::Watchdog(watchdog) => {
             let span = watchdog.timeout.saturating_add(watchdog.granularity);
             vec![lease(1), by_holder(TermKind::Watchdog, 3, span)]
         }
         Protection::StallAssumption(stall) => vec![lease(1), by_holder(TermKind::Stall, 2, stall)],
-        Protection::Reservation | Protection::NotNeeded | Protection::None(_) => return Vec::new(),
+        Protection::NotNeeded | Protection::None(_) => return Vec::new(),
     };
     let in_real_time =
         |counted, span| BoundTerm { kind: counted, factor: 1, duration: span, on_holder_clock: false };

@@ -41,6 +41,7 @@ mod lease;
 mod outcome;
 mod rejection;
 mod replication;
+mod reservation;
 mod rollout;
 mod secret;
 mod state;
@@ -77,6 +78,7 @@ pub use replication::{
     DataIdentity, Lineage, LogPosition, ReplicaChange, ReplicaRecord, ReplicaRequest, ReplicationReport,
     ReplicationState,
 };
+pub use reservation::{FormerDiskOwner, ReservationChange, ReservationRecord, Reservations};
 pub use rollout::{
     BundledPackage, FileBefore, RolloutChange, RolloutControl, RolloutFailure, RolloutJournal,
     RolloutPurpose, RolloutRecord, RolloutStage, RolloutState, RolloutTurn,

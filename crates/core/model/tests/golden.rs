@@ -79,6 +79,7 @@ fn is_struct<T>() -> bool {
         "GroupChange",
         "FencingChange",
         "ReplicaChange",
+        "ReservationChange",
         "BaselineOrigin",
         "GuardDeed",
         "RolloutPurpose",
@@ -119,6 +120,7 @@ types! {
     Backup RestoreRecord
     RestartGrace
     ReplicaRecord DataIdentity LogPosition Lineage ReplicaRequest ReplicaChange ReplicationReport ReplicationState
+    Reservations ReservationRecord FormerDiskOwner ReservationChange
     GroupChange
     Baseline BaselineOrigin Component Content PackageVersion PackageScheme SymbolSet KnownContent Floor OrderRule
     Waiver Subject SignedBaseline BaselineSignature SignerRecord
@@ -193,6 +195,13 @@ fn replica_commands_and_records_round_trip() {
     assert!(commands.iter().all(|command| command.since_version() == 3));
     check_samples("replica-commands", &commands);
     check_samples("cluster-state-with-replicas", &[samples::replication::cluster_state()]);
+}
+
+#[test]
+fn reservation_commands_round_trip() {
+    let commands = samples::reservations::commands();
+    assert!(commands.iter().all(|command| command.since_version() == 3));
+    check_samples("reservation-commands", &commands);
 }
 
 #[test]

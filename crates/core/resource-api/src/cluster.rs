@@ -35,6 +35,9 @@ pub struct Cluster {
     /// The groups whose replicas the cluster tracks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub replication: BTreeMap<GroupName, crate::replication::ReplicationView>,
+    /// The reservation records. `None` outside a cluster, and before protocol 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reservations: Option<crate::reservation::ReservationView>,
 }
 
 /// Where cluster-wide attributes are stored.
@@ -111,6 +114,7 @@ impl Cluster {
             clones,
             attributes,
             reserves_disks: None,
+            reservations: None,
             replication: BTreeMap::new(),
         }
     }

@@ -29,6 +29,7 @@ pub mod metadata;
 pub mod notes;
 pub mod outcome;
 pub mod replication;
+pub mod reservation;
 pub mod unit_note;
 pub mod verb;
 

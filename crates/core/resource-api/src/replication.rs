@@ -64,6 +64,8 @@ pub enum ReplicationMessage {
     Report(ReplicationReport),
     /// Proposes a change of the record. The instance repeats the request until it sees the record change.
     Request(ReplicaRequest),
+    /// Proposes a change of a disk resource's reservation record. It is repeated like a [`Self::Request`].
+    Reservation(model::stored::ReservationChange),
     /// Data was saved before a repair, for an administrator to inspect and remove.
     DataKept {
         /// The directory that holds it.
@@ -80,6 +82,7 @@ impl ReplicationMessage {
         match self {
             Self::Report(_) => 0,
             Self::Request(_) => 1,
+            Self::Reservation(_) => 8,
             Self::DataKept { .. } => 2,
         }
     }

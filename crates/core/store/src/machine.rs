@@ -29,6 +29,8 @@ mod needs;
 mod ownership;
 mod recent;
 mod replicas;
+pub mod reservation_rules;
+mod reservations;
 mod restart_grace;
 mod restore;
 mod rollouts;
@@ -189,7 +191,14 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
             replicas::apply_request(state, group, (*node, *generation), request)
         }
         Command::AllowPromotion { group, node } => replicas::allow_promotion(state, &ctx, group, node),
-        Command::DistrustReplicas {} => Ok(replicas::distrust_records(state)),
+        Command::DistrustReplicas {} => {
+            let accepted = replicas::distrust_records(state);
+            Ok(Accepted { changed: reservations::distrust_records(state) || accepted.changed, ..accepted })
+        }
+        Command::ChangeReservation { group, resource, node, generation, change } => {
+            reservations::apply_change(state, (group, resource), (*node, *generation), change)
+        }
+        Command::ConfirmStopped { node, copies } => Ok(reservations::confirm_stopped(state, *node, copies)),
         Command::ConfirmDown { node, incarnation } => {
             ownership::confirm_down(state, &ctx, node, *incarnation)
         }

@@ -4,5 +4,7 @@ mod copy_records;
 mod machine;
 mod ownership;
 mod replicas;
+mod reservation_model;
+mod reservations;
 mod restore;
 mod rollouts;

@@ -73,6 +73,10 @@ pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<
     let groups: Vec<&str> = copies.iter().map(|(group, _)| group.as_str()).collect();
     let groups = if groups.is_empty() { "none".to_owned() } else { groups.join(", ") };
     let by = actor.to_string();
+    let lost = former_members::lost_disk_groups(&state, id);
+    if !lost.is_empty() {
+        node.write(actor.clone(), Command::ConfirmStopped { node: id, copies: lost }).await?;
+    }
     let written = node.write(actor, Command::Release { node: id, copies }).await?;
     let text = format!("evicted node {display_name} is confirmed down; released groups: {groups}");
     node.log.raise(events::NodeConfirmedDown { node: display_name, groups, by });

@@ -225,14 +225,17 @@ fn require_split_brain_protection(
 async fn rewrite_database(node: &Arc<Node>, log: WitnessLog) -> Result<(), Problem> {
     let failed = |error: &dyn std::fmt::Display| internal("cannot rewrite the cluster database", error);
     let own = node.member_id()?;
-    // This node may lack the latest changes of the replica records.
+    // This node may lack the latest changes of the replica and reservation records.
     let state = node.state();
     let is_replicated = state.spec.groups.iter().any(|group| group.replicated_resource().is_some());
-    let distrust = (is_replicated && state.supports_protocol(3)).then(|| model::stored::Proposal {
-        request: model::RequestId(clock::random()),
-        at: clock::wall(),
-        actor: Actor::Node(node.name().clone()),
-        command: Command::DistrustReplicas {},
+    let has_reservations = !state.reservations.records.is_empty();
+    let distrust = ((is_replicated || has_reservations) && state.supports_protocol(3)).then(|| {
+        model::stored::Proposal {
+            request: model::RequestId(clock::random()),
+            at: clock::wall(),
+            actor: Actor::Node(node.name().clone()),
+            command: Command::DistrustReplicas {},
+        }
     });
     let _rewrite_guard = node.confirmation.rewriting.lock().await;
     crate::engine::stop(node).await;

@@ -13,6 +13,7 @@
 //! * `images`: the container images on this node.
 //! * `replication`: the view and the messages of replicated groups.
 //! * `reporting`: resource reports to the leader.
+//! * `reservations`: the requests of disk resources, and the tiebreaker's disk.
 //! * `restarts`: pausing a node after repeated watchdog resets.
 //! * `lifetimes`: kernel lifetimes of virtual IPs, a second protection behind the gate.
 //! * `link_watch`: network interfaces that are down.
@@ -40,6 +41,7 @@ pub mod notify;
 pub mod orders;
 mod replication;
 pub mod reporting;
+mod reservations;
 mod restarts;
 pub mod shutdown;
 pub mod sleep_inhibitor;

@@ -14,6 +14,7 @@ mod port;
 mod postgresql;
 mod process;
 mod record_channel;
+mod reservation_fence;
 mod server;
 mod systemd;
 mod web_site;

@@ -4,7 +4,7 @@ use super::reachability::Reach;
 use crate::{Clock, Reports, occupied, overview, takeover_wait};
 use lease::Wait;
 use model::desired::ClusterSpec;
-use model::stored::{ClusterState, CopyRecord, NodeIntent, NodeRecord, ReadinessDegree};
+use model::stored::{ClusterState, CopyRecord, CopyStage, NodeIntent, NodeRecord, ReadinessDegree};
 use model::{GroupName, NodeId, NodeName, ResourceName};
 use planner::{Degree, NodeAvailability, NodeView, NotReady, Now, Takeover, View};
 use std::borrow::Cow;
@@ -192,11 +192,14 @@ impl Inputs<'_> {
     }
 
     fn takeover_of_instance(&self, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Takeover {
-        self.environment.takeover_after(
-            group,
-            owner,
-            takeover_wait::compute_takeover_wait(self.state, group, owner, copy),
-        )
+        let wait = takeover_wait::compute_takeover_wait(self.state, group, owner, copy);
+        let may_withdraw =
+            copy.stage == CopyStage::Held && self.state.reservations.records.contains_key(group);
+        match self.environment.takeover_after(group, owner, wait) {
+            // The revocation is newer than `state`, and the owner may have withdrawn its reservation in between.
+            Takeover::Now if may_withdraw => Takeover::At(self.environment.clock().wall.unix_ms() + 1),
+            takeover => takeover,
+        }
     }
 
     /// Marks every resource type as unusable on an impaired node, which keeps its running resources but starts none.

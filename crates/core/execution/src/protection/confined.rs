@@ -90,6 +90,8 @@ pub enum GateGap {
     DiskWrites,
     /// The node may still run the resource with an earlier configuration.
     Outdated,
+    /// The resource is a disk whose reservation is not a fence. Contains the reason.
+    Reservation(String),
     /// Other machines can write to the same storage. Contains the description.
     Storage(String),
 }
@@ -112,7 +114,7 @@ impl fmt::Display for GateGap {
             }
             Self::DiskWrites => f.write_str("the gate does not block disk writes"),
             Self::Outdated => f.write_str("the resource may still be running with its old configuration"),
-            Self::Storage(why) => f.write_str(why),
+            Self::Storage(why) | Self::Reservation(why) => f.write_str(why),
         }
     }
 }

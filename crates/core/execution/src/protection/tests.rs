@@ -13,7 +13,14 @@ fn settings(pause: Option<Duration>) -> Settings {
 }
 
 fn demand(exclusive: Exclusive, gate: GateScope) -> Requirement {
-    Requirement { resource: "r".parse().unwrap(), exclusive, gate, gap: None, writes_to_disks: false }
+    Requirement {
+        resource: "r".parse().unwrap(),
+        exclusive,
+        gate,
+        gap: None,
+        writes_to_disks: false,
+        is_reserved: false,
+    }
 }
 
 fn wait_of(settings: &Settings, means: &NodeMeans, demand: Requirement) -> Option<u64> {

@@ -9,7 +9,7 @@ use crate::protection::awaits_confirmation;
 use model::stored::{ClusterState, Command, CopyStage};
 use model::{Generation, GroupName, Incarnation, Moment};
 use planner::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A proposal whose result is not in the database after this time is repeated.
@@ -18,6 +18,8 @@ const PROPOSAL_RETRY_DELAY: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub(super) struct Records {
     pub(super) instances: BTreeMap<GroupName, InstanceState>,
+    /// The revoked ownerships for which this node is recorded as a former disk owner.
+    pub(super) lost_disk_groups: BTreeSet<(GroupName, Generation)>,
     next_proposal: Moment,
 }
 
@@ -70,6 +72,9 @@ impl Runner {
             Some((spec.name.clone(), record))
         });
         self.records.instances = copies.collect();
+        let lost = state.reservations.former_owners.iter().filter(|former| former.node == self.me);
+        self.records.lost_disk_groups =
+            lost.map(|former| (former.group.clone(), former.generation)).collect();
     }
 
     /// Confirms the configuration of instances that run it, and ends the grace periods of previous incarnations.
@@ -92,7 +97,7 @@ impl Runner {
         let (node, as_of) = (self.me, self.revision);
         let confirm = (!copies.is_empty()).then_some(Command::ConfirmConfiguration { node, copies, as_of });
         let end = (!groups.is_empty()).then_some(Command::EndRestartGrace { node, groups });
-        for command in confirm.into_iter().chain(end) {
+        for command in confirm.into_iter().chain(end).chain(self.stop_confirmation()) {
             self.records.next_proposal = clock.boot.plus(PROPOSAL_RETRY_DELAY);
             self.effects.push(Effect::Propose(command));
         }

@@ -51,8 +51,8 @@ pub(super) fn possible_remedies(
     };
     let watchdog = Some(Remedy::Watchdog).filter(|_| capabilities.watchdog.is_none());
     let specific: Vec<Option<Remedy>> = match protection {
-        Protection::Reservation | Protection::NotNeeded => return Vec::new(),
-        Protection::Gate => vec![],
+        Protection::NotNeeded => return Vec::new(),
+        Protection::Gate | Protection::Reservation => vec![],
         Protection::NftablesGate => vec![Some(Remedy::Ebpf)],
         Protection::Watchdog(_) => vec![gate, Some(Remedy::ShorterWatchdog)],
         Protection::StallAssumption(_) => vec![pause, gate, watchdog],

@@ -74,15 +74,16 @@ fn default_profile_waits_1453_ms_for_virtual_ip() {
 }
 
 #[test]
-fn reserved_and_non_exclusive_resources_need_no_wait() {
-    for (exclusive, guard, protection) in [
-        (Exclusive::Process, Enforcement::Reservation, Protection::Reservation),
-        (Exclusive::None, Enforcement::None, Protection::NotNeeded),
-    ] {
-        let found = bound(DEFAULT_CONFIG, GUEST, exclusive, guard);
-        assert_eq!((found.protection, found.wait), (protection, Wait::For(Duration::ZERO)));
-        assert!(found.terms.is_empty() && found.remedies.is_empty());
-    }
+fn non_exclusive_resource_needs_no_wait() {
+    let found = bound(DEFAULT_CONFIG, GUEST, Exclusive::None, Enforcement::None);
+    assert_eq!((found.protection, found.wait), (Protection::NotNeeded, Wait::For(Duration::ZERO)));
+    assert!(found.terms.is_empty() && found.remedies.is_empty());
+}
+
+#[test]
+fn reserved_disk_waits_for_the_lease_even_with_a_watchdog() {
+    let found = bound(DEFAULT_CONFIG, with_watchdog(), Exclusive::Process, Enforcement::Reservation);
+    assert_minimal_wait(&found, Protection::Reservation, 1_400, 50);
 }
 
 #[test]

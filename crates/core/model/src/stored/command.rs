@@ -285,8 +285,28 @@ pub enum Command {
         /// The node.
         node: NodeName,
     },
-    /// Marks all replica records as possibly out of date. Since protocol 3.
+    /// Marks all replica and reservation records as possibly out of date. Since protocol 3.
     DistrustReplicas {},
+    /// Changes the reservation record of a disk resource on behalf of its owner. Since protocol 3.
+    ChangeReservation {
+        /// The group.
+        group: GroupName,
+        /// The resource.
+        resource: ResourceName,
+        /// The owner.
+        node: NodeId,
+        /// The generation of its ownership.
+        generation: Generation,
+        /// The change.
+        change: super::ReservationChange,
+    },
+    /// Records that nothing runs under revoked ownerships, so their disks may be released. Since protocol 3.
+    ConfirmStopped {
+        /// The former owner.
+        node: NodeId,
+        /// Its ownerships.
+        copies: Vec<(GroupName, Generation)>,
+    },
     /// Records the failure of a resource.
     RecordFailure {
         /// The group.
@@ -474,6 +494,7 @@ impl Command {
             | Self::EndRestartGrace { .. } => 3,
             Self::SetStopped { .. } => 3,
             Self::SetSecret { .. } => 3,
+            Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => 3,
             Self::IfUnchanged { command, .. } if command.since_version() > 2 => command.since_version(),
             Self::ReportMeans { means, .. } if !means.images.is_empty() => 3,
             Self::ReportMeans { means, .. } if !means.socket_units.is_empty() => 3,
@@ -520,6 +541,7 @@ impl Command {
             Self::SetPrimary { .. } => "set the primary",
             Self::ChangeReplicas { .. } | Self::DistrustReplicas {} => "change the replica record",
             Self::AllowPromotion { .. } => "allow a promotion with data loss",
+            Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => "change a reservation record",
             Self::RecordFailure { .. } => "record a failure",
             Self::SetAttribute { .. } => "set an attribute",
             Self::ClearFailures { .. } => "clear failures",

@@ -85,6 +85,9 @@ pub struct ClusterState {
     /// Which replicas of each replicated group are current. A record outlives its group. Since protocol 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub replicas: BTreeMap<GroupName, super::ReplicaRecord>,
+    /// Which disk reservations are a fence. Since protocol 3.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reservations: super::Reservations,
     /// Maintenance mode: nothing is started, stopped or moved.
     #[serde(default, skip_serializing_if = "is_default")]
     pub maintenance: bool,

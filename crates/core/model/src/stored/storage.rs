@@ -32,12 +32,12 @@ impl StorageReach {
             || disks.any(|disk| !other.used.contains(disk) && !other.unused.contains(disk))
     }
 
-    /// Returns a disk that both nodes can access. An identifier that is mounted on both is taken to be two disks that a
-    /// hypervisor named identically, because mounting a single disk twice would already have corrupted it.
-    fn common_disk(&self, other: &Self) -> Option<&String> {
+    /// Returns the disks that both nodes can access. An identifier that is mounted on both is taken to be two disks that
+    /// a hypervisor named identically, because mounting a single disk twice would already have corrupted it.
+    fn common_disks<'s>(&'s self, other: &'s Self) -> impl Iterator<Item = &'s String> {
         let of_unused =
-            self.unused.iter().find(|disk| other.used.contains(*disk) || other.unused.contains(*disk));
-        of_unused.or_else(|| self.used.iter().find(|disk| other.unused.contains(*disk)))
+            self.unused.iter().filter(|disk| other.used.contains(*disk) || other.unused.contains(*disk));
+        of_unused.chain(self.used.iter().filter(|disk| other.unused.contains(*disk)))
     }
 }
 
@@ -46,6 +46,12 @@ impl ClusterState {
     /// reported their storage and all of this node's is local.
     #[must_use]
     pub fn shared_storage(&self, node: NodeId) -> Option<String> {
+        self.shared_storage_except(node, |_| false)
+    }
+
+    /// Like [`Self::shared_storage`], but ignores the disks whose identifiers `is_exempt` accepts.
+    #[must_use]
+    pub fn shared_storage_except(&self, node: NodeId, is_exempt: impl Fn(&str) -> bool) -> Option<String> {
         let member = self.nodes.get(&node).map(|member| (&member.name, &member.means));
         let former = || self.evicted.get(&node).map(|evicted| (&evicted.name, &evicted.means));
         let (name, means) = member.or_else(former)?;
@@ -56,7 +62,7 @@ impl ClusterState {
         }
         for (_, other) in self.nodes.iter().filter(|(id, other)| **id != node && other.confirmed) {
             let Some(storage) = &other.means.storage else { return unreported(&other.name) };
-            if let Some(disk) = own.common_disk(storage) {
+            if let Some(disk) = own.common_disks(storage).find(|disk| !is_exempt(disk)) {
                 return Some(format!("{} also has access to disk {disk}", other.name));
             }
         }
@@ -75,7 +81,7 @@ mod tests {
 
     #[test]
     fn common_disk_is_shared_unless_mounted_on_both_nodes() {
-        let common = |first: &StorageReach, other: &StorageReach| first.common_disk(other).cloned();
+        let common = |first: &StorageReach, other: &StorageReach| first.common_disks(other).next().cloned();
         let (system, lun) = ("QEMU_QM00001".to_owned(), "naa.60014".to_owned());
         let (own, with_lun) = (reach(&[&system], &[], &[]), reach(&[&system], &[&lun], &[]));
         assert_eq!(common(&own, &own), None, "hypervisors give different disks the same identifier");

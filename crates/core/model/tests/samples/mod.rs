@@ -9,6 +9,7 @@ mod groups;
 mod guard;
 mod policies;
 pub(crate) mod replication;
+pub(crate) mod reservations;
 mod rollouts;
 mod secrets;
 
@@ -468,6 +469,7 @@ impl Samples for ClusterState {
             attributes: BTreeMap::from([("db.data_REPL_INFO".to_owned(), "n1".to_owned())]),
             fencing: (1..).map(NodeId).zip(model::stored::FencingRecord::samples()).collect(),
             replicas: BTreeMap::new(),
+            reservations: Default::default(),
             maintenance: true,
             stopped: false,
             longest_profile: Some(Profile::Patient),

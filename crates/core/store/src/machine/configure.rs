@@ -44,6 +44,7 @@ pub(super) fn configure(
         super::attributes::initialize(state, &new.spec.added_initial_attributes(&before));
     }
     needs::widen(state);
+    super::reservations::follow_configuration(state, &before);
     ownership::prune_groups(state);
     if state.supports_protocol(3) && *state.declaration != *new.text {
         config_history::record_version(state, ctx, new.text, &summary);

@@ -4,7 +4,7 @@
 //! takeover must wait before it is proposed. The leader measures that time (crate `lease`), because the state machine
 //! has no clock.
 
-use super::{Accepted, CommandContext, CommandResult, needs, restart_grace};
+use super::{Accepted, CommandContext, CommandResult, needs, reservation_rules, reservations, restart_grace};
 use events::{GroupOwned, NodeConfirmedDown, OwnershipRevoked};
 use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NewOwner, Rejection};
 use model::{Generation, GroupName, Incarnation, NodeId, NodeName, Timestamp};
@@ -30,7 +30,11 @@ pub(super) fn assign_all(
     if owners.is_empty() {
         return Ok(Accepted::unchanged());
     }
-    let notices = owners.iter().filter_map(|owner| assign(state, ctx, owner)).map(Into::into).collect();
+    let mut notices = Vec::new();
+    for owner in owners {
+        notices.extend(assign(state, ctx, owner).map(events::Draft::from));
+        notices.extend(reservations::follow_assignment(state, &owner.group, owner.node));
+    }
     Ok(Accepted { notices, ..Accepted::without_event().affects_ownership() })
 }
 
@@ -145,6 +149,13 @@ pub(super) fn revoke(
         if let Some(copy) = copy.filter(held) {
             copy.stage = CopyStage::Revoked;
             revoked.push(group.to_string());
+            let revision = state.revision.next();
+            reservation_rules::record_revocation(
+                &mut state.reservations,
+                revision,
+                node,
+                (group, *generation),
+            );
         }
     }
     if revoked.is_empty() {
@@ -212,6 +223,8 @@ pub(super) fn confirm_down(
     if ended.is_some() && current.is_some() && ended != current {
         return Ok(Accepted::unchanged());
     }
+    let revision = state.revision.next();
+    reservation_rules::remove_former_owners(&mut state.reservations, revision, |former| former.node == id);
     let mut freed = Vec::new();
     for (group, record) in &mut state.groups {
         if record.copies.remove(&id).is_some() {

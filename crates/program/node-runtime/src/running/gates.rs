@@ -326,6 +326,7 @@ async fn cover_interfaces(node: &Node, cached: &mut Option<InterfaceScanner>) ->
 #[derive(Default)]
 struct StorageWatch {
     storage: StorageScanner,
+    tiebreaker: super::reservations::TiebreakerDisk,
     /// The disks that this daemon has seen.
     disks: BTreeSet<String>,
     /// The shared storage that was last reported in an event.
@@ -336,11 +337,13 @@ impl StorageWatch {
     /// Rescans the storage, and logs an event if storage shared with other machines is newly detected.
     async fn rescan(&mut self, node: &Node) {
         let mut storage = std::mem::take(&mut self.storage);
+        let (mut tiebreaker, state) = (std::mem::take(&mut self.tiebreaker), node.state());
         let scan = scheduling::run_at_normal_priority(move || {
             storage.scan();
-            storage
+            tiebreaker.update(&state);
+            (storage, tiebreaker)
         });
-        let Ok(storage) = scan.await else { return };
+        let Ok((storage, tiebreaker)) = scan.await else { return };
         let state = node.state();
         let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id());
         let others: Vec<&StorageReach> =
@@ -348,7 +351,11 @@ impl StorageWatch {
         let is_elsewhere =
             |disk: &str| others.iter().any(|other| other.used.contains(disk) || other.unused.contains(disk));
         let reach = storage.reach().cloned();
-        let reach = reach.map(|reach| with_lost_disks(reach, &mut self.disks, is_elsewhere));
+        let mut reach = reach.map(|reach| with_lost_disks(reach, &mut self.disks, is_elsewhere));
+        if let Some(reach) = &mut reach {
+            reach.unused.retain(|disk| !tiebreaker.identities().contains(disk));
+        }
+        self.tiebreaker = tiebreaker;
         node.running.lock().gates.storage = reach;
         self.storage = storage;
         let reported = node.running.capabilities().storage;

@@ -65,6 +65,7 @@ pub(super) fn handle_message(node: &Arc<Node>, id: ResourceId, message: Replicat
             with_runner(node, |runner| runner.set_replication_report(&id, report));
         }
         ReplicationMessage::Request(request) => propose_request(node, id.group, request),
+        ReplicationMessage::Reservation(change) => super::reservations::propose_change(node, &id, change),
         ReplicationMessage::DataKept { path, reason } => {
             node.log.raise(events::ReplicaDataKept { group: id.group, path, reason });
         }

@@ -5,11 +5,12 @@
 //! type counts as shared. The mount table is read once a second; disks are scanned after a change, and once a minute.
 
 use model::stored::StorageReach;
+use resource_api::reservation::{collect_disks, disk_identity};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// File system types that other machines cannot access.
@@ -188,22 +189,6 @@ fn reach(root: &Path, mounts: &str, swaps: &str, disks: &BTreeSet<String>) -> St
     reach
 }
 
-/// Adds the disks that back a block device: the parent disk of a partition, or the underlying disks of a volume.
-fn collect_disks(device: &Path, found: &mut BTreeSet<String>) {
-    let Ok(device) = fs::canonicalize(device) else { return };
-    let parts = entry_names(&device.join("slaves"));
-    let disk: Option<PathBuf> = match device.join("partition").exists() {
-        true => device.parent().map(Path::to_owned),
-        false => Some(device.clone()),
-    };
-    let name = disk.as_deref().and_then(Path::file_name).and_then(|name| name.to_str());
-    if let Some(name) = name
-        && found.insert(name.to_owned())
-    {
-        parts.iter().for_each(|part| collect_disks(&device.join("slaves").join(part), found));
-    }
-}
-
 fn try_open_device(root: &Path, name: &str, flags: OFlags) -> Result<(), Errno> {
     // Some drivers use subdirectories of `/dev`, which sysfs encodes as `!`.
     let path = root.join("dev").join(name.replace('!', "/"));
@@ -242,8 +227,7 @@ fn classify_disk(dir: &Path, name: &str, is_used: bool, reach: &mut StorageReach
         reach.shared.insert(format!("/dev/{name} (a disk of another machine)"));
         return;
     }
-    let identities = ["wwid", "device/wwid", "serial", "device/serial"].map(text);
-    match (identities.into_iter().find(|identity| !identity.is_empty()), is_used) {
+    match (disk_identity(dir), is_used) {
         (Some(identity), true) => drop(reach.used.insert(identity)),
         (Some(identity), false) => drop(reach.unused.insert(identity)),
         // A mounted disk must be local: two machines mounting it would destroy its file system.
@@ -256,6 +240,7 @@ fn classify_disk(dir: &Path, name: &str, is_used: bool, reach: &mut StorageReach
 mod tests {
     use super::*;
     use std::os::unix::fs::symlink;
+    use std::path::PathBuf;
 
     const MOUNTS: &str = "\
 22 1 254:1 / / rw,relatime - ext4 /dev/vda1 rw

@@ -1,0 +1,382 @@
+//! A model check of reservations as a fence, with the store's own rules for the records.
+//!
+//! The disk behaves like SCSI's "write exclusive, registrants only": it accepts REGISTER from anyone, a registered node
+//! can preempt, and every node can write while there is no reservation. Each command, commit and update of a node's view
+//! is a separate step, and no node is obliged to take its next one, so every node freezes before every step. The leader
+//! revokes an ownership at any time. There is no clock: if the reservation is not a fence, a takeover resets the owner.
+
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
+
+use model::stored::{FormerDiskOwner, ReservationChange, ReservationRecord, Reservations};
+use model::{Generation, GroupName, NodeId, ResourceName, Revision};
+use stateright::{Checker, HasDiscoveries, Model, Property};
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+use store::machine::reservation_rules as rules;
+
+const SAFETY: &str = "a replaced owner neither writes nor preempts";
+const TAKEOVER: &str = "a successor mounts while the former owner still has the disk mounted";
+const RELEASE: &str = "the disk is released again after a takeover";
+
+static GROUP: LazyLock<GroupName> = LazyLock::new(|| "g".parse().unwrap());
+static DISK: LazyLock<ResourceName> = LazyLock::new(|| "d".parse().unwrap());
+
+/// A rule that is broken on purpose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mutation {
+    TakeOverWithoutFinish,
+    FinishBeforePreempt,
+    RegisterPathWithoutWithdrawal,
+    RegisterBeforeCommit,
+    FinishIgnoresVersion,
+    WithdrawAfterRevocation,
+    MountAfterFailedPreempt,
+    ReleaseDespiteFormerOwner,
+    ConfirmStopWhileMounted,
+}
+
+#[derive(Clone, Copy)]
+struct Cluster {
+    nodes: usize,
+    generations: u64,
+    withdrawals: u64,
+    mutation: Option<Mutation>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Ownership {
+    node: usize,
+    generation: Generation,
+    is_held: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+struct Database {
+    owner: Option<Ownership>,
+    reservations: Reservations,
+}
+
+impl Database {
+    fn record(&self) -> Option<&ReservationRecord> {
+        self.reservations.record(&GROUP, &DISK)
+    }
+
+    fn held_by(&self, node: usize) -> Option<Generation> {
+        self.owner.filter(|owner| owner.node == node && owner.is_held).map(|owner| owner.generation)
+    }
+
+    fn next_revision(&self) -> Revision {
+        self.reservations.version.next()
+    }
+}
+
+/// The next thing that a node's disk resource does.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Step {
+    #[default]
+    Stopped,
+    AwaitCommit(u64),
+    Register,
+    Preempt,
+    Mount,
+    Running,
+    Release,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+struct Node {
+    step: Step,
+    /// The number of the mount from which the node has dirty pages.
+    mount: Option<u8>,
+    /// The ownership under which the resource was started.
+    started_in: Generation,
+    view: Arc<Database>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+struct State {
+    database: Arc<Database>,
+    generation: Generation,
+    nodes: Vec<Node>,
+    in_flight: Vec<(usize, Generation, ReservationChange)>,
+    keys: BTreeSet<usize>,
+    holder: Option<usize>,
+    mounts: u8,
+    withdrawals: u64,
+    has_stale_preemption: bool,
+}
+
+impl State {
+    fn can_write(&self, node: usize) -> bool {
+        self.holder.is_none() || self.keys.contains(&node)
+    }
+
+    fn stale_mounts(&self) -> impl Iterator<Item = usize> {
+        (0..self.nodes.len()).filter(|node| self.nodes[*node].mount.is_some_and(|mount| mount < self.mounts))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Commit(usize),
+    Revoke,
+    Assign(usize),
+    Refresh(usize),
+    /// A start, or the return of a path.
+    Begin(usize),
+    Continue(usize),
+    /// The withdrawal times out, or the disk rejects the preemption.
+    Fail(usize),
+    SendFinish(usize),
+    Unmount(usize),
+    ReleaseOwnership(usize),
+    ConfirmStopped(usize),
+}
+
+impl Cluster {
+    fn has(&self, mutation: Mutation) -> bool {
+        self.mutation == Some(mutation)
+    }
+
+    fn commit(&self, state: &mut State, index: usize) {
+        let (node, generation, mut change) = state.in_flight.remove(index);
+        let database = Arc::make_mut(&mut state.database);
+        let is_withdrawal = matches!(change, ReservationChange::Withdraw { .. });
+        if let (ReservationChange::Finish { if_version, .. }, Some(record)) = (&mut change, database.record())
+            && self.has(Mutation::FinishIgnoresVersion)
+        {
+            *if_version = record.version;
+        }
+        if database.held_by(node) == Some(generation)
+            || is_withdrawal && self.has(Mutation::WithdrawAfterRevocation)
+        {
+            let revision = database.next_revision();
+            rules::apply_change(&mut database.reservations, revision, (&GROUP, &DISK), generation, &change);
+        }
+    }
+
+    fn revoke(state: &mut State) -> Option<()> {
+        let database = Arc::make_mut(&mut state.database);
+        let (owner, revision) = (database.owner.filter(|owner| owner.is_held)?, database.next_revision());
+        database.owner = Some(Ownership { is_held: false, ..owner });
+        let node = NodeId(owner.node as u64);
+        rules::record_revocation(&mut database.reservations, revision, node, (&GROUP, owner.generation));
+        Some(())
+    }
+
+    /// The planner assigns a group only to a node on which it is stopped.
+    fn assign(&self, state: &mut State, node: usize) -> Option<()> {
+        let is_free = state.database.owner.is_none_or(|owner| !owner.is_held);
+        (is_free && state.generation.0 < self.generations && state.nodes[node].step == Step::Stopped)
+            .then_some(())?;
+        let database = Arc::make_mut(&mut state.database);
+        if let Some(lost) = database.owner {
+            let is_fence =
+                database.record().is_some_and(|record| record.finished_in == Some(lost.generation));
+            if !is_fence && !self.has(Mutation::TakeOverWithoutFinish) {
+                (state.nodes[lost.node].step, state.nodes[lost.node].mount) = (Step::Stopped, None);
+            }
+        }
+        state.generation = state.generation.next();
+        database.owner = Some(Ownership { node, generation: state.generation, is_held: true });
+        Self::remove_former(database, |former| former.node.0 == node as u64);
+        Some(())
+    }
+
+    fn remove_former(database: &mut Database, has_stopped: impl Fn(&FormerDiskOwner) -> bool) {
+        let revision = database.next_revision();
+        rules::remove_former_owners(&mut database.reservations, revision, has_stopped);
+    }
+
+    fn begin(&self, state: &mut State, me: usize) -> Option<()> {
+        let node = &mut state.nodes[me];
+        let generation = node.view.held_by(me).filter(|_| state.withdrawals < self.withdrawals)?;
+        match node.step {
+            Step::Stopped => node.started_in = generation,
+            Step::Running if self.has(Mutation::RegisterPathWithoutWithdrawal) => {
+                node.step = Step::Register;
+                return Some(());
+            }
+            Step::Running => {}
+            _ => return None,
+        }
+        state.withdrawals += 1;
+        let token = state.withdrawals;
+        state.in_flight.push((me, generation, ReservationChange::Withdraw { token }));
+        node.step =
+            if self.has(Mutation::RegisterBeforeCommit) { Step::Register } else { Step::AwaitCommit(token) };
+        Some(())
+    }
+
+    fn take_step(&self, state: &mut State, me: usize) -> Option<()> {
+        let node = &mut state.nodes[me];
+        node.step = match node.step {
+            Step::AwaitCommit(token) if node.view.record()?.token == token => Step::Register,
+            Step::Register => {
+                state.keys.insert(me);
+                if node.mount.is_some() { Step::Running } else { Step::Preempt }
+            }
+            Step::Preempt if state.keys.contains(&me) => {
+                state.has_stale_preemption |= node.started_in < state.generation;
+                (state.keys, state.holder) = ([me].into(), Some(me));
+                Step::Mount
+            }
+            // A mount reads and replays the journal, so it fails on a node that was preempted.
+            Step::Mount if state.holder.is_some() && !state.keys.contains(&me) => Step::Release,
+            Step::Mount => {
+                state.mounts += 1;
+                node.mount = Some(state.mounts);
+                Step::Running
+            }
+            Step::Release => {
+                let former = &node.view.reservations.former_owners;
+                if former.iter().all(|former| former.node.0 == me as u64)
+                    || self.has(Mutation::ReleaseDespiteFormerOwner)
+                {
+                    state.holder.take_if(|holder| *holder == me);
+                    state.keys.remove(&me);
+                }
+                Step::Stopped
+            }
+            _ => return None,
+        };
+        Some(())
+    }
+
+    fn fail(&self, node: &mut Node) -> Option<()> {
+        node.step = match node.step {
+            Step::AwaitCommit(_) if node.mount.is_some() => Step::Running,
+            Step::AwaitCommit(_) => Step::Stopped,
+            Step::Preempt if self.has(Mutation::MountAfterFailedPreempt) => Step::Mount,
+            Step::Preempt => Step::Release,
+            _ => return None,
+        };
+        Some(())
+    }
+
+    fn send_finish(&self, state: &mut State, me: usize) -> Option<()> {
+        let Node { step, view, .. } = &state.nodes[me];
+        let is_early = *step == Step::Register && self.has(Mutation::FinishBeforePreempt);
+        let generation =
+            view.held_by(me).filter(|_| is_early || matches!(step, Step::Mount | Step::Running))?;
+        let if_version = view.record().filter(|record| record.finished_in != Some(generation))?.version;
+        let request =
+            (me, generation, ReservationChange::Finish { if_version, disks: ["lun".to_owned()].into() });
+        // A second copy matters only if the store accepts a request twice.
+        let copies = state.in_flight.iter().filter(|sent| **sent == request).count();
+        (copies <= usize::from(self.has(Mutation::FinishIgnoresVersion)))
+            .then(|| state.in_flight.push(request))
+    }
+
+    fn apply(&self, state: &mut State, action: Action) -> Option<()> {
+        match action {
+            Action::Commit(index) => self.commit(state, index),
+            Action::Revoke => Self::revoke(state)?,
+            Action::Assign(node) => self.assign(state, node)?,
+            Action::Refresh(node) => state.nodes[node].view = state.database.clone(),
+            Action::Begin(node) => self.begin(state, node)?,
+            Action::Continue(node) => self.take_step(state, node)?,
+            Action::Fail(node) => self.fail(&mut state.nodes[node])?,
+            Action::SendFinish(node) => self.send_finish(state, node)?,
+            Action::Unmount(node) => {
+                let node = Some(&mut state.nodes[node]).filter(|node| node.step == Step::Running)?;
+                (node.step, node.mount) = (Step::Release, None);
+            }
+            Action::ReleaseOwnership(node) => {
+                let is_stopped = state.nodes[node].step == Step::Stopped;
+                Arc::make_mut(&mut state.database).owner.take_if(|owner| owner.node == node && is_stopped)?;
+            }
+            Action::ConfirmStopped(me) => {
+                let node = &state.nodes[me];
+                (node.step == Step::Stopped || self.has(Mutation::ConfirmStopWhileMounted)).then_some(())?;
+                let known = &node.view.reservations.former_owners;
+                let is_own = |former: &FormerDiskOwner| former.node.0 == me as u64 && known.contains(former);
+                Self::remove_former(Arc::make_mut(&mut state.database), is_own);
+            }
+        }
+        Some(())
+    }
+}
+
+impl Model for Cluster {
+    type State = State;
+    type Action = Action;
+
+    /// Node 0 has just been assigned the group.
+    fn init_states(&self) -> Vec<State> {
+        let mut state = State { nodes: vec![Node::default(); self.nodes], ..State::default() };
+        self.assign(&mut state, 0).unwrap();
+        vec![state]
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        use Action::{
+            Assign, Begin, ConfirmStopped, Continue, Fail, Refresh, ReleaseOwnership, SendFinish, Unmount,
+        };
+        actions.extend((0..state.in_flight.len()).map(Action::Commit).chain([Action::Revoke]));
+        for (me, node) in state.nodes.iter().enumerate() {
+            // The view of a node that has never owned the group has no effect.
+            let is_involved = node.started_in.0 > 0 || state.database.held_by(me).is_some();
+            actions.extend(is_involved.then_some(Refresh(me)));
+            actions.extend([Assign(me), Begin(me), Continue(me), Fail(me), SendFinish(me), Unmount(me)]);
+            actions.extend([ReleaseOwnership(me), ConfirmStopped(me)]);
+        }
+    }
+
+    fn next_state(&self, before: &State, action: Action) -> Option<State> {
+        let mut state = before.clone();
+        self.apply(&mut state, action)?;
+        (state != *before).then_some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(SAFETY, |_, state: &State| {
+                !state.has_stale_preemption && !state.stale_mounts().any(|node| state.can_write(node))
+            }),
+            Property::sometimes(TAKEOVER, |_, state: &State| state.stale_mounts().next().is_some()),
+            Property::sometimes(RELEASE, |_, state: &State| state.mounts > 1 && state.holder.is_none()),
+        ]
+    }
+}
+
+const TWO_NODES: Cluster = Cluster { nodes: 2, generations: 2, withdrawals: 3, mutation: None };
+
+fn assert_safe(cluster: Cluster) {
+    let checker = cluster.checker().spawn_dfs().join();
+    println!("{} states", checker.unique_state_count());
+    checker.assert_properties();
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn replaced_owner_never_writes_with_two_nodes() {
+    assert_safe(TWO_NODES);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn replaced_owner_never_writes_after_two_takeovers() {
+    assert_safe(Cluster { nodes: 3, generations: 3, ..TWO_NODES });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn every_reservation_rule_is_necessary() {
+    for mutation in [
+        Mutation::TakeOverWithoutFinish,
+        Mutation::FinishBeforePreempt,
+        Mutation::RegisterPathWithoutWithdrawal,
+        Mutation::RegisterBeforeCommit,
+        Mutation::FinishIgnoresVersion,
+        Mutation::WithdrawAfterRevocation,
+        Mutation::MountAfterFailedPreempt,
+        Mutation::ReleaseDespiteFormerOwner,
+        Mutation::ConfirmStopWhileMounted,
+    ] {
+        let checker = Cluster { mutation: Some(mutation), ..TWO_NODES }.checker();
+        let checker = checker.finish_when(HasDiscoveries::AnyOf([SAFETY].into())).spawn_bfs().join();
+        let path = checker.discovery(SAFETY).unwrap_or_else(|| panic!("{mutation:?} is harmless"));
+        println!("{mutation:?}: {:?}", path.into_actions());
+    }
+}
