@@ -5,7 +5,7 @@
 
 use crate::order::{CopyReport, Reports};
 use crate::overview::node_name;
-use model::desired::{GroupSpec, ReplicaTracking};
+use model::desired::{DRBD, GroupSpec, ReplicaTracking};
 use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState};
 use model::{NodeId, NodeName};
 use planner::{GroupView, State};
@@ -147,6 +147,7 @@ impl<'a> ReplicatedGroup<'a> {
             Veto::NotReady(ReplicationState::Empty) => format!("{node} has no data"),
             Veto::NotReady(ReplicationState::Cloning) => format!("{node} is being cloned"),
             Veto::NotReady(ReplicationState::Rewinding) => format!("{node} is being rewound"),
+            Veto::NotReady(ReplicationState::Idle) => risky("has outdated data".to_owned()),
             Veto::NotReady(ReplicationState::Blocked) => format!("the instance on {node} cannot run"),
             Veto::NotReady(_) => format!("the instance on {node} is starting"),
             Veto::Record(RecordError::OtherIdentity) => risky("holds another database".to_owned()),
@@ -170,6 +171,22 @@ impl<'a> ReplicatedGroup<'a> {
             }
         }
     }
+}
+
+/// The reason why the cluster cannot keep a stale DRBD replica of the group from being promoted, if it cannot.
+pub(crate) fn describe_untracked_drbd(state: &ClusterState, spec: &GroupSpec) -> Option<String> {
+    let drbd = spec.resources.iter().find(|resource| resource.kind.as_str() == DRBD)?;
+    if !state.supports_protocol(3) || spec.replicated_resource().is_some() {
+        return None;
+    }
+    let remedy = match spec.policy.clones.is_some_and(|clones| clones.primaries == 1) {
+        true => "move it to a group of its own, or make the DRBD resources volumes of one",
+        false => "set `primaries = 1` in `[group.clones]`",
+    };
+    Some(format!(
+        "the cluster cannot tell which replicas of DRBD resource `{}` are current; {remedy}",
+        drbd.name
+    ))
 }
 
 /// The reasons why instances do not replicate as they should. Nodes with the same problem share an entry.

@@ -33,7 +33,9 @@ pub use placing::{
     SCORE_MAX, Score, SeparationScope, Target,
 };
 pub use policy::{ParseStallPolicyError, Profile, StallPolicy, WhenNoneReady, parse_duration};
-pub use replicated::{POSTGRESQL, PostgresqlSetting, ReplicaTracking, SettingError, postgresql_bin_dirs};
+pub use replicated::{
+    DRBD, POSTGRESQL, PostgresqlSetting, ReplicaTracking, SettingError, postgresql_bin_dirs,
+};
 pub use rule::{Condition, Date, Day, Effect, ParseConditionError, ParseDateError, Rule, TimeWindow};
 pub use secret_reference::{PLACEMENT_PARAMETERS, SecretReference, SecretUser, TextOrSecret};
 pub use storage_access::{StorageAccess, UnsafeGate, programs_of_command};

@@ -72,6 +72,10 @@ pub fn check_candidate(
         return Ok(());
     }
     let mut others = all.iter().filter(|other| other.node != node);
+    if record.identity.is_none() && report.is_verified && !is_stopped {
+        // DRBD has compared the replicas itself.
+        return Ok(());
+    }
     if record.identity.is_none() {
         return others.try_for_each(|other| check_first_primary(report.identity.as_ref(), other));
     }

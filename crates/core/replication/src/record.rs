@@ -84,7 +84,8 @@ pub fn apply_request(
         ReplicaChange::Promote { identity, position } => {
             begin_epoch(record, node, identity, *position, promotes_stale)?;
         }
-        ReplicaChange::Update { .. } if record.primary != Some(node) => return Err(RecordError::NotPrimary),
+        _ if record.primary != Some(node) => return Err(RecordError::NotPrimary),
+        ReplicaChange::SetMembers { members } => record.in_sync.clone_from(members),
         ReplicaChange::Update { replicas, position, lineage } => {
             record.in_sync = replicas.iter().copied().chain([node]).collect();
             record.position = record.position.max(*position);

@@ -81,6 +81,28 @@ fn first_primary_needs_a_report_from_every_node() {
 }
 
 #[test]
+fn first_primary_among_running_replicas_must_have_been_compared() {
+    let (record, unverified) = (ReplicaRecord::default(), restarted_at(0));
+    assert_eq!(check_pair(&record, &unverified, Some(&unverified), true), Err(Veto::AwaitsFirstReport(N2)));
+    assert_eq!(
+        check_pair(&record, &ReplicationReport { is_verified: true, ..unverified }, None, true),
+        Ok(())
+    );
+}
+
+#[test]
+fn only_the_primary_sets_the_members_and_it_can_leave_the_set() {
+    let mut record = established_record();
+    let change = ReplicaChange::SetMembers { members: [N2].into() };
+    let request = ReplicaRequest { if_version: 0, token: 7, change };
+    assert_eq!(apply_request(&mut record, N2, &request, false), Err(RecordError::NotPrimary));
+    assert_eq!(apply_request(&mut record, N1, &request, false), Ok(()));
+    assert_eq!(check_node(&record, N1, false), Err(RecordError::Stale));
+    assert_eq!(check_node(&record, N2, false), Ok(()));
+    assert_eq!(apply_request(&mut record, N1, &request, false), Err(RecordError::VersionMoved));
+}
+
+#[test]
 fn member_with_replaced_data_is_not_promoted() {
     let record = established_record();
     let check = |own: ReplicationReport| check_pair(&record, &own, None, false);

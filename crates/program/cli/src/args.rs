@@ -115,6 +115,9 @@ pub(crate) enum Command {
     /// List and end web console sessions
     #[command(subcommand)]
     Session(session::Command),
+    /// Handlers that DRBD calls (see docs/drbd.md)
+    #[command(subcommand, hide = true)]
+    Drbd(crate::commands::drbd::DrbdHandler),
     Completion(completion::Args),
     Man(man::Args),
     Demo(demo::DemoArgs),

@@ -15,6 +15,7 @@ pub(crate) mod console;
 pub(crate) mod credential;
 pub(crate) mod demo;
 pub(crate) mod doctor;
+pub(crate) mod drbd;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod export;
@@ -107,6 +108,7 @@ async fn run_command(command: Command, context: &mut Context<'_>) -> Result<Exit
         Command::Run
         | Command::Witness(_)
         | Command::Demo(_)
+        | Command::Drbd(_)
         | Command::Monitor
         | Command::GateKeeper(_)
         | Command::Trace(_) => Err(CliError::new("this command cannot be run as a client command")),

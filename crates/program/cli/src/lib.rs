@@ -2,7 +2,7 @@
 //!
 //! All cluster access goes through [`api::client`], over the local socket or TLS, so any other program can do
 //! what this client does. With `--file`, it plans locally (`offline`) with the same planner that the nodes use.
-//! `run`, `demo`, `monitor`, `gate-keeper` and `trace` are delegated to the caller of [`main`], because this crate
+//! `run`, `demo`, `drbd`, `monitor`, `gate-keeper` and `trace` are delegated to the caller of [`main`], because this crate
 //! does not depend on the daemon, the lab, any resource type or the kernel interfaces.
 //!
 //! Data goes to standard output and messages go to standard error, all through one writer (`out`). An error states
@@ -31,6 +31,7 @@ mod settings;
 mod table;
 
 pub use commands::demo::DemoArgs;
+pub use commands::drbd::DrbdHandler;
 pub use commands::run::RunArgs;
 
 use args::{Cli, Command};
@@ -46,7 +47,8 @@ use std::process::ExitCode;
 ///
 /// The callbacks implement the commands that are not clients: `run` is the daemon, `witness` the witness, `demo`
 /// the demo and `monitor` the resource monitor. `gate_keeper` holds the gate's table and takes a socket path, and
-/// `trace` records the files that a process tree reads. Each is called before any runtime or thread is started.
+/// `trace` records the files that a process tree reads. `drbd` runs a handler of DRBD.
+/// Each is called before any runtime or thread is started.
 #[must_use]
 pub fn main(
     run: fn(RunArgs) -> ExitCode,
@@ -55,6 +57,7 @@ pub fn main(
     monitor: fn() -> ExitCode,
     gate_keeper: fn(&Path) -> ExitCode,
     trace: fn(u32) -> ExitCode,
+    drbd: fn(DrbdHandler) -> ExitCode,
 ) -> ExitCode {
     let cli = match help::command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
@@ -66,6 +69,7 @@ pub fn main(
         Command::Witness(args::WitnessCommand::Run) => witness(commands::run::daemon_args(&cli.global)),
         Command::Demo(args) => demo(args),
         Command::Monitor => monitor(),
+        Command::Drbd(handler) => drbd(handler),
         Command::GateKeeper(args) => gate_keeper(&args.socket),
         Command::Trace(args) => trace(args.process),
         Command::Guard(commands::guard::Command::Hook { caller }) => {

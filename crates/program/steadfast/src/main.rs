@@ -22,7 +22,16 @@ fn main() -> ExitCode {
         resource_monitor,
         gate_keeper,
         trace,
+        drbd_handler,
     )
+}
+
+fn drbd_handler(handler: cli::DrbdHandler) -> ExitCode {
+    match handler {
+        cli::DrbdHandler::FencePeer => monitor::drbd_handlers::fence_peer(),
+        cli::DrbdHandler::UnfencePeer => monitor::drbd_handlers::unfence_peer(),
+        cli::DrbdHandler::SplitBrain => monitor::drbd_handlers::split_brain(),
+    }
 }
 
 /// Runs the resource monitor. Its log lines have no timestamps, because the daemon adds them.

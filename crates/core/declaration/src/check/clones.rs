@@ -85,8 +85,8 @@ fn check_promote_stale(group: &LocatedGroup, clones: &LocatedClones, findings: &
         && group.spec.as_ref().is_some_and(|spec| spec.replicated_resource().is_none())
     {
         let message = format!(
-            "`promote_stale` of {} has no effect: the cluster tracks replicas only for one `postgresql` or \
-             `ocf:heartbeat:redis` resource with one primary",
+            "`promote_stale` of {} has no effect: the cluster tracks replicas only for one `postgresql`, \
+             `ocf:heartbeat:redis` or `ocf:linbit:drbd` resource with one primary",
             group.label()
         );
         findings.warning(&clones.span, message);

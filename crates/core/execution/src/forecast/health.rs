@@ -1,6 +1,7 @@
 //! Determines whether a group runs as configured.
 
 use super::design::Design;
+use crate::replicas::describe_untracked_drbd;
 use model::desired::{GroupSpec, TimeWindow};
 use model::stored::ClusterState;
 use planner::impact::Baseline;
@@ -84,7 +85,7 @@ pub(super) fn evaluate_health(
     } else if let Some(known) = known.filter(|known| !known.replication.problems.is_empty()) {
         Health::Degraded(known.replication.problems.join("; "))
     } else {
-        Health::Healthy
+        describe_untracked_drbd(state, group).map_or(Health::Healthy, Health::Degraded)
     }
 }
 

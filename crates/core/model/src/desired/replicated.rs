@@ -5,6 +5,9 @@ use super::{GroupSpec, ResourceSpec, Value};
 /// The name of the built-in PostgreSQL type.
 pub const POSTGRESQL: &str = "postgresql";
 
+/// The name of the DRBD agent.
+pub const DRBD: &str = "ocf:linbit:drbd";
+
 /// The parameters of `postgresql` that a running instance applies by itself.
 const LIVE_PARAMETERS: [&str; 4] = ["settings", "pg_hba", "synchronous_replicas", "synchronous_strict"];
 
@@ -34,7 +37,7 @@ const MANAGED_SETTINGS: [&str; 19] = [
 /// How the cluster tracks which replicas of a resource are current.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaTracking {
-    /// The built-in type reports the state of its data, and the cluster alone decides about promotion.
+    /// The resource monitor reports the state of the data, and the cluster alone decides about promotion.
     BuiltIn,
     /// The cluster vetoes stale replicas, and the agent's promotion scores decide among the others.
     Agent,
@@ -45,7 +48,7 @@ impl ResourceSpec {
     #[must_use]
     pub fn replica_tracking(&self) -> Option<ReplicaTracking> {
         match self.kind.as_str() {
-            POSTGRESQL => Some(ReplicaTracking::BuiltIn),
+            POSTGRESQL | DRBD => Some(ReplicaTracking::BuiltIn),
             "ocf:heartbeat:redis" => Some(ReplicaTracking::Agent),
             _ => None,
         }

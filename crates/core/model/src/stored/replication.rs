@@ -113,6 +113,11 @@ pub enum ReplicaChange {
         /// The history of the primary's log.
         lineage: Lineage,
     },
+    /// Replaces the in-sync set within the epoch of the requesting primary, for a type that has no log.
+    SetMembers {
+        /// The new set. It lacks the primary while that writes only to the disks of its replicas, as DRBD can.
+        members: BTreeSet<NodeId>,
+    },
 }
 
 /// The replication state of an instance, as its resource monitor observes it.
@@ -147,7 +152,7 @@ pub struct ReplicationReport {
 pub enum ReplicationState {
     /// It has no data, and waits for a primary to clone.
     Empty,
-    /// It has data that is not the group's data set (yet), so its server is not started.
+    /// It has data that is not the group's data set (yet), or that is marked as outdated, and does not replicate.
     Idle,
     /// Its server is starting, or replaying its own log.
     #[default]

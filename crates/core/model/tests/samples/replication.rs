@@ -63,6 +63,7 @@ impl Samples for ReplicaChange {
             Self::Promote { identity: identity(), position: Some(position()) },
             Self::Update { replicas: [].into(), position: None, lineage: Lineage::default() },
             Self::Update { replicas: [NodeId(2)].into(), position: Some(position()), lineage: lineage() },
+            Self::SetMembers { members: [NodeId(2)].into() },
         ]
     }
 }

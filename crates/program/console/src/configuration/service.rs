@@ -64,7 +64,7 @@ macro_rules! example_files {
 /// The `pgsql` agent's list of nodes. The form derives the group's `possible_owners` from it.
 const NODE_LIST_KEY: &str = "parameters.node_list";
 
-static SERVICES: [Service; 7] = [
+static SERVICES: [Service; 8] = [
     Service {
         name: "process",
         title: "Program",
@@ -137,6 +137,17 @@ static SERVICES: [Service; 7] = [
         resource: ("db", "redis"),
         settings: &[],
         files: example_files!("redis"),
+    },
+    Service {
+        name: "drbd",
+        title: "File system on DRBD",
+        summary: "A replicated disk, with a file system and a virtual IP that follow its primary.",
+        resource: ("data", "drbd"),
+        settings: &[Setting::text(
+            "parameters.drbd_resource",
+            "The name of the DRBD resource on /dev/drbd0.",
+        )],
+        files: example_files!("drbd"),
     },
     Service {
         name: "pgsql",

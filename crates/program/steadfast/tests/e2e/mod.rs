@@ -27,6 +27,7 @@ mod damaged_database;
 mod declarative_file;
 mod demo;
 mod doctor;
+mod drbd;
 mod even_split;
 mod events_everywhere;
 mod evict;

@@ -35,7 +35,7 @@ impl Service {
         let roles: Vec<String> = nodes.iter().map(|node| shell(*node, self.role)).collect();
         let primaries = roles.iter().filter(|role| *role == "primary").count();
         assert!(primaries <= 1, "{roles:?}");
-        let all_run = roles.iter().all(|role| !role.is_empty());
+        let all_run = roles.iter().all(|role| !role.is_empty()) && !has_stale_replica(nodes);
         let index = roles.iter().position(|role| role == "primary")?;
         Some(nodes[index]).filter(|_| all_run)
     }
@@ -64,6 +64,13 @@ impl Service {
     }
 }
 
+/// Whether one of `nodes` is outside the in-sync set of a tracked group.
+fn has_stale_replica(nodes: &[Node<'_>]) -> bool {
+    let Some(status) = nodes[0].try_status() else { return true };
+    let mut instances = status.groups.into_iter().filter_map(|group| group.replication).flatten();
+    instances.any(|own| own.in_sync == Some(false) && nodes.iter().any(|node| node.name() == own.node))
+}
+
 /// A stand-in for DRBD 9. A file holds the role, and peers read it over the network. The script also fakes the kernel
 /// files that the agent checks with `test`, and logs the agent's notifications.
 const DRBD_STAND_IN: &str = r#"
@@ -77,6 +84,8 @@ peers() { printf '%s\n' n1 n2 n3 | grep -v "$(uname -n)"; }
 if [ "$1" = -c ]; then shift 2; fi
 case "${0##*/} $1" in
 "drbdadm --version") echo DRBD_KERNEL_VERSION_CODE=0x090200 ;;
+"drbdadm -d") echo 'resource r0 { on n1 { } on n2 { } on n3 { } net { fencing resource-and-stonith; }
+  handlers { fence-peer "/usr/local/sbin/steadfast drbd fence-peer"; } }' ;;
 "drbdadm sh-dev") echo /dev/drbd0 ;;
 "drbdadm new-resource") printf Secondary >/run/drbd/role ;;
 "drbdadm primary")
@@ -98,7 +107,7 @@ case "${0##*/} $1" in
       *) is="connection:Connecting role:Unknown" disk=DUnknown ;;
       esac
       echo "exists connection $id $is"
-      echo "exists peer-device $id volume:0 peer-disk:$disk peer-client:no"
+      echo "exists peer-device $id volume:0 replication:Established peer-disk:$disk peer-client:no"
     done
   fi
   echo "exists -" ;;
@@ -106,6 +115,7 @@ esac
 END
 chmod 755 /usr/local/sbin/drbdadm
 ln -sf drbdadm /usr/local/sbin/drbdsetup
+touch /usr/local/sbin/steadfast
 functions=/usr/lib/ocf/lib/heartbeat/ocf-shellfuncs
 grep -q /run/drbd $functions || cat >>$functions <<'END'
 test() { case "$*" in "-f /proc/drbd"|"-b /dev/drbd0") [ -d /run/drbd ] ;; *) [ "$@" ] ;; esac; }

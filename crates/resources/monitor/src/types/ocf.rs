@@ -10,6 +10,7 @@
 //! * [`tools`] emulates `crm_master` and the other Pacemaker tools that agents call.
 //! * [`filesystem`] verifies a stop of the `Filesystem` agent, the only agent whose stop is verified.
 //! * [`paf`] recognizes a crashed server of the `pgsqlms` agent, which never reports one as stopped.
+//! * [`drbd`] tracks the replicas of the `drbd` agent, and implements the handlers that DRBD calls.
 //! * [`redis`] tracks the replicas and the process of the `redis` agent's server.
 //!
 //! Agents are deliberately run without a shell and without parameter defaults: only configured parameters are passed,
@@ -20,6 +21,7 @@ mod agent;
 mod catalogue;
 mod clones;
 mod code;
+pub(crate) mod drbd;
 mod environment;
 mod filesystem;
 mod metadata;

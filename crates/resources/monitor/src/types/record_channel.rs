@@ -56,6 +56,11 @@ impl RecordChannel {
         }
     }
 
+    /// Makes the next report due, even if it is unchanged. The daemon discards the report of a stopped resource.
+    pub(super) fn forget_report(&mut self) {
+        self.report = None;
+    }
+
     /// Requests a change of the record that has version `if_version`, and returns the request's token. It can be
     /// called repeatedly: a request for the same replicas keeps its token, and is resent only after a delay.
     pub(super) fn send_request(&mut self, if_version: u64, change: ReplicaChange) -> u64 {

@@ -158,6 +158,26 @@ fn record_overrides_the_promotion_score_of_an_agent() {
 }
 
 #[test]
+fn outdated_drbd_replica_is_not_promoted_although_it_is_a_member() {
+    let drbd = group_with("web", "ocf:linbit:drbd", "gate", json!({"clones": {"primaries": 1}}));
+    let mut cluster = cluster_with(drbd, &[1, 2]);
+    cluster.report([None, Some(Disconnected), Some(Disconnected)]);
+    assert_eq!(cluster.planned_primary().as_deref(), Ok("n2"));
+    cluster.report([None, Some(ReplicationState::Idle), Some(Disconnected)]);
+    let reason = cluster.planned_primary().unwrap_err();
+    assert!(reason.contains(&format!("n2 has outdated data; {PROMOTE_N2}")), "{reason}");
+}
+
+#[test]
+fn drbd_with_two_primaries_is_degraded() {
+    let drbd = group_with("web", "ocf:linbit:drbd", "gate", json!({"clones": {"primaries": 2}}));
+    let mut cluster = cluster_with(drbd, &[]);
+    cluster.report([Some(Primary), Some(Primary), Some(Streaming)]);
+    let health = cluster.forecast_for("web").health;
+    assert!(health.degradation_reason().is_some_and(|why| why.contains("set `primaries = 1`")), "{health:?}");
+}
+
+#[test]
 fn apply_does_not_call_an_asynchronous_database_protected() {
     let (synchronous, asynchronous) = (database(false, 1), database(false, 0));
     let mut running = cluster_with(synchronous.clone(), &[1, 2]);

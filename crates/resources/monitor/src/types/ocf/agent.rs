@@ -4,6 +4,7 @@ use super::action_log::ActionLog;
 use super::catalogue::{Catalogue, InstalledAgent};
 use super::clones;
 use super::code;
+use super::drbd::Drbd;
 use super::environment::{ActionCall, AgentInstance, find_invalid_parameter, process_mark};
 use super::filesystem;
 use super::metadata::Metadata;
@@ -62,6 +63,7 @@ impl ResourceType for Agent {
             context: context.clone(),
             working_level_index: Mutex::new(None),
             redis: Redis::for_instance(instance, context),
+            drbd: Drbd::for_instance(instance, context),
             log: ActionLog::new(instance.id.log_file(&context.place.run_dir)),
         }))
     }
@@ -75,6 +77,7 @@ struct AgentResource {
     /// Index into the agent's check levels (deepest first) of the level that has succeeded.
     working_level_index: Mutex<Option<usize>>,
     redis: Option<Arc<Redis>>,
+    drbd: Option<Drbd>,
     log: ActionLog,
 }
 
@@ -90,9 +93,10 @@ impl Resource for AgentResource {
                     _ => self.run_verb(&request, until).await,
                 }
             };
-            let outcome = match &self.redis {
-                Some(redis) => redis.supervise_call(request.verb, Box::pin(call)).await,
-                None => call.await,
+            let outcome = match (&self.redis, &self.drbd) {
+                (Some(redis), _) => redis.supervise_call(request.verb, Box::pin(call)).await,
+                (_, Some(drbd)) => drbd.supervise_call(request.verb, Box::pin(call)).await,
+                _ => call.await,
             };
             match filesystem::find_remaining_use(&self.instance, request.verb, &outcome).await {
                 Some(why) => Outcome::failed(Failure::Generic, why).with_output(&outcome.output),

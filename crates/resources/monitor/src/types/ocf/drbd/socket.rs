@@ -1,0 +1,48 @@
+//! The files through which the handlers reach the monitor.
+//!
+//! DRBD passes no node configuration to a handler, and its resources belong to the machine, so the paths are fixed.
+//! A handler sends one byte. The response to a fence request is [`FENCED`] or the reason for the refusal.
+
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::net::UnixListener;
+
+const DIRECTORY: &str = "/run/steadfast-drbd";
+
+pub(super) const FENCE_REQUEST: u8 = b'F';
+pub(super) const UNFENCE_REQUEST: u8 = b'U';
+pub(super) const FENCED: &str = "fenced";
+/// The time that the monitor has for a fence request. It covers the election of a new leader.
+pub(super) const FENCE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The socket on which the monitor listens while its node is designated as primary.
+pub(super) fn socket_path(resource: &str) -> PathBuf {
+    file_path(resource, "socket")
+}
+
+/// The file that exists from a split brain until the next connection.
+pub(super) fn split_brain_path(resource: &str) -> PathBuf {
+    file_path(resource, "split-brain")
+}
+
+/// The name of a resource may contain `/` but not `!`.
+fn file_path(resource: &str, extension: &str) -> PathBuf {
+    Path::new(DIRECTORY).join(format!("{}.{extension}", resource.replace('/', "!")))
+}
+
+pub(super) fn create_directory() -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(DIRECTORY)
+}
+
+/// Replaces the socket of an earlier listener.
+pub(super) fn listen(resource: &str) -> io::Result<UnixListener> {
+    let path = socket_path(resource);
+    create_directory()?;
+    match fs::remove_file(&path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => UnixListener::bind(path),
+    }
+}

@@ -1,0 +1,133 @@
+//! Parses the output of `drbdsetup events2 --now --statistics`, which DRBD 8.4 and 9 have in common.
+
+use std::collections::BTreeMap;
+
+/// The replication states in which this node receives a resynchronization, or is about to.
+const SYNC_TARGET_STATES: [&str; 5] =
+    ["StartingSyncT", "WFBitMapT", "WFSyncUUID", "SyncTarget", "PausedSyncT"];
+/// The other replication states in which the peer receives every write and lacks no earlier one.
+const REPLICATING_STATES: [&str; 3] = ["Established", "VerifyS", "VerifyT"];
+
+/// The state of a disk, from the worst to the best.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Disk {
+    /// The disk is being attached, or belongs to a disconnected peer.
+    #[default]
+    Unknown,
+    /// The disk has failed or is detached.
+    Diskless,
+    Inconsistent,
+    Outdated,
+    /// The data is intact, but has not been compared with that of the peers since the disk was attached.
+    Consistent,
+    UpToDate,
+}
+
+impl Disk {
+    fn parse(text: &str) -> Self {
+        match text {
+            "Diskless" | "Failed" | "Detaching" => Self::Diskless,
+            "Inconsistent" => Self::Inconsistent,
+            "Outdated" => Self::Outdated,
+            "Consistent" => Self::Consistent,
+            "UpToDate" => Self::UpToDate,
+            _ => Self::Unknown,
+        }
+    }
+}
+
+/// The state of a resource on this node.
+#[derive(Debug, Default)]
+pub(super) struct Status {
+    pub(super) is_primary: bool,
+    pub(super) is_suspended: bool,
+    /// The worst disk of all volumes.
+    pub(super) disk: Disk,
+    pub(super) size_kib: u64,
+    pub(super) connections: Vec<Connection>,
+}
+
+/// The connection to one peer.
+#[derive(Debug, Default)]
+pub(super) struct Connection {
+    /// The peer's host name in DRBD 9. DRBD 8.4 has only one connection, and calls it `peer`.
+    pub(super) name: String,
+    pub(super) is_connected: bool,
+    /// DRBD does not try to connect.
+    pub(super) is_standalone: bool,
+    pub(super) is_primary: bool,
+    pub(super) out_of_sync_kib: u64,
+    /// The replication state and the peer's disk, for each volume.
+    volumes: Vec<(String, Disk)>,
+}
+
+impl Connection {
+    /// The worst disk of the peer.
+    pub(super) fn disk(&self) -> Disk {
+        self.volumes.iter().map(|(_, disk)| *disk).min().unwrap_or_default()
+    }
+
+    /// Whether the peer has every write of this node.
+    pub(super) fn is_current(&self) -> bool {
+        let replicates =
+            |state: &str| REPLICATING_STATES.contains(&state) || SYNC_TARGET_STATES.contains(&state);
+        self.is_connected
+            && self.disk() == Disk::UpToDate
+            && self.volumes.iter().all(|(state, _)| replicates(state))
+    }
+
+    /// Whether this node is being resynchronized from the peer.
+    pub(super) fn is_sync_source(&self) -> bool {
+        self.volumes.iter().any(|(state, _)| SYNC_TARGET_STATES.contains(&state.as_str()))
+    }
+}
+
+impl Status {
+    /// `None` if the output does not list `resource`.
+    pub(super) fn parse(output: &str, resource: &str) -> Option<Self> {
+        let (mut status, mut disks) = (None::<Self>, Vec::new());
+        let mut connections: BTreeMap<&str, Connection> = BTreeMap::new();
+        for line in output.lines() {
+            let mut words = line.split_whitespace();
+            let (Some("exists"), Some(object)) = (words.next(), words.next()) else { continue };
+            let fields: BTreeMap<&str, &str> = words.filter_map(|word| word.split_once(':')).collect();
+            let field = |name: &str| fields.get(name).copied().unwrap_or_default();
+            let number = |name: &str| field(name).parse::<u64>().unwrap_or(0);
+            match object {
+                _ if field("name") != resource => {}
+                "resource" => {
+                    let (is_primary, is_suspended) = (field("role") == "Primary", field("suspended") != "no");
+                    status = Some(Self { is_primary, is_suspended, ..Self::default() });
+                }
+                "device" => disks.push((Disk::parse(field("disk")), number("size"))),
+                "connection" => {
+                    let connection = connections.entry(field("peer-node-id")).or_default();
+                    field("conn-name").clone_into(&mut connection.name);
+                    connection.is_connected = field("connection") == "Connected";
+                    connection.is_standalone = field("connection") == "StandAlone";
+                    connection.is_primary = field("role") == "Primary";
+                }
+                "peer-device" => {
+                    let connection = connections.entry(field("peer-node-id")).or_default();
+                    connection
+                        .volumes
+                        .push((field("replication").to_owned(), Disk::parse(field("peer-disk"))));
+                    connection.out_of_sync_kib =
+                        connection.out_of_sync_kib.saturating_add(number("out-of-sync"));
+                }
+                _ => {}
+            }
+        }
+        Some(Self {
+            disk: disks.iter().map(|(disk, _)| *disk).min().unwrap_or_default(),
+            size_kib: disks.iter().fold(0, |sum, (_, size)| size.saturating_add(sum)),
+            connections: connections.into_values().collect(),
+            ..status?
+        })
+    }
+
+    /// Whether every peer is connected.
+    pub(super) fn is_connected(&self) -> bool {
+        !self.connections.is_empty() && self.connections.iter().all(|peer| peer.is_connected)
+    }
+}

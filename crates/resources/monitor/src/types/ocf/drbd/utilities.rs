@@ -1,0 +1,81 @@
+//! Runs `drbdadm` and `drbdsetup` for one resource.
+
+use super::settings::Settings;
+use super::status::Status;
+use process::{Job, Termination};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The directories in which the agent finds the utilities.
+const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// The `PATH` that the kernel passes to handlers.
+const HANDLER_PATH: &str = "/sbin:/usr/sbin:/bin:/usr/bin";
+/// The packages install this link.
+const PACKAGED_PROGRAM: &str = "/usr/bin/steadfast";
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// A promotion includes the `fence-peer` handler.
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(60);
+const OUTPUT_MAX_BYTES: usize = 1 << 20;
+
+/// The utilities of a resource. Their errors are clauses that name the failed command.
+pub(super) struct Utilities {
+    pub(super) resource: String,
+    /// `None` for DRBD's default.
+    pub(super) config_file: Option<String>,
+}
+
+impl Utilities {
+    /// `None` if the resource is down.
+    pub(super) async fn read_status(&self) -> Result<Option<Status>, String> {
+        let arguments = ["events2", "--now", "--statistics", &self.resource];
+        Ok(Status::parse(&run_utility("drbdsetup", &arguments, QUERY_TIMEOUT).await?, &self.resource))
+    }
+
+    /// Reads the configuration file, and the settings that are in effect in the kernel.
+    pub(super) async fn read_settings(&self) -> Result<Settings, String> {
+        // With `-d`, the options of the `common` section are merged into the resource.
+        let file = self.run_drbdadm(["-d", "dump"], QUERY_TIMEOUT).await?;
+        let kernel =
+            run_utility("drbdsetup", &["show", "--show-defaults", &self.resource], QUERY_TIMEOUT).await?;
+        let program = match Path::new(PACKAGED_PROGRAM).exists() {
+            true => PathBuf::from(PACKAGED_PROGRAM),
+            false => process::installed_program(),
+        };
+        let is_installed = |word: &str| find_program(word, HANDLER_PATH).is_some();
+        Ok(Settings::parse(&file, &kernel, &program.to_string_lossy(), &is_installed))
+    }
+
+    /// Promotes a resource whose disk is outdated, which the agent cannot.
+    pub(super) async fn force_primary(&self) -> Result<(), String> {
+        self.run_drbdadm(["primary", "--force"], PROMOTION_TIMEOUT).await.map(drop)
+    }
+
+    async fn run_drbdadm(&self, command: [&str; 2], timeout: Duration) -> Result<String, String> {
+        let config = self.config_file.iter().flat_map(|file| ["-c", file.as_str()]);
+        let arguments: Vec<&str> = config.chain(command).chain([self.resource.as_str()]).collect();
+        run_utility("drbdadm", &arguments, timeout).await
+    }
+}
+
+/// An absolute `name` replaces the directory.
+fn find_program(name: &str, search_path: &str) -> Option<PathBuf> {
+    search_path.split(':').map(|dir| Path::new(dir).join(name)).find(|path| path.is_file())
+}
+
+async fn run_utility(name: &str, arguments: &[&str], timeout: Duration) -> Result<String, String> {
+    let program = find_program(name, SEARCH_PATH).ok_or_else(|| format!("`{name}` is not installed"))?;
+    let job = Job { output_max: OUTPUT_MAX_BYTES, separate_stderr: true, ..Job::new(program) };
+    let job = arguments.iter().fold(job, |job, argument| job.arg(*argument)).env("PATH", SEARCH_PATH);
+    let ended = process::run(&job, timeout).await.map_err(|error| error.to_string())?;
+    let why = match ended.termination {
+        Termination::Exited(0) if !ended.overflowed => return Ok(ended.output),
+        Termination::Exited(0) => "its output is too long".to_owned(),
+        Termination::TimedOut => format!("no result after {}", model::HumanDuration(timeout)),
+        Termination::Signalled(signal) => format!("killed by signal {signal}"),
+        Termination::Exited(code) => {
+            let words: Vec<&str> = ended.errors.split_whitespace().take(30).collect();
+            format!("exit code {code}, {}", words.join(" "))
+        }
+    };
+    Err(format!("`{name} {}` failed ({why})", arguments.join(" ")))
+}
