@@ -50,7 +50,7 @@ fn container_is_configured_adopted_and_recovered() {
     assert_eq!(variables, "[ a=$b ][t0ken-value][line-one\nline-two]");
     let arguments = sh(n2, "cat /proc/[0-9]*/cmdline 2>/dev/null | tr '\\0' ' '");
     assert!(arguments.contains("conmon") && !arguments.contains("t0ken") && !arguments.contains("line-one"));
-    assert!(sh(n2, "cat /run/steadfast/log/web+app").contains("started"));
+    assert!(n1.ok("logs web/app").contains("started"));
 
     signal(n2, "KILL", &["monitor"]);
     n2.wait_for_event(events::MonitorReplaced::ENTRY);
