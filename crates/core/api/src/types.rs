@@ -8,6 +8,7 @@ mod config_versions;
 mod events;
 mod history;
 mod logs;
+mod migration;
 mod plan;
 mod preview;
 mod problem;
@@ -45,6 +46,7 @@ pub use history::{
     IncidentPhase, PeriodKind, PhaseKind,
 };
 pub use logs::{LogLine, LogQuery, Logs};
+pub use migration::{MigrationState, MigrationStatus};
 pub use plan::{PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery};
 pub use preview::{Destination, GroupEffect, GroupOutcome, Intent, Preview};
 pub use problem::{Problem, ProblemKind};

@@ -9,6 +9,7 @@ mod clones;
 mod dependencies;
 mod instance_names;
 mod links;
+mod migration;
 mod nfs;
 mod order;
 mod resource_policy;
@@ -46,6 +47,7 @@ pub(crate) fn groups(
     order::check(groups, &links, findings);
     together::check(groups, nodes, &links, findings);
     clones::check(groups, &links, findings);
+    migration::check(groups, findings);
     rules::check(groups, nodes, findings);
     claims::check(groups, findings)
 }

@@ -68,6 +68,7 @@ pub mod database;
 pub mod forming;
 pub mod groups;
 pub mod membership;
+pub mod migration;
 pub mod network;
 pub mod replication;
 pub mod reservations;
@@ -86,6 +87,7 @@ pub(crate) const TOPICS: &[&[&Entry]] = &[
     resources::ENTRIES,
     components::ENTRIES,
     groups::ENTRIES,
+    migration::ENTRIES,
     security::ENTRIES,
     configuration::ENTRIES,
     versions::ENTRIES,

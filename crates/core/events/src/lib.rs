@@ -28,6 +28,7 @@ pub use catalogue::database::*;
 pub use catalogue::forming::*;
 pub use catalogue::groups::*;
 pub use catalogue::membership::*;
+pub use catalogue::migration::*;
 pub use catalogue::network::*;
 pub use catalogue::replication::*;
 pub use catalogue::reservations::*;

@@ -29,6 +29,17 @@ pub enum Dispatch {
         /// Whether the group is moved because it failed.
         failover: bool,
     },
+    /// Begin a live migration.
+    Migrate {
+        /// The group.
+        group: GroupName,
+        /// The current owner.
+        source: NodeId,
+        /// The node that receives the group.
+        target: NodeId,
+        /// The migration begins only if this is still the group's latest generation.
+        if_generation: Generation,
+    },
     /// Designate an instance as primary, or withdraw the designation.
     SetPrimary {
         /// The group.
@@ -82,6 +93,9 @@ impl From<Dispatch> for Request {
             }
             Dispatch::SetPrimary { group, node, generation, primary } => {
                 Command::SetPrimary { group, node, generation, primary }
+            }
+            Dispatch::Migrate { group, source, target, if_generation } => {
+                Command::BeginMigration { group, source, target, if_generation }
             }
             Dispatch::Revoke { node, copies } => Command::Revoke { node, copies },
             Dispatch::Free { node, copies } => Command::Release { node, copies },
@@ -293,6 +307,16 @@ impl ExecutorInputs<'_> {
                     CopyStage::Held if lost => {
                         held.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
+                    // No new ownership replaces those of an aborted migration, so each of them must be released.
+                    CopyStage::Revoked if record.migration.is_some() => {
+                        let has_ended = match lost {
+                            true => (self.may_take_over)(group, *node),
+                            false => self.is_confirmed_stopped(group, *node),
+                        };
+                        if has_ended {
+                            ended.entry(*node).or_default().push((group.clone(), copy.generation));
+                        }
+                    }
                     CopyStage::Revoked if lost && is_clone && (self.may_take_over)(group, *node) => {
                         ended.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
@@ -386,6 +410,18 @@ impl ExecutorInputs<'_> {
         let empty = GroupRecord::default();
         let record = self.state.groups.get(&step.group).unwrap_or(&empty);
         let key = RequestKey::Step(step.action, step.group.clone(), step.resource.clone(), node);
+        if let Some(migration) = &record.migration {
+            // The two nodes follow the record. Another node may only stop an instance that it should not have.
+            let is_bystander = node != migration.source && node != migration.target;
+            if !(is_bystander && matches!(step.action, Action::Probe | Action::Stop)) {
+                return None;
+            }
+        }
+        if step.action == Action::Migrate {
+            let (target, _) = self.state.node_named(step.to.as_ref()?)?;
+            let (group, if_generation) = (step.group.clone(), record.generation);
+            return Some((key, Dispatch::Migrate { group, source: node, target, if_generation }));
+        }
         if step.action == Action::Acquire {
             let failover = failed_elsewhere(record, node);
             let (group, if_generation) = (step.group.clone(), record.generation);

@@ -163,7 +163,7 @@ impl Leader {
 
     fn make_plan(&mut self, inputs: &Inputs<'_>, fingerprint: Fingerprint, cause: Option<String>) -> Planned {
         let view = inputs.build_view();
-        let plan = planner::plan(&inputs.environment.planned_spec(&inputs.state.spec), &view);
+        let plan = planner::plan(&inputs.state.spec, &view);
         let may_take =
             |group: &GroupName, owner: NodeId| inputs.earliest_takeover(group, owner) == Takeover::Now;
         // Planning a large cluster takes time, so the clock is read again.

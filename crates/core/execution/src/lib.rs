@@ -29,6 +29,7 @@ pub mod former_members;
 pub mod images;
 pub mod leader;
 pub mod member;
+mod migration;
 pub mod occupied;
 pub mod order;
 pub mod overview;

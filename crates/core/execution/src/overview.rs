@@ -42,7 +42,10 @@ pub fn group_views(
             data_on: data_node(state, spec, record),
             added: sources.added_resources(spec, record),
             replication: planner::ReplicaFacts::default(),
+            migration: None,
         };
+        let is_up = |name: &NodeName| state.node_named(name).is_some_and(|(id, _)| sources.is_up(id));
+        crate::migration::add_to_view(state, reports, (spec, record), is_up, &mut view);
         if let Some(group) = ReplicatedGroup::new(state, spec, reports, |node| sources.is_up(node)) {
             group.restrict_promotions(&mut view);
         }

@@ -25,11 +25,13 @@
 //! * `notes`: start notes, which record the parameters with which resources were started.
 //! * `records`: this node's instances in the database. `maintenance`: groups that survive a daemon restart.
 //! * `watchdog`: the deadline until which the watchdog may be fed. `virtual_ips`: the state of each address.
+//! * `migration`: this node's part in live migrations. `strays`: addresses that were assigned externally.
 //! * `service`: whether each instance serves clients, for the outage history.
 
 mod calls;
 mod local;
 mod maintenance;
+mod migration;
 mod mount_options;
 mod newcomers;
 mod notes;
@@ -40,11 +42,13 @@ mod records;
 mod reservations;
 mod role_recovery;
 mod service;
+mod strays;
 #[cfg(test)]
 mod tests;
 mod virtual_ips;
 mod watchdog;
 
+pub use migration::MIGRATION_TARGET_ARGUMENT;
 pub use service::{Interruption, ServiceStatus};
 pub use virtual_ips::VirtualIpState;
 pub use watchdog::WatchdogDeadline;
@@ -213,6 +217,8 @@ pub struct Runner {
     released_generations: BTreeMap<GroupName, Generation>,
     /// The start notes of previous incarnations that have not been matched to a resource yet.
     start_notes: BTreeMap<ResourceId, ResourceSpec>,
+    /// The groups for which previous incarnations left a start note.
+    noted_groups: BTreeSet<GroupName>,
     /// When the release of each group was last retried.
     release_retried_at: BTreeMap<GroupName, Moment>,
     /// The ownerships that a previous incarnation may have held, until each is found running or released. `None` until
@@ -220,6 +226,7 @@ pub struct Runner {
     inherited: Option<BTreeMap<GroupName, Generation>>,
     following: BTreeSet<GroupName>,
     records: records::Records,
+    migrations: BTreeMap<GroupName, migration::LocalMigration>,
     /// Whether the watchdog no longer has to cover anything that a previous incarnation left running.
     is_inheritance_resolved: bool,
     revision: Revision,
@@ -278,9 +285,11 @@ impl Runner {
             released_generations: BTreeMap::new(),
             release_retried_at: BTreeMap::new(),
             start_notes: BTreeMap::new(),
+            noted_groups: BTreeSet::new(),
             inherited: None,
             following: BTreeSet::new(),
             records: records::Records::default(),
+            migrations: BTreeMap::new(),
             is_inheritance_resolved: false,
             revision: Revision(0),
             spec: Arc::default(),
@@ -392,6 +401,9 @@ impl Runner {
             let (group, ordered) = (order.group.clone(), order.generation);
             return Err(OrderError::WrongGeneration { group, ordered, held });
         }
+        if self.migrations.contains_key(&order.group) {
+            return Err(OrderError::InvalidState(format!("group {} is being live-migrated", order.group)));
+        }
         let ownership = GroupGeneration { group: order.group.clone(), generation: order.generation };
         match (order.action, &order.resource) {
             (Action::Probe, Some(name)) => self.probe(&order.group, name)?,
@@ -436,11 +448,12 @@ impl Runner {
         self.report_number += 1;
     }
 
-    /// Whether a resource is being stopped gracefully or demoted. Each such call has the resource's stop timeout.
+    /// Whether a resource is being stopped gracefully, demoted or migrated. Each such call has a timeout.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         let mut resources = self.groups.values().flat_map(|local| local.resources.values());
         resources.any(|resource| matches!(resource.call, Some((_, Verb::Offline | Verb::Demote))))
+            || self.migrations.values().any(migration::LocalMigration::is_in_progress)
     }
 
     /// Whether no group is open on this node.
@@ -514,6 +527,7 @@ impl Runner {
             }
         }
         self.mark_changed(&ownership.group);
+        self.advance_migrations(clock);
     }
 
     fn local_group(&mut self, group: &GroupName) -> Result<&mut LocalGroup, OrderError> {

@@ -116,6 +116,8 @@ pub enum StopCause {
     Offline,
     /// The leader ordered the stop or the demotion.
     Ordered,
+    /// The group was live-migrated.
+    Migrated,
     /// The daemon was shutting down.
     Shutdown,
     /// The previous daemon crashed, or the machine went down.

@@ -11,6 +11,9 @@ use std::sync::Arc;
 /// The allowance for clock differences and scheduling delays when the times of two nodes are compared.
 pub(crate) const SLACK_MS: u64 = 500;
 
+/// The clock difference between the two nodes of a live migration that is not mistaken for an outage.
+const HAND_OVER_SKEW_MS: u64 = 2_000;
+
 /// An uninterrupted time in which one instance served.
 #[derive(Debug)]
 pub(crate) struct Span<'o> {
@@ -108,6 +111,10 @@ impl<'o> Span<'o> {
 
     /// The end of the span, which is always after its start; `None` while the instance serves.
     pub(crate) fn resolve_end(&self, gaps: &[QuorumGap]) -> Option<End<'o>> {
+        if self.was_migrated() {
+            // The span overlaps that of the target, so that there is no outage between them.
+            return Some(End::new(ms_after(self.superseded?, 1), IncidentCause::Stopped, ""));
+        }
         let end = match (self.stopped, self.lost) {
             (Some((at, cause, detail)), _) => self.reconcile_stop(at, cause, detail, gaps),
             (None, Some((at, _))) => End {
@@ -118,6 +125,12 @@ impl<'o> Span<'o> {
         };
         let at = self.superseded.map_or(end.at, |superseded| end.at.min(superseded));
         Some(End { at: at.max(ms_after(self.start, 1)), ..end })
+    }
+
+    /// Whether the instance was live-migrated to the next one. A successor that started much later is not the target.
+    fn was_migrated(&self) -> bool {
+        let Some((stopped, StopCause::Migrated, _)) = self.stopped else { return false };
+        self.superseded.is_none_or(|at| at <= ms_after(stopped, HAND_OVER_SKEW_MS))
     }
 
     fn end_by_loss(&self, at: Timestamp) -> End<'o> {
@@ -167,7 +180,7 @@ impl<'o> Span<'o> {
                 End::new(at, IncidentCause::LeaseExpired, detail)
             }
             (StopCause::Shutdown, _) => End::new(at, IncidentCause::Shutdown, detail),
-            (StopCause::Ordered, _) => End::new(at, IncidentCause::Stopped, detail),
+            (StopCause::Ordered | StopCause::Migrated, _) => End::new(at, IncidentCause::Stopped, detail),
             (StopCause::Offline, _) => {
                 End { is_offline: true, ..End::new(at, IncidentCause::Stopped, detail) }
             }

@@ -121,6 +121,7 @@ fn describe_stop(
         _ if is_offline => (now, StopCause::Offline, ""),
         Some(Interruption::LeaseExpired(ago)) => (ms_before(now, to_ms(*ago)), StopCause::LeaseExpired, ""),
         Some(Interruption::Failure(detail)) => (now, StopCause::Failure, detail.as_str()),
+        Some(Interruption::Migrated) => (now, StopCause::Migrated, ""),
         Some(Interruption::Shutdown) => (now, StopCause::Shutdown, ""),
         Some(Interruption::Ordered(detail)) => (now, StopCause::Ordered, detail.as_str()),
         None => (now, StopCause::Ordered, ""),

@@ -12,6 +12,7 @@ mod hooks;
 mod implied;
 mod initial_attribute;
 mod local_data;
+mod migration;
 mod name_index;
 mod placing;
 mod policy;
@@ -27,6 +28,7 @@ pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, Resource
 pub use hooks::{Channel, CheckSpec, NotifySpec, WebhookFormat, WebhookSpec};
 pub use implied::ImpliedOrder;
 pub use initial_attribute::InitialAttribute;
+pub use migration::storage_preventing_migration;
 pub use name_index::GroupNameIndex;
 pub use placing::{
     AnyOf, Clones, FailureLimit, GroupPolicy, MultipleActivePolicy, ParseLimitError, ParseTargetError,

@@ -38,6 +38,7 @@ mod identity;
 mod image;
 mod join;
 mod lease;
+mod migration;
 mod outcome;
 mod rejection;
 mod replication;
@@ -72,6 +73,7 @@ pub use join::{
     Hello, HelloAnswer, JoinAnswer, JoinRequest, JoinToken, TOKEN_PREFIX, TokenError, WitnessBriefing,
 };
 pub use lease::{LeaseGrant, LeaseRequest};
+pub use migration::{FailedMigration, MigrationRecord, MigrationResult, MigrationStage};
 pub use outcome::Outcome;
 pub use rejection::Rejection;
 pub use replication::{

@@ -122,6 +122,7 @@ types! {
     ReplicaRecord DataIdentity LogPosition Lineage ReplicaRequest ReplicaChange ReplicationReport ReplicationState
     Reservations ReservationRecord FormerDiskOwner ReservationChange
     GroupChange
+    MigrationRecord MigrationStage MigrationResult FailedMigration
     Baseline BaselineOrigin Component Content PackageVersion PackageScheme SymbolSet KnownContent Floor OrderRule
     Waiver Subject SignedBaseline BaselineSignature SignerRecord
     RolloutRecord RolloutPurpose BundledPackage RolloutTurn RolloutStage RolloutFailure RolloutState RolloutChange

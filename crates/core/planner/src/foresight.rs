@@ -221,6 +221,8 @@ pub(crate) fn view_after_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> V
         };
         let copies = report.places.iter().filter_map(instance).collect();
         known.copies = copies;
+        let stays = report.outcome == Outcome::Stays;
+        known.migration.take_if(|migration| *migration != crate::Migration::Unavailable && !stays);
         known.added.clear();
     }
     result
@@ -277,6 +279,7 @@ pub fn assume_move_requested(group: &mut GroupView, to: NodeName) {
     if group.replication.catching_up.contains(&to) {
         assume_promotable(group, &to);
     }
+    group.retry_migration();
     group.asked = Some(to);
 }
 

@@ -176,6 +176,9 @@ fn set_node_availability(
     availability: NodeAvailability,
 ) -> Result<(), UnknownSubjectError> {
     check_node_exists(view, name)?;
+    if availability == NodeAvailability::Draining {
+        view.retry_migrations_from(name);
+    }
     if availability != NodeAvailability::Down {
         view.nodes.iter_mut().filter(|node| node.name == *name).for_each(|node| node.standing = availability);
         return Ok(());
@@ -217,6 +220,7 @@ fn apply_disconnection(view: &mut View, fault: impl FnOnce(&mut View)) {
             };
         }
     }
+    view.abort_interrupted_migrations();
 }
 
 /// Finds the group that contains the named resource.
@@ -258,6 +262,7 @@ fn fail_resource(
     let tolerated = limit.map_or(crate::problem::DEFAULT_RESTART_LIMIT.max, |limit| limit.max);
     let now_ms = view.now.unix_ms;
     let Some(known) = view.groups.get_mut(group) else { return };
+    known.migration.take_if(|migration| matches!(migration, crate::Migration::InProgress { .. }));
     let mut failed = Vec::new();
     for instance in known.copies.iter_mut().filter(|instance| only.is_none_or(|node| instance.node == *node))
     {

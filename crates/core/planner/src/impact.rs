@@ -69,7 +69,10 @@ impl<'a> Baseline<'a> {
             let nodes = serving_nodes(groups.get(&report.group)?, report, view, &available);
             (!nodes.is_empty()).then(|| (report.group.clone(), nodes.into_iter().cloned().collect()))
         });
-        let (serving, view) = (serving.collect(), view_after_plan(spec, view, &plan));
+        // During a live migration, the loss of either node interrupts the group.
+        let migrating = view.groups.iter().filter(|(_, known)| known.is_migrating());
+        let (serving, mut view) = (serving.collect(), view_after_plan(spec, view, &plan));
+        view.groups.extend(migrating.map(|(name, known)| (name.clone(), known.clone())));
         let reasons = plan.report.groups.into_iter().map(|report| (report.group, report.reason)).collect();
         Self { spec, groups, view, serving, reasons }
     }

@@ -25,6 +25,7 @@ pub mod hypothesis;
 mod ids;
 pub mod impact;
 pub mod json_output;
+mod migration;
 mod networks;
 mod now;
 mod ordering;
@@ -38,6 +39,7 @@ pub mod verdicts;
 mod view;
 
 pub use conditions::FailoverConditions;
+pub use migration::Migration;
 pub use plan::{Action, Plan, Step};
 pub use report::{GroupReport, NodeEvaluation, Outcome, PlaceReport, Report};
 pub use view::{

@@ -13,6 +13,7 @@ mod continuity;
 mod draft;
 mod group_edges;
 mod group_steps;
+mod migration_steps;
 mod primary_addresses;
 
 pub(crate) use continuity::Continuity;
@@ -34,12 +35,13 @@ pub(crate) struct OrderedSteps {
 
 /// Creates the steps and sorts them by their dependencies.
 pub(crate) fn build_steps(problem: &Problem<'_>, placement: &Placement) -> OrderedSteps {
-    let continuity = continuity::compute_continuity(problem, placement);
-    let mut draft =
-        build_draft(problem, placement, &continuity, IndexVec::filled(problem.groups.len(), false));
+    let cold = IndexVec::filled(problem.groups.len(), false);
+    let mut continuity = continuity::compute_continuity(problem, placement, &cold);
+    let mut draft = build_draft(problem, placement, &continuity, cold);
     while let Some(group) = draft.find_migration_cycle() {
         let mut cold = draft.cold;
         cold[group] = true;
+        continuity = continuity::compute_continuity(problem, placement, &cold);
         draft = build_draft(problem, placement, &continuity, cold);
     }
     let mut is_touched = IndexVec::filled(problem.groups.len(), false);

@@ -167,9 +167,13 @@ fn place_group(pass: &mut PlacementPass<'_>, group: GroupIx) {
     pass.commit_choice(group, choice);
 }
 
-/// The decision for a group that is frozen or must be offline, which requires no evaluation of nodes.
+/// The decision for a group that is migrating, frozen or offline, which requires no evaluation of nodes.
 fn predetermined_choice(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<Choice> {
     let group = &pass.problem.groups[ix];
+    if let Some((_, node)) = group.migrating {
+        let places = vec![ChosenNode { node, primary: false }];
+        return Some(Choice { places, reason: PlacementReason::Stays, verdicts: Vec::new() });
+    }
     if let Some(frozen) = group.frozen {
         let here = group.instances.iter().filter(|instance| instance.is_present());
         let places = here.map(|instance| ChosenNode { node: instance.node, primary: instance.view.primary });

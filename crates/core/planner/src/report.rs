@@ -133,7 +133,9 @@ pub(crate) fn build_report(
             group: group.name().clone(),
             outcome,
             places: choice.places.iter().map(place).collect(),
-            reason: sentences::describe_group(problem, placement, &ordered.continuity, ix, outcome),
+            reason: crate::migration::describe_migration(group, outcome == Outcome::Stays, || {
+                sentences::describe_group(problem, placement, &ordered.continuity, ix, outcome)
+            }),
             considered: considered.collect(),
         }
     };
@@ -147,6 +149,9 @@ fn classify_outcome(problem: &Problem<'_>, ix: GroupIx, choice: &Choice, is_touc
     let group = &problem.groups[ix];
     if matches!(choice.reason, PlacementReason::Frozen(_)) {
         return Outcome::Frozen;
+    }
+    if group.migrating.is_some() {
+        return Outcome::Moves;
     }
     let current_nodes =
         || group.instances.iter().filter(|instance| instance.is_present()).map(|instance| instance.node);

@@ -5,7 +5,7 @@
 //! test case or from the output of `status --json`. A view is serializable, so that a plan can be reproduced from the
 //! same input, even years later.
 
-use crate::FailoverConditions;
+use crate::{FailoverConditions, Migration};
 use model::desired::{Date, Day, GroupSpec, OnFail, ResourceSpec};
 use model::{GroupName, NodeName, ResourceName, TypeName};
 use serde::{Deserialize, Serialize};
@@ -224,6 +224,9 @@ pub struct GroupView {
     /// The state of replication, if the cluster tracks the group's replicas.
     #[serde(skip_serializing_if = "ReplicaFacts::is_empty")]
     pub replication: ReplicaFacts,
+    /// The state of the group's live migration; `None` if there is none and nothing prevents one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub migration: Option<Migration>,
 }
 
 /// The state of a group's replication. An instance that may not be promoted also has no promotion score.

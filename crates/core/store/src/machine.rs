@@ -25,6 +25,7 @@ mod desired_state;
 mod fencing;
 mod form;
 mod members;
+mod migration;
 mod needs;
 mod ownership;
 mod recent;
@@ -105,12 +106,13 @@ pub fn apply(state: &mut ClusterState, proposal: &Proposal) -> (Outcome, Vec<Dra
         CommandContext { at: proposal.at, actor: &proposal.actor },
         &proposal.command,
     ) {
-        Ok(accepted) => {
+        Ok(mut accepted) => {
             members::preserve_protocol_version(state, version);
             if accepted.changed {
                 state.revision = state.revision.next();
                 if accepted.ownership_changed {
                     state.owned_as_of = state.revision;
+                    accepted.notices.extend(migration::follow_ownerships(state));
                 }
                 if !matches!(proposal.actor, Actor::Node(_)) {
                     state.requested = state.revision;
@@ -184,6 +186,12 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
             Ok(restart_grace::begin(state, ctx.at, *node, *incarnation, copies))
         }
         Command::EndRestartGrace { node, groups } => Ok(restart_grace::end(state, *node, groups)),
+        Command::BeginMigration { group, source, target, if_generation } => {
+            migration::begin(state, &ctx, group, (*source, *target), *if_generation)
+        }
+        Command::AdvanceMigration { group, node, generation, result } => {
+            Ok(migration::advance(state, group, (*node, *generation), result))
+        }
         Command::SetPrimary { group, node, generation, primary } => {
             ownership::set_primary(state, group, *node, *generation, *primary)
         }

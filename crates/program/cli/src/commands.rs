@@ -29,6 +29,7 @@ pub(crate) mod join;
 pub(crate) mod logs;
 pub(crate) mod maintenance;
 pub(crate) mod man;
+mod migrations;
 pub(crate) mod node;
 pub(crate) mod notify;
 pub(crate) mod plan;

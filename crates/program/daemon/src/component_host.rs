@@ -151,9 +151,8 @@ impl Placement for ComponentHost {
             return None;
         }
         let (reports, _) = self.0.leading.reports();
-        let (spec, view) =
-            (node_data::spec_without_live_migration(&state.spec), view::build_view(&self.0, state, &reports));
-        let is_movable = |group: &&&GroupName| moves::move_obstacle(&spec, &view, group, to).is_none();
+        let (spec, view) = (&state.spec, view::build_view(&self.0, state, &reports));
+        let is_movable = |group: &&&GroupName| moves::move_obstacle(spec, &view, group, to).is_none();
         groups.iter().find(is_movable).map(|group| (*group).clone())
     }
 

@@ -19,11 +19,9 @@ pub mod event_log;
 mod history_file;
 pub mod identity;
 pub mod plan_record;
-mod planned_spec;
 
 pub use acknowledged::AcknowledgedFile;
 pub use data_dir::DataDir;
 pub use event_log::EventLog;
 pub use history_file::HistoryFile;
 pub use plan_record::PlanRecord;
-pub use planned_spec::spec_without_live_migration;

@@ -17,7 +17,7 @@ use execution::forecast::{self, Forecast, Inputs, VoterFindings};
 use model::desired::ClusterSpec;
 use model::stored::ClusterState;
 use model::{GroupName, Moment, NodeId, Revision};
-use node_data::{clock, spec_without_live_migration};
+use node_data::clock;
 use planner::{FailoverConditions, View};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -69,18 +69,10 @@ impl Forecaster {
     }
 }
 
-/// The database state as the planner receives it, that is, without live migration.
-fn planned_state(state: Arc<ClusterState>) -> Arc<ClusterState> {
-    match spec_without_live_migration(&state.spec) {
-        std::borrow::Cow::Borrowed(_) => state,
-        std::borrow::Cow::Owned(spec) => Arc::new(ClusterState { spec: Arc::new(spec), ..(*state).clone() }),
-    }
-}
-
 /// The database, and this node's view with the conditions that a failover would meet.
 fn gather_inputs(node: &Node) -> (Arc<ClusterState>, View) {
     let (reports, _) = node.leading.reports();
-    let state = planned_state(node.state());
+    let state = node.state();
     let mut view = view::build_view(node, &state, &reports);
     let mut findings = node.forecaster.lock_shared().findings.clone();
     findings.extend(node.id().map(|id| (id, probe::own_findings(node))));
@@ -123,7 +115,7 @@ pub fn inputs_for_hypotheses(node: &Node) -> (Arc<ClusterState>, View) {
 /// The forecast for a new configuration. `view` is the leader's.
 #[must_use]
 pub fn after_apply(state: &ClusterState, view: View, spec: &ClusterSpec) -> Forecast {
-    forecast::forecast_after_apply(state, view, &spec_without_live_migration(spec))
+    forecast::forecast_after_apply(state, view, spec)
 }
 
 /// The forecast, if this node leads. Call it below real-time priority.

@@ -12,7 +12,7 @@ pub mod view;
 
 use crate::node::Node;
 use model::stored::ClusterState;
-use node_data::{clock, spec_without_live_migration};
+use node_data::clock;
 use planner::{Now, Plan, View};
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub async fn plan(state: Arc<ClusterState>, view: View) -> (View, Plan) {
 
 /// Plans on the calling thread.
 pub fn plan_blocking(state: &ClusterState, view: &View) -> Plan {
-    planner::plan(&spec_without_live_migration(&state.spec), view)
+    planner::plan(&state.spec, view)
 }
 
 /// Whether this node is the leader and has quorum.

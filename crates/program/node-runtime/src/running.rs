@@ -363,7 +363,10 @@ async fn call_monitor(
     within: Duration,
     arguments: BTreeMap<String, String>,
 ) {
-    let unfenced = if verb == Verb::Online { unfence(node).await } else { Ok(()) };
+    // The target of a live migration needs its disks before the source sends anything.
+    let is_preparation =
+        verb == Verb::Validate && arguments.contains_key(execution::runner::MIGRATION_TARGET_ARGUMENT);
+    let unfenced = if verb == Verb::Online || is_preparation { unfence(node).await } else { Ok(()) };
     let outcome = match unfenced {
         Ok(()) => notify::call_with_notifications(node, id, verb, within, arguments).await,
         Err(error) => resource_api::Outcome::failed(resource_api::Failure::Generic, error.to_string()),

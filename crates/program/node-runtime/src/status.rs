@@ -4,6 +4,7 @@
 pub(crate) mod alarms;
 pub mod groups;
 mod membership_phase;
+mod migration;
 mod readiness;
 mod replication;
 

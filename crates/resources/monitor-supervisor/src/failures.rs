@@ -23,7 +23,8 @@ pub(super) fn describe_detection(by: NoticedBy, left_out: u64) -> String {
 /// whose outcome the caller interprets.
 pub(super) fn operation_name(verb: Verb) -> Option<&'static str> {
     let queries = [Verb::Probe, Verb::LooksAlive, Verb::IsAlive, Verb::Validate, Verb::Control];
-    (!queries.contains(&verb)).then(|| verb.as_str())
+    // A resource keeps running after a failed `migrate_to`, and the migration has its own events.
+    (!queries.contains(&verb) && verb != Verb::MigrateTo).then(|| verb.as_str())
 }
 
 /// The event for an outcome, or `None` if the outcome is not a failure of the resource.

@@ -198,20 +198,21 @@ impl ResourceTable {
 
     /// Passes a call to its resource. Fails it if the resource is not open, or would start after its lease has expired.
     fn call(&mut self, call: u64, id: &ResourceId, request: Request) {
-        let outcome = if matches!(request.verb, Verb::Online | Verb::Promote)
-            && self.deadlines.has_expired(&id.group)
-        {
-            Outcome::failed(Failure::Cancelled, format!("the lease of group {} has expired", id.group))
-        } else if self.open.contains_key(id) {
-            self.calls.insert(call, id.clone());
-            if self.calls.len() > CALLS_MAX {
-                self.calls.pop_first();
-            }
-            self.send_command(id, ResourceCommand::Call(call, request));
-            return;
-        } else {
-            Outcome::failed(Failure::Undefined, format!("{id} was not opened"))
-        };
+        let outcome =
+            if matches!(request.verb, Verb::Online | Verb::Promote | Verb::MigrateTo | Verb::MigrateFrom)
+                && self.deadlines.has_expired(&id.group)
+            {
+                Outcome::failed(Failure::Cancelled, format!("the lease of group {} has expired", id.group))
+            } else if self.open.contains_key(id) {
+                self.calls.insert(call, id.clone());
+                if self.calls.len() > CALLS_MAX {
+                    self.calls.pop_first();
+                }
+                self.send_command(id, ResourceCommand::Call(call, request));
+                return;
+            } else {
+                Outcome::failed(Failure::Undefined, format!("{id} was not opened"))
+            };
         self.context.send(FromMonitor::Answer { call, outcome, took_us: 0 });
     }
 

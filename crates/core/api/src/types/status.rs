@@ -271,6 +271,9 @@ pub struct GroupStatus {
     /// One entry for each instance and each member of the in-sync set. Present only for a clone with roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<Vec<super::ReplicaStatus>>,
+    /// The live migration that is in progress or has failed. While one is in progress, `owner` is its source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub migration: Option<super::MigrationStatus>,
 }
 
 impl GroupStatus {

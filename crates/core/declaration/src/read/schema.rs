@@ -240,7 +240,9 @@ fn resource_key(key: &str) -> (Value, &'static str) {
         "optional" => (boolean(), "If true, the group keeps running without this resource."),
         "restarts" => (string(), "How often the resource is restarted: \"3 in 15m\", or \"never\"."),
         "unmanaged" => (boolean(), "If true, the resource is monitored but never started or stopped."),
-        "live_migration" => (boolean(), "Not implemented: the cluster stops and starts the resource."),
+        "live_migration" => {
+            (boolean(), "Move the resource with `migrate_to` and `migrate_from`, without stopping it.")
+        }
         "looks_alive" => (string(), "The interval between quick health checks, such as \"5s\"."),
         "is_alive" => (string(), "The interval between thorough health checks, such as \"60s\"."),
         "online_within" => (string(), "The start timeout, such as \"3m\"."),

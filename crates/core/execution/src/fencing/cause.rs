@@ -89,13 +89,18 @@ pub fn has_purpose(
     let mut released = state.clone();
     for (_, record) in released.groups.iter_mut().filter(|(group, _)| cause.affects(group)) {
         record.copies.remove(&node);
+        // After an aborted migration both nodes must be down, so fencing one has a purpose whatever the other's state.
+        if record.migration.take().is_some() {
+            record.copies.clear();
+        }
     }
     let mut fenced = view(&released);
     for member in fenced.nodes.iter_mut().filter(|member| member.name == *name) {
         member.standing = NodeAvailability::Down;
     }
-    for (_, known) in fenced.groups.iter_mut().filter(|(group, _)| cause.affects(group)) {
-        known.copies.retain(|copy| copy.node != *name);
+    for (group, known) in fenced.groups.iter_mut().filter(|(group, _)| cause.affects(group)) {
+        let is_migrating = state.groups.get(group).is_some_and(|record| record.migration.is_some());
+        known.copies.retain(|copy| copy.node != *name && !is_migrating);
     }
     let plan = planner::plan(&state.spec, &fenced);
     let starts = planned_starts(&plan);

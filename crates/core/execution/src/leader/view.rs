@@ -3,11 +3,9 @@
 use super::reachability::Reach;
 use crate::{Clock, Reports, occupied, overview, takeover_wait};
 use lease::Wait;
-use model::desired::ClusterSpec;
 use model::stored::{ClusterState, CopyRecord, CopyStage, NodeIntent, NodeRecord, ReadinessDegree};
 use model::{GroupName, NodeId, NodeName, ResourceName};
 use planner::{Degree, NodeAvailability, NodeView, NotReady, Now, Takeover, View};
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -96,9 +94,6 @@ pub trait Environment {
 
     /// The attributes that resource agents have set.
     fn agent_attributes(&self) -> NodeAttributes;
-
-    /// The configuration without the options that cannot be executed.
-    fn planned_spec<'s>(&self, spec: &'s ClusterSpec) -> Cow<'s, ClusterSpec>;
 }
 
 /// The inputs of a plan.

@@ -1,6 +1,7 @@
 //! Calls to resource monitors, and the handling of their results.
 
 use super::local::{LocalResource, Phase, describe_state};
+use super::migration::PREPARE_TIMEOUT;
 use super::newcomers::Newcomer;
 use super::obstacles::VALIDATE_TIMEOUT;
 use super::reconfiguration::apply_pending_spec;
@@ -10,13 +11,12 @@ use super::{
 };
 use crate::order::{ObservedFailure, RECOVERY_ARGUMENT, newcomer_failure_reason};
 use lease::GroupGeneration;
-use model::desired::{ExclusiveClaim, ResourceSpec};
+use model::desired::ResourceSpec;
 use model::{GroupName, ResourceName};
 use planner::State;
 use resource_api::outcome::{Role, Verdict};
 use resource_api::{Checks, Outcome, ResourceId, Verb};
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The maximum length of a reason, in characters. Reasons are shown to users and stored in the database.
@@ -32,40 +32,6 @@ impl Runner {
             self.call_monitor(group, name, Verb::Probe);
         }
         Ok(())
-    }
-
-    /// Probes offline resources of groups that this node does not own if their address is among the local addresses
-    /// `here`. A resource found running produces [`Effect::StrayAddress`], and is reported to the leader.
-    pub fn probe_stray_addresses(&mut self, here: &BTreeSet<IpAddr>) {
-        let mut found = Vec::new();
-        for (group, local) in self.groups.iter_mut().filter(|(group, _)| !self.held.contains_key(*group)) {
-            let is_idle =
-                |resource: &LocalResource| resource.state == State::Offline && resource.call.is_none();
-            for (name, resource) in &mut local.resources {
-                resource.stray_address = match resource.spec.exclusive_claim() {
-                    Some((_, ExclusiveClaim::Address(address))) if is_idle(resource) => {
-                        here.contains(&address).then_some(address)
-                    }
-                    _ => None,
-                };
-                found.extend(resource.stray_address.map(|_| (group.clone(), name.clone())));
-            }
-        }
-        for (group, name) in found {
-            self.call_monitor(&group, &name, Verb::Probe);
-        }
-    }
-
-    /// Emits [`Effect::StrayAddress`] if the probe for a stray address found the resource running.
-    fn report_stray_address(&mut self, group: &GroupName, name: &ResourceName) {
-        let is_owned = self.held.contains_key(group);
-        let Ok(resource) = self.resource_mut(group, name) else { return };
-        if let Some(address) = resource.stray_address.take()
-            && resource.state.is_serving()
-            && !is_owned
-        {
-            self.effects.push(Effect::StrayAddress(resource_id(group, name), address));
-        }
     }
 
     pub(super) fn start(
@@ -149,6 +115,9 @@ impl Runner {
     }
 
     pub(super) fn stop(&mut self, group: &GroupName, name: &ResourceName) -> Result<(), OrderError> {
+        if self.may_still_receive(group) {
+            return Ok(());
+        }
         self.local_group(group)?.pending_starts.retain(|waiting| waiting != name);
         let resource = self.resource_mut(group, name)?;
         resource.recovery = None;
@@ -212,6 +181,7 @@ impl Runner {
         if verb == Verb::Online {
             self.save_start_note(group, name);
         }
+        let mut arguments = BTreeMap::from_iter(self.migration_arguments(group, verb));
         let Some(resource) = self.groups.get_mut(group).and_then(|local| local.resources.get_mut(name))
         else {
             return;
@@ -219,13 +189,13 @@ impl Runner {
         self.last_call_id += 1;
         let call = self.last_call_id;
         resource.call = Some((call, verb));
-        let timeout = call_timeout(&resource.spec, verb);
+        let is_preparation = verb == Verb::Validate && !arguments.is_empty();
+        let timeout = if is_preparation { PREPARE_TIMEOUT / 2 } else { call_timeout(&resource.spec, verb) };
         let id = resource_id(group, name);
         self.calls.insert(call, (id.clone(), verb));
         if let Some(reason) = resource.stop_reason.take_if(|_| verb == Verb::Online) {
             self.effects.push(Effect::Notify(Notice::Restarting(id.clone(), reason)));
         }
-        let mut arguments = BTreeMap::new();
         // The check for an address conflict on the network is unnecessary if this node held the address until now.
         if verb == Verb::Online && (resource.has_run || self.following.contains(group)) {
             arguments.insert("skip-probe".to_owned(), "true".to_owned());
@@ -290,6 +260,17 @@ impl Runner {
             return;
         }
         resource.call = None;
+        if !self.on_migration_call_finished(group, call, verb, outcome) {
+            self.apply_call_result(clock, &id, verb, outcome);
+        }
+        self.mark_changed(group);
+        self.continue_closing(group);
+        self.advance_migrations(clock);
+    }
+
+    fn apply_call_result(&mut self, clock: Clock, id: &ResourceId, verb: Verb, outcome: &Outcome) {
+        let (group, name) = (&id.group, &id.resource);
+        let Ok(resource) = self.resource_mut(group, name) else { return };
         match verb {
             Verb::Demote | Verb::Offline if resource.is_recovering() => {
                 self.continue_recovery(clock, group, name, verb, outcome);
@@ -326,8 +307,6 @@ impl Runner {
         {
             self.call_monitor(group, name, Verb::Probe);
         }
-        self.mark_changed(group);
-        self.continue_closing(group);
     }
 
     /// Processes a state change that a monitor detected outside a call, such as a failed health check.
@@ -429,7 +408,13 @@ impl Runner {
         }
     }
 
-    fn mark_online(&mut self, group: &GroupName, name: &ResourceName, role: Option<Role>, outcome: &Outcome) {
+    pub(super) fn mark_online(
+        &mut self,
+        group: &GroupName,
+        name: &ResourceName,
+        role: Option<Role>,
+        outcome: &Outcome,
+    ) {
         let Some(local) = self.groups.get_mut(group) else { return };
         if role == Some(Role::Primary) {
             local.primary = true;
@@ -455,6 +440,11 @@ impl Runner {
     }
 
     pub(super) fn mark_offline(&mut self, group: &GroupName, name: &ResourceName) {
+        if self.may_still_receive(group) {
+            // A restarted daemon has found that the resource has not arrived yet.
+            self.resource_mut(group, name).into_iter().for_each(|resource| resource.state = State::Starting);
+            return;
+        }
         self.delete_start_note(group, name);
         let gates = self.installed_gates(group);
         let Some(local) = self.groups.get_mut(group) else { return };
@@ -577,7 +567,9 @@ fn exit_reason(outcome: &Outcome) -> String {
 fn call_timeout(spec: &ResourceSpec, verb: Verb) -> Duration {
     let configured = |ms: Option<u64>, default| ms.map_or(default, Duration::from_millis);
     match verb {
-        Verb::Online | Verb::Promote => configured(spec.policy.online_within_ms, DEFAULT_ONLINE_TIMEOUT),
+        Verb::Online | Verb::Promote | Verb::MigrateTo | Verb::MigrateFrom => {
+            configured(spec.policy.online_within_ms, DEFAULT_ONLINE_TIMEOUT)
+        }
         Verb::Offline | Verb::Demote => configured(spec.policy.offline_within_ms, DEFAULT_OFFLINE_TIMEOUT),
         Verb::Terminate => TERMINATE_TIMEOUT,
         Verb::Validate => VALIDATE_TIMEOUT,

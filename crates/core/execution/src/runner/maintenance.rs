@@ -23,10 +23,10 @@ impl Runner {
         grace.map_or(Duration::ZERO, |_| RestartGrace::PERIOD)
     }
 
-    /// The open groups that are in maintenance mode.
+    /// The open groups that are in maintenance mode and are not being migrated.
     #[must_use]
     pub fn open_in_maintenance(&self) -> BTreeMap<GroupName, Generation> {
-        let copies = self.records.instances.iter();
+        let copies = self.records.instances.iter().filter(|(group, _)| !self.migrations.contains_key(*group));
         let open =
             copies.filter(|(group, record)| record.in_maintenance && self.is_open(group, record.generation));
         open.map(|(group, record)| (group.clone(), record.generation)).collect()

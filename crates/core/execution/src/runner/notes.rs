@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 impl Runner {
     /// Loads the notes that previous incarnations saved since boot. Call it before any [`Runner::apply_revision`].
     pub fn load_start_notes(&mut self, notes: BTreeMap<ResourceId, ResourceSpec>) {
+        self.noted_groups = notes.keys().map(|id| id.group.clone()).collect();
         self.start_notes = notes;
     }
 

@@ -73,6 +73,7 @@ impl Runner {
             });
         }
         self.retry_releases(clock);
+        self.advance_migrations(clock);
     }
 
     fn is_found_running(&self, name: &GroupName) -> bool {

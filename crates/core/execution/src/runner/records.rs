@@ -57,6 +57,7 @@ impl Runner {
         if state.revision < self.revision {
             return;
         }
+        self.load_migrations(state);
         let (can_confirm, all_in_maintenance) =
             (state.supports_protocol(3), state.maintenance || state.spec.maintenance);
         let copies = state.spec.groups.iter().filter_map(|spec| {

@@ -3,6 +3,7 @@
 use super::local::{LocalGroup, LocalResource, Phase};
 use super::{Clock, Runner};
 use model::desired::GroupSpec;
+use model::stored::MigrationStage;
 use model::{Generation, GroupName};
 use planner::State;
 use resource_api::Verb;
@@ -32,6 +33,8 @@ pub enum Interruption {
     Shutdown,
     /// The leader ordered a stop or a demotion for this reason, which may be empty.
     Ordered(String),
+    /// The group was live-migrated, and serves on the target.
+    Migrated,
 }
 
 impl LocalResource {
@@ -75,6 +78,8 @@ impl Runner {
             && local.resources.values().any(|resource| resource.state.is_serving());
         let is_starting = match needs_primary {
             true => local.has_call(Verb::Promote),
+            // The source of a live migration serves until the target does.
+            false if self.is_migration_target(&local.name) => false,
             false => local.required_resources().any(|resource| resource.state == State::Starting),
         };
         let serving = local.opened.filter(|_| is_serving).map(|opened| opened.generation);
@@ -82,6 +87,15 @@ impl Runner {
     }
 
     fn find_interruption(&self, clock: Clock, local: &LocalGroup) -> Option<Interruption> {
+        match self.migration_stage(&local.name) {
+            Some(MigrationStage::Completing) if !self.is_migration_target(&local.name) => {
+                return Some(Interruption::Migrated);
+            }
+            Some(MigrationStage::Aborted) => {
+                return Some(Interruption::Failure("the live migration was aborted".to_owned()));
+            }
+            _ => {}
+        }
         let Some(opened) = local.opened else { return Some(Interruption::Ordered(String::new())) };
         if opened.phase == Phase::Closing {
             let expired = self.holder.deadline(&local.name).filter(|deadline| *deadline <= clock.boot);

@@ -141,7 +141,11 @@ impl ResourceSpec {
         }
         match (self.kind.as_str().split_once(':'), self.parameters.get("command")) {
             (Some(("systemd", unit)), _) => access_of_program(unit),
-            (Some((_, agent)), _) => agent.rsplit(':').next().and_then(access_of_agent),
+            (Some((_, agent)), _) => {
+                // What a live migration delivers is started by a hypervisor, outside the processes of the agent.
+                let migrated = self.policy.live_migration.then_some(StorageAccess::VirtualMachine);
+                agent.rsplit(':').next().and_then(access_of_agent).or(migrated)
+            }
             // The processes of the built-in type stay in its cgroup, and cannot mount or activate storage.
             (None, _) if self.is_container() => None,
             // A word with a dot is more likely a file, such as `zfs.conf`, than a program.

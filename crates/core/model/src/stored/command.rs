@@ -256,6 +256,28 @@ pub enum Command {
         /// Each group with the daemon that requested its grace period. The grace period of another daemon remains.
         groups: Vec<(GroupName, Incarnation)>,
     },
+    /// Begins a live migration, which makes the target a second owner of the group. Since protocol 3.
+    BeginMigration {
+        /// The group.
+        group: GroupName,
+        /// The current owner.
+        source: NodeId,
+        /// The node that receives the group.
+        target: NodeId,
+        /// The command applies only if this is still the group's latest generation.
+        if_generation: Generation,
+    },
+    /// The source or the target of a live migration reports the result of a stage. Since protocol 3.
+    AdvanceMigration {
+        /// The group.
+        group: GroupName,
+        /// The node that reports.
+        node: NodeId,
+        /// Identifies the migration: see [`super::MigrationRecord::generation`].
+        generation: Generation,
+        /// The result.
+        result: super::MigrationResult,
+    },
     /// Grants or withdraws the primary role of an instance.
     SetPrimary {
         /// The group.
@@ -492,6 +514,7 @@ impl Command {
             Self::ConfirmConfiguration { .. }
             | Self::BeginRestartGrace { .. }
             | Self::EndRestartGrace { .. } => 3,
+            Self::BeginMigration { .. } | Self::AdvanceMigration { .. } => 3,
             Self::SetStopped { .. } => 3,
             Self::SetSecret { .. } => 3,
             Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => 3,
@@ -538,6 +561,7 @@ impl Command {
             Self::ConfirmConfiguration { .. } => "confirm the configuration of running groups",
             Self::BeginRestartGrace { .. } => "keep groups running during a daemon restart",
             Self::EndRestartGrace { .. } => "end the grace period of a daemon restart",
+            Self::BeginMigration { .. } | Self::AdvanceMigration { .. } => "migrate a group",
             Self::SetPrimary { .. } => "set the primary",
             Self::ChangeReplicas { .. } | Self::DistrustReplicas {} => "change the replica record",
             Self::AllowPromotion { .. } => "allow a promotion with data loss",

@@ -1,6 +1,6 @@
 //! The run-time records of groups (owners, desired state, failures) and the protection mechanisms of nodes.
 
-use super::StorageReach;
+use super::{FailedMigration, MigrationRecord, StorageReach};
 use crate::desired::{Exclusive, ResourceSpec};
 use crate::{Generation, Incarnation, NodeId, ResourceName, Revision, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -13,8 +13,8 @@ use std::time::Duration;
 pub struct GroupRecord {
     /// The highest generation ever assigned to the group.
     pub generation: Generation,
-    /// The ownerships by node. Unless the group is a clone, at most one is held; any others are left over from lost
-    /// nodes.
+    /// The ownerships by node. Unless the group is a clone or is being migrated, at most one is held; any others are
+    /// left over from lost nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<NodeId, CopyRecord>,
     /// The start and end time of the most recently released ownership.
@@ -44,6 +44,12 @@ pub struct GroupRecord {
     /// The instances that keep running while the daemon of their node restarts. Since protocol 3.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub restart_grace: BTreeMap<NodeId, RestartGrace>,
+    /// The live migration in progress. Since protocol 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub migration: Option<MigrationRecord>,
+    /// The last live migration, if it failed and has not been retried. Since protocol 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_migration: Option<FailedMigration>,
 }
 
 impl GroupRecord {

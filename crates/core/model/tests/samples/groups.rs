@@ -31,10 +31,15 @@ impl Samples for GroupRecord {
             failovers: vec![at()],
             former: vec![FormerResource::samples().remove(0)],
             home: Some(NodeId(1)),
-            restart_grace: BTreeMap::new(),
+            ..Self::default()
         };
         let restart_grace = [(NodeId(2), RestartGrace::samples().remove(0))].into();
-        vec![Self::default(), full, Self { restart_grace, ..Self::default() }]
+        let (migration, failed_migration) = (
+            model::stored::MigrationRecord::samples().pop(),
+            model::stored::FailedMigration::samples().pop(),
+        );
+        let migrating = Self { migration, failed_migration, ..Self::default() };
+        vec![Self::default(), full, Self { restart_grace, ..Self::default() }, migrating]
     }
 }
 
@@ -175,6 +180,18 @@ pub(super) fn commands() -> Vec<Command> {
         Command::ConfirmConfiguration { node, copies: copies(), as_of: Revision(7) },
         Command::BeginRestartGrace { node, incarnation: Incarnation([7; 8]), copies: copies() },
         Command::EndRestartGrace { node, groups: vec![(group(), Incarnation([7; 8]))] },
+        Command::BeginMigration {
+            group: group(),
+            source: node,
+            target: NodeId(2),
+            if_generation: Generation(7),
+        },
+        Command::AdvanceMigration {
+            group: group(),
+            node,
+            generation: Generation(8),
+            result: model::stored::MigrationResult::Sent,
+        },
         Command::SetPrimary { group: group(), node, generation: Generation(7), primary: true },
         Command::RecordFailure {
             group: group(),

@@ -7,6 +7,7 @@ mod config_versions;
 mod fencing;
 mod groups;
 mod guard;
+mod migrations;
 mod policies;
 pub(crate) mod replication;
 pub(crate) mod reservations;

@@ -23,7 +23,15 @@ pub fn simulate_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
         let resource = step.resource.clone();
         let migrated = (step.action == Action::Migrate).then(|| step.to.clone()).flatten();
         if let (Some(to), Some(name)) = (migrated, resource.clone()) {
-            known.copies.push(unowned_instance(to, BTreeMap::from([(name, State::Online)])));
+            let owned = known
+                .migration
+                .take()
+                .is_some_and(|known| matches!(known, crate::Migration::InProgress { .. }));
+            known.copies.retain(|instance| instance.node != to);
+            known.copies.push(InstanceView {
+                owned,
+                ..unowned_instance(to, BTreeMap::from([(name, State::Online)]))
+            });
         }
         let Some(instance) = known.copies.iter_mut().find(|instance| instance.node == step.node) else {
             continue;

@@ -2,6 +2,7 @@
 //! something that is interrupted.
 
 use super::draft::StepCause;
+use super::migration_steps::find_migration;
 use crate::ids::{GroupIx, IndexVec, NodeIx, ResourceIx};
 use crate::placement::{ChosenNode, Placement, is_available};
 use crate::problem::{Group, GroupTarget, Instance, Problem, is_acceptable};
@@ -96,14 +97,29 @@ pub(super) fn is_interleaved(problem: &Problem<'_>, group: GroupIx, target: Grou
     problem.groups[group].is_clone() && interleaves(target.group)
 }
 
-/// Determines, in dependency order, which resources keep running.
-pub(super) fn compute_continuity(problem: &Problem<'_>, placement: &Placement) -> Continuity {
+/// Determines, in dependency order, which resources keep running. The `cold` groups are not live-migrated.
+pub(super) fn compute_continuity(
+    problem: &Problem<'_>,
+    placement: &Placement,
+    cold: &IndexVec<GroupIx, bool>,
+) -> Continuity {
     let mut found = Continuity { groups: IndexVec::new(problem.groups.iter().map(|_| Vec::new()).collect()) };
     for ix in dependency_order(problem) {
         let group = &problem.groups[ix];
         if group.frozen.is_some() {
             found.groups[ix] =
                 group.instances.iter().map(|instance| retain_frozen(group, instance)).collect();
+            continue;
+        }
+        if let Some((_, node)) = find_migration(problem, placement, ix).filter(|_| !cold[ix]) {
+            let stop_causes = IndexVec::new(Vec::new());
+            found.groups[ix] = vec![RetainedInstance {
+                node,
+                stop_causes,
+                primary: false,
+                keeps_running: true,
+                is_uninterrupted: true,
+            }];
             continue;
         }
         let places = &placement.choices[ix].places;

@@ -1,5 +1,6 @@
 //! Steps under construction, before they are sorted and numbered.
 
+use super::migration_steps::MigrationSteps;
 use crate::ids::{GroupIx, IndexVec, NodeIx, ResourceIx};
 use crate::placement::Placement;
 use crate::plan::{Action, Step};
@@ -28,6 +29,8 @@ pub(crate) enum StepCause {
     Orphaned,
     /// The resource's state is unknown.
     Unknown,
+    /// The step is part of a live migration in progress.
+    Migrating,
 }
 
 /// A step that has no final id yet.
@@ -53,6 +56,8 @@ pub(super) struct StepBounds {
     pub(super) up_first: Vec<(NodeIx, usize)>,
     /// The last starting steps.
     pub(super) up_last: Vec<(NodeIx, usize)>,
+    /// The steps of the group's live migration.
+    pub(super) migration: Option<MigrationSteps>,
 }
 
 /// The steps under construction, with the first and last steps of each group.

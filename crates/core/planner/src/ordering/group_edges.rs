@@ -35,7 +35,7 @@ pub(super) fn add_group_edges(
     }
     for together in &problem.one_at_a_time {
         let mut starting: Vec<GroupIx> =
-            together.iter().copied().filter(|ix| !draft.bounds[*ix].up_first.is_empty()).collect();
+            together.iter().copied().filter(|ix| !draft.bounds[*ix].up_last.is_empty()).collect();
         // A group that is already starting goes first: its dependencies are up, so it waits for none of the others. A
         // group that waits for a lease to expire goes last, so that it does not delay the others.
         starting.sort_by_key(|ix| (!is_starting(problem, continuity, *ix, draft), late[*ix], rank[*ix]));
@@ -130,7 +130,10 @@ fn add_dependency_edges(
 ) {
     for any_of in group.start_after.iter().filter(|any_of| !any_of.is_empty()) {
         for (node, step) in draft.bounds[ix].up_first.clone() {
-            if continuity.dependency_keeps_running(problem, ix, any_of, node) {
+            let arrives = |target: &GroupTarget| {
+                draft.bounds[target.group].migration.is_some_and(|steps| steps.to == node)
+            };
+            if continuity.dependency_keeps_running(problem, ix, any_of, node) && !any_of.iter().any(arrives) {
                 continue;
             }
             let counts =
@@ -145,7 +148,8 @@ fn add_dependency_edges(
                 draft.add_edge(step, before);
             }
         }
-        for (node, step) in draft.bounds[ix].down_last.clone() {
+        let migrated = draft.bounds[ix].migration.map(|steps| (steps.from, steps.release));
+        for (node, step) in draft.bounds[ix].down_last.clone().into_iter().chain(migrated) {
             for target in any_of {
                 for (on, later) in draft.bounds[target.group].down_first.clone() {
                     if !is_interleaved(problem, ix, *target) || on == node {
@@ -239,13 +243,11 @@ fn collect_departures(problem: &Problem<'_>, placement: &Placement, draft: &Draf
             step: *step,
             primary_only: false,
         }));
-        // A live-migrated group vacates its node with the migration step, which is recorded as a starting step.
-        let handed_over =
-            flow.up_first.iter().filter(|(_, step)| draft.steps[*step].action == Action::Migrate);
-        departures.extend(handed_over.map(|(_, step)| Departure {
+        // A live-migrated group vacates its node with the migration step.
+        departures.extend(flow.migration.map(|steps| Departure {
             group,
-            node: draft.steps[*step].node,
-            step: *step,
+            node: steps.from,
+            step: steps.migrate,
             primary_only: false,
         }));
         let demoted = flow.down_first.iter().filter(|(node, step)| {

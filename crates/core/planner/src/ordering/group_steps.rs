@@ -2,12 +2,13 @@
 
 use super::continuity::{Continuity, RetainedInstance};
 use super::draft::{Draft, StepCause};
+use super::migration_steps::{add_migration_steps, find_migration};
 use crate::ids::{GroupIx, IndexVec, NodeIx, ResourceIx};
 use crate::placement::{ChosenNode, Placement, is_available};
 use crate::plan::Action;
 use crate::problem::{Group, Instance, Problem, restart_limit_reached};
 use crate::view::{State, Takeover};
-use model::desired::{OnFail, ResourceSpec};
+use model::desired::OnFail;
 
 /// Adds the steps of a group.
 pub(super) fn add_group_steps<'a>(
@@ -22,10 +23,8 @@ pub(super) fn add_group_steps<'a>(
         return;
     }
     let places = &placement.choices[ix].places;
-    if !draft.cold[ix]
-        && let Some((from, resource, to)) = find_live_migration(problem, ix, places)
-    {
-        add_migration_steps(ix, from, resource, to, draft);
+    if let Some(nodes) = find_migration(problem, placement, ix).filter(|_| !draft.cold[ix]) {
+        add_migration_steps(problem, ix, nodes, draft);
         return;
     }
     if places.len() == group.instances.len()
@@ -284,42 +283,4 @@ fn lease_expiry_ms(problem: &Problem<'_>, instance: &Instance<'_>) -> Option<u64
         Takeover::At(at_ms) => Some(at_ms).filter(|at_ms| *at_ms > problem.now.unix_ms),
         Takeover::Now | Takeover::Never(_) => None,
     }
-}
-
-/// The source node, resource and target node of a live migration, if one is possible: the group consists of a single
-/// resource that supports it, that resource is online, and the source node is available.
-fn find_live_migration<'a>(
-    problem: &Problem<'a>,
-    ix: GroupIx,
-    places: &[ChosenNode],
-) -> Option<(NodeIx, &'a ResourceSpec, NodeIx)> {
-    let group = &problem.groups[ix];
-    let ([to], [instance], [resource]) =
-        (places, group.instances.as_slice(), group.spec.resources.as_slice())
-    else {
-        return None;
-    };
-    let is_supported = resource.policy.live_migration && !group.is_clone();
-    let runs = instance.view.owned
-        && instance.orphans.is_empty()
-        && instance.states.values().all(|state| *state == State::Online)
-        && is_available(problem.nodes[instance.node].availability);
-    (is_supported && runs && instance.node != to.node).then_some((instance.node, resource, to.node))
-}
-
-fn add_migration_steps<'a>(
-    ix: GroupIx,
-    from: NodeIx,
-    resource: &'a ResourceSpec,
-    to: NodeIx,
-    draft: &mut Draft<'a>,
-) {
-    let step = draft.add_step(Action::Migrate, ix, &resource.name, from, StepCause::Placement);
-    draft.steps[step].to = Some(to);
-    let release = draft.add_group_step(Action::Release, ix, from, StepCause::Placement);
-    draft.add_edge(release, step);
-    let acquire = draft.add_group_step(Action::Acquire, ix, to, StepCause::Placement);
-    draft.add_edge(acquire, release);
-    draft.bounds[ix].up_first.push((to, step));
-    draft.bounds[ix].up_last.push((to, acquire));
 }

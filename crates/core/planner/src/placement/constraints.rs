@@ -46,6 +46,7 @@ pub(super) fn static_exclusion(
     match member.availability {
         NodeAvailability::Up => {}
         NodeAvailability::Paused if is_here => {}
+        NodeAvailability::Draining if group.pinned_on.contains(&node) => {}
         availability => return Some(Exclusion::Availability(availability)),
     }
     if let Some(unfit) = problem.config_exclusion(group, node) {

@@ -154,7 +154,7 @@ pub(super) fn colocated_score(pass: &PlacementPass<'_>, ix: GroupIx, node: NodeI
 
 /// Whether a colocated group influences the placement: it is neither frozen nor required to be offline.
 fn influences_placement(pass: &PlacementPass<'_>, other: GroupIx) -> bool {
-    pass.problem.groups[other].frozen.is_none() && super::offline_reason(pass, other).is_none()
+    pass.problem.groups[other].is_placeable() && super::offline_reason(pass, other).is_none()
 }
 
 /// Maximum number of colocated groups that are considered: as many as fit into the bit mask. More have not been

@@ -1,6 +1,6 @@
 //! The order in which groups are placed.
 //!
-//! Frozen groups come first, and then groups by descending priority. Among equal priorities, a group precedes those
+//! Frozen and migrating groups come first, and then groups by descending priority. Among equal priorities, a group precedes those
 //! whose placement depends on it; remaining ties are resolved by name. A cycle, which preferences can form, is broken
 //! at the first name. The order does not depend on what is running, so it is stable from plan to plan.
 
@@ -10,7 +10,7 @@ use crate::sequence::{Edge, topological_order};
 
 /// All groups, in placement order.
 pub(super) fn placement_order(problem: &Problem<'_>) -> Vec<GroupIx> {
-    let placeable = problem.groups.iter().filter(|(_, group)| group.frozen.is_none());
+    let placeable = problem.groups.iter().filter(|(_, group)| group.is_placeable());
     let edges = placeable.flat_map(|(ix, group)| {
         // A lower-priority group that is not a dependency is placed later, even if this group refers to it.
         let first =
@@ -19,7 +19,7 @@ pub(super) fn placement_order(problem: &Problem<'_>) -> Vec<GroupIx> {
     });
     topological_order(problem.groups.len(), edges.collect(), |ix| {
         let group = &problem.groups[ix];
-        (group.frozen.is_none(), std::cmp::Reverse(group.priority))
+        (group.is_placeable(), std::cmp::Reverse(group.priority))
     })
 }
 

@@ -29,6 +29,7 @@ static EMPTY_GROUP_VIEW: GroupView = GroupView {
     data_on: None,
     added: BTreeMap::new(),
     replication: crate::ReplicaFacts::EMPTY,
+    migration: None,
 };
 
 /// Lookup tables from names to indices.
@@ -85,11 +86,13 @@ pub(crate) fn build_problem<'a>(spec: &'a ClusterSpec, view: &'a View) -> Proble
         while known.next_if(|(name, _)| **name < group.name).is_some() {}
         let known =
             known.next_if(|(name, _)| **name == group.name).map_or(&EMPTY_GROUP_VIEW, |(_, known)| known);
-        build_group(&problem, &names, group, known, view.old_defaults)
+        let permits_migration = spec.permits_migration(group);
+        Group { permits_migration, ..build_group(&problem, &names, group, known, view.old_defaults) }
     });
     problem.groups = IndexVec::new(groups.collect());
     derive_relations(&mut problem);
     mark_drained_nodes(&mut problem);
+    crate::migration::pin_failed_migrations(&mut problem);
     let known = |list: &Vec<GroupName>| list.iter().filter_map(|name| names.group_index(name)).collect();
     problem.one_at_a_time = spec.one_at_a_time.iter().map(known).collect();
     problem
@@ -185,10 +188,14 @@ fn build_group<'a>(
         may_fail_back: times::is_failback_allowed(spec.failback, &problem.now),
         move_target: view.asked.as_ref().and_then(|node| names.nodes.get(node).copied()),
         frozen: None,
+        permits_migration: false,
+        migrating: None,
+        pinned_on: Vec::new(),
         failover_limit: policy.failovers.map(with_default_window),
         instances: build_instances(names, spec, view),
     };
-    group.frozen = freeze_reason(problem, &group);
+    group.migrating = crate::migration::migration_in_progress(problem, &group);
+    group.frozen = freeze_reason(problem, &group).filter(|_| group.migrating.is_none());
     if group.instances.iter().any(|instance| is_unknown(problem, instance)) {
         // Probe first: do not move a group away from a node on which it may be healthy.
         group.may_fail_back = false;

@@ -37,6 +37,12 @@ pub(crate) struct Group<'a> {
     pub(crate) may_fail_back: bool,
     pub(crate) move_target: Option<NodeIx>,
     pub(crate) frozen: Option<FreezeReason>,
+    /// The configuration permits live migration.
+    pub(crate) permits_migration: bool,
+    /// The source and the target of the live migration in progress.
+    pub(crate) migrating: Option<(NodeIx, NodeIx)>,
+    /// The nodes from which a drain does not remove the group, because a live migration from there has failed.
+    pub(crate) pinned_on: Vec<NodeIx>,
     /// The configured failover limit, if there is one.
     pub(crate) failover_limit: Option<FailureLimit>,
     /// No node is ready for the group, so it is started on a best-effort basis.
@@ -170,6 +176,11 @@ impl<'a> Group<'a> {
                     || (*state == State::Failed && self.resource(resource).policy.on_fail == OnFail::Ignore)
             }),
         }
+    }
+
+    /// Whether the planner chooses the group's nodes: it is neither frozen nor being migrated.
+    pub(crate) fn is_placeable(&self) -> bool {
+        self.frozen.is_none() && self.migrating.is_none()
     }
 
     pub(crate) fn is_clone(&self) -> bool {

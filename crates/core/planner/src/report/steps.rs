@@ -34,6 +34,7 @@ pub(crate) fn describe_step_cause(
         }
         StepCause::FoundTwice => "the group was found running on several nodes".to_owned(),
         StepCause::Orphaned => "the resource is no longer in the cluster configuration".to_owned(),
+        StepCause::Migrating => "a live migration is in progress".to_owned(),
         StepCause::Unknown => "the resource state is unknown".to_owned(),
     }
 }

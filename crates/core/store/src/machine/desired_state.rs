@@ -1,6 +1,6 @@
 //! The desired state of groups and nodes, and the failure history of groups.
 
-use super::{Accepted, CommandContext, CommandResult};
+use super::{Accepted, CommandContext, CommandResult, migration};
 use events::{FailuresCleared, GroupMoveRequested, GroupWanted, MaintenanceChanged, NodeIntentChanged};
 use model::stored::{ClusterState, FailureRecord, GroupChange, GroupRecord, NodeIntent, Rejection};
 use model::{GroupName, NodeId, NodeName, ResourceName};
@@ -50,7 +50,8 @@ pub(super) fn clear_failures(
     if (resource.is_none() && node.is_none()) || (before.0 > 0 && record.failures.is_empty()) {
         record.failovers.clear();
     }
-    if before == (record.failures.len(), record.failovers.len()) {
+    let had_failed_migration = migration::clear_failure(record);
+    if before == (record.failures.len(), record.failovers.len()) && !had_failed_migration {
         return Ok(Accepted::unchanged());
     }
     let what = resource.map_or_else(|| group.to_string(), |resource| format!("{group}/{resource}"));
@@ -90,6 +91,9 @@ pub(super) fn set_group(
         }
         GroupChange::Move(name) => {
             record.asked = to;
+            if to.is_some() {
+                migration::clear_failure(record);
+            }
             let to = name
                 .as_ref()
                 .map_or_else(|| "a node that the cluster selects".to_owned(), ToString::to_string);
@@ -115,8 +119,10 @@ pub(super) fn set_intent(
 ) -> CommandResult {
     let unknown = || Rejection::UnknownNode { name: name.to_string() };
     let (id, _) = state.node_named(name).ok_or_else(unknown)?;
+    // A repeated drain retries the migrations that failed.
+    let is_retry = intent == NodeIntent::Draining && migration::clear_failures_on(state, id);
     let member = state.nodes.get_mut(&id).ok_or_else(unknown)?;
-    if member.intent == intent {
+    if member.intent == intent && !is_retry {
         return Ok(Accepted::unchanged());
     }
     member.intent = intent;

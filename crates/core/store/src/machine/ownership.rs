@@ -52,6 +52,9 @@ fn check_owner(state: &ClusterState, new: &NewOwner) -> Result<(), Rejection> {
     if latest != *if_generation {
         return Err(refused(format!("its latest generation is {latest}, not {if_generation}")));
     }
+    if record.is_some_and(|record| record.migration.is_some()) {
+        return Err(refused("its live migration has not ended on both nodes".to_owned()));
+    }
     let is_clone = spec.policy.clones.is_some();
     let conflicts = |(owner, copy): &(&NodeId, &CopyRecord)| {
         copy.stage == CopyStage::Held && (!is_clone || *owner == node)
@@ -84,6 +87,7 @@ fn assign(state: &mut ClusterState, ctx: &CommandContext, new: &NewOwner) -> Opt
     let copy =
         CopyRecord { generation, stage: CopyStage::Held, primary: false, needs, since: ctx.at, follows };
     record.generation = generation;
+    record.failed_migration = None;
     record.copies.insert(*node, copy);
     restart_grace::remove_stale(record);
     record.home = (keeps_data || has_container).then_some(*node);

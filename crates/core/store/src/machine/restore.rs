@@ -75,6 +75,7 @@ fn reset_old_cluster(state: &mut ClusterState, ctx: &CommandContext) {
 /// Removes the owners and failures of a group. Its desired state and the location of its data remain.
 fn reset_group(group: &mut GroupRecord) {
     (group.last, group.asked) = (None, None);
+    (group.migration, group.failed_migration) = (None, None);
     group.copies.clear();
     group.failures.clear();
     group.failovers.clear();

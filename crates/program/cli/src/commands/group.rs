@@ -123,7 +123,8 @@ async fn move_group(
         find_group(groups, name).is_some_and(|group| {
             let is_primary =
                 group.primaries.as_ref().is_none_or(|all| all.iter().any(|node| node == to.as_str()));
-            is_primary && group.is_owned_by(to.as_str()) && group.state == GroupState::Online
+            let is_settled = group.state == GroupState::Online && !super::migrations::is_migrating(group);
+            is_primary && group.is_owned_by(to.as_str()) && is_settled
         })
     };
     let undo = format!("steadfast group move {name} --cancel");

@@ -186,6 +186,9 @@ async fn change_availability(
             if let Some(node) = view.nodes.iter_mut().find(|node| node.name == *name) {
                 node.standing = availability;
             }
+            if verb == "drain" {
+                view.retry_migrations_from(name);
+            }
         };
         return dry_run(context, Subject::Node(name), options.format, change).await;
     }
@@ -195,7 +198,10 @@ async fn change_availability(
     if options.no_wait || verb != "drain" {
         return Ok(Exit::Done);
     }
-    let is_on_node = |group: &GroupStatus| group.is_owned_by(name.as_str());
+    let is_on_node = |group: &GroupStatus| {
+        let is_target = group.migration.as_ref().is_some_and(|migration| migration.target == name.as_str());
+        group.is_owned_by(name.as_str()) || (is_target && super::migrations::is_migrating(group))
+    };
     // Groups that left the node must also have finished starting elsewhere.
     let is_drained = |groups: &[GroupStatus]| {
         !groups.iter().any(|group| is_on_node(group) || group.state == GroupState::Pending)

@@ -4,7 +4,7 @@
 //! not a client is waiting. Waiting therefore only polls the groups, several times a second, until they reach the
 //! requested state or progress stalls. Ctrl-C stops the polling, not the operation.
 
-use super::{Format, plan};
+use super::{Format, migrations, plan};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -129,12 +129,18 @@ pub(crate) async fn wait(
             }
             let pending = groups.iter().any(|group| watched(group) && is_in_transition(group));
             if done(&groups) {
+                migrations::warn_of_aborts(context, &client, changed, began.elapsed()).await;
                 return Ok(Exit::Done);
             }
             let idle = changed_at.elapsed();
             let is_idle = !pending && idle > STALL_TIMEOUT && !roles_pending(&client, &known, idle).await;
             // A promotion may finish between the two requests, so the groups are read once more before giving up.
             if std::mem::replace(&mut was_idle, is_idle) && is_idle {
+                if let Some(error) =
+                    migrations::migration_error(groups.iter().filter(|group| watched(group)), changed)
+                {
+                    return Err(error);
+                }
                 let failed = recent_failures(&client, began.elapsed()).await;
                 return Err(stall_error(&groups, &watched, changed, &failed)
                     .because(format!("the request may still apply{}", undo_hint("; to undo it"))));
@@ -151,6 +157,7 @@ pub(crate) async fn wait(
 fn is_in_transition(group: &GroupStatus) -> bool {
     let is_starting = |replica: &ReplicaStatus| replica.state == ReplicaState::Recovering;
     group.state == GroupState::Pending
+        || migrations::is_migrating(group)
         || (lacks_primary(group) && group.replication.iter().flatten().any(is_starting))
 }
 
@@ -197,7 +204,10 @@ fn progress_line(group: &GroupStatus) -> String {
     let stale = group.replication.iter().flatten().filter(|replica| replica.in_sync == Some(false));
     let stale: Vec<&str> = stale.map(|replica| replica.node.as_str()).collect();
     let stale = if stale.is_empty() { String::new() } else { format!("; not in sync: {}", stale.join(", ")) };
-    format!("{}: {}{owner} ({}){stale}", group.name, group.state, parts.join(", "))
+    let migration = group.migration.as_ref().map_or_else(String::new, |migration| {
+        format!("; live migration to {}: {}", migration.target, migration.state)
+    });
+    format!("{}: {}{owner} ({}){stale}{migration}", group.name, group.state, parts.join(", "))
 }
 
 /// Returns the latest resource failure (full resource name, problem) on each node during the last `elapsed`.

@@ -50,6 +50,7 @@ pub(crate) fn three_nodes() -> Status {
     let group = GroupStatus {
         primaries: None,
         replication: None,
+        migration: None,
         name: "web".to_owned(),
         state: api::GroupState::Offline,
         owner: None,

@@ -10,7 +10,6 @@
 
 use super::{Bounds, MadePlan};
 use crate::auxiliary_database::{self, DamagedFile};
-use crate::spec_without_live_migration;
 use api::{PlanInputs, PlanSummary};
 use model::NodeName;
 use model::desired::ClusterSpec;
@@ -65,7 +64,7 @@ pub(super) fn pack(node: &NodeName, made: &MadePlan) -> Result<Packed, serde_jso
         view: made.view.clone(),
         steps: made.plan.steps.iter().map(planner::Step::summary).collect(),
     };
-    let requested_spec = serde_json::to_vec(spec_without_live_migration(&made.state.spec).as_ref())?;
+    let requested_spec = serde_json::to_vec(&*made.state.spec)?;
     Ok(Packed {
         made: PlanSummary {
             seq: 0,

@@ -67,22 +67,6 @@ async fn recorded_plan_is_reproducible_from_inputs() {
 }
 
 #[tokio::test]
-async fn recorded_spec_omits_live_migration() {
-    let fixture = Fixture::new();
-    let record = fixture.open(Bounds::default());
-    let mut entry = sample_plan("n2 is down", &["vm"]);
-    let mut state = ClusterState::clone(&entry.state);
-    let guest = r#"{"name": "guest", "type": "dummy", "exclusive": "none"}"#;
-    std::sync::Arc::make_mut(&mut state.spec).groups[0].resources.push(serde_json::from_str(guest).unwrap());
-    std::sync::Arc::make_mut(&mut state.spec).groups[0].resources[0].policy.live_migration = true;
-    entry.state = Arc::new(state);
-    record.add(entry);
-    record.flush();
-    let stored = record.inputs(1).unwrap().unwrap();
-    assert!(!stored.spec.groups[0].resources[0].policy.live_migration);
-}
-
-#[tokio::test]
 async fn oldest_plans_are_removed_and_referenced_specs_retained() {
     let fixture = Fixture::new();
     let record = fixture.open(SMALL);

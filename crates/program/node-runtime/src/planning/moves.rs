@@ -7,7 +7,13 @@ use planner::{GroupView, NodeAvailability, View};
 /// The reason why a request to move the group to `to` would fail; `None` if it would succeed.
 pub fn move_obstacle(spec: &ClusterSpec, view: &View, group: &GroupName, to: &NodeName) -> Option<String> {
     let mut requested = view.clone();
-    requested.groups.entry(group.clone()).or_default().asked = Some(to.clone());
+    if view.groups.get(group).is_some_and(GroupView::is_migrating) {
+        // The request takes effect when the migration has ended.
+        requested = planner::foresight::settled_view(spec, view);
+    }
+    let known = requested.groups.entry(group.clone()).or_default();
+    known.retry_migration();
+    known.asked = Some(to.clone());
     let report = planner::explain(spec, &requested, group)?;
     if let Some(place) = report.places.iter().find(|place| place.node == *to) {
         let has_roles = spec.group(group)?.policy.clones.is_some_and(|clones| clones.primaries > 0);
@@ -30,7 +36,7 @@ pub fn move_obstacle(spec: &ClusterSpec, view: &View, group: &GroupName, to: &No
 
 /// Returns the cluster configuration, modified so that no group is placed on a node that is not ready for it.
 pub fn only_ready_nodes(spec: &ClusterSpec) -> ClusterSpec {
-    let mut spec = node_data::spec_without_live_migration(spec).into_owned();
+    let mut spec = spec.clone();
     spec.when_none_ready = WhenNoneReady::Stay;
     spec
 }

@@ -4,12 +4,10 @@ use crate::node::Node;
 use execution::leader::view::{Environment, Inputs, NodeAttributes, Observations};
 use execution::{Clock, Reports};
 use lease::Wait;
-use model::desired::ClusterSpec;
 use model::stored::{ClusterState, NodeRecord};
 use model::{GroupName, NodeId};
 use planner::{NodeAvailability, Now, Takeover, View};
 use resource_api::Note;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// Builds the planner's view from everything that this node knows.
@@ -48,10 +46,6 @@ impl Environment for Node {
 
     fn agent_attributes(&self) -> NodeAttributes {
         collect_agent_attributes(self)
-    }
-
-    fn planned_spec<'s>(&self, spec: &'s ClusterSpec) -> Cow<'s, ClusterSpec> {
-        node_data::spec_without_live_migration(spec)
     }
 }
 

@@ -197,7 +197,12 @@ impl GroupInputs<'_> {
                     report.state != State::Offline || is_owner(*node) || record.copies.is_empty()
                 })
                 .max_by_key(|(node, report)| (state_severity(resource_state(report)), is_owner(*node)));
-            let state = reported.map_or(ResourceState::Offline, |(_, report)| resource_state(report));
+            let state = match reported.map_or(ResourceState::Offline, |(_, report)| resource_state(report)) {
+                ResourceState::Pending if super::migration::runs_through_migration(record) => {
+                    ResourceState::Online
+                }
+                state => state,
+            };
             // Messages say "this node", which readers take for the owner.
             let reason = reported.filter(|(_, report)| !report.text.is_empty()).map(|(node, report)| {
                 match is_owner(node) && (record.copies.len() == 1 || state == ResourceState::Online) {
@@ -218,7 +223,7 @@ impl GroupInputs<'_> {
     ) -> GroupStatus {
         let state = self.state;
         let resources = self.resource_statuses(spec, record);
-        let owner = record.copies.iter().next();
+        let owner = record.copies.iter().min_by_key(|(id, _)| is_migration_target(record, **id));
         let bound = owner.map(|(id, copy)| {
             takeover_wait::bound_for_profile(state, state.spec.profile, &spec.name, *id, copy)
         });
@@ -247,6 +252,7 @@ impl GroupInputs<'_> {
             degraded: forecast.and_then(|forecast| forecast.health.degradation_reason()).map(str::to_owned),
             primaries: self.primaries(spec),
             replication: super::replication::replica_statuses(state, spec, &self.reports),
+            migration: super::migration::migration_status(state, record),
             resources,
         }
     }
@@ -283,10 +289,14 @@ fn local_data_explanation(spec: &GroupSpec, home: &model::NodeName) -> String {
 /// The owner of a group. For a clone, all owners, with the primaries first.
 fn owner_names(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Vec<String> {
     let mut owners: Vec<(&NodeId, &CopyRecord)> = record.copies.iter().collect();
-    owners.sort_by_key(|(id, copy)| (!copy.primary, **id));
+    owners.sort_by_key(|(id, copy)| (!copy.primary, is_migration_target(record, **id), **id));
     let names = owners.iter().filter_map(|(id, _)| execution::overview::node_name(state, **id));
     let limit = if spec.policy.clones.is_some() { usize::MAX } else { 1 };
     names.take(limit).map(|name| name.to_string()).collect()
+}
+
+fn is_migration_target(record: &GroupRecord, node: NodeId) -> bool {
+    record.migration.as_ref().is_some_and(|migration| migration.target == node)
 }
 
 /// Whether a step starts a resource that has failed to start and is waiting for its retry delay.

@@ -13,11 +13,9 @@ use execution::leader::view::{Environment, Inputs, NodeAttributes, Observations}
 use execution::leader::{Decisions, Inbox, Leader, ORDER_TIMEOUT, POLL_INTERVAL, StepResult};
 use execution::{Clock, Dispatch, Report, RequestKey};
 use lease::{RoundMark, Wait};
-use model::desired::ClusterSpec;
 use model::stored::{ClusterState, Command, CopyStage, LeaseRequest, Outcome};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, RequestId};
 use planner::{Now, Step, Takeover};
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -68,10 +66,6 @@ impl Environment for NodeEnvironment<'_> {
 
     fn agent_attributes(&self) -> NodeAttributes {
         NodeAttributes::new()
-    }
-
-    fn planned_spec<'s>(&self, spec: &'s ClusterSpec) -> Cow<'s, ClusterSpec> {
-        Cow::Borrowed(spec)
     }
 }
 

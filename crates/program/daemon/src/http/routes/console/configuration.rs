@@ -276,7 +276,7 @@ pub(super) async fn review_page(visitor: &Visitor, draft: &Draft) -> Page {
 /// Returns the planned effects of a valid new configuration, including the stop of the groups that it removes.
 fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &str) -> Vec<GroupEffect> {
     let Ok(parsed) = declaration::parse(text) else { return Vec::new() };
-    let after = node_data::spec_without_live_migration(&parsed.spec);
+    let after = parsed.spec;
     for group in &after.groups {
         for new in &group.resources {
             let old = find_resource(&before, group.name.as_str(), new.name.as_str());

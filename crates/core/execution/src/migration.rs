@@ -1,0 +1,75 @@
+//! Live migration as the leader sees it: the state of a group's migration in the planner's view.
+//!
+//! The leader only begins a migration, and releases the ownerships of lost nodes. It sends no orders for the group while
+//! the migration exists; the two nodes follow its record in the database (`runner::migration`).
+
+use crate::order::Reports;
+use crate::overview::node_name;
+use model::NodeName;
+use model::desired::GroupSpec;
+use model::stored::{ClusterState, GroupRecord, MigrationRecord, MigrationStage};
+use planner::{GroupView, Migration, State};
+use std::collections::BTreeMap;
+
+/// Adds the state of a group's migration to its view. `is_up` returns whether a node is up.
+pub(crate) fn add_to_view(
+    state: &ClusterState,
+    reports: &Reports,
+    (spec, record): (&GroupSpec, &GroupRecord),
+    is_up: impl Fn(&NodeName) -> bool,
+    view: &mut GroupView,
+) {
+    match &record.migration {
+        Some(migration) if migration.stage == MigrationStage::Aborted => return view.abort_migration(is_up),
+        Some(migration) if migration.stage == MigrationStage::Cancelled => {
+            // The target releases its ownership without an order. Only a failed stop there concerns the planner.
+            let target = node_name(state, migration.target);
+            view.copies.retain(|instance| {
+                Some(&instance.node) != target.as_ref()
+                    || instance.resources.values().any(|state| *state == State::StopFailed)
+            });
+        }
+        Some(migration) => return show_in_progress(state, migration, is_up, view),
+        None => {}
+    }
+    if spec.migratable_resource().is_none() {
+        return;
+    }
+    let is_leaving =
+        record.copies.keys().any(|node| reports.latest(*node).is_some_and(|report| report.leaving));
+    view.migration = match &record.failed_migration {
+        _ if !state.supports_protocol(3) => Some(Migration::Unavailable),
+        // A daemon that is shutting down cannot keep the group.
+        Some(_) if is_leaving => Some(Migration::Unavailable),
+        Some(failed) => {
+            node_name(state, failed.target).map(|to| Migration::Failed { to, reason: failed.reason.clone() })
+        }
+        None => None,
+    };
+}
+
+/// Shows the resource as online on the source, whatever the stage: it runs throughout, and the states that the two nodes
+/// report meanwhile call for no action.
+fn show_in_progress(
+    state: &ClusterState,
+    migration: &MigrationRecord,
+    is_up: impl Fn(&NodeName) -> bool,
+    view: &mut GroupView,
+) {
+    let Some((from, to)) = node_name(state, migration.source).zip(node_name(state, migration.target)) else {
+        return;
+    };
+    if !(is_up(&from) && is_up(&to)) {
+        // The revocation of the lost node is about to abort the migration.
+        return view.abort_migration(is_up);
+    }
+    view.copies.retain(|instance| instance.node == from || instance.node == to);
+    view.copies.sort_by_key(|instance| instance.node != from);
+    for instance in &mut view.copies {
+        instance.resources = BTreeMap::new();
+        instance
+            .resources
+            .extend((instance.node == from).then(|| (migration.resource.clone(), State::Online)));
+    }
+    view.migration = Some(Migration::InProgress { from, to });
+}

@@ -1,0 +1,223 @@
+//! Live migration: the stages of the hand-over between two owners of a group.
+//!
+//! The leader begins a migration. The two nodes then advance it by reporting the result of each stage, so it does not
+//! depend on the leader that began it. Every change counts as a change of ownership: a lease is valid only on a node
+//! that has applied it.
+
+use super::{Accepted, CommandContext, CommandResult, needs};
+use events::{Draft, MigrationAborted, MigrationCompleted, MigrationFailed, MigrationStarted};
+use model::stored::{
+    ClusterState, CopyRecord, CopyStage, FailedMigration, GroupRecord, MigrationRecord, MigrationResult,
+    MigrationStage, Rejection,
+};
+use model::{Generation, GroupName, NodeId, NodeName};
+
+/// The maximum length of a reason, in characters.
+const REASON_CHARS_MAX: usize = 300;
+
+/// Makes `target` a second owner of a group that `source` holds.
+pub(super) fn begin(
+    state: &mut ClusterState,
+    ctx: &CommandContext,
+    group: &GroupName,
+    (source, target): (NodeId, NodeId),
+    if_generation: Generation,
+) -> CommandResult {
+    let spec = state.spec.group(group).ok_or_else(|| Rejection::UnknownGroup { name: group.clone() })?;
+    let refused = |why: &str| Rejection::NotOwnable { group: group.clone(), why: why.to_owned() };
+    let resource = spec.migratable_resource().filter(|_| state.spec.permits_migration(spec));
+    let resource = resource.ok_or_else(|| refused("its configuration does not permit live migration"))?;
+    let (resource, needs) = (resource.name.clone(), needs::configured_needs(spec));
+    if source == target || state.nodes.get(&target).is_none_or(|member| !member.confirmed) {
+        return Err(refused("the target of the migration is not another full member"));
+    }
+    let generation = state.last_generation.max(if_generation).next();
+    let all_in_maintenance = state.maintenance || state.spec.maintenance;
+    let is_current = |record: &&mut GroupRecord| {
+        record.generation == if_generation
+            && record.migration.is_none()
+            && record.copies.len() == 1
+            && stage_of(record, source) == Some(CopyStage::Held)
+    };
+    let record = state.groups.get_mut(group).filter(is_current);
+    let record =
+        record.ok_or_else(|| refused("its ownership has changed since the migration was planned"))?;
+    if all_in_maintenance || record.maintenance {
+        return Err(refused("it is in maintenance mode"));
+    }
+    let copy = CopyRecord {
+        generation,
+        stage: CopyStage::Held,
+        primary: false,
+        needs,
+        since: ctx.at,
+        follows: false,
+    };
+    record.generation = generation;
+    record.copies.insert(target, copy);
+    record.asked.take_if(|asked| *asked != target);
+    record.failed_migration = None;
+    record.migration =
+        Some(MigrationRecord { resource, source, target, generation, stage: MigrationStage::Preparing });
+    state.last_generation = generation;
+    let notices = notice(state, group, (source, target), Milestone::Started).into_iter().collect();
+    Ok(Accepted { notices, ..Accepted::without_event().affects_ownership() })
+}
+
+/// Applies the result that `node` reports. A result for another migration or stage is a late duplicate, and is ignored.
+pub(super) fn advance(
+    state: &mut ClusterState,
+    group: &GroupName,
+    (node, generation): (NodeId, Generation),
+    result: &MigrationResult,
+) -> Accepted {
+    use MigrationStage::{Aborted, Cancelled, Completing, Preparing, Receiving, Reverting, Sending};
+    let Some(record) = state.groups.get_mut(group) else { return Accepted::unchanged() };
+    let Some(migration) = record.migration.clone().filter(|migration| migration.generation == generation)
+    else {
+        return Accepted::unchanged();
+    };
+    let (is_source, is_target) = (node == migration.source, node == migration.target);
+    let milestone = match (migration.stage, result) {
+        (Preparing, MigrationResult::Prepared) if is_target => set_stage(record, Sending),
+        (Sending, MigrationResult::Sent) if is_source => set_stage(record, Receiving),
+        (Sending, MigrationResult::SendFailed(reason)) if is_source => {
+            record.failed_migration =
+                Some(FailedMigration { target: migration.target, reason: shorten(reason) });
+            set_stage(record, Reverting)
+        }
+        (Receiving, MigrationResult::Received) if is_target => set_stage(record, Completing),
+        (Reverting, MigrationResult::Reverted) if is_target => {
+            let reason = record.failed_migration.take().map(|failed| failed.reason).unwrap_or_default();
+            Some(cancel(record, migration.target, reason))
+        }
+        (Cancelled | Aborted, _) => return Accepted::unchanged(),
+        (_, MigrationResult::Abort(reason)) if is_source || is_target => {
+            Some(abort(record, &migration, shorten(reason)))
+        }
+        _ => return Accepted::unchanged(),
+    };
+    let nodes = (migration.source, migration.target);
+    let notices = milestone.and_then(|milestone| notice(state, group, nodes, milestone));
+    Accepted { notices: notices.into_iter().collect(), ..Accepted::without_event().affects_ownership() }
+}
+
+/// Updates all migrations after a change of ownership: a release, a revocation, a fence or an eviction.
+pub(super) fn follow_ownerships(state: &mut ClusterState) -> Vec<Draft> {
+    let migrating =
+        state.groups.iter().filter_map(|(group, record)| Some((group.clone(), record.migration.clone()?)));
+    let mut notices = Vec::new();
+    for (group, migration) in migrating.collect::<Vec<_>>() {
+        let Some(record) = state.groups.get_mut(&group) else { continue };
+        let milestone = follow_ownership(record, &migration);
+        remove_if_ended(record);
+        let nodes = (migration.source, migration.target);
+        notices.extend(milestone.and_then(|milestone| notice(state, &group, nodes, milestone)));
+    }
+    notices
+}
+
+fn follow_ownership(record: &mut GroupRecord, migration: &MigrationRecord) -> Option<Milestone> {
+    let (source, target) = (stage_of(record, migration.source), stage_of(record, migration.target));
+    let reason = match (migration.stage, source, target) {
+        (MigrationStage::Cancelled | MigrationStage::Aborted, ..)
+        | (_, Some(CopyStage::Held), Some(CopyStage::Held)) => return None,
+        (MigrationStage::Completing, None, Some(CopyStage::Held)) => {
+            record.migration = None;
+            return Some(Milestone::Completed);
+        }
+        (_, Some(CopyStage::Revoked), _) => "the source node was lost",
+        (_, _, Some(CopyStage::Revoked)) => "the target node was lost",
+        (_, None, _) => "the source node no longer owns the group",
+        (_, _, None) => "the target node no longer owns the group",
+    };
+    Some(abort(record, migration, reason.to_owned()))
+}
+
+/// Removes the record of a cancelled or aborted migration once the ownerships that it waits for have ended.
+fn remove_if_ended(record: &mut GroupRecord) {
+    let Some(migration) = &record.migration else { return };
+    let target = migration.target;
+    let has_ended = match migration.stage {
+        // The resource never ran on the target, so no takeover wait applies to it.
+        MigrationStage::Cancelled => stage_of(record, target) != Some(CopyStage::Held),
+        MigrationStage::Aborted => record.copies.is_empty(),
+        _ => false,
+    };
+    if has_ended {
+        record.copies.remove(&target);
+        record.migration = None;
+    }
+}
+
+/// Allows another attempt after a failed migration. Returns whether there was one.
+pub(super) fn clear_failure(record: &mut GroupRecord) -> bool {
+    // While the migration is being reverted, the record holds the reason for the event.
+    let is_reverting =
+        record.migration.as_ref().is_some_and(|migration| migration.stage == MigrationStage::Reverting);
+    !is_reverting && record.failed_migration.take().is_some()
+}
+
+/// Allows another attempt for all groups on a node. Returns whether there was a failed migration.
+pub(super) fn clear_failures_on(state: &mut ClusterState, node: NodeId) -> bool {
+    let here = state.groups.values_mut().filter(|record| record.copies.contains_key(&node));
+    here.map(clear_failure).filter(|was_cleared| *was_cleared).count() > 0
+}
+
+/// A change of a migration that is logged.
+enum Milestone {
+    Started,
+    Completed,
+    Failed(String),
+    Aborted(String),
+}
+
+fn set_stage(record: &mut GroupRecord, stage: MigrationStage) -> Option<Milestone> {
+    record.migration.as_mut()?.stage = stage;
+    None
+}
+
+/// Ends a migration that cannot continue. The source sends nothing before the stage `Sending` is committed.
+fn abort(record: &mut GroupRecord, migration: &MigrationRecord, reason: String) -> Milestone {
+    if migration.stage == MigrationStage::Preparing {
+        return cancel(record, migration.target, reason);
+    }
+    set_stage(record, MigrationStage::Aborted);
+    record.failed_migration = None;
+    Milestone::Aborted(reason)
+}
+
+/// Leaves the group on the source. A move to another node that was requested in the meantime is still attempted.
+fn cancel(record: &mut GroupRecord, target: NodeId, reason: String) -> Milestone {
+    set_stage(record, MigrationStage::Cancelled);
+    record.asked.take_if(|asked| *asked == target);
+    record.failed_migration = Some(FailedMigration { target, reason: reason.clone() });
+    Milestone::Failed(reason)
+}
+
+fn stage_of(record: &GroupRecord, node: NodeId) -> Option<CopyStage> {
+    record.copies.get(&node).map(|copy| copy.stage)
+}
+
+fn shorten(reason: &str) -> String {
+    reason.chars().take(REASON_CHARS_MAX).collect()
+}
+
+fn notice(
+    state: &ClusterState,
+    group: &GroupName,
+    nodes: (NodeId, NodeId),
+    milestone: Milestone,
+) -> Option<Draft> {
+    let name = |id: NodeId| -> Option<NodeName> {
+        let member = state.nodes.get(&id).map(|member| &member.name);
+        member.or_else(|| state.evicted.get(&id).map(|evicted| &evicted.name)).cloned()
+    };
+    let (group, source, target) = (group.clone(), name(nodes.0)?, name(nodes.1)?);
+    Some(match milestone {
+        Milestone::Started => MigrationStarted { group, source, target }.into(),
+        Milestone::Completed => MigrationCompleted { group, source, target }.into(),
+        Milestone::Failed(reason) => MigrationFailed { group, source, target, reason }.into(),
+        Milestone::Aborted(reason) => MigrationAborted { group, source, target, reason }.into(),
+    })
+}
