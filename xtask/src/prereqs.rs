@@ -25,7 +25,7 @@ enum Marker {
 
 /// Debian and Ubuntu have all these packages in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Marker); 56] = [
+const PACKAGES: &[(&str, Marker)] = &[
     ("aide", Marker::Program("aide")),
     ("ansible-core", Marker::Program("ansible-playbook")),
     ("apache2-bin", Marker::Program("apache2")),
@@ -81,6 +81,8 @@ const PACKAGES: [(&str, Marker); 56] = [
     ("samba", Marker::Program("smbd")),
     ("smbclient", Marker::Program("smbclient")),
     ("systemd", Marker::Program("systemctl")),
+    ("udev", Marker::Program("udevadm")),
+    ("user-mode-linux", Marker::Program("linux.uml")),
     ("xfsprogs", Marker::Program("mkfs.xfs")),
 ];
 

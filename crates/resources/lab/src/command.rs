@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 
 use crate::error::IoContext;
-use crate::{Daemon, Host, LabError, tool};
+use crate::{Daemon, Host, LabError, agent, own_kernel, tool};
 
 /// The cgroup of PID 1 and of all programs that are not daemons.
 const DEFAULT_CGROUP: &str = "init";
@@ -18,14 +18,24 @@ const DEFAULT_CGROUP: &str = "init";
 pub struct HostCommand<'h> {
     host: &'h Host,
     command: Command,
+    /// Whether `command` is `lab-agent run`, which stands in for a program on the host's own kernel.
+    is_proxy: bool,
 }
 
 impl<'h> HostCommand<'h> {
     pub(crate) fn new(host: &'h Host, program: &OsStr) -> Self {
+        if !host.has_own_kernel() {
+            return Self::in_namespaces(host, program);
+        }
+        let proxy = Self::in_namespaces(host, own_kernel::agent_program().as_os_str());
+        Self { is_proxy: true, ..proxy.arg("run").arg(program) }
+    }
+
+    pub(crate) fn in_namespaces(host: &'h Host, program: &OsStr) -> Self {
         let mut command = Command::new(program);
         command.env("PATH", tool::SEARCH_PATH).stdin(Stdio::null());
         command.envs(host.clock_environment());
-        Self { host, command }
+        Self { host, command, is_proxy: false }
     }
 
     /// Adds an argument.
@@ -48,6 +58,9 @@ impl<'h> HostCommand<'h> {
 
     /// Sets the working directory, a path inside the host. The default is `/`.
     pub fn current_dir(mut self, dir: impl AsRef<Path>) -> Self {
+        if self.is_proxy {
+            return self.env(agent::WORKING_DIR_VARIABLE, dir.as_ref());
+        }
         self.command.current_dir(dir);
         self
     }
@@ -100,8 +113,12 @@ impl<'h> HostCommand<'h> {
     /// to a log file, which is kept after it exits.
     ///
     /// # Errors
-    /// If a daemon with that name is already running; otherwise as [`HostCommand::spawn`].
+    /// If a daemon with that name is already running, or the host has its own kernel; otherwise
+    /// as [`HostCommand::spawn`].
     pub fn start_daemon(mut self, name: &str) -> Result<Daemon, LabError> {
+        if self.is_proxy {
+            return Err(LabError::OwnKernel { host: self.host.name().to_owned() });
+        }
         if self.host.daemon(name).is_some_and(|earlier| earlier.is_running()) {
             let host = self.host.name().to_owned();
             return Err(LabError::AlreadyRunning { host, daemon: name.to_owned() });

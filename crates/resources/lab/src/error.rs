@@ -55,6 +55,12 @@ pub enum LabError {
         /// The host's name.
         host: String,
     },
+    /// The operation needs a host that shares this machine's kernel.
+    #[error("host {host} has its own kernel, so only commands can run on it; use another host")]
+    OwnKernel {
+        /// The host's name.
+        host: String,
+    },
     /// Daemons are looked up by name, so the running daemons of a host must have unique names.
     #[error("host {host} is already running a daemon named {daemon}; stop that daemon first")]
     AlreadyRunning {

@@ -18,7 +18,7 @@ use crate::kernel::{CgroupEntry, on_own_thread, unshare};
 use crate::place::{self, LabResources};
 use crate::switch::Switch;
 use crate::wait::{KERNEL_TIMEOUT, wait_for};
-use crate::{Daemon, HostCommand, LabError, Network, network, root, tool};
+use crate::{Daemon, HostCommand, LabError, Network, network, own_kernel, root, tool};
 
 /// A host of a [`Lab`](crate::Lab).
 pub struct Host {
@@ -96,20 +96,27 @@ impl Host {
     /// # Errors
     /// If a boot step fails. No process of the host is left running.
     pub fn start(&self) -> Result<(), LabError> {
-        let mut running = self.running();
-        if running.is_none() {
-            let booted = self.boot();
-            if booted.is_err() {
-                // Report the boot error, not a cleanup error.
-                let _ = self.power_off();
+        {
+            let mut running = self.running();
+            if running.is_some() {
+                return Ok(());
             }
-            *running = Some(booted?);
+            // Report the boot error, not a cleanup error.
+            *running = Some(self.boot().inspect_err(|_| drop(self.power_off()))?);
+        }
+        if self.has_own_kernel() {
+            own_kernel::boot(self).inspect_err(|_| drop(self.kill()))?;
         }
         Ok(())
     }
 
+    /// Returns whether the host's init is [`Init::OwnKernel`].
+    pub fn has_own_kernel(&self) -> bool {
+        *self.init.lock().unwrap_or_else(PoisonError::into_inner) == Init::OwnKernel
+    }
+
     /// Simulates a power loss: all processes are killed at once, and peers see no connection close.
-    /// Written data survives, synced or not, except in /run and on small disks.
+    /// Written data survives, except in /run, on small disks, and in the page cache of a host's own kernel.
     /// Does nothing if the host is already down.
     ///
     /// # Errors
@@ -121,8 +128,8 @@ impl Host {
         Ok(())
     }
 
-    /// Freezes all processes of the host until [`Host::thaw`]. The kernel keeps running, so it still
-    /// responds to pings and accepts connections.
+    /// Freezes all processes of the host until [`Host::thaw`]. This machine's kernel keeps running, so it
+    /// still responds to pings and accepts connections.
     ///
     /// # Errors
     /// [`LabError::Down`], or if the cgroup cannot be frozen.
@@ -162,11 +169,19 @@ impl Host {
     /// is not in the host's PID namespace and is not frozen or killed with the host.
     ///
     /// # Errors
-    /// [`LabError::Down`], or if the namespaces cannot be entered.
+    /// [`LabError::Down`], [`LabError::OwnKernel`], or if the namespaces cannot be entered.
     ///
     /// # Panics
     /// If `work` panics.
     pub fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, LabError> {
+        if self.has_own_kernel() {
+            return Err(LabError::OwnKernel { host: self.name.clone() });
+        }
+        self.within_namespaces(work)
+    }
+
+    /// Like [`Host::within`]. For a host with its own kernel, these are the namespaces around that kernel.
+    pub(crate) fn within_namespaces<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, LabError> {
         let handle = self.clone_pidfd()?;
         on_own_thread(|| {
             self.enter_namespaces(&handle, ThreadNameSpaceType::empty())?;

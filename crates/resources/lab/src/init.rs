@@ -19,6 +19,10 @@ pub enum Init {
     Idle,
     /// This machine's systemd, with the units in [`Init::UNITS`].
     Systemd,
+    /// User-mode Linux, which boots the distribution's systemd. The host has its own devices, modules and page cache,
+    /// and a freeze stops its kernel too. [`Host::within`](crate::Host::within) and what builds on it, daemons, and
+    /// clock offsets are not available. A host cannot return to another init.
+    OwnKernel,
 }
 
 /// How an [`Init`] is started.
@@ -55,13 +59,14 @@ impl Init {
     pub fn supported(self) -> Result<(), String> {
         match self {
             Self::Systemd if !Path::new(PROGRAM).exists() => Err(format!("{PROGRAM} is not installed")),
+            Self::OwnKernel => crate::own_kernel::supported(),
             _ => Ok(()),
         }
     }
 
     pub(crate) fn start(self) -> Result<InitScript, LabError> {
         match self {
-            Self::Idle => Ok(InitScript { script: IDLE_SCRIPT, ready_path: None }),
+            Self::Idle | Self::OwnKernel => Ok(InitScript { script: IDLE_SCRIPT, ready_path: None }),
             Self::Systemd => {
                 fs::metadata(PROGRAM).with_context(|| format!("find {PROGRAM} (package systemd)"))?;
                 Ok(InitScript { script: SYSTEMD_SCRIPT, ready_path: Some("/run/systemd/private") })

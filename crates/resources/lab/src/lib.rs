@@ -15,7 +15,7 @@
 //! n1.start()?;
 //! ```
 //!
-//! PID 1 of a host is idle unless [`Host::set_init`] selects systemd.
+//! PID 1 of a host is idle unless [`Host::set_init`] selects systemd, or a kernel of its own ([`Init::OwnKernel`]).
 //!
 //! The following faults can be injected:
 //!
@@ -35,8 +35,7 @@
 //! both cases (`reaper.rs`). Any number of labs can run on a machine at the same time.
 //!
 //! Deliberately not provided: container images (hosts run this machine's programs), users (everything runs
-//! as root), loss of unsynced data on power loss (the page cache survives [`Host::kill`]; the simulator
-//! covers torn writes), and network delay (not every kernel has `tc netem`).
+//! as root), torn writes (the simulator covers them), and network delay (not every kernel has `tc netem`).
 //!
 //! | Variable | Meaning |
 //! |---|---|
@@ -49,6 +48,8 @@
 
 // needs-packages: iproute2, nftables
 
+mod access;
+mod agent;
 mod cgroup;
 mod clock;
 mod command;
@@ -61,6 +62,7 @@ mod init;
 mod kernel;
 mod network;
 mod network_lock;
+mod own_kernel;
 mod place;
 mod reaper;
 mod referee;
@@ -74,6 +76,8 @@ mod wait;
 mod watchdog;
 mod whole;
 
+pub use access::Connection;
+pub use agent::agent_main;
 pub use command::HostCommand;
 pub use daemon::Daemon;
 pub use error::LabError;
@@ -82,8 +86,9 @@ pub use host::Host;
 pub use init::Init;
 pub use network::Network;
 pub use network_lock::NetworkLock;
+pub use own_kernel::{LOCAL_DISK, SECOND_LOCAL_DISK, SHARED_DISK};
 pub use referee::{Outage, Referee, Verdict};
-pub use skip::{exclusive_or_skip, kernel_lacks, machine_lacks, or_skip, skip};
+pub use skip::{exclusive_or_skip, kernel_lacks, machine_lacks, or_skip, own_kernels_or_skip, skip};
 pub use slot::Slot;
 pub use small_disk::SmallDisk;
 pub use wait::{eventually, wait_for};

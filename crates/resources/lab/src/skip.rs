@@ -5,7 +5,7 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use crate::{Lab, LabError, Slot};
+use crate::{Init, Lab, LabError, Slot};
 
 /// The file in which `cargo xtask test` collects the skipped tests.
 const SKIPPED_LOG: &str = "STEADFAST_SKIPPED_LOG";
@@ -18,6 +18,21 @@ const SKIPPED_LOG: &str = "STEADFAST_SKIPPED_LOG";
 #[track_caller]
 pub fn or_skip(test: &str, hosts: usize) -> Option<Lab> {
     create_or_skip(test, hosts, slot_of(test))
+}
+
+/// Like [`or_skip`], but the first `own_kernels` hosts have their own kernel.
+///
+/// # Panics
+/// As [`or_skip`], and if such a host does not boot.
+#[track_caller]
+pub fn own_kernels_or_skip(test: &str, own_kernels: usize, hosts: usize) -> Option<Lab> {
+    if let Err(reason) = Init::OwnKernel.supported() {
+        skip(test, &reason);
+        return None;
+    }
+    let lab = or_skip(test, hosts)?;
+    Lab::boot_own_kernels(&lab.hosts()[..own_kernels]).unwrap_or_else(|error| panic!("{test}: {error}"));
+    Some(lab)
 }
 
 /// Like [`or_skip`], but no other test runs hosts while this lab exists.

@@ -11,8 +11,14 @@ use crate::error::IoContext;
 pub(crate) const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The Debian package of each helper program.
-const PACKAGES: [(&str, &str); 5] =
-    [("ip", "iproute2"), ("mount", "mount"), ("nft", "nftables"), ("setsid", "util-linux"), ("sh", "dash")];
+const PACKAGES: [(&str, &str); 6] = [
+    ("ip", "iproute2"),
+    ("mkfs.ext4", "e2fsprogs"),
+    ("mount", "mount"),
+    ("nft", "nftables"),
+    ("setsid", "util-linux"),
+    ("sh", "dash"),
+];
 
 /// Runs `program args` in the calling thread's namespaces, with `input` on its standard input.
 pub(crate) fn run_with_input(program: &str, args: &[&str], input: &str) -> Result<(), LabError> {

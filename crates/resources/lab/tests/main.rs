@@ -4,4 +4,5 @@ mod cleanup;
 mod common;
 mod hosts;
 mod network;
+mod own_kernel;
 mod systemd;

@@ -7,11 +7,12 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 /// The read timeout. It is longer than any response takes, so only a server that hangs fails the test.
 const READ_TIMEOUT: std::time::Duration = super::WAIT_TIMEOUT;
+
+const SOCKET: &str = "/run/steadfast/steadfast.sock";
 
 /// An HTTP response.
 #[derive(Debug)]
@@ -42,16 +43,14 @@ impl Node<'_> {
     /// Sends a GET request over the local socket, and returns the body if the status is 200. Polling uses this instead
     /// of the CLI, because a process for each poll would use more CPU time than the daemons.
     pub(crate) fn try_get(self, path: &str) -> Option<String> {
-        let stream = self.within(|| UnixStream::connect("/run/steadfast/steadfast.sock")).ok()?;
-        stream.set_read_timeout(Some(POLL_READ_TIMEOUT)).unwrap();
+        let stream = self.host().connect_unix(SOCKET, POLL_READ_TIMEOUT).ok()?;
         let response = exchange_with_timeout(stream, &request("GET", path, "", "")).ok()??;
         (response.status == 200).then_some(response.body)
     }
 
     /// Sends a request to the daemon over the local socket.
     pub(crate) fn request_locally(self, method: &str, path: &str, body: &str) -> HttpResponse {
-        let stream = self.within(|| UnixStream::connect("/run/steadfast/steadfast.sock")).unwrap();
-        stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
+        let stream = self.host().connect_unix(SOCKET, READ_TIMEOUT).unwrap();
         exchange(stream, &request(method, path, "", body))
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod ask;
 mod calm;
 mod node;
 mod run;
+mod service;
 
 pub(crate) use node::{Node, PORT};
 pub(crate) use run::CommandOutput;
@@ -38,6 +39,14 @@ macro_rules! hosts {
             return;
         };
         cluster
+    }};
+}
+
+/// `own_kernels!(2 of 4)` is like `hosts!(4)`, but the first two hosts have their own kernel.
+macro_rules! own_kernels {
+    ($own_kernels:literal of $hosts:literal) => {{
+        let Some(lab) = lab::own_kernels_or_skip(test_name!(), $own_kernels, $hosts) else { return };
+        crate::e2e::cluster::Cluster::on(test_name!(), lab)
     }};
 }
 

@@ -4,18 +4,17 @@ use super::{CommandOutput, WAIT_TIMEOUT, eventually, wait_for};
 use api::Status;
 use lab::{Daemon, Host, HostCommand, Network};
 use model::stored::{EventRecord, Identity, Versioned};
-use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Child, Stdio};
 
 /// The paths of a node's files. They differ from the defaults, because lab hosts see the disk of the test machine,
 /// which may have a real installation.
-const CONFIG: &str = "/steadfast/steadfast.toml";
+pub(super) const CONFIG: &str = "/steadfast/steadfast.toml";
 const DATA: &str = "/steadfast/data";
 
 /// The binary under test.
-const PROGRAM: &str = env!("CARGO_BIN_EXE_steadfast");
+pub(super) const PROGRAM: &str = env!("CARGO_BIN_EXE_steadfast");
 
 /// The name under which the lab knows the daemon.
 const DAEMON: &str = "steadfast";
@@ -65,16 +64,12 @@ impl<'c> Node<'c> {
 
     /// Writes a file on the host's disk.
     pub(crate) fn write_file(self, path: &str, content: impl AsRef<[u8]> + Sync) {
-        let dir = path.rsplit_once('/').map_or("/", |(dir, _)| dir);
-        self.within(|| {
-            fs::create_dir_all(dir).unwrap();
-            fs::write(path, content.as_ref()).unwrap();
-        });
+        self.host.write_file(path, content.as_ref()).unwrap();
     }
 
     /// Reads a file on the host's disk.
     pub(crate) fn read_file(self, path: &str) -> Vec<u8> {
-        self.within(|| fs::read(path).unwrap())
+        self.host.read_file(path).unwrap()
     }
 
     /// Returns the path of a file in the data directory.

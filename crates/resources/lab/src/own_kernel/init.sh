@@ -1,0 +1,25 @@
+#!/bin/sh
+# The first process of a host with its own kernel. It starts on a read-only view of the files outside, puts a writable
+# overlay on the guest's root disk over them, and executes systemd. /.machine remains as the view of the outside.
+set -e
+export PATH=/usr/sbin:/usr/bin:/sbin:/bin
+modules=/usr/lib/uml/modules
+mount -t proc proc /proc
+insmod "$modules"/*/kernel/fs/overlayfs/overlay.ko
+mount -o noinit_itable /dev/ubda /mnt
+cd /mnt
+mkdir -p upper work root
+mount -t overlay -o lowerdir=/,upperdir=upper,workdir=work overlay root
+cd root
+mkdir -p .machine lib/modules
+pivot_root . .machine
+cd /
+mount -t proc proc /proc
+mount -t sysfs sysfs /sys
+mount -t devtmpfs devtmpfs /dev
+mount -t tmpfs -o mode=755 tmpfs /run
+mount --bind "$modules" /lib/modules
+mount -t hostfs -o /srv/shared shared /srv/shared
+modprobe -a ipv6 macvlan
+ip -batch /.machine/run/lab/network
+exec /lib/systemd/systemd
