@@ -1,6 +1,6 @@
 #!/bin/sh
 # Prepares one node for cluster.toml. Run it as root in this directory.
-# needs-packages: podman crun containernetworking-plugins iptables busybox-static
+# needs-packages: podman, crun, containernetworking-plugins, iptables, busybox-static
 set -eu
 mkdir -p /srv/data
 context=$(mktemp -d)

@@ -27,7 +27,7 @@ Usage: cargo xtask TASK [ARGS]
   test --long [FIRST_SEED]
                   run the simulations with new seeds until Ctrl-C; print the seed that fails
   agents [WORDS]  run the lifecycle of the installed OCF agents, or of those whose names contain a word
-  chaos [WORKLOAD] [--seed N] [--steps N] [--topology three-nodes|witness] [--program PATH]
+  chaos [WORKLOAD] [--seed N] [--steps N] [--topology three-nodes|witness] [--own-kernels] [--program PATH]
                   run random faults and administrator actions against a real cluster (docs/chaos.md)
   prereqs [--full]
                   install the packages that the tests need
@@ -91,6 +91,10 @@ fn test_everything() -> Result<(), Failure> {
             chaos(&[workload, "--topology", topology])?;
         }
     }
+    chaos(&["postgresql", "--topology", "witness", "--own-kernels", "--steps", "30"])?;
+    for workload in ["drbd", "shared-disk", "container"] {
+        chaos(&[workload, "--steps", "30"])?;
+    }
     kernels(&[])
 }
 
@@ -102,9 +106,13 @@ fn demo(args: &[&str]) -> Result<(), Failure> {
 
 /// Builds the chaos test and, unless `--program` names another one, the program that it tests.
 fn chaos(rest: &[&str]) -> Result<(), Failure> {
-    needs::for_chaos().ensure()?;
+    needs::for_chaos(rest).ensure()?;
     let has_program = rest.iter().any(|arg| arg.split('=').next() == Some("--program"));
-    cargo::run_program("chaos", if has_program { &["chaos"] } else { &["chaos", "steadfast"] }, rest)
+    cargo::run_program(
+        "chaos",
+        if has_program { &["chaos", "lab"] } else { &["chaos", "lab", "steadfast"] },
+        rest,
+    )
 }
 
 /// Builds the benchmarks and the optimised program that they measure, and runs them.

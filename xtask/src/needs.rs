@@ -17,6 +17,10 @@ const PACKAGE_LINES: [(&str, Tier); 2] =
 /// For hosts made of network namespaces.
 const HOST_PACKAGES: [&str; 2] = ["iproute2", "nftables"];
 
+/// For hosts with their own kernel, and their iSCSI disks.
+const OWN_KERNEL_PACKAGES: [&str; 7] =
+    ["dbus", "e2fsprogs", "kmod", "multipath-tools", "open-iscsi", "udev", "user-mode-linux"];
+
 /// Benchmarks that need other programs. These are installed only if the benchmark is selected by name.
 const BENCHMARK_PACKAGES: [(&str, &[&str]); 4] = [
     ("console", &["chromium", "python3"]),
@@ -54,17 +58,25 @@ pub(crate) fn for_bench(args: &[&str]) -> Packages {
     packages
 }
 
-/// Packages for `chaos`. Each workload names its own in a line `# needs-packages: …` of its `install.sh`.
-pub(crate) fn for_chaos() -> Packages {
+/// Packages for `chaos ARGS`. Each workload names its own in a line `# needs-packages: …` of its `install.sh`.
+pub(crate) fn for_chaos(args: &[&str]) -> Packages {
     let mut packages = Packages::for_build();
     for package in HOST_PACKAGES.into_iter().chain(["systemd"]) {
         packages.add(package, "hosts made of network namespaces, with systemd");
     }
-    for example in fs::read_dir(workspace().join("examples")).into_iter().flatten().flatten() {
-        let script = fs::read_to_string(example.path().join("install.sh")).unwrap_or_default();
+    if args.iter().any(|arg| ["--own-kernels", "drbd", "shared-disk", "container"].contains(arg)) {
+        for package in OWN_KERNEL_PACKAGES {
+            packages.add(package, "hosts with their own kernel");
+        }
+    }
+    // The default workload, those that are named, and the disk of the container.
+    let disk = args.contains(&"container").then_some(&"shared-disk");
+    for example in ["haproxy"].iter().chain(args).chain(disk) {
+        let script = workspace().join("examples").join(example).join("install.sh");
+        let script = fs::read_to_string(script).unwrap_or_default();
         let lists = script.lines().filter_map(|line| line.strip_prefix("# needs-packages: "));
         for package in lists.flat_map(|list| list.split(',')) {
-            packages.add(package.trim(), &format!("the workload `{}`", example.file_name().display()));
+            packages.add(package.trim(), &format!("the workload `{example}`"));
         }
     }
     packages

@@ -79,6 +79,18 @@ impl Lab {
     }
 }
 
+impl Host {
+    /// Returns the kernel's messages and the journal of all boots, or `None` if the host has no kernel of its own.
+    pub fn console_log(&self) -> Option<String> {
+        fs::read(self.log_path("console")).ok().map(|log| String::from_utf8_lossy(&log).into_owned())
+    }
+
+    /// Returns the file behind this host's [`SECOND_LOCAL_DISK`], as a host without its own kernel sees it.
+    pub fn second_local_disk_image(&self) -> String {
+        format!("{DISKS_DIR}/{}.second", self.name())
+    }
+}
+
 /// Returns the path of `lab-agent`, which is built next to the programs, one level above the tests.
 pub(crate) fn agent_program() -> PathBuf {
     let this_program = env::current_exe().unwrap_or_default();

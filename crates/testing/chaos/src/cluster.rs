@@ -1,20 +1,18 @@
 //! The machines under test: installation, boot, and commands on them.
 //!
-//! Members run the packaged units under a real systemd. Their data directories are small disks that the client's
-//! host holds, so that they can be filled and survive a power loss.
+//! Members run the packaged units under a real systemd.
 
 use std::fs;
 use std::path::Path;
 
-use lab::{Host, Init, Lab, Network, SmallDisk};
+use lab::{Host, Init, Lab, Network};
 
+use crate::data_disk::DataDisk;
 use crate::error::{Context as _, Error};
 use crate::status::Status;
+use crate::storage::Storage;
 use crate::topology::{CLIENT_HOST, HostId, MEMBERS, Topology};
 use crate::workload::{Workload, source_path};
-
-/// Well above the low-space warning at 64 MiB.
-const DATA_DISK_BYTES: u64 = 192 << 20;
 
 /// A directory that all lab hosts share.
 const SHARED_DIR: &str = "/srv/shared";
@@ -33,7 +31,7 @@ pub(crate) struct Cluster<'lab> {
     pub(crate) lab: &'lab Lab,
     pub(crate) topology: Topology,
     pub(crate) workload: &'static Workload,
-    data_disks: Vec<SmallDisk<'lab>>,
+    data_disks: Vec<DataDisk<'lab>>,
 }
 
 impl<'lab> Cluster<'lab> {
@@ -45,24 +43,30 @@ impl<'lab> Cluster<'lab> {
         program: &[u8],
     ) -> Result<Self, Error> {
         let client = &lab.hosts()[CLIENT_HOST.index()];
-        let data_disks =
-            MEMBERS.iter().map(|member| client.small_disk(format!("/srv/disks/{member}"), DATA_DISK_BYTES));
+        client.write_file(&format!("{SHARED_DIR}/steadfast"), program)?;
+        let data_disks = MEMBERS.iter().map(|member| DataDisk::new(client, &lab.hosts()[member.index()]));
         let cluster = Self { lab, topology, workload, data_disks: data_disks.collect::<Result<_, _>>()? };
         for member in MEMBERS {
             let host = cluster.host(member);
-            host.kill()?;
-            host.set_init(Init::Systemd);
-            host.start()?;
-            cluster.install_daemon(member, program)?;
+            if !host.has_own_kernel() {
+                host.kill()?;
+                host.set_init(Init::Systemd);
+                host.start()?;
+            }
+            cluster.install_daemon(member)?;
             if !topology.is_witness(member) {
                 cluster.install_workload(member)?;
             }
+        }
+        workload.storage.map(|storage| storage.install(&cluster)).transpose()?;
+        for member in MEMBERS {
+            cluster.erase_data(member)?;
             cluster.start_daemon(member)?;
         }
         Ok(cluster)
     }
 
-    fn install_daemon(&self, member: HostId, program: &[u8]) -> Result<(), Error> {
+    fn install_daemon(&self, member: HostId) -> Result<(), Error> {
         let (unit, units) = (self.unit(member), Init::UNITS);
         let packaged = fs::read(source_path("packaging").join(unit)).context(format!("read {unit}"))?;
         self.write_file(member, &format!("{units}/{unit}"), &packaged)?;
@@ -73,15 +77,23 @@ impl<'lab> Cluster<'lab> {
         let [first, second] = Network::ALL.map(|network| network.ipv4(member.0));
         let mut config =
             format!("node = '{member}'\nlisten = '{first}:7400'\nnetworks = ['{first}', '{second}']\n");
-        if !self.topology.is_witness(member) {
+        if self.workload.storage == Some(Storage::Drbd) && !self.topology.is_witness(member) {
+            config += "watchdog = '/dev/watchdog1'\n";
+        } else if !self.topology.is_witness(member) {
             // Lab hosts see this machine's /dev: its watchdog must never be armed.
             config += "watchdog = 'off'\n";
         }
         self.write_file(member, "/etc/steadfast/steadfast.toml", config.as_bytes())?;
-        self.write_file(member, "/usr/bin/steadfast", program)?;
-        let script = "chmod 755 /usr/bin/steadfast; rm -rf /var/lib/steadfast /etc/default/steadfast
-                      install -d -m 700 /var/lib/private; systemctl daemon-reload";
-        self.shell(member, script).map(drop).context(format!("install the daemon on {member}"))
+        let mut script = format!(
+            "rm -rf /usr/bin/steadfast /var/lib/steadfast /etc/default/steadfast
+             install {SHARED_DIR}/steadfast /usr/bin/steadfast
+             install -d -m 700 /var/lib/private; systemctl daemon-reload"
+        );
+        if self.host(member).has_own_kernel() {
+            // Such a host also boots by itself, after a reset by its watchdog.
+            script += &format!("; systemctl enable {unit}; sync");
+        }
+        self.shell(member, &script).map(drop).context(format!("install the daemon on {member}"))
     }
 
     fn install_workload(&self, node: HostId) -> Result<(), Error> {
@@ -92,16 +104,22 @@ impl<'lab> Cluster<'lab> {
             let script = format!("cp /lib/systemd/system/{unit} {units}; systemctl daemon-reload");
             self.shell(node, &script).context(format!("install {unit} on {node}"))?;
         }
-        for name in self.workload.file_names()? {
-            self.write_file(
-                node,
-                &format!("/root/workload/{name}"),
-                self.workload.read_file(&name)?.as_bytes(),
-            )?;
+        self.copy_example(node, self.workload)?;
+        if self.workload.storage.is_some() {
+            return Ok(());
         }
-        self.shell(node, "cd /root/workload; sh install.sh")
+        let sync = if self.host(node).has_own_kernel() { "sync" } else { "" };
+        self.shell(node, &format!("cd /root/{}; sh install.sh; {sync}", self.workload.name))
             .map(drop)
             .context(format!("run install.sh on {node}"))
+    }
+
+    /// Copies the files of `workload` to /root/NAME.
+    pub(crate) fn copy_example(&self, node: HostId, workload: &Workload) -> Result<(), Error> {
+        workload.file_names()?.iter().try_for_each(|name| {
+            let path = format!("/root/{}/{name}", workload.name);
+            self.write_file(node, &path, workload.read_file(name)?.as_bytes())
+        })
     }
 
     /// Forms the cluster, without a configuration.
@@ -146,36 +164,37 @@ impl<'lab> Cluster<'lab> {
     }
 
     fn start_daemon(&self, member: HostId) -> Result<(), Error> {
-        // The witness has DynamicUser=, for which systemd keeps the state directory below /var/lib/private.
-        let dir = if self.topology.is_witness(member) {
-            "/var/lib/private/steadfast"
-        } else {
-            "/var/lib/steadfast"
-        };
-        self.data_disk(member).attach(self.host(member), dir)?;
+        self.data_disks[member.index()].mount(self, member)?;
         self.systemctl(member, "start --no-block").map(drop).context(format!("start the daemon on {member}"))
     }
 
-    pub(crate) fn data_disk(&self, member: HostId) -> &SmallDisk<'lab> {
-        &self.data_disks[member.index()]
+    /// Fills or frees the disk of a member's `data_dir`. The outer error is the test's.
+    pub(crate) fn set_disk_full(
+        &self,
+        member: HostId,
+        is_full: bool,
+    ) -> Result<Result<String, CommandError>, Error> {
+        self.data_disks[member.index()].set_full(self, member, is_full)
     }
 
     /// Deletes the data directory of a member that is powered off.
     pub(crate) fn erase_data(&self, member: HostId) -> Result<(), Error> {
-        let script = format!("find /srv/disks/{member} -mindepth 1 -delete");
-        self.shell(CLIENT_HOST, &script).map(drop).context(format!("erase the disk of {member}"))
+        self.data_disks[member.index()].erase(self, member)
     }
 
-    /// The nodes that keep a copy of the workload's records.
+    /// The nodes whose own copy of the records a client can reach.
     pub(crate) fn replica_nodes(&self) -> &'static [HostId] {
-        if self.workload.replication.is_some() { self.topology.nodes() } else { &[] }
+        let is_database = self.workload.replication.is_some() && self.workload.storage.is_none();
+        if is_database { self.topology.nodes() } else { &[] }
     }
 
     /// Deletes the workload's records on a member that is running, but has not joined the cluster.
     pub(crate) fn erase_replica(&self, member: HostId) -> Result<(), Error> {
-        let Some(replication) = &self.workload.replication else { return Ok(()) };
-        let script = format!("[ ! -d {0} ] || find {0} -mindepth 1 -delete", replication.data_dir);
-        self.shell(member, &script).map(drop).context(format!("erase the replica on {member}"))
+        let replication = self.workload.replication.as_ref().filter(|_| !self.topology.is_witness(member));
+        let Some(replication) = replication else { return Ok(()) };
+        self.shell(member, replication.erase_command)
+            .map(drop)
+            .context(format!("erase the replica on {member}"))
     }
 
     pub(crate) fn host(&self, id: HostId) -> &'lab Host {
@@ -224,11 +243,8 @@ impl<'lab> Cluster<'lab> {
         )))
     }
 
-    pub(crate) fn write_file(&self, host: HostId, path: &str, contents: &[u8]) -> Result<(), Error> {
-        let dir = Path::new(path).parent().unwrap_or(Path::new("/"));
-        let written =
-            self.host(host).within(|| fs::create_dir_all(dir).and_then(|()| fs::write(path, contents)))?;
-        written.context(format!("write {path} on {host}"))
+    fn write_file(&self, host: HostId, path: &str, contents: &[u8]) -> Result<(), Error> {
+        Ok(self.host(host).write_file(path, contents)?)
     }
 
     /// Copies the log of each member, and the status and resource logs of each node that responds, to `dir`.
@@ -238,7 +254,9 @@ impl<'lab> Cluster<'lab> {
             let status = self.steadfast(member, "status --json");
             let resources =
                 self.shell(member, "find /run/steadfast -type f -path '*/log/*' -exec tail -vn +1 {} +");
-            for (suffix, text) in [("log", log), ("status.json", status), ("resources.log", resources)] {
+            let console = self.host(member).console_log().map(|text| ("console.log", Ok(text)));
+            let files = [("log", log), ("status.json", status), ("resources.log", resources)];
+            for (suffix, text) in files.into_iter().chain(console) {
                 let path = dir.join(format!("{member}.{suffix}"));
                 if let Err(error) = fs::write(&path, text.unwrap_or_else(|error| error.to_string())) {
                     eprintln!("chaos: could not write {}: {error}", path.display());

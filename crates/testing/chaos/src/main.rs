@@ -8,18 +8,22 @@
 mod client;
 mod cluster;
 mod condition;
+mod data_disk;
 mod error;
 mod oracle;
 mod postgresql;
+mod record_file;
 mod record_store;
 mod redis;
 mod run;
 mod schedule;
 mod status;
+mod storage;
 mod timeline;
 mod topology;
 mod workload;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -27,6 +31,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::Parser;
 
 use crate::error::{Context as _, Error};
+use crate::storage::Storage;
 use crate::timeline::Timeline;
 use crate::topology::Topology;
 use crate::workload::Workload;
@@ -47,28 +52,55 @@ struct Args {
     /// The number of steps
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     steps: u32,
-    /// The members of the cluster
-    #[arg(long, value_enum, default_value_t = Topology::ThreeNodes)]
-    topology: Topology,
+    /// The members of the cluster [default: three-nodes, or witness for a workload with a disk]
+    #[arg(long, value_enum)]
+    topology: Option<Topology>,
+    /// Give each node its own kernel, so that a power loss discards unsynced writes [default for a workload with a disk]
+    #[arg(long)]
+    own_kernels: bool,
     /// The program `steadfast` to test [default: the one built from this source tree]
     #[arg(long, value_name = "PATH")]
     program: Option<PathBuf>,
     /// Where to keep the logs [default: target/chaos/WORKLOAD-TOPOLOGY-SEED]
     #[arg(long, value_name = "DIR")]
     logs: Option<PathBuf>,
+    /// Runs the service of the workloads with a disk, on a node
+    #[arg(long, value_name = "DIR", hide = true)]
+    serve_records: Option<PathBuf>,
 }
 
 impl Args {
+    fn parse_checked(
+        line: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+    ) -> Result<Self, clap::Error> {
+        let args = Self::try_parse_from(line)?;
+        if args.workload.storage == Some(Storage::Drbd) && args.topology() != Topology::Witness {
+            let message = "the workload drbd has two nodes; use --topology witness\n";
+            return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, message));
+        }
+        Ok(args)
+    }
+
+    fn topology(&self) -> Topology {
+        let default = if self.workload.storage.is_some() { Topology::Witness } else { Topology::ThreeNodes };
+        self.topology.unwrap_or(default)
+    }
+
     fn replay_command(&self, seed: u64, steps: u32) -> String {
-        let (workload, topology) = (self.workload.name, self.topology);
+        let (workload, topology) = (self.workload.name, self.topology());
         let program = self.program.as_ref().map(|path| format!(" --program {}", path.display()));
-        let program = program.unwrap_or_default();
+        let program = program.unwrap_or_default() + if self.own_kernels { " --own-kernels" } else { "" };
         format!("cargo xtask chaos {workload} --topology {topology} --seed {seed} --steps {steps}{program}")
     }
 }
 
 fn main() -> ExitCode {
-    let args = Args::parse();
+    let args = Args::parse_checked(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    if let Some(dir) = &args.serve_records {
+        let Err(error) = record_file::serve(dir);
+        eprintln!("chaos: could not serve the records in {}: {error}", dir.display());
+        return ExitCode::FAILURE;
+    }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seed = args.seed.unwrap_or_else(|| now.subsec_nanos().into());
     println!("{}", args.replay_command(seed, args.steps));
@@ -92,13 +124,20 @@ fn test(args: &Args, seed: u64, last_step: &mut u32) -> Result<(), Error> {
     let program = std::fs::read(&program).context(format!("read the program {}", program.display()))?;
     let logs = args.logs.clone().unwrap_or_else(|| {
         let target = executable.ancestors().nth(2).unwrap_or(&executable);
-        target.join(format!("chaos/{}-{}-{seed}", args.workload.name, args.topology))
+        target.join(format!("chaos/{}-{}-{seed}", args.workload.name, args.topology()))
     });
     let timeline = Timeline::create(&logs)?;
     println!("Logs: {}", logs.display());
 
     let lab = lab::Lab::new(topology::HOST_COUNT)?;
-    let cluster = cluster::Cluster::install(&lab, args.topology, args.workload, &program)?;
+    if args.own_kernels || args.workload.storage.is_some() {
+        lab::Init::OwnKernel.supported().context("boot hosts with their own kernel")?;
+        lab::Lab::boot_own_kernels(&lab.hosts()[..args.topology().nodes().len()])?;
+    }
+    if args.workload.storage == Some(Storage::Multipath) {
+        lab::Lab::boot_own_kernels(&lab.hosts()[topology::STORAGE_HOST.index()..])?;
+    }
+    let cluster = cluster::Cluster::install(&lab, args.topology(), args.workload, &program)?;
     drop(program);
     let steps = schedule::generate(seed, args.steps);
     let result = run::execute(&cluster, &steps, &timeline, last_step);
@@ -111,22 +150,30 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Result<Args, clap::Error> {
-        Args::try_parse_from(line.split(' '))
+        Args::parse_checked(line.split(' '))
     }
 
     #[test]
     fn replay_command_selects_same_run() {
-        let args = parse("chaos process --topology witness --program /opt/steadfast").unwrap();
+        let args = parse("chaos process --topology witness --own-kernels --program /opt/steadfast").unwrap();
         let command = args.replay_command(7, 12);
         let replay = parse(command.strip_prefix("cargo xtask ").unwrap()).unwrap();
-        assert_eq!((replay.workload.name, replay.topology), ("process", Topology::Witness));
+        assert_eq!(
+            (replay.workload.name, replay.topology(), replay.own_kernels),
+            ("process", Topology::Witness, true)
+        );
         assert_eq!((replay.seed, replay.steps, replay.program), (Some(7), 12, args.program));
     }
 
     #[test]
     fn bad_arguments_are_refused() {
         assert!(parse("chaos nginx").unwrap_err().to_string().contains("haproxy, process"));
-        for line in ["chaos --steps 0", "chaos --seed -1", "chaos --topology ring"] {
+        for line in [
+            "chaos --steps 0",
+            "chaos --seed -1",
+            "chaos --topology ring",
+            "chaos drbd --topology three-nodes",
+        ] {
             assert!(parse(line).is_err(), "{line}");
         }
     }

@@ -16,6 +16,8 @@ pub(crate) enum Violation {
     TwoOwners(String),
     #[error("lost acknowledged write: {0}")]
     LostWrite(String),
+    #[error("damaged file system: {0}")]
+    DamagedFileSystem(String),
     #[error("wrong forecast: {0}")]
     WrongForecast(String),
     #[error("missing alarm: {0}")]

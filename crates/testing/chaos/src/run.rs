@@ -74,7 +74,7 @@ pub(crate) fn execute(
 ) -> Result<(), Error> {
     cluster.form()?;
     let mut run = Run::start(cluster, timeline)?;
-    let result = run.execute_steps(steps, last_step);
+    let result = run.execute_steps(steps, last_step).and_then(|()| run.check_file_system());
     match &result {
         Ok(()) => timeline.print(format_args!(
             "PASSED: {} steps, {} acknowledged records, {} acknowledged cluster changes, {} confirmed forecasts",
@@ -165,7 +165,7 @@ impl<'a> Run<'a> {
         let next = self.referee.elapsed().saturating_sub(Duration::from_secs(1));
         owners::check_address(&self.referee.since(self.referee_checked).multiple_owners())?;
         self.referee_checked = next;
-        if self.cluster.workload.replication.is_some() {
+        if self.cluster.workload.replication.is_some() || self.cluster.workload.storage.is_some() {
             let writes = self.client.all_writes(self.writes_checked);
             self.writes_checked += writes.len();
             writes.iter().try_for_each(|write| self.primaries.observe(write))?;

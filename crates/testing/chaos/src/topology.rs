@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 
 use lab::Network;
 
-/// The members, the client and the referee.
-pub(crate) const HOST_COUNT: usize = 5;
+/// The members, the client, the referee and the storage server.
+pub(crate) const HOST_COUNT: usize = 6;
 
 /// The nodes and the witness.
 pub(crate) const MEMBERS: [HostId; 3] = [HostId(1), HostId(2), HostId(3)];
@@ -16,6 +16,9 @@ pub(crate) const CLIENT_HOST: HostId = HostId(4);
 
 /// Runs the referee alone: replies to the client's own ARP requests would be counted too.
 pub(crate) const REFEREE_HOST: HostId = HostId(5);
+
+/// Runs the iSCSI target of a workload with a shared disk. No fault affects it.
+pub(crate) const STORAGE_HOST: HostId = HostId(6);
 
 /// A lab host by its number: 1 is `n1`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,18 +10,22 @@ use crate::client::Instance;
 use crate::condition::Edit;
 use crate::error::{Context as _, Error};
 use crate::postgresql::Postgresql;
+use crate::record_file::RecordFile;
 use crate::record_store::StoreProxy;
 use crate::redis::Redis;
 use crate::status::Status;
+use crate::storage::Storage;
 use crate::topology::{CLIENT_HOST, HostId};
 
 /// 10.0.0.100 of the examples, on the lab's first network.
 pub(crate) const VIRTUAL_IP: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 100);
 
+const KILL_RECORD_SERVER: &str = "kill -KILL $(grep -lx chaos /proc/[0-9]*/comm | cut -d/ -f3)";
+
 static POSTGRESQL: Postgresql = Postgresql::new();
 static REDIS: Redis = Redis::new();
 
-static WORKLOADS: [Workload; 4] = [
+static WORKLOADS: [Workload; 7] = [
     Workload {
         name: "haproxy",
         group: "web",
@@ -29,6 +33,7 @@ static WORKLOADS: [Workload; 4] = [
         kill_command: "systemctl kill --signal=KILL haproxy.service",
         service: &StoreProxy { port: 80 },
         replication: None,
+        storage: None,
     },
     Workload {
         name: "process",
@@ -37,6 +42,7 @@ static WORKLOADS: [Workload; 4] = [
         kill_command: "kill -KILL $(grep -lx record-server /proc/[0-9]*/comm | cut -d/ -f3)",
         service: &StoreProxy { port: 8000 },
         replication: None,
+        storage: None,
     },
     Workload {
         name: "postgresql",
@@ -44,7 +50,8 @@ static WORKLOADS: [Workload; 4] = [
         units: &[],
         kill_command: "kill -KILL $(head -n 1 /var/lib/postgresql/shop/postmaster.pid)",
         service: &POSTGRESQL,
-        replication: Some(Replication { group: "db", data_dir: "/var/lib/postgresql/shop" }),
+        replication: Some(Replication { group: "db", erase_command: "rm -rf /var/lib/postgresql/shop" }),
+        storage: None,
     },
     Workload {
         name: "redis",
@@ -52,7 +59,38 @@ static WORKLOADS: [Workload; 4] = [
         units: &["redis-server.service"],
         kill_command: "kill -KILL $(cat /run/redis/redis-server.pid)",
         service: &REDIS,
-        replication: Some(Replication { group: "db", data_dir: "/var/lib/redis" }),
+        replication: Some(Replication {
+            group: "db",
+            erase_command: "find /var/lib/redis -mindepth 1 -delete",
+        }),
+        storage: None,
+    },
+    Workload {
+        name: "drbd",
+        group: "data-address",
+        units: &[],
+        kill_command: KILL_RECORD_SERVER,
+        service: &RecordFile { adds_server: true },
+        replication: Some(Replication { group: "data", erase_command: "drbdadm create-md --force data" }),
+        storage: Some(Storage::Drbd),
+    },
+    Workload {
+        name: "shared-disk",
+        group: "data",
+        units: &[],
+        kill_command: KILL_RECORD_SERVER,
+        service: &RecordFile { adds_server: true },
+        replication: None,
+        storage: Some(Storage::Multipath),
+    },
+    Workload {
+        name: "container",
+        group: "web",
+        units: &[],
+        kill_command: "podman kill --all",
+        service: &RecordFile { adds_server: false },
+        replication: None,
+        storage: Some(Storage::Multipath),
     },
 ];
 
@@ -81,8 +119,8 @@ pub(crate) trait Service: Sync + fmt::Debug {
 pub(crate) struct Replication {
     /// The clone whose primary the virtual IP follows.
     pub(crate) group: &'static str,
-    /// The data on each node. It is erased when the node is replaced.
-    pub(crate) data_dir: &'static str,
+    /// A shell command that erases the data on a node that is replaced.
+    pub(crate) erase_command: &'static str,
 }
 
 #[derive(Debug)]
@@ -96,8 +134,9 @@ pub(crate) struct Workload {
     /// A shell command that crashes the service on the lab host on which it runs.
     pub(crate) kill_command: &'static str,
     pub(crate) service: &'static dyn Service,
-    /// `None` for a stateless service, whose records are in the record store.
+    /// `None` if the records are in the record store or on a shared disk.
     pub(crate) replication: Option<Replication>,
+    pub(crate) storage: Option<Storage>,
 }
 
 impl Workload {
@@ -155,7 +194,7 @@ pub(crate) fn source_path(path: &str) -> PathBuf {
 fn edit_text(edit: Edit) -> &'static str {
     match edit {
         Edit::MissingDisk => {
-            "[[group.resource]]\nname = 'disk'\ntype = 'physical-disk'\n\
+            "[[group.resource]]\nname = 'missing'\ntype = 'physical-disk'\n\
              device = '/dev/disk/by-id/steadfast-chaos-missing'\nmount_point = '/srv/missing'\n"
         }
         Edit::FailingProcess => {

@@ -123,7 +123,7 @@ impl Run<'_> {
             }
             Condition::CarrierLoss(host, network) => cluster.lab.link_down(cluster.host(host), network)?,
             Condition::FullDisk(host) => {
-                cluster.data_disk(host).fill()?;
+                self.report(cluster.set_disk_full(host, true)?);
                 let _acknowledged = (0..WRITES_ON_FULL_DISK).take_while(|_| self.write_database()).count();
             }
             Condition::Drain(node) => self.report(self.administer(&format!("node drain {node} --no-wait"))),
@@ -151,8 +151,8 @@ impl Run<'_> {
             }
             Condition::CarrierLoss(host, _) if !cluster.host(host).is_up() => {}
             Condition::CarrierLoss(host, network) => cluster.lab.link_up(cluster.host(host), network)?,
-            Condition::FullDisk(host) => cluster.data_disk(host).free()?,
-            Condition::Drain(_) | Condition::Maintenance(_) | Condition::Edit(_) => {
+            Condition::FullDisk(host) if cluster.set_disk_full(host, false)?.is_ok() => {}
+            Condition::FullDisk(_) | Condition::Drain(_) | Condition::Maintenance(_) | Condition::Edit(_) => {
                 self.pending_undo.push(condition);
                 self.retry_undo()?;
             }
@@ -161,7 +161,18 @@ impl Run<'_> {
     }
 
     pub(super) fn retry_undo(&mut self) -> Result<(), Error> {
-        let Some(&condition) = self.pending_undo.first() else { return Ok(()) };
+        // The disk of a host with its own kernel can be freed only while that host is running.
+        for condition in self.pending_undo.clone() {
+            if let Condition::FullDisk(host) = condition
+                && self.cluster.set_disk_full(host, false)?.is_ok()
+            {
+                self.pending_undo.retain(|pending| *pending != condition);
+                self.last_action = self.timeline.now();
+            }
+        }
+        let is_administrative = |condition: &Condition<HostId>| condition.impaired_hosts().is_empty();
+        let Some(index) = self.pending_undo.iter().position(is_administrative) else { return Ok(()) };
+        let condition = self.pending_undo[index];
         if !self.statuses.values().any(crate::status::Status::is_quorate) {
             return Ok(());
         }
@@ -173,7 +184,7 @@ impl Run<'_> {
         match result {
             Ok(_) => {
                 self.timeline.log(format_args!("  the {condition} is undone"));
-                self.pending_undo.remove(0);
+                self.pending_undo.remove(index);
                 self.last_action = self.timeline.now();
             }
             Err(error) => self.timeline.log(format_args!("  the {condition} is not undone yet: {error}")),
@@ -223,7 +234,8 @@ impl Run<'_> {
     fn replace(&mut self, member: HostId) -> Result<(), Error> {
         self.cluster.power_off(member)?;
         self.statuses.remove(&member);
-        if self.episode.had_disk() && !self.cluster.topology.is_witness(member) {
+        let has_disk = self.episode.had_disk() || self.cluster.workload.storage.is_some();
+        if has_disk && !self.cluster.topology.is_witness(member) {
             self.repeat_command("confirm-down", |run| {
                 run.administer(&format!("node confirm-down {member}"))
             })?;

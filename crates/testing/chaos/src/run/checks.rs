@@ -13,8 +13,9 @@ use crate::oracle::forecast::{self, Observation};
 use crate::oracle::recovery::{self, Episode};
 use crate::oracle::{Violation, writes};
 use crate::status::Loss;
-use crate::topology::{CLIENT_HOST, HostId};
+use crate::topology::{CLIENT_HOST, HostId, MEMBERS};
 use crate::workload::VIRTUAL_IP;
+use crate::{record_file, storage};
 
 /// With conditions in force, a forecast is binding once nothing has changed for this long. A green status is
 /// binding at once.
@@ -58,6 +59,9 @@ impl Run<'_> {
         let in_force: Vec<_> = self.active.values().chain(&self.pending_undo).copied().collect();
         let latest = self.statuses.values().max_by_key(|status| (status.is_leader(), status.revision));
         let copies = latest.map(|status| self.cluster.workload.current_copies(status));
+        // An owner that is lost while it registers with a shared disk cannot be fenced by the reservation.
+        let is_shared = self.cluster.workload.storage == Some(storage::Storage::Multipath);
+        let copies = if is_shared { Some(Vec::new()) } else { copies };
         self.episode.requires_service(self.cluster.topology, &in_force)
             && copies.is_none_or(|copies| self.episode.requires_data(&in_force, &copies))
     }
@@ -114,6 +118,24 @@ impl Run<'_> {
             let stored: BTreeSet<_> = credentials.into_iter().map(|credential| credential.name).collect();
             writes::check_stored(&format!("the cluster database on {node}"), &self.database_writes, &stored)?;
             self.configurations.check(node, &self.cluster.steadfast(node, "export").context(&action)?)?;
+        }
+        Ok(())
+    }
+
+    /// Stops the group of a workload with a disk, and checks each copy of its file system. The cluster has recovered.
+    pub(super) fn check_file_system(&mut self) -> Result<(), Error> {
+        let Some(storage) = self.cluster.workload.storage else { return Ok(()) };
+        let command = format!("steadfast group offline {}", self.cluster.workload.group);
+        self.cluster.shell(MEMBERS[0], &command).context("stop the group")?;
+        let acknowledged = writes::select_durable(&self.client.all_writes(0), None);
+        for (host, device) in storage.copies(self.cluster) {
+            let location = format!("{device} on {host}");
+            let fsck = self.cluster.shell(host, &storage::fsck_command(&device));
+            fsck.map_err(|error| Violation::DamagedFileSystem(format!("{location}: {error}")))?;
+            let text = self.cluster.shell(host, &storage::read_command(&device));
+            let stored = record_file::parse_records(&text.context(format!("read {location}"))?);
+            writes::check_stored(&location, &acknowledged, &stored)?;
+            self.timeline.print(format_args!("{location} is clean, and has all acknowledged records"));
         }
         Ok(())
     }

@@ -1,0 +1,76 @@
+//! The small disk that holds a member's `data_dir`, so that it can be filled and survives a power loss.
+
+use lab::{Host, SECOND_LOCAL_DISK, SmallDisk};
+
+use crate::cluster::{Cluster, CommandError};
+use crate::error::{Context as _, Error};
+use crate::topology::{CLIENT_HOST, HostId};
+
+/// Well above the low-space warning at 64 MiB.
+const SIZE_BYTES: u64 = 192 << 20;
+
+const DATA_DIR: &str = "/var/lib/steadfast";
+
+/// The witness has `DynamicUser=`, for which systemd keeps the state directory here.
+const WITNESS_DATA_DIR: &str = "/var/lib/private/steadfast";
+
+pub(crate) enum DataDisk<'lab> {
+    /// A tmpfs that the client's host holds, for a member that shares this machine's kernel.
+    Memory(SmallDisk<'lab>),
+    /// An ext4 file system on a disk of a member with its own kernel.
+    Local,
+}
+
+impl<'lab> DataDisk<'lab> {
+    pub(crate) fn new(client: &'lab Host, member: &Host) -> Result<Self, Error> {
+        if !member.has_own_kernel() {
+            return Ok(Self::Memory(client.small_disk(format!("/srv/disks/{}", member.name()), SIZE_BYTES)?));
+        }
+        let entry = format!("{SECOND_LOCAL_DISK} {DATA_DIR} ext4 defaults 0 0\n");
+        member.write_file("/etc/fstab", entry.as_bytes())?;
+        Ok(Self::Local)
+    }
+
+    /// Makes the disk empty. The member is powered off, or has not mounted it yet.
+    pub(crate) fn erase(&self, cluster: &Cluster<'_>, member: HostId) -> Result<(), Error> {
+        let script = match self {
+            Self::Memory(_) => format!("find /srv/disks/{member} -mindepth 1 -delete"),
+            Self::Local => {
+                let image = cluster.host(member).second_local_disk_image();
+                format!("mkfs.ext4 -qF -m 0 -b 4096 -E nodiscard {image} {}k", SIZE_BYTES >> 10)
+            }
+        };
+        cluster.shell(CLIENT_HOST, &script).map(drop).context(format!("erase the disk of {member}"))
+    }
+
+    /// Mounts the disk after a boot.
+    pub(crate) fn mount(&self, cluster: &Cluster<'_>, member: HostId) -> Result<(), Error> {
+        let Self::Memory(disk) = self else {
+            let script = format!("mkdir -p {DATA_DIR}; mountpoint -q {DATA_DIR} || mount {DATA_DIR}");
+            return cluster.shell(member, &script).map(drop).context(format!("mount the disk of {member}"));
+        };
+        let dir = if cluster.topology.is_witness(member) { WITNESS_DATA_DIR } else { DATA_DIR };
+        Ok(disk.attach(cluster.host(member), dir)?)
+    }
+
+    /// Fills the disk or frees it again. The inner error means that the member could not be reached.
+    pub(crate) fn set_full(
+        &self,
+        cluster: &Cluster<'_>,
+        member: HostId,
+        is_full: bool,
+    ) -> Result<Result<String, CommandError>, Error> {
+        let ballast = format!("{DATA_DIR}/.ballast");
+        match self {
+            Self::Memory(disk) if is_full => disk.fill()?,
+            Self::Memory(disk) => disk.free()?,
+            Self::Local if is_full => {
+                let script =
+                    format!("fallocate -l {SIZE_BYTES} {ballast} || cat /dev/zero >> {ballast} || :");
+                return Ok(cluster.shell(member, &script));
+            }
+            Self::Local => return Ok(cluster.shell(member, &format!("rm -f {ballast}; sync -f {DATA_DIR}"))),
+        }
+        Ok(Ok(String::new()))
+    }
+}

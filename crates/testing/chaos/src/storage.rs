@@ -1,0 +1,69 @@
+//! The disks of the storage workloads: how they are set up, erased and checked.
+
+use lab::{LOCAL_DISK, San};
+
+use crate::cluster::Cluster;
+use crate::error::{Context as _, Error};
+use crate::record_file::FILE_NAME;
+use crate::topology::{HostId, MEMBERS, STORAGE_HOST};
+use crate::workload::Workload;
+
+/// Where the file system with the records is. The nodes need their own kernels for both kinds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Storage {
+    /// `examples/drbd`, on a disk of each node. The nodes have a watchdog.
+    Drbd,
+    /// `examples/shared-disk`, on an iSCSI disk with two paths. Its reservation is the only fence.
+    Multipath,
+}
+
+impl Storage {
+    /// Runs the installation scripts on all nodes, and creates the file system.
+    pub(crate) fn install(self, cluster: &Cluster<'_>) -> Result<(), Error> {
+        let nodes = cluster.topology.nodes();
+        let run = |node, workload: &Workload, script: &str| {
+            let script = format!("cd /root/{}; {script}; sync", workload.name);
+            cluster.shell(node, &script).map(drop).context(format!("run `{script}` on {node}"))
+        };
+        if self == Self::Drbd {
+            // Replication has a network of its own, as docs/drbd.md recommends.
+            let install = format!(
+                "echo softdog > /etc/modules-load.d/softdog.conf; modprobe softdog
+                 sed -i s/10.99.0./10.99.1./ data.res; sh install.sh {LOCAL_DISK}"
+            );
+            nodes.iter().try_for_each(|&node| run(node, cluster.workload, &install))?;
+            return run(MEMBERS[0], cluster.workload, "sh format.sh");
+        }
+        let disk = Workload::by_name("shared-disk").context("find the example")?;
+        let san = San::serve(cluster.host(STORAGE_HOST), 1)?;
+        for &node in nodes {
+            cluster.copy_example(node, disk)?;
+            run(node, disk, &format!("sh install.sh {}", San::wwid(0)))?;
+            san.attach(cluster.host(node))?;
+            if cluster.workload.name != disk.name {
+                run(node, cluster.workload, "sh install.sh")?;
+            }
+        }
+        run(MEMBERS[0], disk, &format!("sh install.sh {} format", San::wwid(0)))
+    }
+
+    /// The host and the device of each copy of the file system, below DRBD and behind the reservation.
+    pub(crate) fn copies(self, cluster: &Cluster<'_>) -> Vec<(HostId, String)> {
+        match self {
+            Self::Drbd => {
+                cluster.topology.nodes().iter().map(|&node| (node, LOCAL_DISK.to_owned())).collect()
+            }
+            Self::Multipath => vec![(STORAGE_HOST, San::image(0))],
+        }
+    }
+}
+
+/// A shell command that fails if the unmounted file system has any error.
+pub(crate) fn fsck_command(device: &str) -> String {
+    format!("[ ! -b {device} ] || blockdev --flushbufs {device}; e2fsck -fn {device} >&2")
+}
+
+/// A shell command that prints the records of an unmounted file system.
+pub(crate) fn read_command(device: &str) -> String {
+    format!("debugfs -R 'cat /{FILE_NAME}' {device}")
+}
