@@ -74,6 +74,8 @@ pub(crate) enum FigureGroup {
     Container,
     /// Failover time of a group on shared storage after the failure of a node with a watchdog
     SharedStorage,
+    /// Time from a power loss until a reserved disk is taken over; requires user-mode Linux and open-iscsi
+    Reservation,
     /// Fencing overhead, excluding the run time of the fence agent
     Fence,
     /// Check that a virtual IP never has two owners
@@ -135,6 +137,7 @@ impl FigureGroup {
             Self::History => "Outage history",
             Self::Services => "Web server failover",
             Self::Container => "Container failover",
+            Self::Reservation => "Failover with a reserved disk",
             Self::SharedStorage => "Failover with shared storage",
             Self::Fence => "Failover with fencing",
             Self::TwoOwners => "Split brain",
@@ -170,6 +173,7 @@ impl FigureGroup {
                     | Self::Tickle
                     | Self::Guard
                     | Self::Container
+                    | Self::Reservation
                     | Self::Switch
                     | Self::Postgresql
             )

@@ -71,6 +71,7 @@ mod redis;
 mod released_data;
 mod replaced_node;
 mod replicas;
+mod reservation_fence;
 mod restart;
 mod restored_backup;
 mod rights;

@@ -6,6 +6,7 @@
 //!
 //! * `lost`: a node fails abruptly. `services`, `stored`, `fenced`: the same with a web server, shared storage,
 //!   or a fence device.
+//! * `reserved`: the owner of a reserved disk loses power. It uses no referee.
 //! * `owners`: the owner is partitioned, or frozen and thawed.
 //! * `moved`, `failed`, `daemon`, `stall`, `repaired`: no node fails.
 //! * `tickle`: clients that wait on open TCP connections. It uses no referee.
@@ -22,6 +23,7 @@ pub(crate) mod lost;
 pub(crate) mod moved;
 pub(crate) mod owners;
 pub(crate) mod repaired;
+pub(crate) mod reserved;
 pub(crate) mod services;
 pub(crate) mod stall;
 pub(crate) mod stored;

@@ -16,6 +16,7 @@
 //! storage, and `losses` checks a group's downtime after the loss of its node. `link_faults` checks liveness and alarms
 //! under permanent faults of one direction or one protocol. `forecast` compares the forecast with the actual outcome.
 //! `fencing` adds fence devices, and a group that can be taken over only after fencing.
+//! `reservations` adds a disk whose reservation is a fence.
 //!
 //! `cases` runs the seeds. `mutations` injects known bugs, one at a time, and expects the oracle to detect each.
 //!
@@ -39,6 +40,7 @@ mod mutations;
 mod net;
 mod nftables;
 mod oracle;
+mod reservations;
 mod specification;
 mod watchdog;
 mod world;

@@ -427,6 +427,7 @@ impl World {
         if state.revision >= daemon.held.0 {
             daemon.held = (state.revision, state.held_instances(id(node)));
         }
+        self.san.iter_mut().for_each(|san| san.apply_database(node, &state));
         self.compare_capabilities(node, &state);
         if self.with_runner(node, |runner| member::apply_database(runner, clock, id(node), &state)) {
             self.renew_lease(node);

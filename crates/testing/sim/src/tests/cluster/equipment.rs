@@ -54,6 +54,13 @@ impl Equipment {
             let same = Self { has_gate: true, has_watchdog: kind.has_watchdog, ..Self::default() };
             return vec![same; kind.nodes];
         }
+        if kind.reserved_disk.is_some() {
+            let attached = BTreeSet::from([SharedStorage::Disk]);
+            let base = Self { attached, ..Self::default() };
+            let mut machine =
+                || Self { has_gate: rng.per_mille(900), has_watchdog: rng.per_mille(300), ..base.clone() };
+            return (0..kind.nodes).map(|_| machine()).collect();
+        }
         let shared = match rng.within(0, 4) {
             0 => vec![],
             1 => vec![SharedStorage::Disk],
@@ -76,7 +83,7 @@ impl Equipment {
         StorageReach {
             // Hypervisors give the system disks of all guests the same identity.
             used: BTreeSet::from(["QEMU_QM00001".to_owned()]),
-            unused: names("naa.60014", SharedStorage::Disk),
+            unused: names(crate::tests::cluster::reservations::DISK_IDENTITY, SharedStorage::Disk),
             shared: names("/srv (nfs4)", SharedStorage::Mount),
         }
     }

@@ -99,6 +99,9 @@ impl World {
         if self.fence_devices.is_some() && self.rng.per_mille(600) {
             return self.lose_owner_of_disk();
         }
+        if self.san.is_some() && self.rng.per_mille(250) {
+            return self.stall_disk_holder();
+        }
         let node = self.random_node();
         let faults = self.mutation.faults();
         let fault = faults[self.rng.index(faults.len())];
@@ -257,6 +260,7 @@ impl World {
         self.daemons[node].engine = None;
         Process::kill(node as u64);
         self.machines[node].lose_power();
+        self.san.iter_mut().for_each(|san| san.lose_power(node));
         self.oracle.record_power_loss(node);
     }
 

@@ -51,6 +51,7 @@ impl Cluster {
             nftables: false,
             default_gate: false,
             fence_devices: None,
+            reserved_disk: None,
             quiet: true,
         };
         let (world, wakeups) = World::begin(seed, kind, mutation).await;

@@ -88,6 +88,15 @@ impl Monitor {
         self.leases.clear();
     }
 
+    /// Records a call whose result is not determined yet.
+    pub(crate) fn hold_call(&mut self, call: u64, id: ResourceId, verb: Verb) {
+        self.calls.insert(call, (id, verb));
+    }
+
+    pub(crate) fn has_call(&self, call: u64) -> bool {
+        self.calls.contains_key(&call)
+    }
+
     /// Cancels a call.
     pub(crate) fn cancel(&mut self, call: u64) {
         self.calls.remove(&call);
@@ -160,11 +169,14 @@ impl World {
             self.send_call_result(node, call, Outcome::failed(Failure::Generic, "its lease has ended"));
             return;
         }
+        if self.reserve_first(node, call, &id, verb, timeout) {
+            return;
+        }
         let (end, takes_us) = match verb {
             Verb::Online => self.start_resource(node, resource),
             Verb::Offline | Verb::Terminate => self.stop_resource(node, resource, verb),
             _ => {
-                let runs = monitor.resources[resource].runs;
+                let runs = self.machines[node].monitor.resources[resource].runs;
                 let outcome = if runs { Outcome::running() } else { Outcome::not_running() };
                 (CallResult { runs, outcome }, self.rng.within(500, 30_000))
             }
@@ -233,7 +245,7 @@ impl World {
         self.spec.groups.iter().flat_map(|group| &group.resources).nth(resource).unwrap().exclusive
     }
 
-    fn send_call_result(&mut self, node: usize, call: u64, outcome: Outcome) {
+    pub(crate) fn send_call_result(&mut self, node: usize, call: u64, outcome: Outcome) {
         let soon = self.now_us + self.rng.within(20, 500);
         self.push_daemon(soon, node, Event::CallFinished(call, outcome));
     }
@@ -346,6 +358,7 @@ impl World {
         }
         self.oracle.record_running(self.now_us, node, resource, runs);
         if before != runs {
+            self.on_disk_user_changed(node, resource, runs);
             self.log(node, || format!("resource {resource} {}", if runs { "started" } else { "exited" }));
         }
         if before && !runs {

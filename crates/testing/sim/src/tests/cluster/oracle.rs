@@ -44,7 +44,16 @@ struct TrackedResource {
 /// Returns the mechanism that ends a resource's effects on the network. Unless the configuration says otherwise, the
 /// gate of a program is sufficient for that; its effects on storage are checked separately.
 fn exclusive_on_network(entry: &ResourceSpec) -> Exclusive {
-    if entry.policy.default_exclusive { Exclusive::Gate } else { entry.exclusive }
+    match entry.policy.default_exclusive {
+        _ if is_reserved_disk(entry) => Exclusive::None,
+        true => Exclusive::Gate,
+        false => entry.exclusive,
+    }
+}
+
+/// Returns whether the resource is the disk of `reservations`, which checks the writes of the whole group itself.
+fn is_reserved_disk(entry: &ResourceSpec) -> bool {
+    entry.policy.default_exclusive && entry.kind.as_str() == "physical-disk"
 }
 
 #[derive(Debug)]
@@ -72,7 +81,8 @@ impl Oracle {
             group_spec.resources.iter().map(move |entry| TrackedResource {
                 group,
                 exclusive: exclusive_on_network(entry),
-                is_program: entry.exclusive == Exclusive::Process,
+                is_program: entry.exclusive == Exclusive::Process
+                    && !group_spec.resources.iter().any(is_reserved_disk),
                 nodes: vec![InstanceState::default(); nodes],
             })
         });

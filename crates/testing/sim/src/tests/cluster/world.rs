@@ -12,6 +12,7 @@ use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::{Message, Network};
 use crate::tests::cluster::nftables::GateWrite;
 use crate::tests::cluster::oracle::Oracle;
+use crate::tests::cluster::reservations::{self, DiskEvent, DiskResource, San};
 use crate::tests::cluster::specification;
 use execution::Effect;
 use futures::StreamExt as _;
@@ -78,6 +79,7 @@ pub(crate) enum Event {
     StartMachine,
     Fault,
     Fence(FenceEvent),
+    Disk(DiskEvent),
 }
 
 /// The component that must be running for an event to be delivered.
@@ -113,6 +115,7 @@ pub(crate) struct World {
     pub(crate) fence_devices: Option<FenceDevices>,
     /// The number of times that a leader released the groups of a node that it had fenced.
     pub(crate) fences: usize,
+    pub(crate) san: Option<San>,
     /// Whether the gates use nftables.
     pub(crate) nftables: bool,
     /// Whether the run has no fault phase.
@@ -173,6 +176,7 @@ pub(crate) struct RunResult {
     pub(crate) reopened: u64,
     pub(crate) watchdog_resets: usize,
     pub(crate) fences: usize,
+    pub(crate) preemptions: usize,
     /// The time from the end of the fault phase until all groups were online.
     pub(crate) online_after_us: u64,
     /// A hash of all delivered events.
@@ -191,6 +195,7 @@ pub(crate) struct Parameters {
     pub(crate) nftables: bool,
     pub(crate) default_gate: bool,
     pub(crate) fence_devices: Option<FenceDevices>,
+    pub(crate) reserved_disk: Option<DiskResource>,
     pub(crate) quiet: bool,
 }
 
@@ -215,6 +220,8 @@ impl Parameters {
     fn spec(&self) -> ClusterSpec {
         if self.fence_devices.is_some() {
             fencing::spec(self)
+        } else if self.reserved_disk.is_some() {
+            reservations::spec(self.profile)
         } else if self.default_gate {
             specification::spec_without_options(self.profile)
         } else {
@@ -235,6 +242,7 @@ impl Parameters {
             nftables,
             default_gate: false,
             fence_devices: None,
+            reserved_disk: None,
             quiet: false,
         }
     }
@@ -343,6 +351,7 @@ impl Shared {
             moves: world.oracle.moves,
             watchdog_resets: world.watchdog_resets,
             fences: world.fences,
+            preemptions: world.san.as_ref().map_or(0, |san| san.preemptions),
             reopened: world.reopened,
             online_after_us,
             trace: world.trace,
@@ -420,6 +429,7 @@ impl World {
             watchdog_resets: 0,
             fence_devices: kind.fence_devices,
             fences: 0,
+            san: kind.reserved_disk.map(|behavior| San::new(behavior, nodes)),
             link_alarms: 0,
             nftables,
             quiet,
@@ -526,6 +536,7 @@ impl World {
             Event::StartMachine => self.start_machine(node),
             Event::Fault => self.inject_fault(),
             Event::Fence(event) => self.fence_event(node, event),
+            Event::Disk(event) => self.disk_event(node, event),
         }
     }
 
@@ -570,5 +581,6 @@ fn event_code(event: &Event) -> u64 {
         Event::WatchdogTimeout { .. } => 13,
         Event::WriteGate(_) => 14,
         Event::Fence(_) => 15,
+        Event::Disk(_) => 20,
     }
 }

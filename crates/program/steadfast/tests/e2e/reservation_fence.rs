@@ -1,0 +1,150 @@
+//! A reservation of an iSCSI disk is a fence: the nodes have neither a watchdog nor a fence device.
+
+use crate::e2e::cluster::{Cluster, Node, eventually};
+use crate::e2e::failover::wait_until_group_on;
+use events::{FormerDiskOwnerStopped, TakeoverByPreemption, TakeoverNotSafe};
+use lab::San;
+
+const MOUNT_POINT: &str = "/srv/data";
+
+/// A gated resource that the disk waits for, and whose start outlasts the test's next step.
+const SLOW_RESOURCE: &str = r#"depends_on = ["slow"]
+[[group.resource]]
+name = "slow"
+type = "ocf:heartbeat:Delay"
+parameters = { startdelay = "600", stopdelay = "0", mondelay = "0" }"#;
+
+/// `disk_options` ends the table of the disk.
+fn configuration(disk_options: &str) -> String {
+    format!(
+        r#"
+[cluster]
+name = "shop"
+
+[[group]]
+name = "data"
+possible_owners = ["n1", "n2"]
+preferred_owners = ["n1"]
+failovers = "100 in 15m"
+[[group.resource]]
+name = "disk"
+type = "physical-disk"
+device = "{}"
+mount_point = "{MOUNT_POINT}"
+{disk_options}
+[[group.resource]]
+name = "app"
+type = "process"
+command = ["/bin/sh", "-c", "while sleep 0.2; do hostname >> {MOUNT_POINT}/log; done"]
+depends_on = ["disk"]
+"#,
+        San::device(0)
+    )
+}
+
+/// Forms a cluster in which n3 is the storage host.
+fn form(cluster: &Cluster) -> San {
+    let [n1, n2, n3] = cluster.all();
+    let san = San::serve(n3.host(), 1).unwrap();
+    for node in [n1, n2] {
+        lab::hide_shared_storage(node.host()).unwrap();
+        san.attach(node.host()).unwrap();
+    }
+    n1.sh(&format!("mkfs.ext4 -q {}", San::device(0)));
+    cluster.form_services(&[n1, n2, n3], None);
+    san
+}
+
+fn wait_until_fenced(observer: Node<'_>, owner: &str) {
+    wait_until_group_on(observer, "data", owner);
+    eventually("the reservation is a fence", || {
+        let explained = observer.ok("explain data");
+        explained.contains("preempts the disk reservation") && explained.contains("can take over after")
+    });
+}
+
+fn is_reserved(node: Node<'_>) -> bool {
+    node.sh(&format!("sg_persist -n -i -r {}", San::device(0))).contains("Key=")
+}
+
+fn is_mounted(node: Node<'_>) -> bool {
+    node.sh("cat /proc/mounts").contains(MOUNT_POINT)
+}
+
+/// The owner freezes after the assignment, before it has committed that its registrations are finished.
+fn freeze_before_commit(n1: Node<'_>, n2: Node<'_>) {
+    n1.apply(&configuration(SLOW_RESOURCE)).ok();
+    eventually("n1 starts the group", || {
+        n1.try_sh("ps -eo args | grep -x 'sleep 600'").stdout.contains("sleep")
+    });
+    n1.host().freeze().unwrap();
+    n2.until("the takeover is refused", |status| {
+        status.alarms.iter().any(|alarm| alarm.event == TakeoverNotSafe::ENTRY.id)
+    });
+    assert!(!is_mounted(n2) && !is_reserved(n2));
+    n2.ok("group offline data");
+    n2.apply(&configuration("")).ok();
+    n1.host().thaw().unwrap();
+    start_on(n2, "n1");
+}
+
+/// The frozen owner has dirty pages, and thaws after its successor has stopped the group again.
+fn freeze_with_dirty_pages(n1: Node<'_>, n2: Node<'_>, storage: Node<'_>) {
+    n1.sh(&format!("cd {MOUNT_POINT}; echo first > synced; sync; head -c 4000000 /dev/urandom > dirty"));
+    n1.host().freeze().unwrap();
+    wait_until_fenced(n2, "n2");
+    assert!(n2.wait_for_event(TakeoverByPreemption::ENTRY).text.contains("n1 may still write"));
+    n2.sh(&format!("cd {MOUNT_POINT}; echo second >> synced; sync"));
+    stop(n2);
+    assert!(is_reserved(n2), "n1 has not stopped");
+
+    n2.apply(&configuration("reservation = \"off\"")).ok();
+    n2.run("group online data");
+    eventually("a start that cannot preempt fails", || {
+        n2.events("").iter().any(|event| event.text.contains("cannot be preempted"))
+    });
+    assert!(!is_mounted(n2) && is_reserved(n2));
+    stop(n2);
+    n2.apply(&configuration("")).ok();
+
+    let image_hash = || storage.sh(&format!("sha256sum < {}", San::image(0)));
+    let before = image_hash();
+    n1.host().thaw().unwrap();
+    n2.wait_for_event(FormerDiskOwnerStopped::ENTRY);
+    assert!(!is_mounted(n1));
+    assert_eq!(image_hash(), before, "n1 has written to the disk");
+}
+
+fn start_on(observer: Node<'_>, owner: &str) {
+    eventually("all nodes are up", || observer.status().quorum.present == 3);
+    observer.ok("group online data");
+    observer.ok(&format!("group move data --to {owner}"));
+    wait_until_fenced(observer, owner);
+}
+
+fn stop(owner: Node<'_>) {
+    owner.ok("group offline data");
+    owner.until("the group is offline", |status| status.groups.iter().all(|group| group.owner.is_none()));
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn lost_owner_is_replaced_only_if_its_reservation_is_a_fence() {
+    let cluster = own_kernels!(3 of 3);
+    let [n1, n2, storage] = cluster.all();
+    let san = form(&cluster);
+    freeze_before_commit(n1, n2);
+    freeze_with_dirty_pages(n1, n2, storage);
+
+    san.wait_until_attached(n1.host()).unwrap();
+    start_on(n1, "n2");
+    n2.sh(&format!("cd {MOUNT_POINT}; echo third >> synced; sync"));
+    n2.host().kill().unwrap();
+    wait_until_fenced(n1, "n1");
+    assert_eq!(n1.sh(&format!("cat {MOUNT_POINT}/synced")), "first\nsecond\nthird\n");
+
+    n1.ok("node confirm-down n2");
+    stop(n1);
+    assert!(!is_reserved(n1));
+    storage.sh(&format!("e2fsck -fn {}", San::image(0)));
+}

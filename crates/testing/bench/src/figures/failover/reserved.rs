@@ -1,0 +1,137 @@
+//! Time from a power loss until the successor begins to mount a reserved iSCSI disk, without a watchdog or a fence
+//! device. The hosts have their own kernel: `n1` and `n2` can own the disk, and `n3` is the storage host.
+//!
+//! The first thing that a node does with a disk that it has reserved is the file system check, so the benchmark
+//! replaces `e2fsck` with a script that records the time. The guests' clocks follow this machine's.
+
+use crate::cluster::BenchSettings;
+use crate::problem::BenchError;
+use crate::report::Figure;
+use lab::{Host, Init, Lab, Network, San};
+use std::path::Path;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// The lease of the default profile, plus 0.5 s.
+const LIMIT: Duration = Duration::from_millis(1_900);
+
+/// Each round boots a kernel.
+const ROUNDS_MAX: usize = 6;
+
+/// Only detects failures and does not affect results.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The time for which nothing is polled after the power loss, because the guests share this machine's CPUs.
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
+
+const CHECK_TIME_FILE: &str = "/run/check-time";
+
+/// Returns the reason why the benchmark cannot run on this machine, if any.
+pub(crate) fn missing() -> Option<String> {
+    let is_installed = ["/sbin/iscsiadm", "/sbin/multipathd"].iter().all(|path| Path::new(path).exists());
+    let packages =
+        || (!is_installed).then(|| "it requires the packages open-iscsi and multipath-tools".to_owned());
+    Init::OwnKernel.supported().err().or_else(packages)
+}
+
+/// Runs the benchmark.
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
+    let lab = Lab::new(3)?;
+    Lab::boot_own_kernels(lab.hosts())?;
+    let san = form(lab.hosts(), &place.binary).await?;
+    let mut delays = Vec::new();
+    for round in 0..place.rounds.min(ROUNDS_MAX) {
+        let (owner, successor) = (&lab.hosts()[round % 2], &lab.hosts()[1 - round % 2]);
+        delays.push(lose(owner, successor).await?);
+        owner.start()?;
+        san.wait_until_attached(owner)?;
+    }
+    let note = "until the file system check begins; user-mode Linux, iSCSI with two paths";
+    Ok(vec![super::outage_figure("node lost, reserved disk", delays, LIMIT, note)])
+}
+
+async fn form(hosts: &[Host], binary: &Path) -> Result<San, BenchError> {
+    let (first, storage) = (&hosts[0], &hosts[2]);
+    let san = San::serve(storage, 1)?;
+    for node in &hosts[..2] {
+        lab::hide_shared_storage(node)?;
+        san.attach(node)?;
+        let check = format!("#!/bin/sh\ndate +%s%N > {CHECK_TIME_FILE}\nexec /sbin/e2fsck.real \"$@\"");
+        sh(
+            node,
+            &format!(
+                "mv /sbin/e2fsck /sbin/e2fsck.real; echo '{check}' > /sbin/e2fsck; chmod +x /sbin/e2fsck"
+            ),
+        )?;
+        start(node, binary).await?;
+    }
+    start(storage, binary).await?;
+    sh(first, &format!("mkfs.ext4 -q {}; steadfast init --name bench", San::device(0)))?;
+    for member in &hosts[1..] {
+        let token = sh(first, "steadfast token create")?;
+        sh(member, &format!("steadfast join {}:7400 --token {}", first.ipv4(Network::First), token.trim()))?;
+    }
+    let disk = format!(
+        "[cluster]\nname = \"bench\"\n[[group]]\nname = \"data\"\nfailovers = \"1000 in 15m\"\n\
+         possible_owners = [\"n1\", \"n2\"]\npreferred_owners = [\"n1\"]\n\
+         [[group.resource]]\nname = \"disk\"\ntype = \"physical-disk\"\n\
+         device = \"{}\"\nmount_point = \"/srv/data\"",
+        San::device(0)
+    );
+    sh(first, &format!("echo '{disk}' | steadfast apply --file -"))?;
+    Ok(san)
+}
+
+/// Starts the daemon, now and after every boot.
+async fn start(host: &Host, binary: &Path) -> Result<(), BenchError> {
+    let ([first, second], name) = (Network::ALL.map(|network| host.ipv4(network)), host.name());
+    let config = format!(
+        "node = \"{name}\"\nlisten = \"{first}:7400\"\nnetworks = [\"{first}\", \"{second}\"]\nwatchdog = \"off\""
+    );
+    let unit = include_str!("../../../../../../packaging/steadfast.service");
+    let script = "mkdir -p /etc/steadfast; echo \"$1\" > /etc/steadfast/steadfast.toml; ln -sf \"$3\" /usr/bin/steadfast
+                  printf %s \"$2\" > /etc/systemd/system/steadfast.service; systemctl enable --now steadfast; sync";
+    let install = host.command("sh").args(["-ec", script, "sh", &config, unit]).arg(binary);
+    check_output("install the service", &install.output()?)?;
+    wait_until(host, "test -S /run/steadfast/steadfast.sock").await
+}
+
+/// Cuts the owner's power once the forecast promises a takeover, and returns the time until the successor's check.
+async fn lose(owner: &Host, successor: &Host) -> Result<Duration, BenchError> {
+    let promise = format!("if {} is lost, {} takes over", owner.name(), successor.name());
+    wait_until(successor, &format!("steadfast status | grep -q '{promise}'")).await?;
+    sh(successor, &format!("rm -f {CHECK_TIME_FILE}"))?;
+    tokio::time::sleep(QUIET_PERIOD).await;
+    let lost_at = SystemTime::now();
+    owner.kill()?;
+    tokio::time::sleep(QUIET_PERIOD).await;
+    wait_until(successor, "mountpoint -q /srv/data").await?;
+    let command = format!("cat {CHECK_TIME_FILE}");
+    let checked_at = sh(successor, &command)?.trim().parse().map(|ns| UNIX_EPOCH + Duration::from_nanos(ns));
+    let delay = checked_at.ok().and_then(|at| at.duration_since(lost_at).ok());
+    delay.ok_or(BenchError::Command { command, why: "it is not a time after the power loss".to_owned() })
+}
+
+async fn wait_until(host: &Host, condition: &str) -> Result<(), BenchError> {
+    let begun = Instant::now();
+    while sh(host, condition).is_err() {
+        if begun.elapsed() > WAIT_TIMEOUT {
+            let last = sh(host, "steadfast status || true")?;
+            return Err(BenchError::Timeout { what: condition.to_owned(), waited: WAIT_TIMEOUT, last });
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+fn sh(host: &Host, script: &str) -> Result<String, BenchError> {
+    check_output(&format!("{}$ {script}", host.name()), &host.command("sh").args(["-ec", script]).output()?)
+}
+
+fn check_output(command: &str, output: &std::process::Output) -> Result<String, BenchError> {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    match output.status.success() {
+        true => Ok(text(&output.stdout)),
+        false => Err(BenchError::Command { command: command.to_owned(), why: text(&output.stderr) }),
+    }
+}
