@@ -1,8 +1,12 @@
 //! One block of a shared disk that several nodes update atomically with the SCSI command COMPARE AND WRITE.
+//!
+//! On a multipath device, a write goes through a path that has just responded to a read. It is never repeated on another
+//! path, because a miscompare could then be caused by the first attempt.
 
-use crate::block_device::{Extent, disk_extent};
 use crate::kernel::{self, ScsiResponse, Status};
+use crate::path::first_response;
 use crate::protocol::Sense;
+use crate::unit::{Extent, PathDevice, disk_extent};
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -34,7 +38,7 @@ pub struct BlockError {
 /// A block of a shared disk.
 #[derive(Debug)]
 pub struct SharedBlock {
-    disk: File,
+    paths: Vec<PathDevice>,
     device: PathBuf,
     lba: u64,
     extent: Extent,
@@ -48,14 +52,13 @@ impl SharedBlock {
     pub fn open(device: &Path, index: u64) -> Result<Self, BlockError> {
         let failed = |problem| BlockError {
             problem,
-            remedy: "specify a disk or partition that both nodes can access",
+            remedy: "specify a whole disk or multipath device that both nodes can access",
         };
         let (disk, extent) = disk_extent(device).map_err(failed)?;
         if extent.bytes < EMPTY_REGION_BYTES {
             return Err(failed("the device is smaller than 1 MiB".to_owned()));
         }
-        let disk = File::open(disk).map_err(|error| failed(error.to_string()))?;
-        Ok(Self { disk, device: device.to_owned(), lba: extent.first_block + index, extent })
+        Ok(Self { paths: disk.paths(), device: device.to_owned(), lba: extent.first_block + index, extent })
     }
 
     /// The block size in bytes.
@@ -75,13 +78,27 @@ impl SharedBlock {
     /// # Errors
     /// [`BlockError`] if the command fails or returns less than one block.
     pub fn read(&self) -> Result<Vec<u8>, BlockError> {
-        let command = build_cdb(READ_16, self.lba);
-        let response =
-            self.send_with_retries(|| kernel::send_read_command(&self.disk, &command, self.block_bytes()))?;
-        match response.status {
-            Status::GOOD if response.data.len() == self.block_bytes() => Ok(response.data),
-            _ => Err(status_error("READ (16)", &response)),
-        }
+        self.read_from_any_path().map(|(_, block)| block)
+    }
+
+    /// Returns the block, and the path that delivered it.
+    fn read_from_any_path(&self) -> Result<(&PathDevice, Vec<u8>), BlockError> {
+        let (paths, command, bytes) = (self.paths.clone(), build_cdb(READ_16, self.lba), self.block_bytes());
+        let read = move |index: usize| {
+            let disk = open_path(&paths[index])?;
+            let response = send_with_retries(|| kernel::send_read_command(&disk, &command, bytes))?;
+            match response.status {
+                Status::GOOD if response.data.len() == bytes => Ok(response.data),
+                _ => Err(status_error("READ (16)", &response)),
+            }
+        };
+        let ids: Vec<&Path> = self.paths.iter().map(|path| path.entry.as_path()).collect();
+        let no_path = || BlockError {
+            problem: "the multipath device has no working path".to_owned(),
+            remedy: "check its paths with `multipath -ll`",
+        };
+        let (index, block) = first_response(&ids, read).ok_or_else(no_path)??;
+        Ok((&self.paths[index], block))
     }
 
     /// Writes `new` if the block still contains `old`. Both must be one block long. Returns whether the block was
@@ -90,12 +107,16 @@ impl SharedBlock {
     /// # Errors
     /// [`BlockError`] if a command fails. The block may nevertheless have been written.
     pub fn compare_and_write(&self, old: &[u8], new: &[u8]) -> Result<bool, BlockError> {
+        let disk = match self.paths.as_slice() {
+            [only] => open_path(only)?,
+            _ => open_path(self.read_from_any_path()?.0)?,
+        };
         let command = build_cdb(COMPARE_AND_WRITE, self.lba);
         let both = [old, new].concat();
         let response =
-            self.send_with_retries(|| kernel::send_write_command(&self.disk, &command, both.clone()))?;
+            send_with_retries(|| kernel::send_write_command(&disk, &command, both.clone()))?;
         match (response.status, Sense::parse(&response.sense)) {
-            (Status::GOOD, _) => self.synchronize_cache().map(|()| true),
+            (Status::GOOD, _) => self.synchronize_cache(&disk).map(|()| true),
             (Status::CHECK_CONDITION, Some(sense)) if sense.key == Sense::MISCOMPARE => Ok(false),
             (Status::CHECK_CONDITION, Some(sense)) if sense.key == Sense::ILLEGAL_REQUEST => {
                 Err(BlockError {
@@ -111,9 +132,9 @@ impl SharedBlock {
     }
 
     /// Flushes the block from the disk's write cache to the medium.
-    fn synchronize_cache(&self) -> Result<(), BlockError> {
+    fn synchronize_cache(&self, disk: &File) -> Result<(), BlockError> {
         let command = build_cdb(SYNCHRONIZE_CACHE_16, self.lba);
-        let response = self.send_with_retries(|| kernel::send_read_command(&self.disk, &command, 0))?;
+        let response = send_with_retries(|| kernel::send_read_command(disk, &command, 0))?;
         match (response.status, Sense::parse(&response.sense)) {
             (Status::GOOD, _) => Ok(()),
             // A disk without a write cache need not support the command.
@@ -135,10 +156,15 @@ impl SharedBlock {
         })?;
         Ok(bytes[self.block_bytes() * 2..].iter().all(|byte| *byte == 0))
     }
+}
+
+fn open_path(path: &PathDevice) -> Result<File, BlockError> {
+    let problem = |error| format!("cannot open {}: {error}", path.device.display());
+    File::open(&path.device).map_err(|error| BlockError { problem: problem(error), remedy: CHECK_DISK_REMEDY })
+}
 
     /// Sends a command, and repeats it while the disk reports a unit attention.
     fn send_with_retries(
-        &self,
         send: impl Fn() -> std::io::Result<ScsiResponse>,
     ) -> Result<ScsiResponse, BlockError> {
         let send = || send().map_err(|error| transport_error(&error));
@@ -154,7 +180,6 @@ impl SharedBlock {
         }
         Ok(response)
     }
-}
 
 /// Builds a 16-byte command descriptor block (CDB) that addresses one block.
 fn build_cdb(code: u8, block: u64) -> [u8; 16] {

@@ -1,62 +1,65 @@
-//! A reservable shared disk. Executes the steps that `protocol` decides.
+//! A reservable shared disk. Executes the steps that `protocol` decides, on all paths of the disk.
 
-use crate::block_device::{disk_extent, whole_disk};
 use crate::error::ReservationError;
-use crate::kernel::{self, ScsiResponse, Status};
 use crate::key::Key;
-use crate::protocol::{Registrations, ResponseError, Sense, Step, next_step, parse_holder, parse_keys};
-use std::fs::File;
-use std::io;
+use crate::nvme::NvmePath;
+use crate::path::{Command, DiskPath, Reply, first_response};
+use crate::protocol::{Registrations, Step, next_step};
+use crate::scsi::ScsiPath;
+use crate::unit::{LogicalUnit, is_nvme};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-
-/// PERSISTENT RESERVE IN, and its service actions.
-const PERSISTENT_RESERVE_IN: u8 = 0x5e;
-const READ_KEYS: (u8, &str) = (0, "READ KEYS");
-const READ_RESERVATION: (u8, &str) = (1, "READ RESERVATION");
-
-/// Initial allocation length, enough for 63 keys. If the disk reports a longer response, the command is repeated.
-const INITIAL_RESPONSE_BYTES: u16 = 512;
-
-/// Maximum number of attempts per command. Each attempt may be rejected with a pending unit attention.
-const ATTEMPTS_MAX: usize = 5;
+use std::sync::Arc;
 
 /// Maximum number of steps in a takeover: one per rival, plus a few. A disk is never shared by that many nodes.
 const STEPS_MAX: usize = 256;
 
-/// A shared disk, open for reservation commands.
+/// A shared disk, with the paths that were up when it was opened.
 #[derive(Debug)]
 pub struct SharedDisk {
-    file: File,
-    path: PathBuf,
+    device: PathBuf,
+    paths: Vec<Arc<dyn DiskPath>>,
+    is_multipath: bool,
+}
+
+/// The paths of one disk on which this node has tried to register.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KnownPaths {
+    registered: BTreeSet<PathBuf>,
+    /// The paths that failed during a registration, which the disk may still execute.
+    unanswered: BTreeSet<PathBuf>,
+}
+
+impl KnownPaths {
+    /// Whether the disk has responded to every registration.
+    #[must_use]
+    pub fn are_settled(&self) -> bool {
+        self.unanswered.is_empty()
+    }
+
+    fn note_registered(&mut self, path: &dyn DiskPath) {
+        self.unanswered.remove(path.id());
+        self.registered.insert(path.id().to_owned());
+    }
 }
 
 impl SharedDisk {
     /// Opens the whole disk of a block device. Sends no command.
     ///
     /// # Errors
-    /// [`ReservationError::Unsupported`] if a reservation would affect other devices, or would not protect this one.
+    /// [`ReservationError::Unsupported`] if no single disk is behind the device.
     pub fn open(device: &Path) -> Result<Self, ReservationError> {
-        let path = whole_disk(device)
-            .map_err(|why| ReservationError::Unsupported { device: device.to_owned(), why })?;
-        Self::open_whole(path)
+        let unsupported = |why| ReservationError::Unsupported { device: device.to_owned(), why };
+        Ok(Self::new(&LogicalUnit::of(device).map_err(unsupported)?))
     }
 
-    /// Opens the disk of a device that is one of several partitions; `None` for any other device. Such a disk must not
-    /// be reserved, but it may still have a reservation that predates the second partition and must be removed.
+    /// Finds the current paths of a disk. Sends no command.
     #[must_use]
-    pub fn open_partitioned(device: &Path) -> Option<Self> {
-        let (path, _) = disk_extent(device).ok().filter(|(_, extent)| extent.has_siblings)?;
-        Self::open_whole(path).ok()
-    }
-
-    fn open_whole(path: PathBuf) -> Result<Self, ReservationError> {
-        // Read-only, because udev probes a disk again each time a writable descriptor of it is closed.
-        let file = File::open(&path).map_err(|source| ReservationError::System {
-            device: path.clone(),
-            command: "a reservation command",
-            source,
-        })?;
-        Ok(Self { file, path })
+    pub fn new(unit: &LogicalUnit) -> Self {
+        let paths = unit.paths().into_iter().map(|path| -> Arc<dyn DiskPath> {
+            if is_nvme(&path.device) { Arc::new(NvmePath(path)) } else { Arc::new(ScsiPath(path)) }
+        });
+        Self { device: unit.device().to_owned(), paths: paths.collect(), is_multipath: unit.is_multipath() }
     }
 
     /// Reads the registered keys and the holder of the reservation.
@@ -64,179 +67,144 @@ impl SharedDisk {
     /// # Errors
     /// [`ReservationError::Unsupported`] if the disk does not support the command, or the error of a failed command.
     pub fn registrations(&self) -> Result<Registrations, ReservationError> {
-        let keys = self.persistent_reserve_in(READ_KEYS, parse_keys)?;
-        let holder = self.persistent_reserve_in(READ_RESERVATION, parse_holder)?;
-        Ok(Registrations { keys, holder })
+        self.read().map(|(_, found)| found)
     }
 
-    /// Reserves the disk for the node with the key `own`. Registers the key, preempts the keys of rivals (which removes
-    /// their reservation and aborts their outstanding commands), and returns after reading back that no rival remains.
+    /// Returns the registrations, and the path that delivered them.
+    fn read(&self) -> Result<(&dyn DiskPath, Registrations), ReservationError> {
+        let ids: Vec<&Path> = self.paths.iter().map(|path| path.id()).collect();
+        let paths = self.paths.clone();
+        let response = first_response(&ids, move |index| paths[index].registrations());
+        let (index, found) = response.ok_or_else(|| ReservationError::NoPath { device: self.device.clone() })??;
+        Ok((self.paths[index].as_ref(), found))
+    }
+
+    /// Reserves the disk for the node with the key `own`. Registers the key on all paths, preempts the keys of rivals
+    /// (which takes over their reservation and aborts their outstanding commands), and returns after reading back that no
+    /// rival remains. One working path is sufficient.
     ///
     /// # Errors
     /// [`ReservationError::Foreign`] if the reservation holder is not a rival; the reservation is left unchanged.
     /// [`ReservationError::Preempted`] if a rival won a concurrent takeover.
-    pub fn reserve(&self, own: Key, is_rival: impl Fn(Key) -> bool) -> Result<(), ReservationError> {
-        let foreign = |holder| ReservationError::Foreign { device: self.path.clone(), holder };
-        let before = self.registrations()?;
+    pub fn reserve(&self, own: Key, is_rival: impl Fn(Key) -> bool) -> Result<KnownPaths, ReservationError> {
+        let foreign = |holder| ReservationError::Foreign { device: self.device.clone(), holder };
+        let (path, before) = self.read()?;
         if let Some(holder) = before.holder.filter(|holder| holder.key != own && !is_rival(holder.key)) {
             return Err(foreign(holder.key));
         }
-        self.send_expecting_good("REGISTER AND IGNORE EXISTING KEY", |disk| kernel::register(disk, own))?;
+        // All paths are registered before the reservation exists, because the disk may already be mounted.
+        let mut known = KnownPaths::default();
+        self.register(path, own, &mut known)?;
+        self.register_remaining_paths(own, &mut known);
         for _ in 0..STEPS_MAX {
-            // A conflict means that another node was faster. The next read of the registrations shows that.
-            match next_step(&self.registrations()?, own, &is_rival) {
-                Step::Preempt(rival) => {
-                    self.send_command("PREEMPT AND ABORT", |disk| {
-                        kernel::preempt_and_abort(disk, own, rival)
-                    })?;
-                }
-                Step::Reserve => {
-                    self.send_command("RESERVE", |disk| kernel::reserve(disk, own))?;
-                }
-                Step::Release(held) => {
-                    self.send_command("RELEASE", |disk| kernel::release(disk, own, held.kind))?;
-                }
-                Step::Finished => return Ok(()),
+            let command = match next_step(&path.registrations()?, own, &is_rival) {
+                Step::Preempt(other) => Command::Preempt { own, other },
+                Step::Reserve => Command::Reserve(own),
+                Step::Release(held) => Command::Release(held),
+                Step::Finished => return Ok(known),
                 Step::Foreign(holder) => {
                     let _ = self.release(own);
                     return Err(foreign(holder));
                 }
                 Step::Preempted => break,
-            }
+            };
+            // A conflict means that another node was faster. The next read of the registrations shows that.
+            path.send(command)?;
         }
-        Err(ReservationError::Preempted { device: self.path.clone() })
+        Err(ReservationError::Preempted { device: self.device.clone() })
     }
 
-    /// Releases the reservation and unregisters the key `own`. Does nothing if the key is not registered.
+    /// Whether a working path lacks the key `own`. Tests the paths that are new or have returned since `known` was
+    /// updated, with a command that cannot create a registration.
+    pub fn has_unregistered_path(&self, own: Key, known: &mut KnownPaths) -> bool {
+        known.registered.retain(|id| self.paths.iter().any(|path| path.id() == id));
+        let mut is_missing = false;
+        for path in self.paths.iter().filter(|_| self.is_multipath) {
+            if !known.registered.contains(path.id()) {
+                match path.send(Command::Replace { old: own, new: own }) {
+                    Ok(Reply::Good) => known.note_registered(path.as_ref()),
+                    Ok(Reply::Conflict) => is_missing = true,
+                    Err(_) => {}
+                }
+            }
+        }
+        is_missing
+    }
+
+    /// Registers the remaining paths of a disk that is reserved with the key `own`. Never preempts.
+    ///
+    /// # Errors
+    /// [`ReservationError::Preempted`] if `own` does not hold the reservation. A registration that was made in the
+    /// meantime is removed.
+    pub fn register_new_paths(&self, own: Key, known: &mut KnownPaths) -> Result<(), ReservationError> {
+        let is_held = || self.registrations().map(|found| found.holder.is_some_and(|holder| holder.key == own));
+        if is_held()? {
+            self.register_remaining_paths(own, known);
+            if is_held()? {
+                return Ok(());
+            }
+            self.release(own)?;
+        }
+        Err(ReservationError::Preempted { device: self.device.clone() })
+    }
+
+    /// A path that fails is left out: multipathd does not use it either, and it is tested again when it returns.
+    fn register_remaining_paths(&self, own: Key, known: &mut KnownPaths) {
+        for path in &self.paths {
+            if !known.registered.contains(path.id()) {
+                let _ = self.register(path.as_ref(), own, known);
+            }
+        }
+    }
+
+    fn register(&self, path: &dyn DiskPath, own: Key, known: &mut KnownPaths) -> Result<(), ReservationError> {
+        let command = Command::Register(own);
+        match path.send(command) {
+            Ok(Reply::Good) => {
+                known.note_registered(path);
+                Ok(())
+            }
+            Ok(Reply::Conflict) => Err(ReservationError::Refused {
+                device: self.device.clone(),
+                command: command.name(),
+                response: "reservation conflict; on NVMe, check that the nodes differ in /etc/nvme/hostid".to_owned(),
+            }),
+            Err(error) => {
+                if matches!(error, ReservationError::System { .. }) {
+                    known.unanswered.insert(path.id().to_owned());
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Removes all registrations of the key `own`, and with them its reservation. Does nothing if there are none.
     ///
     /// # Errors
     /// The error of a failed command. The next node that reserves the disk removes what is left.
     pub fn release(&self, own: Key) -> Result<(), ReservationError> {
-        let found = self.registrations()?;
+        let (first, found) = self.read()?;
         if !found.keys.contains(&own) {
             return Ok(());
         }
-        if let Some(held) = found.holder.filter(|holder| holder.key == own) {
-            self.send_command("RELEASE", |disk| kernel::release(disk, own, held.kind))?;
-        }
         // A reservation conflict is not an error here: another node has already removed the key.
-        self.send_command("REGISTER", |disk| kernel::unregister(disk, own)).map(|_| ())
-    }
-
-    /// Sends a command for which a reservation conflict is an error, because no other node can cause one.
-    fn send_expecting_good(
-        &self,
-        command: &'static str,
-        send: impl Fn(&File) -> io::Result<Status>,
-    ) -> Result<(), ReservationError> {
-        match self.send_command(command, send)? {
-            Status::GOOD => Ok(()),
-            _ => Err(self.rejected_error(command, "reservation conflict".to_owned())),
+        if !self.is_multipath {
+            return first.send(Command::Unregister(own)).map(drop);
         }
-    }
-
-    /// Sends a command, and returns either `GOOD` or `RESERVATION_CONFLICT`. Any other status is an error.
-    fn send_command(
-        &self,
-        command: &'static str,
-        send: impl Fn(&File) -> io::Result<Status>,
-    ) -> Result<Status, ReservationError> {
-        let mut status = Status::CHECK_CONDITION;
-        for _ in 0..ATTEMPTS_MAX {
-            status = send(&self.file).map_err(|source| self.ioctl_error(command, source))?;
-            if status != Status::CHECK_CONDITION {
-                break;
-            }
-        }
-        match status {
-            Status::GOOD | Status::RESERVATION_CONFLICT => Ok(status),
-            Status::CHECK_CONDITION => {
-                Err(self.rejected_error(command, "check condition; see `dmesg` for details".to_owned()))
-            }
-            Status(other) => Err(self.rejected_error(command, format!("status {other:#x}"))),
-        }
-    }
-
-    /// Sends a PERSISTENT RESERVE IN service action. Retries with a larger buffer if the response was truncated.
-    fn persistent_reserve_in<T>(
-        &self,
-        (action, command): (u8, &'static str),
-        parse: impl Fn(&[u8]) -> Result<T, ResponseError>,
-    ) -> Result<T, ReservationError> {
-        let mut allocation_length = INITIAL_RESPONSE_BYTES;
-        for _ in 0..ATTEMPTS_MAX {
-            let [high, low] = allocation_length.to_be_bytes();
-            let sent = kernel::send_read_command(
-                &self.file,
-                &[PERSISTENT_RESERVE_IN, action, 0, 0, 0, 0, 0, high, low, 0],
-                allocation_length.into(),
-            );
-            let response = sent.map_err(|source| self.ioctl_error(command, source))?;
-            if let Some(error) = self.check_response(command, &response)? {
-                if error.key == Sense::UNIT_ATTENTION {
-                    continue;
+        // A path that is down cannot unregister itself, so one path changes its key and preempts all others.
+        let departing = own.departing();
+        let others = self.paths.iter().map(|path| &**path).filter(|path| path.id() != first.id());
+        for path in std::iter::once(first).chain(others) {
+            if path.send(Command::Replace { old: own, new: departing })? == Reply::Good {
+                if path.registrations()?.keys.contains(&own) {
+                    path.send(Command::Preempt { own: departing, other: own })?;
                 }
-                return Err(self.rejected_error(
-                    command,
-                    format!("sense key {:#x}, code {:02x?}", error.key, error.code),
-                ));
-            }
-            match parse(&response.data) {
-                Ok(read) => return Ok(read),
-                Err(ResponseError::NeedsBytes(bytes)) if bytes > usize::from(allocation_length) => {
-                    allocation_length = u16::try_from(bytes).unwrap_or(u16::MAX);
-                }
-                Err(_) => break,
+                return path.send(Command::Unregister(departing)).map(drop);
             }
         }
-        Err(self.rejected_error(command, "no valid response".to_owned()))
-    }
-
-    /// Returns the sense data of a CHECK CONDITION response, or `None` for GOOD. ILLEGAL REQUEST and any other status
-    /// are errors.
-    fn check_response(
-        &self,
-        command: &'static str,
-        response: &ScsiResponse,
-    ) -> Result<Option<Sense>, ReservationError> {
-        match (response.status, Sense::parse(&response.sense)) {
-            (Status::GOOD, _) => Ok(None),
-            (Status::CHECK_CONDITION, Some(sense)) if sense.key == Sense::ILLEGAL_REQUEST => {
-                Err(self.unsupported_error(format!("the disk does not support the SCSI command {command}")))
-            }
-            (Status::CHECK_CONDITION, Some(sense)) => Ok(Some(sense)),
-            (Status(status), _) => Err(self.rejected_error(command, format!("status {status:#x}"))),
-        }
-    }
-
-    fn unsupported_error(&self, why: String) -> ReservationError {
-        ReservationError::Unsupported { device: self.path.clone(), why }
-    }
-
-    fn rejected_error(&self, command: &'static str, response: String) -> ReservationError {
-        ReservationError::Refused { device: self.path.clone(), command, response }
-    }
-
-    /// Converts an ioctl error: either the driver does not support the command, or the command failed.
-    fn ioctl_error(&self, command: &'static str, source: io::Error) -> ReservationError {
-        if kernel::is_unsupported(&source) {
-            return self.unsupported_error("the device driver does not support SCSI commands".to_owned());
-        }
-        ReservationError::System { device: self.path.clone(), command, source }
+        Ok(())
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn non_block_device_is_unsupported() {
-        let error = SharedDisk::open(Path::new("/dev/null")).unwrap_err();
-        assert!(matches!(error, ReservationError::Unsupported { .. }), "{error}");
-        assert_eq!(
-            error.to_string(),
-            "/dev/null does not support persistent reservations: the path is not a block device"
-        );
-    }
-}
+mod tests;

@@ -29,14 +29,20 @@ pub enum ReservationError {
         /// The device.
         device: PathBuf,
     },
+    /// All paths of a multipath device are down.
+    #[error("{} has no working path; see `multipath -ll`", device.display())]
+    NoPath {
+        /// The device.
+        device: PathBuf,
+    },
     /// The disk responded to a command with an error.
-    #[error("{} rejected the SCSI command {command}: {response}", device.display())]
+    #[error("{} rejected the command {command}: {response}", device.display())]
     Refused {
         /// The device.
         device: PathBuf,
-        /// The command, as the SCSI standard names it.
+        /// The command, as the SCSI or NVMe standard names it.
         command: &'static str,
-        /// The SCSI status, and the sense data if available.
+        /// The status, and the sense data if available.
         response: String,
     },
     /// The kernel could not send a command, or the disk did not respond.
@@ -44,7 +50,7 @@ pub enum ReservationError {
     System {
         /// The device.
         device: PathBuf,
-        /// The command, as the SCSI standard names it.
+        /// The command, as the SCSI or NVMe standard names it.
         command: &'static str,
         /// The kernel's error.
         source: io::Error,

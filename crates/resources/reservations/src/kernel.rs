@@ -1,10 +1,12 @@
-//! Kernel interface: the reservation ioctls (linux/pr.h), and `SG_IO` (scsi/sg.h) for commands that they do not cover.
+//! Kernel interface: the reservation ioctls (linux/pr.h), and `SG_IO` (scsi/sg.h) and the NVMe passthrough
+//! (linux/nvme_ioctl.h) for commands that they do not cover.
 #![allow(
     unsafe_code,
     reason = "ioctl(2) reads and writes the memory that its argument describes, which the compiler cannot check"
 )]
 
 use crate::key::Key;
+use crate::path::Command;
 use std::ffi::{c_int, c_uint, c_ushort, c_void};
 use std::fs::File;
 use std::io;
@@ -50,7 +52,7 @@ const IOC_PR_RESERVE: libc::Ioctl = libc::_IOW::<PrReservation>(b'p' as u32, 201
 const IOC_PR_RELEASE: libc::Ioctl = libc::_IOW::<PrReservation>(b'p' as u32, 202);
 const IOC_PR_PREEMPT_ABORT: libc::Ioctl = libc::_IOW::<PrPreempt>(b'p' as u32, 204);
 
-/// The result of a command: a SCSI status code, or a transport error if it is greater than 255.
+/// A SCSI status code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Status(pub(crate) c_int);
 
@@ -62,29 +64,44 @@ impl Status {
     pub(crate) const RESERVATION_CONFLICT: Self = Self(0x18);
 }
 
-/// Registers `key` for this node, replacing any key that the node registered before.
-pub(crate) fn register(disk: &File, key: Key) -> io::Result<Status> {
-    let registration = PrRegistration { old_key: 0, new_key: key.0, flags: PR_FL_IGNORE_KEY, padding: 0 };
-    // SAFETY: `IOC_PR_REGISTER` reads one `struct pr_registration`, which `registration` is.
-    ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), IOC_PR_REGISTER, &raw const registration) })
+/// Sends a command with the matching `IOC_PR_*` ioctl. The meaning of the result depends on the driver.
+pub(crate) fn send_reservation_command(disk: &File, command: Command) -> io::Result<c_int> {
+    match command {
+        Command::Register(key) => register(disk, Key(0), key, PR_FL_IGNORE_KEY),
+        Command::Replace { old, new } => register(disk, old, new, 0),
+        Command::Unregister(key) => register(disk, key, Key(0), 0),
+        Command::Reserve(key) => reserve(disk, key),
+        Command::Release(held) => release(disk, held.key, held.kind),
+        Command::Preempt { own, other } => preempt_and_abort(disk, own, other),
+    }
 }
 
-/// Removes this node's registration with `key`.
-pub(crate) fn unregister(disk: &File, key: Key) -> io::Result<Status> {
-    let registration = PrRegistration { old_key: key.0, new_key: 0, flags: 0, padding: 0 };
+/// Extracts the status from the result of a reservation ioctl on a SCSI disk. Before Linux 6.2, the result also contains
+/// the host status in its third byte, and internal flags in the second and fourth.
+pub(crate) fn scsi_status(result: c_int) -> io::Result<Status> {
+    let [status, _, host_status, _] = result.to_le_bytes();
+    match Status(c_int::from(status)) {
+        Status::RESERVATION_CONFLICT => Ok(Status::RESERVATION_CONFLICT),
+        Status::GOOD if result != 0 => Err(io::Error::other(format!("no response from the disk (result {result:#x})"))),
+        _ => disk_status(status, host_status.into(), 0),
+    }
+}
+
+fn register(disk: &File, old: Key, new: Key, flags: u32) -> io::Result<c_int> {
+    let registration = PrRegistration { old_key: old.0, new_key: new.0, flags, padding: 0 };
     // SAFETY: `IOC_PR_REGISTER` reads one `struct pr_registration`, which `registration` is.
     ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), IOC_PR_REGISTER, &raw const registration) })
 }
 
 /// Reserves the disk for this node, which has registered `key`.
-pub(crate) fn reserve(disk: &File, key: Key) -> io::Result<Status> {
+fn reserve(disk: &File, key: Key) -> io::Result<c_int> {
     let reservation = PrReservation { key: key.0, kind: PR_WRITE_EXCLUSIVE_REG_ONLY, flags: 0 };
     // SAFETY: `IOC_PR_RESERVE` reads one `struct pr_reservation`, which `reservation` is.
     ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), IOC_PR_RESERVE, &raw const reservation) })
 }
 
 /// Releases this node's reservation. `kind` is the reservation type in the numbering of the SCSI standard.
-pub(crate) fn release(disk: &File, key: Key, kind: u8) -> io::Result<Status> {
+fn release(disk: &File, key: Key, kind: u8) -> io::Result<c_int> {
     // Convert to `enum pr_type`, which is contiguous; the SCSI standard leaves out 2 and 4.
     let kind = match kind {
         1 => 1,
@@ -101,15 +118,15 @@ pub(crate) fn release(disk: &File, key: Key, kind: u8) -> io::Result<Status> {
 }
 
 /// Removes the registrations with the key `other`, aborts the commands of their node, and takes its reservation over.
-pub(crate) fn preempt_and_abort(disk: &File, own: Key, other: Key) -> io::Result<Status> {
+fn preempt_and_abort(disk: &File, own: Key, other: Key) -> io::Result<c_int> {
     let preemption =
         PrPreempt { old_key: own.0, new_key: other.0, kind: PR_WRITE_EXCLUSIVE_REG_ONLY, flags: 0 };
     // SAFETY: `IOC_PR_PREEMPT_ABORT` reads one `struct pr_preempt`, which `preemption` is.
     ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), IOC_PR_PREEMPT_ABORT, &raw const preemption) })
 }
 
-fn ioctl_status(returned: c_int) -> io::Result<Status> {
-    if returned < 0 { Err(io::Error::last_os_error()) } else { Ok(Status(returned)) }
+fn ioctl_status(returned: c_int) -> io::Result<c_int> {
+    if returned < 0 { Err(io::Error::last_os_error()) } else { Ok(returned) }
 }
 
 /// Sends one SCSI command and waits for its response.
@@ -223,6 +240,47 @@ fn disk_status(status: u8, host_status: c_ushort, driver_status: c_ushort) -> io
     Ok(Status(c_int::from(status)))
 }
 
+/// `struct nvme_passthru_cmd`.
+#[repr(C)]
+#[derive(Default)]
+struct NvmePassthruCmd {
+    opcode: u8,
+    flags: u8,
+    reserved: u16,
+    nsid: u32,
+    cdw2_and_3: [u32; 2],
+    metadata: u64,
+    addr: u64,
+    metadata_len: u32,
+    data_len: u32,
+    cdw10_and_11: [u32; 2],
+    cdw12_to_15: [u32; 4],
+    timeout_ms: u32,
+    result: u32,
+}
+
+const NVME_IOCTL_ID: libc::Ioctl = libc::_IO(b'N' as u32, 0x40);
+const NVME_IOCTL_IO_CMD: libc::Ioctl = libc::_IOWR::<NvmePassthruCmd>(b'N' as u32, 0x43);
+
+/// Sends an I/O command with the command dwords 10 and 11 to an NVMe namespace, and returns its status. The lowest bit of
+/// `opcode` selects the direction of `data`.
+pub(crate) fn send_nvme_command(disk: &File, opcode: u8, dwords: [u32; 2], data: &mut [u8]) -> io::Result<c_int> {
+    // SAFETY: `NVME_IOCTL_ID` has no argument.
+    let namespace = ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), NVME_IOCTL_ID) })?;
+    // The timeout is the driver's default, because its expiry resets the controller.
+    let mut request = NvmePassthruCmd {
+        opcode,
+        nsid: namespace.unsigned_abs(),
+        data_len: u32::try_from(data.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?,
+        addr: data.as_mut_ptr().expose_provenance() as u64,
+        cdw10_and_11: dwords,
+        ..NvmePassthruCmd::default()
+    };
+    // SAFETY: the kernel reads and writes the request, and at most `data_len` bytes of `data`. Both outlive the call,
+    // which returns only after the command has completed.
+    ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), NVME_IOCTL_IO_CMD, &raw mut request) })
+}
+
 /// Whether an error means that the device's driver does not support SCSI commands at all.
 pub(crate) fn is_unsupported(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOTTY | libc::EINVAL | libc::EOPNOTSUPP))
@@ -238,6 +296,7 @@ mod tests {
         assert_eq!([IOC_PR_REGISTER, IOC_PR_RESERVE], [0x4018_70c8, 0x4010_70c9]);
         assert_eq!([IOC_PR_RELEASE, IOC_PR_PREEMPT_ABORT], [0x4010_70ca, 0x4018_70cc]);
         assert_eq!(size_of::<SgIoHdr>(), 88);
+        assert_eq!([NVME_IOCTL_ID, NVME_IOCTL_IO_CMD].map(|number| number as u32), [0x4e40, 0xc048_4e43]);
     }
 
     #[test]
@@ -252,9 +311,20 @@ mod tests {
     }
 
     #[test]
+    fn status_is_extracted_from_results_of_all_kernel_versions() {
+        for conflict in [0x18, 0x118, 0x11_0018] {
+            assert_eq!(scsi_status(conflict).unwrap(), Status::RESERVATION_CONFLICT);
+        }
+        assert_eq!(scsi_status(0x0800_0002).unwrap(), Status::CHECK_CONDITION);
+        assert_eq!(scsi_status(0).unwrap(), Status::GOOD);
+        assert!([0x1_0000, 0xe_0000, 0xf_0000, 0x0600_0000].into_iter().all(|result| scsi_status(result).is_err()));
+    }
+
+    #[test]
     fn ioctls_fail_on_regular_file() {
         let file = tempfile::tempfile().unwrap();
-        assert!(register(&file, Key(1)).is_err());
+        assert!(send_reservation_command(&file, Command::Register(Key(1))).is_err());
+        assert!(send_nvme_command(&file, 0x0e, [0, 0], &mut [0; 4]).is_err());
         assert!(send_read_command(&file, &[0; 10], 8).is_err());
         assert!(send_write_command(&file, &[0; 16], vec![0; 512]).is_err());
     }

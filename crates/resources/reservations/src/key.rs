@@ -14,6 +14,12 @@ impl Key {
         Self(u64::from(cluster_mark) << 32 | u64::from(node_number))
     }
 
+    /// The key that a node uses while it removes its own registrations. It belongs to the same cluster, so any node
+    /// preempts it if it is left behind.
+    pub(crate) fn departing(self) -> Self {
+        Self(self.0 ^ (1 << 31))
+    }
+
     /// The node number in this key, or `None` if the key does not belong to the given cluster.
     #[must_use]
     pub fn node_number(self, cluster_mark: u32) -> Option<u32> {
