@@ -120,6 +120,14 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
             );
             findings.error(&parsed.cluster_span, message);
         }
+        for resource in group.resources.iter().filter(|resource| resource.volume_group().is_some()) {
+            let message = format!(
+                "resource `{}/{}` sets `volume_group`, which requires protocol 3; upgrade all nodes, then run \
+                 `steadfast cluster upgrade`",
+                group.name, resource.name
+            );
+            findings.error(&parsed.cluster_span, message);
+        }
         for resource in group.resources.iter().filter(|resource| is_https_check(resource)) {
             let message = format!(
                 "resource `{}/{}` checks an https:// URL, which requires protocol 3; upgrade all nodes, then run \

@@ -16,6 +16,7 @@ mod resource_policy;
 mod rules;
 mod together;
 mod turns;
+mod volume_groups;
 
 use crate::findings::Findings;
 use crate::place::Located;
@@ -49,6 +50,7 @@ pub(crate) fn groups(
     clones::check(groups, &links, findings);
     migration::check(groups, findings);
     rules::check(groups, nodes, findings);
+    volume_groups::check(groups, findings);
     claims::check(groups, findings)
 }
 

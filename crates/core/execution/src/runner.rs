@@ -363,6 +363,7 @@ impl Runner {
         self.stop_expired_groups(clock);
         self.retry_terminations(clock);
         self.recheck_obstacles(clock);
+        self.check_standby_disks(clock);
         self.retry_newcomers(clock);
         self.retry_releases(clock);
         self.update_records(clock);

@@ -20,6 +20,7 @@ mod replicated;
 mod rule;
 mod secret_reference;
 mod storage_access;
+mod volume_groups;
 
 pub use container::{CONTAINER, ContainerValueError, ImageName, PublishedPort, Volume};
 pub use device::device_path;
@@ -41,6 +42,7 @@ pub use replicated::{
 pub use rule::{Condition, Date, Day, Effect, ParseConditionError, ParseDateError, Rule, TimeWindow};
 pub use secret_reference::{PLACEMENT_PARAMETERS, SecretReference, SecretUser, TextOrSecret};
 pub use storage_access::{StorageAccess, UnsafeGate, programs_of_command};
+pub use volume_groups::logical_volume_name;
 
 use crate::{AbsolutePath, FailureDomain, GroupName, NodeName, TypeName};
 use serde::{Deserialize, Serialize};

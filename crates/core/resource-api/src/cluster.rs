@@ -32,6 +32,10 @@ pub struct Cluster {
     /// version without reservations and would be locked out by those of the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserves_disks: Option<ClusterId>,
+    /// The block devices that groups and the tiebreaker use. `None` before protocol 3, which added reservations on
+    /// multipath devices, NVMe, volume groups and partitioned disks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_users: Option<Vec<DiskUser>>,
     /// The groups whose replicas the cluster tracks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub replication: BTreeMap<GroupName, crate::replication::ReplicationView>,
@@ -39,6 +43,19 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reservations: Option<crate::reservation::ReservationView>,
 }
+
+/// A use of a block device.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskUser {
+    /// The group; `None` for the tiebreaker.
+    pub group: Option<GroupName>,
+    /// The path of the device, as configured.
+    pub device: String,
+}
+
+/// In the status text of a disk, precedes a cause of a missing reservation that the administrator can remove. The daemon
+/// raises an alarm for it.
+pub const RESERVATION_PREVENTED: &str = "the configuration prevents it: ";
 
 /// Where cluster-wide attributes are stored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,6 +131,7 @@ impl Cluster {
             clones,
             attributes,
             reserves_disks: None,
+            disk_users: None,
             reservations: None,
             replication: BTreeMap::new(),
         }

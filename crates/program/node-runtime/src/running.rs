@@ -30,6 +30,7 @@
 pub mod agents;
 pub mod alarms;
 pub(crate) mod dampening;
+pub(crate) mod disks;
 pub mod gates;
 pub mod images;
 mod keeper;

@@ -113,8 +113,7 @@ impl SharedBlock {
         };
         let command = build_cdb(COMPARE_AND_WRITE, self.lba);
         let both = [old, new].concat();
-        let response =
-            send_with_retries(|| kernel::send_write_command(&disk, &command, both.clone()))?;
+        let response = send_with_retries(|| kernel::send_write_command(&disk, &command, both.clone()))?;
         match (response.status, Sense::parse(&response.sense)) {
             (Status::GOOD, _) => self.synchronize_cache(&disk).map(|()| true),
             (Status::CHECK_CONDITION, Some(sense)) if sense.key == Sense::MISCOMPARE => Ok(false),
@@ -160,26 +159,25 @@ impl SharedBlock {
 
 fn open_path(path: &PathDevice) -> Result<File, BlockError> {
     let problem = |error| format!("cannot open {}: {error}", path.device.display());
-    File::open(&path.device).map_err(|error| BlockError { problem: problem(error), remedy: CHECK_DISK_REMEDY })
+    File::open(&path.device)
+        .map_err(|error| BlockError { problem: problem(error), remedy: CHECK_DISK_REMEDY })
 }
 
-    /// Sends a command, and repeats it while the disk reports a unit attention.
-    fn send_with_retries(
-        send: impl Fn() -> std::io::Result<ScsiResponse>,
-    ) -> Result<ScsiResponse, BlockError> {
-        let send = || send().map_err(|error| transport_error(&error));
-        let mut response = send()?;
-        for _ in 1..ATTEMPTS_MAX {
-            let sense = Sense::parse(&response.sense);
-            if response.status != Status::CHECK_CONDITION
-                || sense.is_none_or(|sense| sense.key != Sense::UNIT_ATTENTION)
-            {
-                break;
-            }
-            response = send()?;
+/// Sends a command, and repeats it while the disk reports a unit attention.
+fn send_with_retries(send: impl Fn() -> std::io::Result<ScsiResponse>) -> Result<ScsiResponse, BlockError> {
+    let send = || send().map_err(|error| transport_error(&error));
+    let mut response = send()?;
+    for _ in 1..ATTEMPTS_MAX {
+        let sense = Sense::parse(&response.sense);
+        if response.status != Status::CHECK_CONDITION
+            || sense.is_none_or(|sense| sense.key != Sense::UNIT_ATTENTION)
+        {
+            break;
         }
-        Ok(response)
+        response = send()?;
     }
+    Ok(response)
+}
 
 /// Builds a 16-byte command descriptor block (CDB) that addresses one block.
 fn build_cdb(code: u8, block: u64) -> [u8; 16] {

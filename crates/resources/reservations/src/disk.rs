@@ -75,7 +75,8 @@ impl SharedDisk {
         let ids: Vec<&Path> = self.paths.iter().map(|path| path.id()).collect();
         let paths = self.paths.clone();
         let response = first_response(&ids, move |index| paths[index].registrations());
-        let (index, found) = response.ok_or_else(|| ReservationError::NoPath { device: self.device.clone() })??;
+        let (index, found) =
+            response.ok_or_else(|| ReservationError::NoPath { device: self.device.clone() })??;
         Ok((self.paths[index].as_ref(), found))
     }
 
@@ -137,7 +138,8 @@ impl SharedDisk {
     /// [`ReservationError::Preempted`] if `own` does not hold the reservation. A registration that was made in the
     /// meantime is removed.
     pub fn register_new_paths(&self, own: Key, known: &mut KnownPaths) -> Result<(), ReservationError> {
-        let is_held = || self.registrations().map(|found| found.holder.is_some_and(|holder| holder.key == own));
+        let is_held =
+            || self.registrations().map(|found| found.holder.is_some_and(|holder| holder.key == own));
         if is_held()? {
             self.register_remaining_paths(own, known);
             if is_held()? {
@@ -157,7 +159,12 @@ impl SharedDisk {
         }
     }
 
-    fn register(&self, path: &dyn DiskPath, own: Key, known: &mut KnownPaths) -> Result<(), ReservationError> {
+    fn register(
+        &self,
+        path: &dyn DiskPath,
+        own: Key,
+        known: &mut KnownPaths,
+    ) -> Result<(), ReservationError> {
         let command = Command::Register(own);
         match path.send(command) {
             Ok(Reply::Good) => {
@@ -167,7 +174,8 @@ impl SharedDisk {
             Ok(Reply::Conflict) => Err(ReservationError::Refused {
                 device: self.device.clone(),
                 command: command.name(),
-                response: "reservation conflict; on NVMe, check that the nodes differ in /etc/nvme/hostid".to_owned(),
+                response: "reservation conflict; on NVMe, check that the nodes differ in /etc/nvme/hostid"
+                    .to_owned(),
             }),
             Err(error) => {
                 if matches!(error, ReservationError::System { .. }) {

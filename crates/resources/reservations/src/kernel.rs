@@ -82,7 +82,9 @@ pub(crate) fn scsi_status(result: c_int) -> io::Result<Status> {
     let [status, _, host_status, _] = result.to_le_bytes();
     match Status(c_int::from(status)) {
         Status::RESERVATION_CONFLICT => Ok(Status::RESERVATION_CONFLICT),
-        Status::GOOD if result != 0 => Err(io::Error::other(format!("no response from the disk (result {result:#x})"))),
+        Status::GOOD if result != 0 => {
+            Err(io::Error::other(format!("no response from the disk (result {result:#x})")))
+        }
         _ => disk_status(status, host_status.into(), 0),
     }
 }
@@ -264,7 +266,12 @@ const NVME_IOCTL_IO_CMD: libc::Ioctl = libc::_IOWR::<NvmePassthruCmd>(b'N' as u3
 
 /// Sends an I/O command with the command dwords 10 and 11 to an NVMe namespace, and returns its status. The lowest bit of
 /// `opcode` selects the direction of `data`.
-pub(crate) fn send_nvme_command(disk: &File, opcode: u8, dwords: [u32; 2], data: &mut [u8]) -> io::Result<c_int> {
+pub(crate) fn send_nvme_command(
+    disk: &File,
+    opcode: u8,
+    dwords: [u32; 2],
+    data: &mut [u8],
+) -> io::Result<c_int> {
     // SAFETY: `NVME_IOCTL_ID` has no argument.
     let namespace = ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), NVME_IOCTL_ID) })?;
     // The timeout is the driver's default, because its expiry resets the controller.
@@ -317,7 +324,11 @@ mod tests {
         }
         assert_eq!(scsi_status(0x0800_0002).unwrap(), Status::CHECK_CONDITION);
         assert_eq!(scsi_status(0).unwrap(), Status::GOOD);
-        assert!([0x1_0000, 0xe_0000, 0xf_0000, 0x0600_0000].into_iter().all(|result| scsi_status(result).is_err()));
+        assert!(
+            [0x1_0000, 0xe_0000, 0xf_0000, 0x0600_0000]
+                .into_iter()
+                .all(|result| scsi_status(result).is_err())
+        );
     }
 
     #[test]

@@ -18,8 +18,10 @@ struct Keys {
 /// Returns the file below `etc` that sets a key for the disk `wwid`.
 pub(crate) fn find_reservation_key(etc: &Path, wwid: &str) -> Option<PathBuf> {
     let extra = fs::read_dir(etc.join("multipath/conf.d")).into_iter().flatten().flatten();
-    let mut files: Vec<PathBuf> =
-        extra.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|end| end == "conf")).collect();
+    let mut files: Vec<PathBuf> = extra
+        .map(|entry| entry.path())
+        .filter(|path| path.extension().is_some_and(|end| end == "conf"))
+        .collect();
     files.sort();
     files.insert(0, etc.join("multipath.conf"));
     // A later file overrides an earlier one, and the disk's subsection overrides the defaults.
@@ -93,7 +95,10 @@ mod tests {
             ("defaults {\n# reservation_key 0x1\n! reservation_key 0x1\n}", false),
             ("defaults {\nreservation_key 0x0\n}", false),
             ("multipaths {\nmultipath {\nreservation_key 0x1\nwwid \"36001\"\n}\n}", true),
-            ("multipaths {\nmultipath {\nwwid 36001\n}\nmultipath {\nwwid 36002\nreservation_key 0x1\n}\n}", false),
+            (
+                "multipaths {\nmultipath {\nwwid 36001\n}\nmultipath {\nwwid 36002\nreservation_key 0x1\n}\n}",
+                false,
+            ),
             ("} } reservation_key { {", false),
             ("", false),
         ] {

@@ -154,8 +154,10 @@ mod tests {
             if (extended == 1) != has_long_host_id {
                 return Ok(HOST_ID_INCONSISTENT | DO_NOT_RETRY);
             }
-            let (first_key, second_status, second_key) = if has_long_host_id { (72, 130, 136) } else { (40, 50, 64) };
-            for (offset, byte) in [(4, 3), (5, 2), (first_key, 0x11), (second_status, 1), (second_key, 0x22)] {
+            let (first_key, second_status, second_key) =
+                if has_long_host_id { (72, 130, 136) } else { (40, 50, 64) };
+            for (offset, byte) in [(4, 3), (5, 2), (first_key, 0x11), (second_status, 1), (second_key, 0x22)]
+            {
                 report[offset] = byte;
             }
             Ok(0)

@@ -15,13 +15,19 @@ pub(crate) enum Command {
     /// Registers the path. This is the only command that a disk accepts from a node that has been preempted.
     Register(Key),
     /// Changes the key of a path that is registered with `old`.
-    Replace { old: Key, new: Key },
+    Replace {
+        old: Key,
+        new: Key,
+    },
     /// Removes the path's registration, and with it a reservation that the path holds.
     Unregister(Key),
     Reserve(Key),
     Release(ReservationHolder),
     /// Removes all registrations with the key `other`, aborts their commands, and takes over their reservation.
-    Preempt { own: Key, other: Key },
+    Preempt {
+        own: Key,
+        other: Key,
+    },
 }
 
 impl Command {

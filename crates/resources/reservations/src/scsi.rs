@@ -35,7 +35,11 @@ impl PathDevice {
     /// may have a reservation that must be preempted.
     pub(crate) fn command_error(&self, command: &'static str, source: io::Error) -> ReservationError {
         if kernel::is_unsupported(&source) {
-            return ReservationError::Refused { device: self.device.clone(), command, response: source.to_string() };
+            return ReservationError::Refused {
+                device: self.device.clone(),
+                command,
+                response: source.to_string(),
+            };
         }
         self.system_error(command, source)
     }

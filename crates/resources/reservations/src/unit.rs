@@ -88,9 +88,11 @@ impl LogicalUnit {
         let native = child_entries(&self.entry).filter(|entry| entry.join("partition").exists());
         let mapped = linked_entries(&self.entry.join("holders"));
         let all = native.chain(mapped.into_iter().filter(|entry| is_mapped_partition(entry)));
-        let is_extended =
-            |entry: &PathBuf| read_number(&entry.join("size")).is_ok_and(|size| size <= EXTENDED_PARTITION_SECTORS);
-        let sorted: BTreeSet<PathBuf> = all.filter(|entry| !is_extended(entry)).map(|entry| device_path(&entry)).collect();
+        let is_extended = |entry: &PathBuf| {
+            read_number(&entry.join("size")).is_ok_and(|size| size <= EXTENDED_PARTITION_SECTORS)
+        };
+        let sorted: BTreeSet<PathBuf> =
+            all.filter(|entry| !is_extended(entry)).map(|entry| device_path(&entry)).collect();
         sorted.into_iter().collect()
     }
 
@@ -114,7 +116,9 @@ impl LogicalUnit {
         let wwid = |entry: &Path| read_text(&entry.join("device/wwid")).filter(|wwid| !wwid.is_empty());
         let mut entries: BTreeSet<PathBuf> = linked_entries(&self.entry.join("slaves")).into_iter().collect();
         if let Some(own) = entries.iter().find_map(|entry| wwid(entry)) {
-            entries.extend(linked_entries(sys_block).into_iter().filter(|entry| wwid(entry).as_ref() == Some(&own)));
+            entries.extend(
+                linked_entries(sys_block).into_iter().filter(|entry| wwid(entry).as_ref() == Some(&own)),
+            );
         }
         // A command to a blocked path waits until the transport gives up.
         let is_up = |entry: &PathBuf| {

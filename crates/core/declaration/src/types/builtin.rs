@@ -169,6 +169,11 @@ pub(super) const TYPES: &[ResourceType] = &[
                 "auto",
                 "Whether to reserve the disk for its owner, if supported.",
             ),
+            optional_without_default(
+                "volume_group",
+                Kind::Text,
+                "The LVM volume group of the device, which is then reserved and activated.",
+            ),
         ],
         exactly_one: &[],
     },

@@ -139,6 +139,18 @@ catalogue! {
     cause: "The problem reported by event 1058 or 1059 was fixed.",
     remedy: "No action is needed.";
 
+    20810 DiskNotReserved "DISK_NOT_RESERVED" Warning {
+        /// the resource
+        resource: String,
+        /// what prevents the reservation
+        problem: String,
+    } => "The disk of {resource} is not reserved: {problem}."
+    cause: "The disk supports persistent reservations, but it has a partition that the group does not use, another group \
+            or the disk witness uses it, or multipathd is configured to register a key. The disk therefore accepts \
+            writes from other nodes, and a takeover requires a watchdog or a fence device.",
+    remedy: "Remove the cause that the message names, and restart the resource. To use the disk without a reservation, \
+             for example with `fence_mpath`, set `reservation = \"off\"`.";
+
     20825 ImageNotReady "IMAGE_NOT_READY" Error {
         /// the container, as GROUP/RESOURCE
         resource: String,

@@ -99,6 +99,8 @@ pub(super) struct LocalResource {
     pub(super) stray_address: Option<IpAddr>,
     /// The interfaces that were down when this address was last validated on a standby.
     pub(super) links_down: Vec<String>,
+    /// When this disk is next validated on a standby.
+    pub(super) next_standby_check: Moment,
     /// The last delay after which an obstacle that cannot be verified became unconfirmed.
     pub(super) obstacle_backoff: Option<Duration>,
     /// The progress of restarting the resource in place after it failed as a primary.
@@ -131,6 +133,7 @@ impl LocalResource {
             needs_dirsync: false,
             stray_address: None,
             links_down: Vec::new(),
+            next_standby_check: Moment::default(),
             obstacle_backoff: None,
             recovery: None,
         }

@@ -7,6 +7,7 @@
 //!   would also reject the stop, so the resource is not started.
 //! * The addresses of groups on other nodes are validated whenever an interface goes down or comes up here, so that
 //!   this node is not chosen, or forecast, as a successor that cannot start them.
+//! * The disks of groups on other nodes are validated periodically, for the same reason.
 //! * The check is repeated until the obstacle is gone. The leader learns of both from the text of the report.
 //! * A check is conclusive only while all resources of the group that the resource may need are running. Since they may
 //!   be stopped in the meantime, the obstacle of such a resource becomes *unconfirmed* after a delay. The resource is
@@ -15,6 +16,7 @@
 use super::local::{LocalGroup, LocalResource, Phase};
 use super::{Clock, Effect, Runner};
 use crate::order::ObstacleCause;
+use model::desired::Value;
 use model::{GroupName, Moment, ResourceName};
 use planner::State;
 use resource_api::{Failure, Outcome, Verb, Verdict};
@@ -47,6 +49,9 @@ const UNCONFIRMED_DELAY_BOUNDS: (Duration, Duration) = (Duration::from_secs(10),
 
 /// The timeout of a validation, which limits how long it delays the recovery from a failure.
 pub(super) const VALIDATE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The interval at which a standby validates a disk.
+const STANDBY_DISK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Whether the outcome is a failure that may have an external cause.
 fn may_be_external(outcome: &Outcome) -> bool {
@@ -108,10 +113,13 @@ impl Runner {
         name: &ResourceName,
         outcome: &Outcome,
     ) {
+        let is_disk = self.groups.get(group).is_some_and(|local| local.is_idle_independent_disk(name));
         let Ok(resource) = self.resource_mut(group, name) else { return };
         let Some(failure) = resource.pending_failure.take() else {
             let is_link_down = outcome.verdict == Verdict::Failed { failure: Failure::Generic };
-            if is_link_down && resource.is_idle_address() && resource.obstacle.is_none() {
+            let is_unusable =
+                (is_link_down && resource.is_idle_address()) || (is_disk && may_be_external(outcome));
+            if is_unusable && resource.obstacle.is_none() {
                 return self.record_obstacle(clock, group, name, Verb::Validate, outcome);
             }
             self.on_recheck_result(clock, group, name, outcome);
@@ -198,8 +206,9 @@ impl Runner {
         detected_by: Verb,
         outcome: &Outcome,
     ) {
-        let is_independent =
-            self.groups.get(group).is_some_and(|local| local.possible_dependencies(name).next().is_none());
+        let is_independent = self.groups.get(group).is_some_and(|local| {
+            local.possible_dependencies(name).next().is_none() || local.is_independent_disk(name)
+        });
         let Ok(resource) = self.resource_mut(group, name) else { return };
         let delay = resource
             .obstacle_backoff
@@ -263,6 +272,27 @@ impl Runner {
         }
     }
 
+    /// Validates the disks of groups on other nodes when they are due. A disk with an obstacle has its own schedule.
+    pub(super) fn check_standby_disks(&mut self, clock: Clock) {
+        let mut due = Vec::new();
+        for (group, local) in &self.groups {
+            let is_due = |(name, resource): &(&ResourceName, &LocalResource)| {
+                resource.is_block_device()
+                    && resource.next_standby_check <= clock.boot
+                    && resource.obstacle.is_none()
+                    && !self.held.contains_key(group)
+                    && local.is_idle_independent_disk(name)
+            };
+            due.extend(local.resources.iter().filter(is_due).map(|(name, _)| (group.clone(), name.clone())));
+        }
+        for (group, name) in due {
+            if let Ok(resource) = self.resource_mut(&group, &name) {
+                resource.next_standby_check = clock.boot.plus(STANDBY_DISK_INTERVAL);
+            }
+            self.call_monitor(&group, &name, Verb::Validate);
+        }
+    }
+
     /// Repeats the check of every obstacle that is due.
     pub(super) fn recheck_obstacles(&mut self, clock: Clock) {
         let mut due = Vec::new();
@@ -303,6 +333,11 @@ impl LocalResource {
         self.spec.kind.as_str() == "ip-address"
     }
 
+    fn is_block_device(&self) -> bool {
+        self.spec.kind.as_str() == "physical-disk"
+            && matches!(self.spec.parameters.get("device"), Some(Value::Text(device)) if device.starts_with("/dev/"))
+    }
+
     fn is_idle_address(&self) -> bool {
         self.is_address() && self.state == State::Offline && self.call.is_none()
     }
@@ -316,6 +351,27 @@ impl LocalResource {
 }
 
 impl LocalGroup {
+    /// Whether the resource is a disk whose device no other resource or group may provide, so that it must exist even
+    /// while the group runs elsewhere.
+    fn is_independent_disk(&self, name: &ResourceName) -> bool {
+        let is_other_storage = |other: &LocalResource| other.spec.is_disk() && !other.is_block_device();
+        let is_unlinked = self.spec.as_ref().is_some_and(|spec| {
+            let policy = &spec.policy;
+            policy.runs_with.is_empty() && policy.start_after.is_empty() && policy.prefer_after.is_empty()
+        });
+        is_unlinked
+            && !self.resources.values().any(is_other_storage)
+            && self
+                .resources
+                .get(name)
+                .is_some_and(|disk| disk.is_block_device() && disk.spec.depends_on.is_empty())
+    }
+
+    fn is_idle_independent_disk(&self, name: &ResourceName) -> bool {
+        self.resources.get(name).is_some_and(|disk| disk.state == State::Offline && disk.call.is_none())
+            && self.is_independent_disk(name)
+    }
+
     /// The resources that this one may need: the rest of the group, except for its own direct and indirect dependents.
     fn possible_dependencies<'a>(
         &'a self,

@@ -38,6 +38,7 @@ pub fn update_monitors(node: &Node) {
         clones,
         attributes,
         reserves_disks,
+        disk_users: super::disks::collect_disk_users(&state),
         reservations: node.id().and_then(|me| execution::reservations::build_view(&state, me)),
         replication: super::replication::collect_views(node, &state),
     });

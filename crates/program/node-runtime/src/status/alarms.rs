@@ -28,6 +28,7 @@ pub(crate) fn collect_alarms(
     alarms.extend(member_alarms(node));
     alarms.extend(crate::running::watchdog::watchdog_alarms(node));
     alarms.extend(crate::tiebreaker::shared_disk_alarms(node));
+    alarms.extend(known.groups.iter().flat_map(crate::running::disks::unreserved_disk_alarms));
     crate::leading::reachability::merge_alarms(&mut alarms, &known.alarms);
     for group in known.groups.iter().filter(|group| group.state.is_failed_or_partial()) {
         let about = known.failed_on.get(&group.name).or(group.owners.first()).cloned();

@@ -79,6 +79,7 @@ mod roles;
 mod rolling_restart;
 mod rollouts;
 mod secrets;
+mod shared_disks;
 mod stalls;
 mod start;
 mod systemd_units;

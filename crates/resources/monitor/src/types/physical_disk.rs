@@ -4,7 +4,9 @@
 //!   device, which is released on unmount (`device.rs`).
 //! * `online` fails if this machine uses the device elsewhere. Otherwise the file system is detected
 //!   (`filesystem.rs`), checked and mounted (`online.rs`).
-//! * If the disk supports persistent reservations, it is reserved for this node while mounted (`reservation.rs`).
+//! * If the disks support persistent reservations, they are reserved for this node while mounted. A logical volume is
+//!   active only during that time (`storage.rs`, `layout.rs`, `reservation.rs`, `volume_group.rs`).
+//! * `validate` checks that this node can reach the disks. The daemon calls it periodically on each standby.
 //! * `offline` unmounts it. Processes that still use it get SIGTERM and then SIGKILL, and are named in the error if the
 //!   unmount still fails (`offline.rs`, `users.rs`).
 //! * The state is read from the kernel's mount table (`mounts.rs`); nothing is cached. `is-alive` also reads from the
@@ -23,13 +25,18 @@ mod check;
 mod device;
 mod filesystem;
 mod holder;
+mod layout;
+mod member;
 mod mounts;
 mod notifications;
 mod offline;
 mod online;
 mod options;
+mod record;
 mod reservation;
+mod storage;
 mod users;
+mod volume_group;
 
 use super::params::{self, parameter, required, with_default};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
@@ -37,7 +44,6 @@ use device::Device;
 use holder::DiskHolder;
 use model::desired::Value;
 use mounts::{Mount, MountAccess};
-use reservation::Reservation;
 use resource_api::{Failure, Instance, Kind, Outcome, Parameter, TypeDescription, Verb};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
@@ -45,6 +51,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use storage::Storage;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::timeout;
 
@@ -77,6 +84,7 @@ impl ResourceType for PhysicalDisk {
                 "auto",
                 text("reservation", "Whether to reserve the disk for its owner, if supported."),
             ),
+            text("volume_group", "The LVM volume group of the device, which is then reserved and activated."),
         ];
         let summary = "A disk that is checked and mounted on the node that owns the group.";
         let described = params::type_description("physical-disk", summary, parameters);
@@ -95,15 +103,20 @@ impl ResourceType for PhysicalDisk {
             Some(Value::Flag(check)) => *check,
             Some(_) => return Err(params::invalid_parameter("check", "must be true or false")),
         };
+        let device = path("device")?;
         let disk = Disk {
-            device: path("device")?,
             mount_point: path("mount_point")?,
             filesystem: params::optional_string(instance, "filesystem")?.map(str::to_owned),
             options: params::string_list(instance, "options")?.to_vec(),
             check,
-            reservation: Reservation::new(instance, context)?,
+            storage: Storage::new(&device, instance, context)?,
+            device,
         };
-        Ok(Arc::new(DiskResource { disk: Arc::new(disk), operation_lock: Arc::default() }))
+        Ok(Arc::new(DiskResource {
+            disk: Arc::new(disk),
+            operation_lock: Arc::default(),
+            validation_lock: Arc::default(),
+        }))
     }
 }
 
@@ -114,7 +127,7 @@ struct Disk {
     filesystem: Option<String>,
     options: Vec<String>,
     check: bool,
-    reservation: Reservation,
+    storage: Storage,
 }
 
 /// The state of the mount point.
@@ -140,6 +153,7 @@ impl Disk {
             (None, _) => MountState::Unmounted,
             (Some(mount), Ok(device)) if device.is_source_of(&mount) => MountState::Ours(mount, device),
             (Some(mount), Ok(_)) => MountState::Foreign(mount),
+            (Some(mount), Err(_)) if self.storage.is_inactive_volume() => MountState::Foreign(mount),
             (Some(mount), Err(why)) => MountState::Orphan(mount, why),
         })
     }
@@ -154,14 +168,14 @@ impl Disk {
                 let why = format!("{why}; {} is still mounted", mount.mount_point.display());
                 Outcome::failed(Failure::Generic, why)
             }
-            Ok(MountState::Ours(mount, device)) => self.check_mounted(&mount, &device, thorough),
+            Ok(MountState::Ours(mount, _)) => self.check_mounted(&mount, thorough),
         }
     }
 
     /// Checks that a mounted disk is still reserved for this node and usable.
-    fn check_mounted(&self, mount: &Mount, device: &Device, thorough: bool) -> Outcome {
+    fn check_mounted(&self, mount: &Mount, thorough: bool) -> Outcome {
         // Check the reservation first: if another node has taken it, that is the cause of any write errors.
-        let reservation_state = match self.reservation.check_state(device) {
+        let reservation_state = match self.storage.check_reservation() {
             Ok(reservation_state) => reservation_state,
             Err(why) => return Outcome::failed(Failure::Generic, why),
         };
@@ -174,7 +188,10 @@ impl Disk {
     /// Checks that a disk that is not at its mount point is not in use in any other way.
     fn check_unmounted(&self, text: String) -> Outcome {
         match self.find_holder() {
-            Ok(None) => Outcome { text, ..Outcome::not_running() },
+            Ok(None) => match self.storage.check_stopped() {
+                Ok(()) => Outcome { text, ..Outcome::not_running() },
+                Err(why) => Outcome::failed(Failure::Generic, why),
+            },
             Ok(Some(holder)) => Outcome::failed(Failure::Generic, holder.why),
             Err(outcome) => outcome,
         }
@@ -217,10 +234,7 @@ impl Disk {
 
     /// Checks that the disk could be brought online on this node.
     fn validate(&self) -> Outcome {
-        match Device::resolve(&self.device) {
-            Ok(_) => Outcome::done(),
-            Err(why) => Outcome::failed(Failure::Arguments, why),
-        }
+        self.storage.check_readiness().err().unwrap_or_else(Outcome::done)
     }
 }
 
@@ -254,6 +268,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 struct DiskResource {
     disk: Arc<Disk>,
     operation_lock: Arc<Mutex<()>>,
+    /// Validations change nothing, and one that waits for a failed path must not delay a start.
+    validation_lock: Arc<Mutex<()>>,
 }
 
 impl DiskResource {
@@ -267,8 +283,12 @@ impl DiskResource {
     }
 
     /// Like [`Self::run_blocking`], but for a health check, which waits only briefly for the lock.
-    async fn run_check(&self, work: impl FnOnce(&Disk) -> Outcome + Send + 'static) -> Outcome {
-        let Ok(guard) = timeout(LOCK_TIMEOUT, self.operation_lock.clone().lock_owned()).await else {
+    async fn run_check(
+        &self,
+        lock: &Arc<Mutex<()>>,
+        work: impl FnOnce(&Disk) -> Outcome + Send + 'static,
+    ) -> Outcome {
+        let Ok(guard) = timeout(LOCK_TIMEOUT, lock.clone().lock_owned()).await else {
             let device = self.disk.device.display();
             let why = format!("{device} is not responding: an earlier operation has not completed");
             return Outcome::failed(Failure::Generic, why);
@@ -295,11 +315,13 @@ impl Resource for DiskResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
         Box::pin(async move {
             let done = match request.verb {
-                Verb::Validate => return self.run_check(Disk::validate).await,
+                Verb::Validate => return self.run_check(&self.validation_lock, Disk::validate).await,
                 Verb::Probe | Verb::LooksAlive => {
-                    return self.run_check(|disk| disk.check_state(false)).await;
+                    return self.run_check(&self.operation_lock, |disk| disk.check_state(false)).await;
                 }
-                Verb::IsAlive => return self.run_check(|disk| disk.check_state(true)).await,
+                Verb::IsAlive => {
+                    return self.run_check(&self.operation_lock, |disk| disk.check_state(true)).await;
+                }
                 Verb::Online => online::online(&self, request.deadline).await,
                 Verb::Offline => offline::offline(&self, request.deadline, false).await,
                 Verb::Terminate => offline::offline(&self, request.deadline, true).await,

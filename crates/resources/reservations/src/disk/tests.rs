@@ -35,10 +35,13 @@ impl Target {
                 self.keys.remove(sender);
                 self.holder.take_if(|holder| *holder == sender);
             }
-            Command::Reserve(key) if registered == Some(key) && self.holder.is_none() => self.holder = Some(sender),
+            Command::Reserve(key) if registered == Some(key) && self.holder.is_none() => {
+                self.holder = Some(sender)
+            }
             Command::Preempt { own, other } if registered == Some(own) => {
                 self.keys.retain(|_, key| *key != other);
-                self.holder = self.holder.map(|holder| if self.keys.contains_key(holder) { holder } else { sender });
+                self.holder =
+                    self.holder.map(|holder| if self.keys.contains_key(holder) { holder } else { sender });
             }
             _ => return Reply::Conflict,
         }

@@ -54,8 +54,14 @@ fn multipath() -> Sysfs {
         ("dm-4/dm/uuid", "LVM-abd"),
         ("dm-5/dm/uuid", "CRYPT-LUKS2-abe"),
     ]);
-    let layers =
-        [("dm-0", "sda"), ("dm-0", "sdb"), ("dm-1", "dm-0"), ("dm-2", "dm-0"), ("dm-3", "dm-1"), ("dm-4", "dm-3")];
+    let layers = [
+        ("dm-0", "sda"),
+        ("dm-0", "sdb"),
+        ("dm-1", "dm-0"),
+        ("dm-2", "dm-0"),
+        ("dm-3", "dm-1"),
+        ("dm-4", "dm-3"),
+    ];
     for (upper, lower) in layers {
         sys.stack(upper, lower);
     }

@@ -89,6 +89,36 @@ fn standby_reports_address_without_carrier_before_takeover() {
 }
 
 #[test]
+fn standby_reports_missing_disk_unless_another_resource_may_provide_it() {
+    let standby = |kinds: &[(&str, &str)], disk: usize| {
+        let mut spec = spec(kinds);
+        spec.groups[0].resources[disk]
+            .parameters
+            .insert("device".to_owned(), Value::Text("/dev/sdb".to_owned()));
+        let mut node = TestNode::new();
+        node.apply_ownership(1, &spec, None);
+        node.finish_call(&Outcome::not_running());
+        node.finish_call(&Outcome::not_running());
+        node.heartbeat(1);
+        node
+    };
+    assert_eq!(standby(&[("login", "ocf:heartbeat:iscsi"), ("disk", "physical-disk")], 1).calls.len(), 0);
+
+    let mut node = standby(&[("disk", "physical-disk"), ("app", "process")], 0);
+    assert_eq!(node.finish_call(&Outcome::done()), "validate disk");
+    node.heartbeat(1);
+    assert_eq!(node.calls.len(), 0, "the next check is not due");
+    let missing = Outcome::failed(Failure::Arguments, "cannot find /dev/sdb");
+    let reported = "cannot run here: cannot find /dev/sdb";
+    for (outcome, expected) in [(&missing, reported), (&missing, reported), (&Outcome::done(), "")] {
+        node.advance_ms(20_000);
+        node.heartbeat(1);
+        node.finish_call(outcome);
+        assert_eq!(text(&node, "disk"), expected);
+    }
+}
+
+#[test]
 fn failed_start_with_successful_validation_is_failure() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);

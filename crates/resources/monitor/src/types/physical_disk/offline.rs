@@ -1,6 +1,6 @@
-//! Takes a disk offline: terminates the processes that use it, unmounts it and releases its reservation.
+//! Takes a disk offline: terminates the processes that use it, unmounts it, deactivates its logical volume and
+//! releases its reservation.
 
-use super::device::Device;
 use super::holder::DiskHolder;
 use super::mounts::{self, Mount};
 use super::users::{self, User};
@@ -58,6 +58,7 @@ pub(super) async fn offline(
     let blocker = loop {
         let found = resource.run_blocking(try_unmount).await?;
         if let UnmountResult::Released = found {
+            resource.run_blocking(|disk| disk.storage.deactivate()).await?;
             let terminated = describe_terminated(&terminated);
             let left = release_reservation(resource, time_limit.saturating_sub(began.elapsed())).await;
             let messages: Vec<String> =
@@ -103,10 +104,8 @@ fn describe_terminated(terminated: &[User]) -> String {
 /// Releases the reservation, and returns a message if it remains. That is not a failure: the disk is no longer in use
 /// on this node, and the next node to mount it removes the reservation.
 async fn release_reservation(resource: &DiskResource, limit: Duration) -> String {
-    let released = resource.run_blocking(|disk| {
-        let Ok(device) = Device::resolve(&disk.device) else { return Ok(()) };
-        disk.reservation.release(&device).map_err(|why| Outcome::failed(Failure::Generic, why))
-    });
+    let released = resource
+        .run_blocking(|disk| disk.storage.release().map_err(|why| Outcome::failed(Failure::Generic, why)));
     let why = match timeout(limit, released).await {
         Ok(Ok(())) => return String::new(),
         Ok(Err(outcome)) => outcome.text,

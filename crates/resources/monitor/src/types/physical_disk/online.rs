@@ -7,6 +7,7 @@ use super::reservation::ReservationState;
 use super::{Disk, DiskResource, MountState, describe_foreign_mount, failed, options};
 use process::{Job, RunResult, Termination, run};
 use resource_api::{Failure, Outcome};
+use rustix::fs::{Advice, fadvise};
 use rustix::io::Errno;
 use std::ffi::CString;
 use std::path::{Path, PathBuf};
@@ -75,22 +76,35 @@ enum PreparedDevice {
 
 /// A device that has been inspected.
 enum InspectedDevice {
-    Mounted(Device),
+    Mounted,
     Unused(MountableDevice),
 }
 
-/// Checks all preconditions for mounting and only then reserves the disk, so that a failed check preempts no node.
+/// Checks the preconditions for mounting and only then reserves the disk, so that a failed check preempts no node. A
+/// logical volume can be inspected only after it has been activated.
 fn inspect_and_reserve(disk: &Disk) -> Result<PreparedDevice, Outcome> {
+    let is_volume_needed =
+        disk.storage.is_logical_volume() && matches!(disk.mount_state()?, MountState::Unmounted);
+    let taken = is_volume_needed.then(|| disk.storage.take_over()).transpose()?;
     Ok(match inspect_device(disk)? {
-        InspectedDevice::Mounted(device) => {
-            let reservation_state = disk.reservation.check_state(&device);
+        InspectedDevice::Mounted => {
+            let reservation_state = disk.storage.check_reservation();
             PreparedDevice::Mounted(reservation_state.map_err(|why| Outcome::failed(Failure::Generic, why))?)
         }
         InspectedDevice::Unused(ready) => {
-            let reservation_state = disk.reservation.acquire(&ready.device)?;
+            let reservation_state = taken.map_or_else(|| disk.storage.take_over(), Ok)?;
+            drop_cached_blocks(&ready.device)?;
             PreparedDevice::Ready(ready, reservation_state)
         }
     })
+}
+
+/// The kernel keeps the blocks that were read from a device while any process has it open, and the previous owner may
+/// have changed them since.
+fn drop_cached_blocks(device: &Device) -> Result<(), Outcome> {
+    let Device::Block(path) = device else { return Ok(()) };
+    let dropped = std::fs::File::open(path).and_then(|file| Ok(fadvise(&file, 0, None, Advice::DontNeed)?));
+    dropped.map_err(|error| failed(format!("drop the cached blocks of {}", path.display()), error))
 }
 
 fn inspect_device(disk: &Disk) -> Result<InspectedDevice, Outcome> {
@@ -103,7 +117,7 @@ fn inspect_device(disk: &Disk) -> Result<InspectedDevice, Outcome> {
         MountState::Orphan(_, why) => return Err(refused(why)),
     };
     if is_here {
-        return check_no_other_mount(disk, &device).map(|()| InspectedDevice::Mounted(device));
+        return check_no_other_mount(disk, &device).map(|()| InspectedDevice::Mounted);
     }
     check_unused(disk, &device)?;
     let name = device.path().display();
