@@ -63,7 +63,7 @@ fn wait_until_not_ready(observer: Node<'_>, words: &str) {
 }
 
 fn move_group(observer: Node<'_>, group: &str, to: &str) {
-    observer.ok(&format!("group move {group} {to}"));
+    observer.ok(&format!("group move {group} --to {to}"));
     wait_until_group_on(observer, group, to);
 }
 
