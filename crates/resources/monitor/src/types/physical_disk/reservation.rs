@@ -38,6 +38,8 @@ pub(super) struct Reservation {
 struct Memory {
     /// The error with which a disk rejected the reservation. It is not attempted again before the next start.
     refusal: Option<String>,
+    /// The fence was withdrawn because a mounted disk no longer qualifies for a reservation.
+    is_fence_withdrawn: bool,
     /// The paths of each reserved disk.
     paths: BTreeMap<PathBuf, KnownPaths>,
 }
@@ -100,6 +102,8 @@ impl Reservation {
                 reserved => {
                     if self.are_paths_settled() {
                         registration.finish(&devices);
+                    } else {
+                        self.fence.clear();
                     }
                     return Ok(reserved);
                 }
@@ -194,10 +198,28 @@ impl Reservation {
             return Ok(ReservationState::Unreserved(DISABLED_REASON.to_owned()));
         }
         let checked = self.check_disks(&member, layout);
-        if !matches!(checked, Ok(ReservationState::Reserved | ReservationState::Unknown(_))) {
-            self.fence.clear();
+        match &checked {
+            Ok(ReservationState::Unreserved(_)) => self.withdraw_fence(),
+            Ok(_) => {}
+            Err(_) => self.fence.clear(),
         }
         checked
+    }
+
+    /// Makes a takeover wait for the watchdog or a fence device again, because the successor would not reserve the disks.
+    fn withdraw_fence(&self) {
+        let was_fence = !self.record.read().disks.is_empty() && !self.memory().is_fence_withdrawn;
+        if was_fence && self.with_fence_withdrawn(|| ()).is_ok() {
+            self.memory().is_fence_withdrawn = true;
+        }
+    }
+
+    /// Runs `register` once the withdrawal is committed. The fence stays withdrawn until a check confirms it.
+    fn with_fence_withdrawn<T>(&self, register: impl FnOnce() -> T) -> Result<T, String> {
+        let _registration = self.fence.begin_registration()?;
+        let result = register();
+        self.fence.clear();
+        Ok(result)
     }
 
     fn check_disks(&self, member: &Member, layout: &Layout) -> Result<ReservationState, String> {
@@ -214,6 +236,7 @@ impl Reservation {
             };
             is_contested |= member.has_peer(&found);
             match member.evaluate_registrations(&found, is_recorded) {
+                RegistrationStatus::Ours if layout.hindrance.is_some() => {}
                 RegistrationStatus::Ours => {
                     self.record.update(|held| held.disks.extend([device.to_owned()]))?
                 }
@@ -224,7 +247,7 @@ impl Reservation {
                 RegistrationStatus::Free => is_free = true,
             }
         }
-        let are_paths_complete = self.register_new_paths(layout)?;
+        let are_paths_complete = self.register_new_paths(member, layout)?;
         let refusal = self.memory().refusal.clone().filter(|_| is_free);
         if let Some(why) = layout.hindrance.as_ref().map(Hindrance::to_string).or(unreserved).or(refusal) {
             return Ok(ReservationState::Unreserved(why));
@@ -232,32 +255,41 @@ impl Reservation {
         if is_free {
             // The disk was mounted before it could be reserved, so failing to reserve it is not an error. The next check
             // confirms the fence.
-            let reserved =
-                self.fence.begin_registration().and_then(|_guard| self.reserve_all(member, layout, true));
-            return Ok(reserved.unwrap_or_else(ReservationState::Unreserved));
+            let reserved = self.with_fence_withdrawn(|| self.reserve_all(member, layout, true));
+            return Ok(reserved.and_then(|reserved| reserved).unwrap_or_else(ReservationState::Unreserved));
         }
         if are_paths_complete && !is_contested {
+            self.memory().is_fence_withdrawn = false;
             self.fence.confirm(&layout.devices());
         }
         Ok(ReservationState::Reserved)
     }
 
-    /// Registers the paths that are new or have returned, on the disks that this resource has reserved. Returns whether
-    /// all registrations are finished. The error means that the reservation was lost.
-    pub(super) fn register_new_paths(&self, layout: &Layout) -> Result<bool, String> {
-        let Some(member) = self.member() else { return Ok(false) };
+    /// Whether a disk that this resource has reserved has a new or returning path that is not registered.
+    pub(super) fn has_unregistered_path(&self, layout: &Layout) -> bool {
+        self.member().is_some_and(|member| layout.units.iter().any(|unit| self.lacks_path(&member, unit)))
+    }
+
+    fn lacks_path(&self, member: &Member, unit: &LogicalUnit) -> bool {
+        let mut memory = self.memory();
+        let paths = memory.paths.entry(unit.device().to_owned()).or_default();
+        self.record.has_disk(unit.device())
+            && SharedDisk::new(unit).has_unregistered_path(member.own_key, paths)
+    }
+
+    /// Returns whether all registrations are finished. The error means that the reservation was lost.
+    fn register_new_paths(&self, member: &Member, layout: &Layout) -> Result<bool, String> {
         let mut is_complete = true;
-        for unit in layout.units.iter().filter(|unit| self.record.has_disk(unit.device())) {
-            let (disk, mut memory) = (SharedDisk::new(unit), self.memory());
-            let paths = memory.paths.entry(unit.device().to_owned()).or_default();
-            if !disk.has_unregistered_path(member.own_key, paths) {
-                continue;
-            }
-            // Without quorum, the path stays unregistered until a later check.
-            let registration = self.fence.begin_registration();
-            match registration.as_ref().map(|_| disk.register_new_paths(member.own_key, paths)) {
+        for unit in layout.units.iter().filter(|unit| self.lacks_path(member, unit)) {
+            let registered = self.with_fence_withdrawn(|| {
+                let mut memory = self.memory();
+                let paths = memory.paths.entry(unit.device().to_owned()).or_default();
+                SharedDisk::new(unit).register_new_paths(member.own_key, paths)
+            });
+            match registered {
                 Ok(Ok(())) => {}
                 Ok(Err(error @ ReservationError::Preempted { .. })) => return Err(error.to_string()),
+                // For example without quorum. The path stays unregistered until a later check.
                 Ok(Err(_)) | Err(_) => is_complete = false,
             }
         }

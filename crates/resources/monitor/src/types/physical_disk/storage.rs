@@ -107,12 +107,13 @@ impl Storage {
     }
 
     /// Registers new paths. Does nothing once the resource has stopped, so it may overlap with any other operation. The
-    /// next health check reports a lost reservation, and confirms the fence otherwise.
+    /// next health check reports a lost reservation.
     pub(super) fn register_new_paths(&self) {
         let _lock = self.lock();
         if self.has_reserved_multipath()
             && let Ok(layout) = self.layout()
-            && let Err(why) = self.reservation.register_new_paths(&layout)
+            && self.reservation.has_unregistered_path(&layout)
+            && let Err(why) = self.reservation.check_state(&layout)
         {
             tracing::warn!(device = %self.device.display(), why, "cannot register a new path");
         }
