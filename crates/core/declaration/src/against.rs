@@ -100,6 +100,11 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
                        nodes, then run `steadfast cluster upgrade`";
         findings.error(&parsed.cluster_span, message);
     }
+    for key in tracking_keys_of_protocol_3(spec).filter(|_| version < 3) {
+        let message =
+            format!("{key} requires protocol 3; upgrade all nodes, then run `steadfast cluster upgrade`");
+        findings.error(&parsed.cluster_span, message);
+    }
     for group in spec.groups.iter().filter(|_| version < 3) {
         let has_server =
             group.resources.iter().any(|resource| resource.kind.as_str() == model::desired::POSTGRESQL);
@@ -138,6 +143,25 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
         }
     }
     findings.into_list()
+}
+
+/// The keys of checks, hooks, failback and virtual IPs that the configuration uses and that protocol 2 lacks.
+fn tracking_keys_of_protocol_3(spec: &model::desired::ClusterSpec) -> impl Iterator<Item = &'static str> {
+    let addresses = || {
+        let resources = spec.groups.iter().flat_map(|group| &group.resources);
+        resources.filter(|resource| resource.kind.as_str() == "ip-address")
+    };
+    let has_parameter = |name: &str| addresses().any(|resource| resource.parameters.contains_key(name));
+    let keys = [
+        ("a check with `interface` or `process`", spec.checks.iter().any(|check| check.builtin.is_some())),
+        ("`user` of a check", spec.checks.iter().any(|check| check.user.is_some())),
+        ("`nodes` of a check", spec.checks.iter().any(|check| !check.nodes.is_empty())),
+        ("`[[group.hook]]`", spec.groups.iter().any(|group| !group.policy.hooks.is_empty())),
+        ("`failback_delay`", spec.groups.iter().any(|group| group.policy.failback_delay_ms.is_some())),
+        ("`routes`", has_parameter("routes")),
+        ("`virtual_mac`", has_parameter("virtual_mac")),
+    ];
+    keys.into_iter().filter_map(|(key, is_used)| is_used.then_some(key))
 }
 
 /// Whether the resource is a `health-check` with an `https` URL, which monitors before protocol 3 reject. This also

@@ -3,6 +3,7 @@
 //! Each check works on the parts that could be parsed. If any name was invalid, references to unknown names
 //! are not reported, because they may refer to that name.
 
+mod addresses;
 mod circles;
 mod claims;
 mod clones;
@@ -30,6 +31,7 @@ use std::fmt::Display;
 pub(crate) fn groups(
     groups: &[LocatedGroup],
     nodes: &[LocatedNode],
+    checks: &[model::desired::CheckSpec],
     findings: &mut Findings<'_>,
 ) -> Vec<claims::GroupIndexPair> {
     check_unique(groups.iter().filter_map(|group| group.name.as_ref()), "group", "in the file", findings);
@@ -49,8 +51,9 @@ pub(crate) fn groups(
     together::check(groups, nodes, &links, findings);
     clones::check(groups, &links, findings);
     migration::check(groups, findings);
-    rules::check(groups, nodes, findings);
     volume_groups::check(groups, findings);
+    rules::check(groups, nodes, checks, findings);
+    addresses::check(groups, findings);
     claims::check(groups, findings)
 }
 

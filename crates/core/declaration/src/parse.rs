@@ -142,12 +142,14 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
     let types = read::types(&root, findings);
     let registered = types.iter().filter_map(|plugin| Some(&plugin.name.as_ref()?.value)).collect();
     let groups = read::groups(&root, &registered, findings);
-    let apart = check::groups(&groups, &nodes, findings);
+    let mut check_nodes = Vec::new();
+    let checks = read::checks(&root, &mut check_nodes, findings);
+    let apart = check::groups(&groups, &nodes, &checks, findings);
     check::nodes(&nodes, findings);
     check::types(&types, findings);
     check::cluster(cluster.as_ref(), &groups, findings);
-    let (notify, checks) = (read::notify(&root, &groups, findings), read::checks(&root, findings));
-    let mentions = node_references(&nodes, &groups);
+    let notify = read::notify(&root, &groups, findings);
+    let mentions = node_references(&nodes, &groups, &check_nodes);
     let agents =
         groups.iter().flat_map(|group| &group.resources).filter_map(|resource| resource.agent.clone());
     let agents = agents.collect();
@@ -205,10 +207,16 @@ fn keep_apart(mut groups: Vec<GroupSpec>, pairs: &[(usize, usize)]) -> Vec<Group
 }
 
 /// Returns every reference to a node, in file order.
-fn node_references(nodes: &[LocatedNode], groups: &[LocatedGroup]) -> Vec<Located<NodeName>> {
+fn node_references(
+    nodes: &[LocatedNode],
+    groups: &[LocatedGroup],
+    of_checks: &[Located<NodeName>],
+) -> Vec<Located<NodeName>> {
     let named = groups
         .iter()
-        .flat_map(|group| group.preferred.iter().chain(&group.possible).chain(&group.policy.scores));
+        .flat_map(|group| group.preferred.iter().chain(&group.possible).chain(&group.policy.scores))
+        .chain(groups.iter().flat_map(|group| &group.policy.hook_nodes))
+        .chain(of_checks);
     let mut mentions: Vec<_> = nodes.iter().map(|node| &node.name).chain(named).cloned().collect();
     mentions.sort_by_key(|mention| mention.span.start);
     mentions

@@ -8,6 +8,7 @@ mod cluster;
 mod container;
 mod defaults;
 mod group;
+mod group_hooks;
 mod hooks;
 mod hours;
 mod initial_attributes;

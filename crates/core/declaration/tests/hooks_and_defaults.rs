@@ -39,7 +39,11 @@ fn each_mistake_is_reported_with_its_line() {
         (format!("{notify}mail = [\"root\"]\nevents = [\"x\"]"), 6, "event numbers"),
         (format!("{notify}mail = [\"root\"]\ngroups = [\"web\"]"), 6, "no such group"),
         (format!("{notify}mail = [\"root\"]\n").repeat(2), 7, "duplicate notify"),
-        (check.to_owned(), 3, "requires `command`"),
+        (check.to_owned(), 3, "exactly one of `command`"),
+        (format!("{check}interface = 'eth0'\nprocess = 'a'"), 3, "exactly one of `command`"),
+        (format!("{check}interface = 'eth0/1'"), 5, "network interface"),
+        (format!("{check}process = 'a'\nuser = 'nobody'"), 6, "requires `command`"),
+        (format!("{check}command = ['/bin/true']\nuser = '-x'"), 6, "user name"),
         (format!("{check}command = [\"/bin/true\"]\nfall = 0"), 6, "fall"),
     ] {
         let found = parse(&format!("{START}{text}")).unwrap_err();
@@ -56,4 +60,51 @@ fn empty_depends_on_disables_default_order() {
         "{START}[[group]]\nname = 'a'\n[[group.resource]]\nname = 'b'\ntype = 'dummy'\ndepends_on = []"
     );
     assert!(parse(&file).unwrap().spec.groups[0].resources[0].policy.unordered);
+}
+
+const GROUP: &str = "[[group]]\nname = 'a'\n";
+
+fn address(group: &str, address: &str, keys: &str) -> String {
+    format!(
+        "[[group]]\nname = '{group}'\n[[group.resource]]\nname = 'ip'\ntype = 'ip-address'\naddress = '{address}'\n{keys}\n"
+    )
+}
+
+#[test]
+fn mistakes_in_hooks_routes_and_virtual_macs_are_reported() {
+    let (hook, mac) = (format!("{GROUP}[[group.hook]]\n"), "virtual_mac = '00:00:5e:00:01:07'");
+    let twice = |keys: &str| address("a", "10.0.0.8/24", keys) + &address("b", "10.0.0.9/24", keys);
+    for (text, expected) in [
+        (format!("{hook}on = ['active']"), "requires `command`"),
+        (format!("{hook}command = ['/bin/true']"), "`on` of hook 1"),
+        (format!("{hook}command = ['/bin/true']\non = ['master']"), "\"active\", \"standby\""),
+        (format!("{hook}command = ['true']\non = ['active']"), "absolute path"),
+        (format!("{hook}command = ['/bin/true']\non = ['active']\ntimeout = '2h'"), "timeout"),
+        (format!("{GROUP}failback_delay = 5"), "failback_delay"),
+        (address("a", "10.0.0.9/24", "routes = ['10.1.0.1/16']"), "host bits"),
+        (twice("routes = ['default via 10.0.0.1']"), "duplicate route"),
+        (address("a", "10.0.0.9/24", "virtual_mac = '01:00:5e:00:01:07'"), "unicast MAC"),
+        (address("a", "fd00::9/64", mac), "requires an IPv4 address"),
+        (address("a", "10.0.0.9/24", mac) + "[group.clones]", "which is a clone"),
+        (twice(mac), "the same `virtual_mac`"),
+    ] {
+        let found = parse(&format!("{START}{text}")).unwrap_err();
+        assert!(found.iter().any(|error| error.message.contains(expected)), "{text}: {found:?}");
+    }
+}
+
+#[test]
+fn rule_may_test_a_check_and_new_keys_require_protocol_3() {
+    let text = format!(
+        "{START}[defaults.group]\nfailback = 'immediate'\nfailback_delay = '5m'\n\
+         [[check]]\nname = 'link'\ninterface = 'eth0'\nnodes = ['n1']\n\
+         [[check]]\nname = 'alive'\ncommand = ['/bin/true']\nuser = 'nobody'\n{}\
+         [[group.rule]]\nnode = {{ link = 'failed' }}\nthen = 'never'\n\
+         [[group.hook]]\non = ['active']\ncommand = ['/bin/true']\n",
+        address("a", "10.0.0.9/24", "routes = ['default via 10.0.0.1']\nvirtual_mac = '02:00:00:00:00:01'")
+    );
+    let parsed = parse(&text).unwrap();
+    assert!(parsed.warnings.is_empty(), "{:?}", parsed.warnings);
+    assert_eq!(declaration::check_protocol(&parsed, 2).len(), 7);
+    assert!(declaration::check_protocol(&parsed, 3).is_empty());
 }

@@ -7,8 +7,10 @@
 //! * [`grants`]: grants leases, and computes when the groups of a lost node may be taken over.
 //! * [`reachability`]: finds nodes that send heartbeats but cannot be used.
 //! * `corrections`: clears the failures of groups whose configuration has changed.
+//! * `failback`: tracks the delays of groups with `failback_delay`.
 
 mod corrections;
+mod failback;
 pub mod grants;
 pub mod reachability;
 pub mod view;
@@ -98,6 +100,7 @@ pub struct Leader {
     last: Option<LastPlan>,
     executor: Executor,
     corrections: Corrections,
+    failbacks: failback::FailbackTimers,
 }
 
 impl Leader {
@@ -110,6 +113,7 @@ impl Leader {
     /// caller then discards its [`Inbox`].
     pub fn step_down(&mut self) -> bool {
         self.executor = Executor::default();
+        self.failbacks = failback::FailbackTimers::default();
         self.last.take().is_some()
     }
 
@@ -153,6 +157,7 @@ impl Leader {
             clock,
         };
         let cause = match &self.last {
+            _ if self.failbacks.has_elapsed(clock.boot) => Some("a failback delay elapsed".to_owned()),
             None => Some("a node assumed leadership".to_owned()),
             Some(last) => last.cause_to_replan(&fingerprint, inputs.state),
         };
@@ -162,7 +167,8 @@ impl Leader {
     }
 
     fn make_plan(&mut self, inputs: &Inputs<'_>, fingerprint: Fingerprint, cause: Option<String>) -> Planned {
-        let view = inputs.build_view();
+        let mut view = inputs.build_view();
+        self.failbacks.update(&inputs.state.spec, &mut view, fingerprint.clock.boot);
         let plan = planner::plan(&inputs.state.spec, &view);
         let may_take =
             |group: &GroupName, owner: NodeId| inputs.earliest_takeover(group, owner) == Takeover::Now;

@@ -28,6 +28,7 @@
 //! * `migration`: this node's part in live migrations. `strays`: addresses that were assigned externally.
 //! * `service`: whether each instance serves clients, for the outage history.
 
+mod activity;
 mod calls;
 mod local;
 mod maintenance;
@@ -48,6 +49,7 @@ mod tests;
 mod virtual_ips;
 mod watchdog;
 
+pub use activity::inactive_state;
 pub use migration::MIGRATION_TARGET_ARGUMENT;
 pub use service::{Interruption, ServiceStatus};
 pub use virtual_ips::VirtualIpState;

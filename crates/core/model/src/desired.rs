@@ -8,6 +8,7 @@ mod container;
 mod device;
 mod exclusive_claims;
 mod group;
+mod group_hook;
 mod hooks;
 mod implied;
 mod initial_attribute;
@@ -17,16 +18,19 @@ mod name_index;
 mod placing;
 mod policy;
 mod replicated;
+mod route;
 mod rule;
 mod secret_reference;
 mod storage_access;
+mod virtual_mac;
 mod volume_groups;
 
 pub use container::{CONTAINER, ContainerValueError, ImageName, PublishedPort, Volume};
 pub use device::device_path;
 pub use exclusive_claims::{ExclusiveClaim, normalize_path};
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};
-pub use hooks::{Channel, CheckSpec, NotifySpec, WebhookFormat, WebhookSpec};
+pub use group_hook::{GroupHook, HookState};
+pub use hooks::{BuiltinCheck, Channel, CheckSpec, NotifySpec, WebhookFormat, WebhookSpec};
 pub use implied::ImpliedOrder;
 pub use initial_attribute::InitialAttribute;
 pub use migration::storage_preventing_migration;
@@ -39,9 +43,11 @@ pub use policy::{ParseStallPolicyError, Profile, StallPolicy, WhenNoneReady, par
 pub use replicated::{
     DRBD, POSTGRESQL, PostgresqlSetting, ReplicaTracking, SettingError, postgresql_bin_dirs,
 };
+pub use route::{ParseRouteError, Route, RouteKind};
 pub use rule::{Condition, Date, Day, Effect, ParseConditionError, ParseDateError, Rule, TimeWindow};
 pub use secret_reference::{PLACEMENT_PARAMETERS, SecretReference, SecretUser, TextOrSecret};
 pub use storage_access::{StorageAccess, UnsafeGate, programs_of_command};
+pub use virtual_mac::{ParseMacError, VirtualMac};
 pub use volume_groups::logical_volume_name;
 
 use crate::{AbsolutePath, FailureDomain, GroupName, NodeName, TypeName};
@@ -100,6 +106,7 @@ impl ClusterSpec {
         for resource in self.groups.iter_mut().flat_map(|group| &mut group.resources) {
             resource.parameters.retain(|name, _| PLACEMENT_PARAMETERS.contains(&name.as_str()));
         }
+        self.groups.iter_mut().for_each(|group| group.policy.hooks.clear());
         (self.notify, self.checks) = Default::default();
         self.initial_attributes.clear();
     }

@@ -278,12 +278,48 @@ fn hooks_round_trip() {
     let checks = vec![CheckSpec {
         name: name(),
         command: command(),
+        builtin: None,
+        user: None,
+        nodes: Vec::new(),
         interval_ms: 5_000,
         timeout_ms: 10_000,
         fall: 2,
         rise: 3,
     }];
     check_samples("hooks", &[ClusterSpec { notify: notify.into(), checks, ..ClusterSpec::default() }]);
+}
+
+#[test]
+fn group_hooks_and_builtin_checks_are_stable() {
+    use model::desired::{
+        BuiltinCheck, CheckSpec, ClusterSpec, GroupHook, GroupPolicy, GroupSpec, HookState,
+    };
+    let (user, nodes) = (Some("nobody".to_owned()), vec!["n1".parse::<model::NodeName>().unwrap()]);
+    let check = |builtin| CheckSpec {
+        name: "alive".parse().unwrap(),
+        command: Vec::new(),
+        builtin: Some(builtin),
+        user: user.clone(),
+        nodes: nodes.clone(),
+        interval_ms: 1_000,
+        timeout_ms: 10_000,
+        fall: 1,
+        rise: 1,
+    };
+    let checks = [BuiltinCheck::Interface("eth0".into()), BuiltinCheck::Process("haproxy".into())].map(check);
+    let (on, command) = (HookState::ALL.into(), vec!["/bin/true".to_owned()]);
+    let hooks = vec![GroupHook { on, command, user, nodes, timeout_ms: 30_000 }];
+    let groups = vec![GroupSpec {
+        name: "web".parse().unwrap(),
+        description: None,
+        preferred_owners: Vec::new(),
+        possible_owners: Vec::new(),
+        anti_affinity: Vec::new(),
+        failback: model::desired::Failback::Immediate,
+        policy: GroupPolicy { failback_delay_ms: Some(300_000), hooks, ..GroupPolicy::default() },
+        resources: Vec::new(),
+    }];
+    check_samples("group_hooks", &[ClusterSpec { groups, checks: checks.into(), ..ClusterSpec::default() }]);
 }
 
 #[test]

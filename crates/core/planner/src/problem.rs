@@ -9,6 +9,7 @@ mod build;
 mod cycles;
 mod failures;
 mod group;
+mod pending;
 mod scores;
 mod times;
 
@@ -46,6 +47,8 @@ pub(crate) struct Node<'a> {
     /// The id of the node's failure domain. Nodes with the same id fail together.
     pub(crate) domain: usize,
     pub(crate) attributes: BTreeMap<&'a str, &'a str>,
+    /// The checks that have no result on the node yet.
+    pub(crate) pending_checks: &'a [String],
     /// The node's capacity for each measure; `None` is unlimited.
     pub(crate) capacity: Vec<Option<u64>>,
     pub(crate) not_ready: &'a [NotReady],

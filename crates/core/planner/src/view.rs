@@ -37,6 +37,9 @@ pub struct View {
     /// After a restore from a backup, the old nodes that are not confirmed down. They freeze all groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unconfirmed_old_nodes: Vec<NodeName>,
+    /// The groups whose `failback_delay` has elapsed. Other groups with that setting do not fail back.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub failback_due: BTreeSet<GroupName>,
     /// The conditions that a failover would meet. Only hypotheses read them.
     #[serde(default, skip_serializing_if = "FailoverConditions::is_unknown")]
     pub conditions: FailoverConditions,
@@ -82,6 +85,9 @@ pub struct NodeView {
     /// Discovered attributes. They override those in the cluster configuration.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
+    /// The checks that run on the node but have no result yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pending_checks: Vec<String>,
     /// The node's address on each network, by network name. Nodes communicate over the networks that they share. Empty
     /// if no network information is available.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -97,6 +103,7 @@ impl NodeView {
             standing: availability,
             not_ready: Vec::new(),
             attributes: BTreeMap::new(),
+            pending_checks: Vec::new(),
             networks: BTreeMap::new(),
         }
     }

@@ -91,6 +91,7 @@ fn sample() -> View {
         only_voter: None,
         unconfirmed_old_nodes: Vec::new(),
         conditions: Default::default(),
+        failback_due: Default::default(),
         now: Now::at(1_795_348_800_000, 3_600),
         nodes: std::iter::once(n1).chain(others).collect(),
         groups: [("web".parse().unwrap(), web), ("db".parse().unwrap(), GroupView::default())].into(),

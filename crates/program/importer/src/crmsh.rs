@@ -30,7 +30,7 @@ pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, ParseErr
         let parsed = match statement.strip_prefix("xml ") {
             Some(text) => parse_embedded_xml(text, line),
             None => {
-                let words = split_words(&statement, "")
+                let words = split_words(&statement)
                     .ok_or(ParseError::new(line, "unterminated quote in this statement"))?;
                 parse_statement(&words.iter().map(String::as_str).collect::<Vec<_>>(), line)
             }

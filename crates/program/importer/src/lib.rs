@@ -111,14 +111,22 @@ pub fn decode(bytes: &[u8]) -> String {
 /// # Errors
 /// [`ParseError`]: the text is in none of these formats, or is truncated.
 pub fn import(text: &str) -> Result<Import, ParseError> {
+    import_in(text, None)
+}
+
+/// Like [`import`], but also reads the files that a `keepalived.conf` includes, relative to `directory`.
+///
+/// # Errors
+/// [`ParseError`]: the text is in none of the formats, or is truncated.
+pub fn import_in(text: &str, directory: Option<&std::path::Path>) -> Result<Import, ParseError> {
     let begins_a_line = |words: &[&str]| {
         text.lines().filter_map(|line| line.split_whitespace().next()).any(|first| words.contains(&first))
     };
     let mut report = report::Report::default();
     let (draft, extras) = if text.trim_start().starts_with('<') {
         pacemaker::translate(&xml::parse(text)?, &mut report)?
-    } else if begins_a_line(&["vrrp_instance", "virtual_server", "global_defs"]) {
-        (keepalived::translate(text, &mut report)?, pacemaker::Extras::default())
+    } else if keepalived::is_keepalived(text) {
+        (keepalived::translate(text, directory, &mut report)?, pacemaker::Extras::default())
     } else if is_pcs_listing(text) {
         return Err(ParseError::new(
             1,

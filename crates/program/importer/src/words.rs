@@ -1,8 +1,7 @@
 //! Splits lines into words as a shell does, converts names and times, and compiles constant patterns.
 
-/// Splits a line into unquoted words. A word that begins with a character in `comments` ends the line. Returns `None`
-/// for an unterminated quote.
-pub(crate) fn split_words(line: &str, comments: &str) -> Option<Vec<String>> {
+/// Splits a line into unquoted words. Returns `None` for an unterminated quote.
+pub(crate) fn split_words(line: &str) -> Option<Vec<String>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut chars = line.chars().peekable();
     while let Some(char) = chars.next() {
@@ -13,10 +12,6 @@ pub(crate) fn split_words(line: &str, comments: &str) -> Option<Vec<String>> {
             (Some(open), _) if char == open => quote = None,
             (None, '"' | '\'') => (quote, word) = (Some(char), Some(word.unwrap_or_default())),
             (None, _) if char.is_whitespace() => words.extend(word.take()),
-            (None, _) if word.is_none() && comments.contains(char) => break,
-            (None, '{' | '}') if !comments.is_empty() => {
-                words.extend(word.take().into_iter().chain([char.to_string()]));
-            }
             _ => word.get_or_insert_default().push(char),
         }
     }

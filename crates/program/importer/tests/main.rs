@@ -4,6 +4,7 @@
 mod bad_input;
 mod cib;
 mod fence_devices;
+mod keepalived;
 mod losses;
 mod other_syntaxes;
 mod same_behaviour;

@@ -55,7 +55,7 @@ fn keepalived_instance_becomes_group_with_check_and_email() {
         "VI_1",
         &["address = '10.0.0.100/24'\ninterface = 'eth0'", "address = '10.0.1.100/32'\ninterface = 'eth1'"],
     );
-    assert_group(&import, "VI_1", &["failback = 'immediate'", "node = { haproxy = 'failed' }\nthen = -2"]);
+    assert_group(&import, "VI_1", &["failback = 'immediate'", "node = { haproxy = 'ok' }\nthen = 2"]);
     assert_finding(&import, 18, Verdict::Differs, "scores");
     assert_finding(&import, 30, Verdict::NoEquivalent, "not a load balancer");
     let spec = import.spec.unwrap();

@@ -1,9 +1,11 @@
-//! External programs that the daemon runs for checks and notifications. No cluster operation waits for them.
+//! External programs that the daemon runs for checks, group hooks and notifications. No cluster operation waits for them.
 
+mod builtin_checks;
 pub(crate) mod checks;
 pub mod delivery;
 pub mod incidents;
 pub(crate) mod notifications;
+pub(crate) mod transitions;
 mod webhook;
 
 use incidents::Severity;
@@ -12,12 +14,17 @@ use process::{Job, SpawnError, Termination};
 use std::path::PathBuf;
 use std::time::Duration;
 
+const SEARCH_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin";
+
 /// The failure of an external program.
 #[derive(Debug, thiserror::Error)]
 pub enum HookError {
     /// The program could not be started.
     #[error(transparent)]
     Spawn(#[from] SpawnError),
+    /// The user that the program should run as does not exist.
+    #[error(transparent)]
+    User(#[from] process::UnknownUser),
     /// The program did not exit with status 0 in time.
     #[error("{} {}{}", .program.display(), describe_termination(.termination, *.timeout), last_line(.output))]
     Failed {
@@ -78,10 +85,19 @@ fn last_line(output: &str) -> String {
 
 /// The job for a program and its arguments.
 fn build_job(command: &[String]) -> Job {
-    let mut job =
-        Job::new(command.first().map_or("", String::as_str)).env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+    let mut job = Job::new(command.first().map_or("", String::as_str)).env("PATH", SEARCH_PATH);
     job.args = command.iter().skip(1).map(Into::into).collect();
     job
+}
+
+/// The job for a program that runs as `user`, or as the daemon's user.
+async fn build_job_as(command: &[String], user: Option<&str>) -> Result<Job, HookError> {
+    let job = build_job(command);
+    let Some(user) = user else { return Ok(job) };
+    let account = process::lookup_account(user).await?;
+    let mut job = job.env("HOME", account.home).env("USER", user).env("LOGNAME", user);
+    job.user = Some(account.ids);
+    Ok(job)
 }
 
 /// Runs a job to completion.

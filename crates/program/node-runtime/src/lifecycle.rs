@@ -37,6 +37,7 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "notifications", crate::hooks::notifications::run);
     tasks::keep_running(node, "incident notifications", crate::hooks::incidents::run);
     tasks::keep_running(node, "node checks", crate::hooks::checks::run);
+    tasks::keep_running(node, "group hooks", crate::hooks::transitions::run);
     tasks::keep_running(node, "lease grants", leases::run);
     tasks::keep_running(node, "reachability", leading::reachability::run);
     tasks::keep_running(node, "profile changes", leases::settle_profile);

@@ -88,6 +88,7 @@ pub struct LocalResources {
     pub tickles: tickle::TickleQueue,
     pub(crate) fence_target: FenceTarget,
     pub(crate) dampened: dampening::DampenedAttributes,
+    pub(crate) transitions: crate::hooks::transitions::TransitionSignals,
     known_instances: Mutex<lost_instances::KnownInstances>,
     /// Limits the concurrent writes about this node.
     write_permits: Semaphore,
@@ -140,6 +141,7 @@ impl LocalResources {
             tickles,
             fence_target: FenceTarget::default(),
             dampened: dampening::DampenedAttributes::default(),
+            transitions: crate::hooks::transitions::TransitionSignals::default(),
             known_instances: Mutex::default(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
         }

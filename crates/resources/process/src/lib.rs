@@ -17,6 +17,7 @@
 //!
 //! Out of scope: restart policy, and any knowledge of what the programs do.
 
+mod account;
 mod cgroup;
 mod job;
 mod marker;
@@ -29,6 +30,7 @@ mod start;
 mod tree;
 mod watched;
 
+pub use account::{Account, UnknownUser, local_account, lookup_account};
 pub use cgroup::{Cgroup, CgroupError};
 pub use job::{ChildProcess, Job, SpawnError, User};
 pub use marker::EnvironmentMarker;

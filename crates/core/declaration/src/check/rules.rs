@@ -4,12 +4,17 @@ use crate::findings::Findings;
 use crate::place::Located;
 use crate::read::{LocatedGroup, LocatedNode, LocatedRule};
 use model::NodeName;
-use model::desired::{Condition, Effect, Rule, TimeWindow};
+use model::desired::{CheckSpec, Condition, Effect, Rule, TimeWindow};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) fn check(groups: &[LocatedGroup], nodes: &[LocatedNode], findings: &mut Findings<'_>) {
-    let attributes: BTreeSet<&str> =
-        nodes.iter().flat_map(|node| node.spec.attributes.keys().map(String::as_str)).collect();
+pub(super) fn check(
+    groups: &[LocatedGroup],
+    nodes: &[LocatedNode],
+    checks: &[CheckSpec],
+    findings: &mut Findings<'_>,
+) {
+    let of_nodes = nodes.iter().flat_map(|node| node.spec.attributes.keys().map(String::as_str));
+    let attributes: BTreeSet<&str> = of_nodes.chain(checks.iter().map(|check| check.name.as_str())).collect();
     let capacities: BTreeSet<&str> =
         nodes.iter().flat_map(|node| node.spec.capacity.keys().map(String::as_str)).collect();
     let mut resources = groups.iter().flat_map(|group| &group.resources);

@@ -54,12 +54,29 @@ fn webhook_value(webhook: &model::desired::WebhookSpec) -> String {
     keys.join(", ")
 }
 
-fn check_value(CheckSpec { name: _, command, interval_ms, timeout_ms, fall, rise }: &CheckSpec) -> String {
-    let (command, interval, timeout) =
-        (quoted_list(command), quoted(&Ms(*interval_ms)), quoted(&Ms(*timeout_ms)));
-    format!(
-        "{{ command = {command}, interval = {interval}, timeout = {timeout}, fall = {fall}, rise = {rise} }}"
-    )
+fn check_value(check: &CheckSpec) -> String {
+    let CheckSpec { name: _, command, builtin, user, nodes, interval_ms, timeout_ms, fall, rise } = check;
+    let test = match builtin {
+        None => format!("command = {}", quoted_list(command)),
+        Some(model::desired::BuiltinCheck::Interface(name)) => format!("interface = {}", quoted(name)),
+        Some(model::desired::BuiltinCheck::Process(name)) => format!("process = {}", quoted(name)),
+    };
+    let (scope, interval, timeout) =
+        (user_and_nodes(user.as_ref(), nodes), quoted(&Ms(*interval_ms)), quoted(&Ms(*timeout_ms)));
+    format!("{{ {test}{scope}, interval = {interval}, timeout = {timeout}, fall = {fall}, rise = {rise} }}")
+}
+
+fn hook_value(hook: &model::desired::GroupHook) -> String {
+    let model::desired::GroupHook { on, command, user, nodes, timeout_ms } = hook;
+    let on = quoted_list(&on.iter().map(|state| state.as_str()).collect::<Vec<_>>());
+    let (command, scope) = (quoted_list(command), user_and_nodes(user.as_ref(), nodes));
+    format!("{{ on = {on}, command = {command}{scope}, timeout = {} }}", quoted(&Ms(*timeout_ms)))
+}
+
+/// Formats the keys `user` and `nodes` of an inline table, each preceded by a comma.
+fn user_and_nodes(user: Option<&String>, nodes: &[model::NodeName]) -> String {
+    let keys = user.map(|user| key("user", quoted(user))).into_iter().chain(list("nodes", nodes));
+    keys.map(|(name, value)| format!(", {name} = {value}")).collect::<Vec<_>>().concat()
 }
 
 pub(super) fn type_keys(plugin: &TypeSpec) -> Keys {
@@ -82,7 +99,11 @@ pub(super) fn group_keys(group: &GroupSpec) -> Keys {
     keys.extend(list("possible_owners", &group.possible_owners));
     keys.extend(list("anti_affinity", &group.anti_affinity));
     keys.push(key("failback", quoted(&group.failback)));
+    keys.extend(group.policy.failback_delay_ms.map(|ms| key("failback_delay", quoted(&Ms(ms)))));
     policy_keys(&group.policy, &mut keys);
+    keys.extend(
+        (1..).zip(&group.policy.hooks).map(|(number, hook)| (format!("hook {number}"), hook_value(hook))),
+    );
     keys
 }
 
@@ -104,6 +125,9 @@ fn policy_keys(policy: &GroupPolicy, keys: &mut Keys) {
         failovers,
         found_twice,
         clones,
+        // Listed by `group_keys`.
+        failback_delay_ms: _,
+        hooks: _,
     } = policy;
     keys.extend((*priority != 0).then(|| key("priority", priority.to_string())));
     keys.extend((*stickiness != 0).then(|| key("stickiness", stickiness.to_string())));

@@ -4,12 +4,13 @@ use super::Section;
 use crate::findings::Findings;
 use toml::de::{DeTable, DeValue};
 
-pub(super) const GROUP_KEYS: [&str; 10] = [
+pub(super) const GROUP_KEYS: [&str; 11] = [
     "preferred_owners",
     "possible_owners",
     "scores",
     "stickiness",
     "failback",
+    "failback_delay",
     "priority",
     "apart_by",
     "restarts",

@@ -80,6 +80,11 @@ fn read_group(
     let anti_affinity = section.names("anti_affinity", findings);
     let failback = read_failback(section, findings);
     let mut policy = read_group_policy(section, findings);
+    if let Some(delay) = section.get("failback_delay").filter(|_| failback == Failback::Never) {
+        let message =
+            format!("`failback_delay` of {} has no effect, because `failback` is \"never\"", section.label);
+        findings.warning(&delay.span(), message);
+    }
     let resources = read_resources(section, registered, resources_so_far, findings);
     super::postgresql::complete_group(&mut policy, &resources, findings);
     let specs = resources.iter().map(|resource| resource.spec.clone()).collect::<Option<Vec<_>>>();

@@ -1,20 +1,25 @@
 //! Reads the `[[notify]]` and `[[check]]` sections.
 
+use super::group::values;
 use super::{LocatedGroup, Section, webhook};
 use crate::findings::Findings;
 use crate::place::Located;
 use crate::types::Kind;
-use model::desired::{Channel, CheckSpec, NotifySpec, Value, WebhookFormat};
+use model::desired::{BuiltinCheck, Channel, CheckSpec, NotifySpec, Value, WebhookFormat};
 use model::{GroupName, HookName};
 use std::collections::BTreeSet;
 
 /// The maximum number of sections of each kind. Each one runs a process on every node.
-const HOOKS_MAX: usize = 64;
+pub(super) const HOOKS_MAX: usize = 64;
 
 /// The ID of the event that reports a group's new owner.
 const GROUP_OWNED_EVENT: u32 = 20_901;
 
-pub(super) const CHECK_KEYS: [&str; 6] = ["name", "command", "interval", "timeout", "fall", "rise"];
+pub(super) const CHECK_KEYS: [&str; 10] =
+    ["name", "command", "interface", "process", "user", "nodes", "interval", "timeout", "fall", "rise"];
+
+/// The keys of a check of which exactly one is required.
+const CHECK_KINDS: [&str; 3] = ["command", "interface", "process"];
 
 pub(super) const NOTIFY_KEYS: [&str; 11] = [
     "name",
@@ -57,47 +62,71 @@ fn named_sections<'a>(
     sections
 }
 
-fn read_list(
+fn read_value(section: &Section<'_>, key: &str, kind: Kind, findings: &mut Findings<'_>) -> Option<Value> {
+    let report = |error: crate::types::ValueError| {
+        let message = format!("`{key}` of {} must be {kind}", section.label);
+        findings.error_with(&error.span, message, error.suggestion);
+    };
+    kind.read(section.get(key)?).map_err(report).ok()
+}
+
+pub(super) fn read_list(
     section: &Section<'_>,
     key: &str,
     kind: Kind,
     findings: &mut Findings<'_>,
 ) -> Option<Vec<String>> {
-    match kind.read(section.get(key)?) {
-        Ok(Value::List(items)) => Some(items),
-        Ok(_) => None,
-        Err(error) => {
-            findings.error_with(
-                &error.span,
-                format!("`{key}` of {} must be {kind}", section.label),
-                error.suggestion,
-            );
-            None
-        }
-    }
+    let Value::List(items) = read_value(section, key, kind, findings)? else { return None };
+    Some(items)
 }
 
-pub(crate) fn checks(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<CheckSpec> {
+pub(super) fn read_text(
+    section: &Section<'_>,
+    key: &str,
+    kind: Kind,
+    findings: &mut Findings<'_>,
+) -> Option<String> {
+    let Value::Text(text) = read_value(section, key, kind, findings)? else { return None };
+    Some(text)
+}
+
+/// Reads the checks, and adds the nodes that they name to `mentions`.
+pub(crate) fn checks(
+    root: &Section<'_>,
+    mentions: &mut Vec<Located<model::NodeName>>,
+    findings: &mut Findings<'_>,
+) -> Vec<CheckSpec> {
     let sections = named_sections(root, "check", &CHECK_KEYS, findings);
     let check = |(name, section): (HookName, Section<'_>)| {
-        if section.get("command").is_none() {
-            findings.error(&section.span, format!("{} requires `command`: {}", section.label, Kind::Command));
-        }
-        let [interval_ms, timeout_ms] = [("interval", 5_000), ("timeout", 10_000)].map(|(key, default)| {
-            section.duration(key, 100..=3_600_000, findings).map_or(default, |at| at.value)
-        });
+        let builtin = read_builtin_check(&section, findings);
+        let interval_ms = if builtin.is_some() { 1_000 } else { 5_000 };
+        let [interval_ms, timeout_ms] =
+            [("interval", interval_ms), ("timeout", 10_000)].map(|(key, default)| {
+                section.duration(key, 100..=3_600_000, findings).map_or(default, |at| at.value)
+            });
         let [fall, rise] =
             ["fall", "rise"].map(|key| section.number(key, 1..=100, findings).map_or(1, |at| at.value));
-        Some(CheckSpec {
-            name,
-            command: read_list(&section, "command", Kind::Command, findings)?,
-            interval_ms,
-            timeout_ms,
-            fall,
-            rise,
-        })
+        let named: Vec<Located<model::NodeName>> = section.names("nodes", findings);
+        let nodes = values(&named);
+        mentions.extend(named);
+        let command = read_list(&section, "command", Kind::Command, findings).unwrap_or_default();
+        let user = read_text(&section, "user", Kind::User, findings);
+        CheckSpec { name, command, builtin, user, nodes, interval_ms, timeout_ms, fall, rise }
     };
-    sections.into_iter().filter_map(check).collect()
+    sections.into_iter().map(check).collect()
+}
+
+/// Reads `interface` or `process`, and reports a check that does not have exactly one thing to test.
+fn read_builtin_check(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<BuiltinCheck> {
+    if CHECK_KINDS.iter().filter(|key| section.get(key).is_some()).count() != 1 {
+        let message =
+            format!("{} requires exactly one of `command`, `interface` and `process`", section.label);
+        findings.error(&section.span, message);
+    } else if let Some(user) = section.get("user").filter(|_| section.get("command").is_none()) {
+        findings.error(&user.span(), format!("`user` of {} requires `command`", section.label));
+    }
+    let interface = read_text(section, "interface", Kind::Interface, findings).map(BuiltinCheck::Interface);
+    interface.or(read_text(section, "process", Kind::Text, findings).map(BuiltinCheck::Process))
 }
 
 pub(crate) fn notify(

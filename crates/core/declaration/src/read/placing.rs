@@ -11,7 +11,8 @@ use model::desired::{AnyOf, GroupPolicy, MultipleActivePolicy, SCORE_MAX, Score,
 use model::{GroupName, NodeName};
 use std::ops::RangeInclusive;
 
-pub(super) const KEYS: [&str; 17] = [
+pub(super) const KEYS: [&str; 19] = [
+    "failback_delay",
     "priority",
     "stickiness",
     "scores",
@@ -28,6 +29,7 @@ pub(super) const KEYS: [&str; 17] = [
     "failovers",
     "found_twice",
     "clones",
+    "hook",
     "resource",
 ];
 
@@ -36,6 +38,8 @@ pub(crate) struct LocatedGroupPolicy {
     pub(crate) value: GroupPolicy,
     pub(crate) scores: Vec<Located<NodeName>>,
     pub(crate) rules: Vec<LocatedRule>,
+    /// The nodes that the hooks name.
+    pub(crate) hook_nodes: Vec<Located<NodeName>>,
     pub(crate) runs_with: Vec<Located<Target>>,
     pub(crate) never_with: Vec<Located<Target>>,
     pub(crate) near: Vec<Located<Target>>,
@@ -56,7 +60,9 @@ pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'
         section.numbers("scores", SCORE_RANGE, "{ n1 = 100, n2 = -50 }", findings);
     let near: Vec<(Located<Target>, Score)> =
         section.numbers("near", SCORE_RANGE, "{ db = 100, \"cache:primary\" = -50 }", findings);
+    let (hooks, hook_nodes) = super::group_hooks::read_hooks(section, findings);
     let mut located = LocatedGroupPolicy {
+        hook_nodes,
         value: read_scalar_keys(section, findings),
         rules: read_rules(section, findings),
         runs_with: section.names("runs_with", findings),
@@ -80,6 +86,7 @@ pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'
         prefer_after: values(&located.prefer_after),
         uses: located.uses.iter().map(|(name, amount)| (name.value.0.clone(), *amount)).collect(),
         clones: located.clones.as_ref().map(|clones| clones.value),
+        hooks,
         ..located.value
     };
     located
@@ -108,6 +115,7 @@ fn read_scalar_keys(section: &Section<'_>, findings: &mut Findings<'_>) -> Group
         restarts: section.limit("restarts", findings).map(|at| at.value),
         failovers: section.limit("failovers", findings).map(|at| at.value),
         found_twice: section.one_of("found_twice", &found_twice, findings).unwrap_or_default(),
+        failback_delay_ms: section.duration("failback_delay", 100..=86_400_000, findings).map(|at| at.value),
         ..GroupPolicy::default()
     }
 }

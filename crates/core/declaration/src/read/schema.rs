@@ -104,8 +104,8 @@ fn top_level_key(key: &str) -> (Value, &'static str) {
         "defaults" => (table(["group", "resource"], &[], defaults_key), "Values for keys that are not set."),
         "notify" => (list(&table(hooks::NOTIFY_KEYS, &["name"], notify_key)), "Recipients of events."),
         "check" => (
-            list(&table(hooks::CHECK_KEYS, &["name", "command"], check_key)),
-            "Commands that run on every node and set an attribute for rules.",
+            list(&table(hooks::CHECK_KEYS, &["name"], check_key)),
+            "Tests that run on the nodes and set an attribute for rules.",
         ),
         other => panic!("describe the key `{other}`"),
     }
@@ -169,6 +169,11 @@ fn group_key(key: &str) -> (Value, &'static str) {
         "possible_owners" => (names(), "The only nodes on which the group may run."),
         "anti_affinity" => (names(), "Groups to avoid, unless the group would otherwise stay offline."),
         "failback" => (string(), "When to move back: \"never\", \"immediate\", or hours such as \"22-04\"."),
+        "failback_delay" => (string(), "The time for which a node must be better before a failback."),
+        "hook" => (
+            list(&table(super::group_hooks::KEYS, &["on", "command"], hook_key)),
+            "Commands that run on a node that gains or loses the group.",
+        ),
         "priority" => (score(), "Groups with a higher priority are placed first."),
         "stickiness" => (integer(0, SCORE_MAX.into()), "A score for the node on which the group is running."),
         "scores" => (map(&score()), "A score for each node."),
@@ -273,10 +278,26 @@ fn notify_key(key: &str) -> (Value, &'static str) {
     }
 }
 
+fn hook_key(key: &str) -> (Value, &'static str) {
+    let states = model::desired::HookState::ALL.map(model::desired::HookState::as_str);
+    match key {
+        "on" => (list(&one_of(&states)), "The command runs when the node enters one of these states."),
+        "command" => (names(), "A program and its arguments."),
+        "user" => (string(), "The user that the command runs as."),
+        "nodes" => (names(), "The only nodes on which the command runs."),
+        "timeout" => (string(), "The time after which the command is killed, such as \"30s\"."),
+        other => panic!("describe the key `{other}`"),
+    }
+}
+
 fn check_key(key: &str) -> (Value, &'static str) {
     match key {
         "name" => (string(), "The name of the check and of its attribute."),
         "command" => (names(), "A program and its arguments; exit code 0 is a success."),
+        "interface" => (string(), "A network interface that must be up and have a carrier."),
+        "process" => (string(), "The name of a process that must be running."),
+        "user" => (string(), "The user that the command runs as."),
+        "nodes" => (names(), "The only nodes on which the check runs."),
         "interval" => (string(), "The delay between two runs, such as \"5s\"."),
         "timeout" => (string(), "The time after which a run has failed, such as \"10s\"."),
         "fall" => (integer(1, 100), "Consecutive failures after which the result is `failed`."),

@@ -133,6 +133,8 @@ pub(super) const TYPES: &[ResourceType] = &[
                 "the interface with an address in the same network",
                 "The network interface for the address.",
             ),
+            optional("routes", Kind::Texts, "[]", "Routes that move with the address."),
+            optional_without_default("virtual_mac", Kind::Text, "A MAC address that moves with the address."),
         ],
         exactly_one: &[],
     },

@@ -130,6 +130,18 @@ catalogue! {
     remedy: "`steadfast type list` shows which resource types this node cannot run in the meantime. `journalctl -u \
              steadfast -e` shows the monitor's output.";
 
+    20835 GroupHookFailed "GROUP_HOOK_FAILED" Warning {
+        /// the group that the hook belongs to
+        group: model::GroupName,
+        /// the state that this node entered
+        state: String,
+        /// the error
+        problem: String,
+    } => "A hook of group {group} for the state {state} failed on this node: {problem}."
+    cause: "The command of a `[[group.hook]]` could not be started, exited with a status other than 0, or exceeded its \
+            timeout. The group is not affected, and the command is not repeated.",
+    remedy: "Run the command manually on this node. `steadfast export` shows the hooks of the group.";
+
     20803 PluginLoadable "PLUGIN_LOADABLE" Information {
         /// the resource types that are available again
         types: String,

@@ -62,7 +62,10 @@ impl<'a> Design<'a> {
         let network = || BTreeMap::from([("1".to_owned(), IpAddr::V4(Ipv4Addr::UNSPECIFIED))]);
         let members = self.live.nodes.iter().filter(|node| node.standing != NodeAvailability::Joining);
         let healthy = |node: &NodeView| NodeView {
-            attributes: node.attributes.clone(),
+            attributes: (node.pending_checks.iter())
+                .map(|check| (check.clone(), model::desired::CheckSpec::OK.to_owned()))
+                .chain(node.attributes.clone())
+                .collect(),
             networks: network(),
             ..NodeView::new(node.name.clone(), NodeAvailability::Up)
         };

@@ -130,7 +130,7 @@ impl Inputs<'_> {
                 .collect(),
             ..NodeView::new(record.name.clone(), observed.node_availability(state, reports, *id, record))
         });
-        let nodes = nodes.collect();
+        let nodes = nodes.map(|node| with_pending_checks(&state.spec, node)).collect();
         let takeover = |group: &GroupName, owner: NodeId, _: &CopyRecord| {
             if observed.is_available(owner) {
                 return Takeover::Now;
@@ -230,6 +230,14 @@ impl Inputs<'_> {
         let voter = voters.first().filter(|_| voters.len() == 1 && self.state.nodes.len() == 2)?;
         self.state.nodes.get(voter).map(|record| record.name.clone())
     }
+}
+
+/// Adds the checks that run on the node and have not set their attribute yet.
+fn with_pending_checks(spec: &ClusterSpec, node: NodeView) -> NodeView {
+    let names =
+        spec.checks.iter().filter(|check| check.runs_on(&node.name)).map(|check| check.name.to_string());
+    let pending_checks = names.filter(|name| !node.attributes.contains_key(name)).collect();
+    NodeView { pending_checks, ..node }
 }
 
 /// The cluster-wide attributes that the configuration does not override for this node, then the node's stored ones.

@@ -1,7 +1,7 @@
 //! Hooks that the daemon runs in addition to resources: notifications and node checks. Since protocol 2.
 
 use super::TextOrSecret;
-use crate::{GroupName, HookName};
+use crate::{GroupName, HookName, NodeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -108,13 +108,22 @@ impl WebhookFormat {
     }
 }
 
-/// A `[[check]]`: a program that runs on every node. Its result becomes a node attribute that rules can test.
+/// A `[[check]]`: a test that runs on the nodes. Its result becomes a node attribute that rules can test.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckSpec {
     /// The name of the check and of the attribute.
     pub name: HookName,
-    /// A program and its arguments.
+    /// A program and its arguments; empty for a built-in check.
     pub command: Vec<String>,
+    /// The test that replaces the command. Since protocol 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub builtin: Option<BuiltinCheck>,
+    /// The user that the command runs as; `None` is the daemon's user. Since protocol 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The nodes on which the check runs; empty means all nodes. Since protocol 3.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<NodeName>,
     /// The delay between two runs, in milliseconds.
     pub interval_ms: u64,
     /// The timeout of one run, in milliseconds. A run that times out counts as failed.
@@ -123,4 +132,27 @@ pub struct CheckSpec {
     pub fall: u32,
     /// The number of consecutive successes after which the check passes again.
     pub rise: u32,
+}
+
+impl CheckSpec {
+    /// The value of the attribute while the check passes.
+    pub const OK: &'static str = "ok";
+    /// The value of the attribute while the check fails.
+    pub const FAILED: &'static str = "failed";
+
+    /// Whether the check runs on this node.
+    #[must_use]
+    pub fn runs_on(&self, node: &NodeName) -> bool {
+        self.nodes.is_empty() || self.nodes.contains(node)
+    }
+}
+
+/// A check that the daemon performs without running a program.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum BuiltinCheck {
+    /// The network interface with this name is up and has a carrier.
+    Interface(String),
+    /// A process with this name is running.
+    Process(String),
 }

@@ -148,6 +148,13 @@ pub struct GroupPolicy {
     /// Makes the group a clone, which runs on several nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clones: Option<Clones>,
+    /// The time for which another node must have been better before the group fails back to it, in milliseconds. Since
+    /// protocol 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failback_delay_ms: Option<u64>,
+    /// Commands that run on a node that gains or loses the group. Since protocol 3.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hooks: Vec<super::GroupHook>,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -14,7 +14,7 @@ fn limit(text: &str) -> Option<FailureLimit> {
     Some(text.parse().unwrap())
 }
 
-/// No field is at its default.
+/// No field of protocol 2 is at its default.
 pub(super) fn group_policy() -> GroupPolicy {
     GroupPolicy {
         priority: -3,
@@ -40,6 +40,8 @@ pub(super) fn group_policy() -> GroupPolicy {
             primaries: 1,
             promote_stale: false,
         }),
+        failback_delay_ms: None,
+        hooks: Vec::new(),
     }
 }
 

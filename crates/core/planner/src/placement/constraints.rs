@@ -14,6 +14,8 @@ pub(crate) enum Exclusion {
     DrainedByFailure(GroupIx),
     /// The cluster configuration excludes the node.
     Config(ConfigExclusion),
+    /// A check that the group's rules test has no result on the node yet.
+    PendingCheck,
     /// The group's data is on another node's local disk.
     DataElsewhere,
     /// The node is not ready for this resource. The second field indexes the node's `not_ready` list.
@@ -51,6 +53,9 @@ pub(super) fn static_exclusion(
     }
     if let Some(unfit) = problem.config_exclusion(group, node) {
         return Some(Exclusion::Config(unfit));
+    }
+    if !is_here && problem.pending_check(group, node, false).is_some() {
+        return Some(Exclusion::PendingCheck);
     }
     let is_home = group.view.data_on.as_ref().is_none_or(|home| home == member.name);
     if !is_home && group.move_target != Some(node) {

@@ -48,6 +48,9 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
                 return None;
             }
             let has_role = instance.view.may_be_primary();
+            if !has_role && problem.pending_check(group, at.node, true).is_some() {
+                return None;
+            }
             let is_sticky = has_role && !group.may_fail_back && pass.feasible_move_target(ix).is_none();
             let is_requested = pass.feasible_move_target(ix) == Some(at.node);
             let score =

@@ -87,7 +87,9 @@ pub(crate) fn build_problem<'a>(spec: &'a ClusterSpec, view: &'a View) -> Proble
         let known =
             known.next_if(|(name, _)| **name == group.name).map_or(&EMPTY_GROUP_VIEW, |(_, known)| known);
         let permits_migration = spec.permits_migration(group);
-        Group { permits_migration, ..build_group(&problem, &names, group, known, view.old_defaults) }
+        let mut built = build_group(&problem, &names, group, known, view.old_defaults);
+        built.may_fail_back &= !problem.is_failback_postponed(&built, view);
+        Group { permits_migration, ..built }
     });
     problem.groups = IndexVec::new(groups.collect());
     derive_relations(&mut problem);
@@ -122,6 +124,7 @@ fn build_nodes<'a>(
             attributes: of_file.chain(&node.attributes).map(|(key, value)| (&**key, &**value)).collect(),
             capacity: measures.iter().map(|key| configured?.capacity.get(*key).copied()).collect(),
             not_ready: &node.not_ready,
+            pending_checks: &node.pending_checks,
             drained_by: None,
         }
     };
@@ -139,6 +142,7 @@ fn build_nodes<'a>(
         attributes: BTreeMap::new(),
         capacity: vec![None; measures.len()],
         not_ready: &[],
+        pending_checks: &[],
         drained_by: None,
     }));
     nodes

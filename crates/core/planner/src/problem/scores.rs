@@ -62,7 +62,8 @@ impl Problem<'_> {
         Score::try_from((score + bonus.sum::<i64>()).clamp(-max, max)).unwrap_or(SCORE_MAX)
     }
 
-    /// The active rules of a group, or of its primary, each with its index and whether it matches the node.
+    /// The active rules of a group, or of its primary, each with its index and whether it matches the node. A rule that
+    /// tests a check without a result is not active.
     fn active_rules<'r>(
         &'r self,
         group: &'r Group<'_>,
@@ -71,8 +72,11 @@ impl Problem<'_> {
     ) -> impl Iterator<Item = (usize, &'r Rule, bool)> {
         let attributes = &self.nodes[node].attributes;
         let rules = group.spec.policy.rules.iter().enumerate();
-        let is_active =
-            move |rule: &Rule| rule.primary == primary && times::is_window_active(&rule.when, &self.now);
+        let is_active = move |rule: &Rule| {
+            rule.primary == primary
+                && times::is_window_active(&rule.when, &self.now)
+                && self.pending_check_of_rule(rule, node).is_none()
+        };
         rules.filter(move |(_, rule)| is_active(rule)).map(|(ix, rule)| {
             let satisfies =
                 |(key, condition): (&String, &Condition)| condition.matches(attributes.get(&**key).copied());

@@ -22,6 +22,7 @@ pub(super) fn describe_for_node(
         Exclusion::Config(ConfigExclusion::Rule(rule)) => {
             format!("excluded by rule {} of the group", rule + 1)
         }
+        Exclusion::PendingCheck => describe_pending_check(problem, ix, node),
         Exclusion::DataElsewhere => format!("the group's data is on {}", data_node_name(problem, ix)),
         Exclusion::NotReady(..) => describe_not_ready(problem, ix, node, exclusion),
         Exclusion::RestartLimit(limit) => {
@@ -59,6 +60,7 @@ pub(super) fn describe_exclusion(
         Exclusion::Config(ConfigExclusion::Rule(rule)) => {
             format!("{name} is excluded by rule {} of the group", rule + 1)
         }
+        Exclusion::PendingCheck => format!("{name} is {}", describe_pending_check(problem, ix, node)),
         Exclusion::DataElsewhere => {
             format!("{name} does not have the group's data, which is on {}", data_node_name(problem, ix))
         }
@@ -127,4 +129,9 @@ fn describe_availability(availability: NodeAvailability) -> &'static str {
         NodeAvailability::Isolated => "cut off from the majority",
         NodeAvailability::Down => "down",
     }
+}
+
+fn describe_pending_check(problem: &Problem<'_>, ix: GroupIx, node: NodeIx) -> String {
+    let check = problem.pending_check(&problem.groups[ix], node, false).unwrap_or_default();
+    format!("waiting for the first result of check `{check}`")
 }

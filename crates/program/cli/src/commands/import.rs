@@ -53,11 +53,13 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliErr
         return Err(failure().because(format!("the input is larger than {} MiB", INPUT_BYTES_MAX >> 20)));
     }
     let text = importer::decode(&bytes);
-    let import = importer::import(&text).map_err(|error| {
-        cannot_import()
-            .because(format!("line {}: {}", error.line, error.reason))
-            .next(importer::next_step(&text))
-    })?;
+    let directory = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let import =
+        importer::import_in(&text, directory.or(Some(std::path::Path::new(".")))).map_err(|error| {
+            cannot_import()
+                .because(format!("line {}: {}", error.line, error.reason))
+                .next(importer::next_step(&text))
+        })?;
     if args.compare {
         return compare::run(&text, &import, args.format, context);
     }

@@ -41,6 +41,8 @@ impl Masker {
             }
         }
         values.extend(state.spec.checks.iter().flat_map(|check| secrets_in_arguments(&check.command)));
+        let hooks = state.spec.groups.iter().flat_map(|group| &group.policy.hooks);
+        values.extend(hooks.flat_map(|hook| secrets_in_arguments(&hook.command)));
         let mut mask = SecretMask::new(&state.secrets);
         for value in &values {
             mask.add_value(value);

@@ -1,10 +1,14 @@
 //! Runs each `[[check]]`, and publishes its result as an attribute of this node.
+//!
+//! A node receives no group while a check of the group's rules has no result there. A result is valid only as long as
+//! the daemon that published it: it is not saved, and other nodes discard it when the node goes down.
 
-use super::{build_job, run_to_success};
+use super::{build_job_as, builtin_checks, run_to_success};
 use crate::node::Node;
 use crate::running::notes;
 use model::desired::CheckSpec;
-use resource_api::notes::Note;
+use model::{NodeId, NodeName};
+use resource_api::notes::{Dampening, Note};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -12,24 +16,77 @@ use tokio::task::JoinSet;
 /// The interval at which the cluster configuration is checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The planner gets the first results of all nodes together after this time. The nodes start a new check up to
+/// [`POLL_INTERVAL`] apart, and a new group would otherwise go to the node that happens to report first.
+const FIRST_RESULT_DELAY_MS: u64 = 1_500;
+
+/// Missing results are requested after this many polls, so that a lost message does not exclude a node indefinitely. An
+/// earlier request would bypass [`FIRST_RESULT_DELAY_MS`].
+const POLLS_BEFORE_REQUEST: u32 = 3;
+
 /// Runs the configured checks. Never returns.
 pub(crate) async fn run(node: Arc<Node>) {
     let (mut running, mut tasks) = (Vec::<CheckSpec>::new(), JoinSet::new());
+    let mut incomplete_polls = 0_u32;
     loop {
         node_data::clock::next_tick(POLL_INTERVAL).await;
         let state = node.state();
-        if state.cluster.is_none() || state.spec.checks == running {
+        let incomplete = nodes_with_missing_results(&node);
+        incomplete_polls = if incomplete.is_empty() { 0 } else { incomplete_polls.saturating_add(1) };
+        if incomplete_polls > POLLS_BEFORE_REQUEST {
+            incomplete.into_iter().for_each(|peer| notes::exchange_notes(&node, peer));
+        }
+        let wanted = || state.spec.checks.iter().filter(|check| check.runs_on(node.name()));
+        if state.cluster.is_none() || wanted().eq(&running) {
             continue;
         }
         tasks.shutdown().await;
-        for removed in running.iter().filter(|old| state.spec.checks.iter().all(|new| new.name != old.name)) {
+        for removed in running.iter().filter(|old| wanted().all(|new| new.name != old.name)) {
             publish_result(&node, removed, None);
         }
-        running.clone_from(&state.spec.checks);
+        running = wanted().cloned().collect();
         for check in &running {
             tasks.spawn(run_check_loop(node.clone(), check.clone()));
         }
     }
+}
+
+/// Whether the note is the result of a configured check.
+pub(crate) fn is_result(checks: &[CheckSpec], note: &Note) -> bool {
+    matches!(note, Note::Attribute { name, lasting: false, .. }
+        if checks.iter().any(|check| check.name.as_str() == name))
+}
+
+/// Discards the results of a node that went down. They may be wrong by the time it returns.
+pub(crate) fn discard_results(node: &Node, peer: NodeId) {
+    let state = node.state();
+    let Some(record) = state.nodes.get(&peer) else { return };
+    for note in node.monitors.notes() {
+        if note.node() == Some(record.name.as_str()) && is_result(&state.spec.checks, &note) {
+            node.monitors.apply_note(&note.into_deletion());
+        }
+    }
+}
+
+fn has_result(known: &[Note], of: &NodeName, check: &CheckSpec) -> bool {
+    known.iter().any(|note| {
+        matches!(note, Note::Attribute { node, name, value: Some(_), .. }
+            if node == of.as_str() && name == check.name.as_str())
+    })
+}
+
+/// The other nodes that are up and have a check whose result is not known here.
+fn nodes_with_missing_results(node: &Node) -> Vec<NodeId> {
+    let state = node.state();
+    if state.spec.checks.is_empty() {
+        return Vec::new();
+    }
+    let known = node.monitors.notes();
+    let lacks_result = |name: &NodeName| {
+        state.spec.checks.iter().any(|check| check.runs_on(name) && !has_result(&known, name, check))
+    };
+    let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id() && node.is_up(**id));
+    others.filter(|(_, record)| lacks_result(&record.name)).map(|(id, _)| *id).collect()
 }
 
 /// The verdict of a check, which changes only after `fall` or `rise` consecutive contrary results.
@@ -52,31 +109,55 @@ impl Verdict {
 }
 
 async fn run_check_loop(node: Arc<Node>, check: CheckSpec) {
-    let (job, mut verdict) = (build_job(&check.command), Verdict::default());
+    let mut verdict = Verdict::default();
     loop {
-        let result = run_to_success(&job, Duration::from_millis(check.timeout_ms)).await;
-        let is_first = verdict.is_good.is_none();
-        if verdict.record(result.is_ok(), if result.is_ok() { check.rise } else { check.fall }) {
-            publish_result(&node, &check, Some(if result.is_ok() { "ok" } else { "failed" }));
-            match result {
-                Err(error) => {
-                    let problem = error.to_string();
-                    node.log.raise(events::NodeCheckFailed { check: check.name.to_string(), problem });
+        let problem = find_problem(&check).await;
+        let (is_first, is_good) = (verdict.is_good.is_none(), problem.is_none());
+        if verdict.record(is_good, if is_good { check.rise } else { check.fall }) {
+            publish_result(&node, &check, Some(if is_good { CheckSpec::OK } else { CheckSpec::FAILED }));
+            match problem {
+                Some(problem) => {
+                    node.log.raise(events::NodeCheckFailed { check: check.name.to_string(), problem })
                 }
-                Ok(()) if is_first => {}
-                Ok(()) => node.log.raise(events::NodeCheckRecovered { check: check.name.to_string() }),
+                None if is_first => {}
+                None => node.log.raise(events::NodeCheckRecovered { check: check.name.to_string() }),
             }
         }
         tokio::time::sleep(Duration::from_millis(check.interval_ms)).await;
     }
 }
 
+/// Runs a check once. Returns the description of its failure, or `None` if it passes.
+async fn find_problem(check: &CheckSpec) -> Option<String> {
+    let timeout = Duration::from_millis(check.timeout_ms);
+    let Some(builtin) = check.builtin.clone() else {
+        let run = async {
+            run_to_success(&build_job_as(&check.command, check.user.as_deref()).await?, timeout).await
+        };
+        return run.await.err().map(|error| error.to_string());
+    };
+    let performed = scheduling::run_at_normal_priority(move || builtin_checks::perform(&builtin));
+    match tokio::time::timeout(timeout, performed).await {
+        Ok(Ok(result)) => result.err().map(|failure| failure.to_string()),
+        Ok(Err(_)) | Err(_) => Some(format!("no result within {}", model::HumanDuration(timeout))),
+    }
+}
+
 fn publish_result(node: &Arc<Node>, check: &CheckSpec, value: Option<&str>) {
-    let (name, value) = (check.name.to_string(), value.map(str::to_owned));
-    let note =
-        Note::Attribute { node: node.name().to_string(), name, value, lasting: false, dampening: None };
-    node.monitors.apply_note(&note);
-    notes::broadcast_note(node, &note);
+    let note = |dampening| Note::Attribute {
+        node: node.name().to_string(),
+        name: check.name.to_string(),
+        value: value.map(str::to_owned),
+        lasting: false,
+        dampening,
+    };
+    let is_first = !has_result(&node.monitors.notes(), node.name(), check);
+    let dampening = is_first.then_some(Dampening { delay_ms: FIRST_RESULT_DELAY_MS, previous: None });
+    notes::broadcast_note(node, &note(dampening));
+    // The stored note is repeated in later exchanges, which must not delay it again.
+    node.monitors.apply_note(&note(None));
+    node.leading.request_replan();
+    node.running.transitions.wake();
 }
 
 #[cfg(test)]

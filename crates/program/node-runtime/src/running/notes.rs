@@ -198,6 +198,7 @@ pub fn exchange_notes(node: &Arc<Node>, peer: NodeId) {
 /// Marks the notes of a node that went down as outdated, because it may restart before it returns.
 pub fn on_node_down(node: &Node, peer: NodeId) {
     node.running.lock().notes_received.remove(&peer);
+    crate::hooks::checks::discard_results(node, peer);
 }
 
 async fn exchange_now(node: &Arc<Node>, peer: NodeId) {
@@ -237,7 +238,10 @@ fn notes_path(node: &Node) -> std::path::PathBuf {
 
 /// Saves the transient notes about this node for the next incarnation of the daemon.
 fn save(node: &Node) {
-    let notes: Vec<Note> = own_notes(node).notes.into_iter().filter(Note::is_transient).collect();
+    let state = node.state();
+    let is_saved =
+        |note: &Note| note.is_transient() && !crate::hooks::checks::is_result(&state.spec.checks, note);
+    let notes: Vec<Note> = own_notes(node).notes.into_iter().filter(is_saved).collect();
     let written = || -> io::Result<()> {
         let new = notes_path(node).with_extension("new");
         fs::write(&new, serde_json::to_vec(&notes)?)?;

@@ -5,6 +5,7 @@
 //!   periodically, and another host that uses it is reported (`announce.rs`, `conflict.rs`).
 //! * Netlink notifications show immediately that the address was removed or its interface went down (`rtnetlink.rs`,
 //!   parsed by `message.rs`). An address that another program removes during the lease is restored (`restore.rs`).
+//! * Routes (`routes.rs`) and a MAC address (`virtual_mac.rs`) can move with the address.
 //!
 //! Arguments of `online`: `skip-probe=true` skips duplicate address detection after a graceful release by the previous
 //! owner; `members` is a comma-separated list of MAC addresses whose responses do not count as conflicts.
@@ -21,7 +22,9 @@ mod interfaces;
 mod message;
 mod probe;
 mod restore;
+mod routes;
 mod rtnetlink;
+mod virtual_mac;
 mod wire;
 
 use super::params::{self, parameter, required, with_default};
@@ -31,6 +34,7 @@ use frames::Mac;
 use interfaces::{check_operational, format_cidr, has_own_address, select_interface};
 use message::{InterfaceAddress, Notification};
 use model::address::Network;
+use model::desired::{Route, VirtualMac};
 use netlink::route::Link;
 use probe::ConflictingHost;
 use resource_api::message::DuplicateAddress;
@@ -52,6 +56,8 @@ impl ResourceType for IpAddress {
         let parameters = vec![
             Parameter { unique: true, ..required(address) },
             with_default("the interface with an address in the same network", interface),
+            with_default("[]", parameter("routes", Kind::Text, "Routes that move with the address.")),
+            parameter("virtual_mac", Kind::Text, "A MAC address that moves with the address."),
         ];
         let summary = "A virtual IP on the node that owns the group.";
         let described = params::type_description("ip-address", summary, parameters);
@@ -64,7 +70,23 @@ impl ResourceType for IpAddress {
             network.map_err(|error| params::invalid_parameter("address", &format!("is invalid: {error}")))?;
         let interface = params::optional_string(instance, "interface")?.map(str::to_owned);
         let (id, context) = (instance.id.clone(), context.clone());
-        Ok(Arc::new(AddressResource { id, context, network, interface, announcing: Mutex::new(None) }))
+        let invalid = |name: &str, error: &dyn std::error::Error| {
+            params::invalid_parameter(name, &format!("is invalid: {error}"))
+        };
+        let routes: Result<Vec<Route>, _> =
+            params::string_list(instance, "routes")?.iter().map(|line| line.parse()).collect();
+        let routes = routes.map_err(|error| invalid("routes", &error))?;
+        let mac = params::optional_string(instance, "virtual_mac")?.map(str::parse::<VirtualMac>).transpose();
+        let mac = mac.map_err(|error| invalid("virtual_mac", &error))?;
+        Ok(Arc::new(AddressResource {
+            id,
+            context,
+            network,
+            interface,
+            routes,
+            mac,
+            announcing: Mutex::new(None),
+        }))
     }
 }
 
@@ -73,6 +95,8 @@ struct AddressResource {
     context: Arc<MonitorContext>,
     network: Network,
     interface: Option<String>,
+    routes: Vec<Route>,
+    mac: Option<VirtualMac>,
     announcing: Mutex<Option<AnnounceTask>>,
 }
 
@@ -104,8 +128,79 @@ impl AddressResource {
         });
         with_links.filter(|(assigned, link)| {
             assigned.network.address == self.network.address
-                && self.interface.as_ref().is_none_or(|requested| link.has_name(requested))
+                && (virtual_mac::is_managed(link)
+                    || self.interface.as_ref().is_none_or(|requested| link.has_name(requested)))
         })
+    }
+
+    /// Whether `link` is the interface that has the address if `parent` was chosen for it.
+    fn is_carrier(&self, link: &Link, parent: &Link) -> bool {
+        match self.mac {
+            Some(mac) => link.name == virtual_mac::interface_name(mac, parent),
+            None => link.index == parent.index,
+        }
+    }
+
+    /// Whether the address must not create a prefix route.
+    fn has_other_route(&self, assigned: &InterfaceAddress, snapshot: &NetworkSnapshot) -> bool {
+        self.mac.is_some() || self.network.address.is_ipv6() && has_own_address(assigned, &snapshot.addresses)
+    }
+
+    /// Adds the missing routes of an assigned address.
+    fn add_routes(&self) -> Result<(), Outcome> {
+        if self.routes.is_empty() && self.mac.is_none() {
+            return Ok(());
+        }
+        let mut snapshot = self.take_snapshot()?;
+        let Some((assigned, link)) = self.find_assignments(&snapshot).next() else { return Ok(()) };
+        let parent = snapshot.links.iter().find(|parent| self.is_carrier(link, parent)).unwrap_or(link);
+        let on_parent = InterfaceAddress { index: parent.index, ..assigned.clone() };
+        // The interface of a virtual MAC has no routes. The kernel removes this one together with its source address.
+        let needs_prefix_route = self.mac.is_some()
+            && self.network.prefix_bits < 32
+            && !has_own_address(&on_parent, &snapshot.addresses);
+        let prefix_route = needs_prefix_route
+            .then(|| Route { source: Some(self.network.address), ..Route::to_network_of(self.network) });
+        for route in prefix_route.iter().chain(&self.routes) {
+            routes::add(&mut snapshot.netlink, route, &snapshot.links, on_parent.index).map_err(|error| {
+                failed(&format!("add the route to {}", format_cidr(&route.destination)), &error)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Removes the routes, and the interface of the virtual MAC if it has no address.
+    fn remove_leftovers(&self) -> Result<(), Outcome> {
+        if self.routes.is_empty() && self.mac.is_none() {
+            return Ok(());
+        }
+        let _lock = virtual_mac::lock();
+        let NetworkSnapshot { mut netlink, links, addresses } = self.take_snapshot()?;
+        for route in &self.routes {
+            routes::remove(&mut netlink, route, &links).map_err(|error| {
+                failed(&format!("remove the route to {}", format_cidr(&route.destination)), &error)
+            })?;
+        }
+        let is_own = |link: &&Link| virtual_mac::is_managed(link) && link.mac.map(VirtualMac) == self.mac;
+        for link in links.iter().filter(is_own) {
+            if addresses.iter().all(|assigned| assigned.index != link.index) {
+                virtual_mac::remove(&mut netlink, link)
+                    .map_err(|error| failed(&format!("remove {}", link.name), &error))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the address, and restores routes that another program has removed.
+    fn check_health(&self) -> Outcome {
+        let state = self.check_state();
+        if state.is_success() { self.add_routes().err().unwrap_or(state) } else { state }
+    }
+
+    /// Checks the address. If its lifetime ended while no monitor was running, its routes are still there.
+    fn probe(&self) -> Outcome {
+        let state = self.check_state();
+        if state == Outcome::not_running() { self.remove_leftovers().err().unwrap_or(state) } else { state }
     }
 
     /// Checks that the address is assigned and that its interface is operational.
@@ -147,8 +242,8 @@ impl AddressResource {
         let chosen = self.choose_interface(&snapshot);
         if let Some((assigned, link)) = self.find_assignments(&snapshot).next() {
             // Keep an existing assignment, unless its prefix length or interface is wrong.
-            let fits =
-                assigned.network == self.network && !chosen.is_ok_and(|chosen| chosen.index != link.index);
+            let fits = assigned.network == self.network
+                && !chosen.is_ok_and(|chosen| !self.is_carrier(link, chosen));
             if !fits {
                 let (there, name) = (format_cidr(&assigned.network), &link.name);
                 let why = format!(
@@ -157,6 +252,7 @@ impl AddressResource {
                 return Err(Outcome::failed(Failure::Arguments, why));
             }
             check_operational(link).map_err(|why| Outcome::failed(Failure::Generic, why))?;
+            self.add_routes()?;
             self.announce_address(link, &snapshot.links)?;
             return Ok(Outcome::done());
         }
@@ -165,6 +261,20 @@ impl AddressResource {
         if request.arguments.get("skip-probe").is_none_or(|skip| skip != "true") {
             self.check_no_duplicate(&link, request).await?;
         }
+        let link = self.assign(&mut snapshot, link)?;
+        self.add_routes()?;
+        self.announce_address(&link, &snapshot.links)?;
+        Ok(Outcome::done())
+    }
+
+    /// Adds the address to `parent`, or to the interface of the virtual MAC on it. Returns the interface that has it.
+    fn assign(&self, snapshot: &mut NetworkSnapshot, parent: Link) -> Result<Link, Outcome> {
+        let _lock = virtual_mac::lock();
+        let link = match self.mac {
+            Some(mac) => virtual_mac::create(&mut snapshot.netlink, mac, &parent)
+                .map_err(|error| failed(&format!("create a macvlan interface on {}", parent.name), &error))?,
+            None => parent,
+        };
         enable_promote_secondaries(&link);
         let assigned = InterfaceAddress {
             index: link.index,
@@ -172,11 +282,10 @@ impl AddressResource {
             is_deprecated: false,
             valid_secs: None,
         };
-        let has_route = has_own_address(&assigned, &snapshot.addresses);
+        let has_route = self.has_other_route(&assigned, snapshot);
         let what = || format!("add {} to {}", format_cidr(&self.network), link.name);
         snapshot.netlink.add(&assigned, has_route).map_err(|error| failed(&what(), &error))?;
-        self.announce_address(&link, &snapshot.links)?;
-        Ok(Outcome::done())
+        Ok(link)
     }
 
     /// Runs duplicate address detection, and fails if another host uses the address.
@@ -228,6 +337,7 @@ impl AddressResource {
             let what = || format!("remove {}", format_cidr(&assigned.network));
             snapshot.netlink.remove(&assigned).map_err(|error| failed(&what(), &error))?;
         }
+        self.remove_leftovers()?;
         Ok(Outcome::done())
     }
 
@@ -264,7 +374,7 @@ impl AddressResource {
                 }
             }
             if of_interest {
-                state = self.check_state();
+                state = self.check_health();
             }
         }
         Ok(state)
@@ -279,7 +389,7 @@ impl AddressResource {
         if check_operational(link).is_err() || self.find_assignments(&snapshot).next().is_some() {
             return;
         }
-        let has_route = has_own_address(assigned, &snapshot.addresses);
+        let has_route = self.has_other_route(assigned, &snapshot);
         let interface = link.name.clone();
         match snapshot.netlink.add(assigned, has_route) {
             Ok(()) => {
@@ -310,8 +420,9 @@ impl Resource for AddressResource {
         Box::pin(async move {
             match request.verb {
                 Verb::Validate => self.validate(),
-                // The full check is cheap enough for all three verbs.
-                Verb::Probe | Verb::LooksAlive | Verb::IsAlive => self.check_state(),
+                Verb::Probe => self.probe(),
+                // The full check is cheap enough for both verbs.
+                Verb::LooksAlive | Verb::IsAlive => self.check_health(),
                 Verb::Online => self.online(&request).await.unwrap_or_else(|outcome| outcome),
                 Verb::Offline | Verb::Terminate => self.offline().unwrap_or_else(|outcome| outcome),
                 other => unimplemented(other),

@@ -31,7 +31,9 @@ pub(super) fn select_interface<'l>(
         assigned.network.address != network.address && contains(&assigned.network, network.address)
     });
     let candidates = candidates.filter_map(|assigned| {
-        let link = links.iter().find(|link| link.index == assigned.index)?;
+        let link = links
+            .iter()
+            .find(|link| link.index == assigned.index && !super::virtual_mac::is_managed(link))?;
         Some((
             assigned.network.prefix_bits,
             check_operational(link).is_ok(),

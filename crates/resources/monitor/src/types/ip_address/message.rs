@@ -61,13 +61,12 @@ impl Notification {
 /// Builds a request to add an address. The kernel's duplicate address detection is off, because `probe.rs` does it.
 ///
 /// An IPv6 address is deprecated from the start. Otherwise the node would use it for outgoing connections, which break
-/// when the address moves. `has_route` means that another address of the node provides the prefix route, which is then
-/// left unchanged.
+/// when the address moves. `has_route` means that the prefix route has another source, and is left unchanged.
 pub(super) fn add_address_request(assigned: &InterfaceAddress, has_route: bool) -> Message {
     let is_ipv6 = assigned.network.address.is_ipv6();
     let valid = assigned.valid_secs.unwrap_or(INFINITY_LIFE_TIME);
     let preferred = if is_ipv6 { 0 } else { valid };
-    let flags = IFA_F_NODAD | if has_route && is_ipv6 { IFA_F_NOPREFIXROUTE } else { 0 };
+    let flags = IFA_F_NODAD | if has_route { IFA_F_NOPREFIXROUTE } else { 0 };
     address_request(RTM_NEWADDR, NLM_F_CREATE | NLM_F_EXCL, assigned)
         .with_bytes(IFA_CACHEINFO, &encode_lifetimes(preferred, valid))
         .with_bytes(IFA_FLAGS, &flags.to_ne_bytes())

@@ -29,24 +29,24 @@ impl RouteSocket {
         Ok(replies.iter().filter_map(InterfaceAddress::parse).collect())
     }
 
-    /// Adds an address. Succeeds if it already exists. For `has_route`, see [`message::add_address_request`].
-    pub(super) fn add(&mut self, assigned: &InterfaceAddress, has_route: bool) -> io::Result<()> {
-        match self.0.request(&message::add_address_request(assigned, has_route)) {
-            Err(error) if Errno::from_io_error(&error) == Some(Errno::EXIST) => Ok(()),
-            other => other,
-        }
-    }
-
-    /// Removes an address. Succeeds if the address or its interface no longer exists.
-    pub(super) fn remove(&mut self, assigned: &InterfaceAddress) -> io::Result<()> {
-        match self.0.request(&message::remove_address_request(assigned)) {
-            Err(error)
-                if matches!(Errno::from_io_error(&error), Some(Errno::ADDRNOTAVAIL | Errno::NODEV)) =>
-            {
+    /// Sends a request. The errors in `tolerated` mean that it had nothing to change.
+    pub(super) fn request(&mut self, message: &netlink::Message, tolerated: &[Errno]) -> io::Result<()> {
+        match self.0.request(message) {
+            Err(error) if Errno::from_io_error(&error).is_some_and(|errno| tolerated.contains(&errno)) => {
                 Ok(())
             }
             other => other,
         }
+    }
+
+    /// Adds an address. Succeeds if it already exists. For `has_route`, see [`message::add_address_request`].
+    pub(super) fn add(&mut self, assigned: &InterfaceAddress, has_route: bool) -> io::Result<()> {
+        self.request(&message::add_address_request(assigned, has_route), &[Errno::EXIST])
+    }
+
+    /// Removes an address. Succeeds if the address or its interface no longer exists.
+    pub(super) fn remove(&mut self, assigned: &InterfaceAddress) -> io::Result<()> {
+        self.request(&message::remove_address_request(assigned), &[Errno::ADDRNOTAVAIL, Errno::NODEV])
     }
 }
 

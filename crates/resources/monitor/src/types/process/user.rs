@@ -1,69 +1,11 @@
-//! Looks up the user and group ID of the user that a program runs as.
-//!
-//! `/etc/passwd` is read first, because it is always available. Users from a directory service are looked up with
-//! `getent` in a separate process, because the C library's functions can hang indefinitely. Supplementary groups are
-//! not used: a program gets only its user's primary group.
+//! Looks up the user that a resource's program runs as.
 
-use process::{Job, Termination, User, run};
+pub(in crate::types) use process::{Account, local_account as local};
 use resource_api::{Failure, Outcome};
-use std::time::Duration;
 
-/// A user of this node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::types) struct Account {
-    pub(in crate::types) name: String,
-    pub(in crate::types) ids: User,
-    pub(in crate::types) home: String,
-}
-
-/// A directory service that takes longer to respond would slow down every start.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Looks up a user by name.
+/// Looks up a user by name. A missing user is an error in the resource's parameters.
 pub(in crate::types) async fn lookup_account(name: &str) -> Result<Account, Outcome> {
-    if let Some(found) = local(name) {
-        return Ok(found);
-    }
-    let job = Job::new("/usr/bin/getent").arg("passwd").arg("--").arg(name);
-    match run(&job, LOOKUP_TIMEOUT).await {
-        Ok(ended) if ended.termination == Termination::Exited(0) => find_passwd_entry(&ended.output, name),
-        _ => None,
-    }
-    .ok_or_else(|| {
-        let text = format!("user `{name}` does not exist on this node; list the users with `getent passwd`");
-        Outcome::failed(Failure::Arguments, text)
-    })
-}
-
-/// Looks up a user in `/etc/passwd` only.
-pub(in crate::types) fn local(name: &str) -> Option<Account> {
-    find_passwd_entry(&std::fs::read_to_string("/etc/passwd").ok()?, name)
-}
-
-fn find_passwd_entry(passwd: &str, name: &str) -> Option<Account> {
-    passwd.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        if fields.next() != Some(name) {
-            return None;
-        }
-        let (uid, gid) = (fields.nth(1)?.parse().ok()?, fields.next()?.parse().ok()?);
-        let home = fields.nth(1).filter(|home| !home.is_empty()).unwrap_or("/").to_owned();
-        Some(Account { name: name.to_owned(), ids: User { uid, gid }, home })
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parses_passwd_entry_and_ignores_malformed_lines() {
-        let passwd = "rootx:x:1:1::/:/bin/sh\nroot:x:0:0:root:/root:/bin/sh\nodd:x:7:8\nbad:x:y:0:::\n\n";
-        let root = find_passwd_entry(passwd, "root").unwrap();
-        assert_eq!((root.ids, root.home.as_str()), (User { uid: 0, gid: 0 }, "/root"));
-        assert_eq!(find_passwd_entry(passwd, "odd").unwrap().home, "/");
-        for none in ["bad", "nobody-here", "", "x"] {
-            assert!(find_passwd_entry(passwd, none).is_none(), "{none}");
-        }
-    }
+    process::lookup_account(name)
+        .await
+        .map_err(|error| Outcome::failed(Failure::Arguments, error.to_string()))
 }

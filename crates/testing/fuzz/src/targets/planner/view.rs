@@ -26,6 +26,7 @@ pub(super) fn generate_view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
     let nodes = names.iter().map(|name| node(draw, name)).collect();
     let mut view = View {
         conditions: Default::default(),
+        failback_due: Default::default(),
         stopped: false,
         only_voter: None,
         unconfirmed_old_nodes: Vec::new(),

@@ -1,0 +1,82 @@
+//! Checks the routes and virtual MAC addresses of `ip-address` resources.
+
+use crate::findings::Findings;
+use crate::place::{Located, excerpt};
+use crate::read::{LocatedGroup, LocatedResource};
+use model::desired::{Route, Value, VirtualMac};
+
+pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
+    let (mut routes, mut macs) = (Vec::new(), Vec::new());
+    for group in groups {
+        let is_address = |resource: &&LocatedResource| {
+            resource.spec.as_ref().is_some_and(|spec| spec.kind.as_str() == "ip-address")
+        };
+        for resource in group.resources.iter().filter(is_address) {
+            check_routes(resource, &mut routes, findings);
+            check_virtual_mac(group, resource, &mut macs, findings);
+        }
+    }
+}
+
+fn parameter<'r>(resource: &'r LocatedResource, name: &str) -> Option<&'r Located<Value>> {
+    resource.parameters.iter().find(|(key, _)| key == name).map(|(_, value)| value)
+}
+
+fn text<'r>(resource: &'r LocatedResource, name: &str) -> Option<&'r str> {
+    let Value::Text(text) = &parameter(resource, name)?.value else { return None };
+    Some(text)
+}
+
+/// A route belongs to one resource, because stopping either of two would remove it.
+fn check_routes(resource: &LocatedResource, known: &mut Vec<Route>, findings: &mut Findings<'_>) {
+    let Some(Located { value: Value::List(lines), span }) = parameter(resource, "routes") else { return };
+    for line in lines {
+        match line.parse::<Route>() {
+            Ok(route) if known.contains(&route) => {
+                let message =
+                    format!("duplicate route `{}`; a route can move with only one address", excerpt(line));
+                findings.error(span, message);
+            }
+            Ok(route) => known.push(route),
+            Err(error) => findings.error(span, format!("invalid route `{}`: {error}", excerpt(line))),
+        }
+    }
+}
+
+/// A virtual MAC address with its interface, if that is configured, and its group.
+type MacUse<'g> = (VirtualMac, Option<&'g str>, &'g LocatedGroup);
+
+fn check_virtual_mac<'g>(
+    group: &'g LocatedGroup,
+    resource: &'g LocatedResource,
+    known: &mut Vec<MacUse<'g>>,
+    findings: &mut Findings<'_>,
+) {
+    let Some(Located { value: Value::Text(given), span }) = parameter(resource, "virtual_mac") else {
+        return;
+    };
+    let mac = match given.parse::<VirtualMac>() {
+        Ok(mac) => mac,
+        Err(error) => {
+            return findings.error(span, format!("invalid `virtual_mac` `{}`: {error}", excerpt(given)));
+        }
+    };
+    let interface = text(resource, "interface");
+    let conflict = known.iter().find(|(other, on, owner)| {
+        *other == mac
+            && owner.span != group.span
+            && on.zip(interface).is_none_or(|(left, right)| left == right)
+    });
+    if text(resource, "address").is_some_and(|address| address.contains(':')) {
+        findings.error(span, "`virtual_mac` requires an IPv4 address");
+    } else if group.policy.clones.is_some() {
+        findings.error(span, format!("`virtual_mac` cannot be used in {}, which is a clone", group.label()));
+    } else if let Some((.., owner)) = conflict {
+        let message = format!(
+            "{} uses the same `virtual_mac`, and may run on another node; choose another MAC address",
+            owner.label()
+        );
+        findings.error(span, message);
+    }
+    known.push((mac, interface, group));
+}

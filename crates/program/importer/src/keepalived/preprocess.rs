@@ -1,0 +1,247 @@
+//! Expands a `keepalived.conf` for one host: comments, `@host`, `$NAME=`, `~SEQ`, `~LST` and `include`.
+
+use super::includes;
+use crate::report::{Origin, ParseError, Report};
+use crate::words::compile_pattern;
+use regex_lite::Regex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+/// The limit on nested includes and substitutions, which ends recursive ones.
+const DEPTH_MAX: usize = 64;
+/// The limit on the text that is expanded for one host, in bytes.
+const EXPANDED_BYTES_MAX: usize = 16 << 20;
+const HOSTS_MAX: usize = 32;
+
+static DEFINITION: LazyLock<Regex> =
+    LazyLock::new(|| compile_pattern(r"(?s)^(@\S+\s+)*\$([A-Za-z_]\w*)=(.*)$"));
+static REFERENCE: LazyLock<Regex> = LazyLock::new(|| compile_pattern(r"\$\{(\w+)\}|\$(\w+)(?:\s|$)"));
+static REPETITION: LazyLock<Regex> = LazyLock::new(|| compile_pattern(r"^~(SEQx?|LST)\(([^)]*)\)(.*)$"));
+
+/// The configuration ID of a host; `None` stands for every host that the file does not name.
+pub(super) type Host = Option<String>;
+
+/// The location of a line.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Position {
+    /// The line in the main file. For an included file, this is the line of the outermost `include`.
+    pub(super) line: u32,
+    /// The name of the included file and the line in it.
+    included: Option<String>,
+}
+
+impl Position {
+    pub(super) fn origin(&self, subject: &str) -> Origin {
+        let suffix = self.included.as_ref().map(|place| format!(" in {place}")).unwrap_or_default();
+        Origin { line: self.line, subject: format!("{subject}{suffix}") }
+    }
+}
+
+/// A line after expansion.
+pub(super) struct Line {
+    pub(super) position: Position,
+    pub(super) text: String,
+}
+
+/// Expands the file for each host that it names. If it names fewer than two, there must be others.
+pub(super) fn read_for_each_host(
+    text: &str,
+    directory: Option<&Path>,
+    report: &mut Report,
+) -> Result<Vec<(Host, Vec<Line>)>, ParseError> {
+    let (mut readings, mut hosts) = (BTreeMap::new(), BTreeSet::from([None]));
+    while let Some(host) = hosts.iter().find(|host| !readings.contains_key(*host)).cloned() {
+        let variables = [("_HASH", Some("#")), ("_BANG", Some("!")), ("_INSTANCE", host.as_deref())];
+        let variables =
+            variables.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+        let mut reader = Reader {
+            host: host.as_deref(),
+            hosts: &mut hosts,
+            directory: directory.map(Path::to_owned),
+            variables: variables.collect(),
+            lines: Vec::new(),
+            expanded_bytes: 0,
+            report: &mut *report,
+        };
+        reader.read_text(text, None, 0)?;
+        let lines = reader.lines;
+        readings.insert(host, lines);
+        if hosts.len() > HOSTS_MAX + 1 {
+            return Err(ParseError::new(1, "the conditions with `@` name too many hosts"));
+        }
+    }
+    if readings.len() > 2 {
+        readings.remove(&None);
+    }
+    Ok(readings.into_iter().collect())
+}
+
+struct Reader<'r> {
+    host: Option<&'r str>,
+    /// The hosts that conditions have named so far.
+    hosts: &'r mut BTreeSet<Host>,
+    /// The directory of the file that is being read.
+    directory: Option<PathBuf>,
+    variables: BTreeMap<String, String>,
+    lines: Vec<Line>,
+    expanded_bytes: usize,
+    report: &'r mut Report,
+}
+
+impl Reader<'_> {
+    /// Reads a file. `included` has the line of the directive in the main file, and the name of this file.
+    fn read_text(
+        &mut self,
+        text: &str,
+        included: Option<(u32, &str)>,
+        depth: usize,
+    ) -> Result<(), ParseError> {
+        let mut lines = (1..).zip(text.lines().map(strip_comment));
+        while let Some((number, first)) = lines.next() {
+            let mut line = first.to_owned();
+            let is_definition = first.ends_with('\\') && DEFINITION.is_match(first);
+            while is_definition && line.ends_with('\\') {
+                line.pop();
+                line.push('\n');
+                line.push_str(lines.next().map_or("", |(_, next)| next));
+            }
+            let position = match included {
+                Some((line, file)) => Position { line, included: Some(format!("{file}:{number}")) },
+                None => Position { line: number, included: None },
+            };
+            self.expand(&line, &position, depth)?;
+        }
+        Ok(())
+    }
+
+    fn expand(&mut self, text: &str, position: &Position, depth: usize) -> Result<(), ParseError> {
+        let (text, depth) = (text.trim(), depth + 1);
+        self.expanded_bytes += text.len() + 1;
+        if depth > DEPTH_MAX || self.expanded_bytes > EXPANDED_BYTES_MAX {
+            return Err(ParseError::new(position.line, "this line is recursive or expands to too much text"));
+        }
+        let (first, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+        if let Some(condition) = first.strip_prefix('@').filter(|condition| !condition.contains('$')) {
+            let name = condition.trim_start_matches('^');
+            self.hosts.insert(Some(name.to_owned()));
+            let applies = (self.host == Some(name)) != condition.starts_with('^');
+            return if applies { self.expand(rest, position, depth) } else { Ok(()) };
+        }
+        if let Some(parts) =
+            Some(text).filter(|text| text.starts_with('$')).and_then(|text| DEFINITION.captures(text))
+        {
+            self.variables.insert(parts[2].to_owned(), parts[3].trim().to_owned());
+        } else if let Some((names, rows, body)) = parse_repetition(text) {
+            for row in rows {
+                self.variables.extend(names.iter().cloned().zip(row));
+                self.expand(body, position, depth)?;
+            }
+            self.variables.retain(|name, _| !names.contains(name));
+        } else if let Some(replaced) = self.substitute_first(text) {
+            replaced.lines().try_for_each(|line| self.expand(line, position, depth))?;
+        } else if includes::is_keyword(first) {
+            self.include(rest.trim().trim_matches('"'), position, depth)?;
+        } else if !text.is_empty() {
+            self.lines.push(Line { position: position.clone(), text: text.to_owned() });
+        }
+        Ok(())
+    }
+
+    /// Replaces the first reference to a defined parameter; `None` if there is none.
+    fn substitute_first(&self, text: &str) -> Option<String> {
+        if !text.contains('$') {
+            return None;
+        }
+        REFERENCE.captures_iter(text).find_map(|parts| {
+            let (whole, name) = (parts.get(0)?, parts.get(1).or(parts.get(2))?.as_str());
+            let value = match name {
+                "_PWD" => std::path::absolute(self.directory.as_ref()?).ok()?.display().to_string(),
+                _ => self.variables.get(name)?.clone(),
+            };
+            let end = whole.start() + whole.as_str().trim_end().len();
+            Some(format!("{}{value}{}", &text[..whole.start()], &text[end..]))
+        })
+    }
+
+    fn include(&mut self, pattern: &str, position: &Position, depth: usize) -> Result<(), ParseError> {
+        let origin = position.origin("include");
+        let Some(directory) = self.directory.clone() else {
+            self.report
+                .lost(&origin, "included files are not read, because the location of this file is unknown");
+            return Ok(());
+        };
+        let advice = "run the import on the keepalived host, or copy the included files too";
+        let paths = includes::find_files(&directory, pattern).unwrap_or_else(|error| {
+            self.report.lost(&origin, format!("cannot list {pattern}: {error}; {advice}"));
+            Vec::new()
+        });
+        if paths.is_empty() {
+            self.report.differs(&origin, format!("no file matches {pattern}"));
+        }
+        for path in paths {
+            match includes::read_file(&path) {
+                Ok(text) => {
+                    let name = path.strip_prefix(&directory).unwrap_or(&path).display().to_string();
+                    self.directory = path.parent().map(Path::to_owned);
+                    self.read_text(&text, Some((position.line, &name)), depth)?;
+                }
+                Err(error) => {
+                    self.report.lost(&origin, format!("cannot read {}: {error}; {advice}", path.display()))
+                }
+            }
+        }
+        self.directory = Some(directory);
+        Ok(())
+    }
+}
+
+/// Removes a comment, which begins at `#` or `!` outside double quotes, even in the middle of a word.
+fn strip_comment(line: &str) -> &str {
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    for (index, char) in line.char_indices() {
+        match char {
+            '"' if !is_escaped => is_quoted = !is_quoted,
+            '#' | '!' if !is_quoted && !is_escaped => return line[..index].trim(),
+            _ => {}
+        }
+        is_escaped = char == '\\' && !is_escaped;
+    }
+    line.trim()
+}
+
+/// The parameter names of a `~SEQ` or `~LST`, their values in each repetition, and the text to repeat.
+type Repetition<'t> = (Vec<String>, Vec<Vec<String>>, &'t str);
+
+fn parse_repetition(text: &str) -> Option<Repetition<'_>> {
+    let parts = REPETITION.captures(Some(text).filter(|text| text.starts_with('~'))?)?;
+    let (kind, arguments, body) = (&parts[1], parts[2].trim(), parts.get(3)?.as_str());
+    let split = |list: &str| list.split(',').map(|item| item.trim().to_owned()).collect::<Vec<_>>();
+    let mut rows: Vec<Vec<String>> = match arguments.starts_with('{') {
+        true => arguments.split('}').filter_map(|row| Some(split(row.split_once('{')?.1))).collect(),
+        false => split(arguments).into_iter().map(|item| vec![item]).collect(),
+    };
+    let names = rows.drain(..rows.len().min(1)).next()?;
+    if kind != "LST" {
+        let format = |number: i64| if kind == "SEQx" { format!("{number:x}") } else { number.to_string() };
+        rows = sequence(&rows.concat())?.into_iter().map(|number| vec![format(number)]).collect();
+    }
+    Some((names, rows, body))
+}
+
+/// The numbers of `~SEQ(NAME, [START, [STEP,]] END)`; `None` if the arguments are invalid or give too many.
+fn sequence(arguments: &[String]) -> Option<Vec<i64>> {
+    const LENGTH_MAX: i64 = 65_536;
+    let parse = |text: &String| match text.strip_prefix("0x") {
+        Some(digits) => i32::from_str_radix(digits, 16).ok().map(i64::from),
+        None => text.parse::<i32>().ok().map(i64::from),
+    };
+    let (start, step, end) = match arguments.iter().map(parse).collect::<Option<Vec<_>>>()?[..] {
+        [end] => (if end < 0 { -1 } else { 1 }, if end < 0 { -1 } else { 1 }, end),
+        [start, end] => (start, if end < start { -1 } else { 1 }, end),
+        [start, step, end] => (start, step, end),
+        _ => return None,
+    };
+    let last = (end - start).checked_div(step).filter(|last| (0..LENGTH_MAX).contains(last))?;
+    Some((0..=last).map(|index| start + index * step).collect())
+}

@@ -1,0 +1,188 @@
+//! Tests of the syntax and the semantics of keepalived.conf.
+
+use crate::{assert_finding, assert_group, imported};
+use importer::{Import, Verdict};
+use model::desired::{BuiltinCheck, CheckSpec, HookState};
+
+const ADDRESS: &str = "virtual_ipaddress {\n192.0.2.9/24\n}";
+
+/// A file whose instance `web` begins on line 2, unless `before` has several lines.
+fn file(before: &str, settings: &str) -> String {
+    format!("{before}\nvrrp_instance web {{\ninterface eth0\nvirtual_router_id 10\n{settings}\n}}\n")
+}
+
+fn with_address(before: &str, settings: &str) -> Import {
+    let import = imported(&file(before, &format!("{settings}\n{ADDRESS}")));
+    assert_eq!(import.losses().count(), 0, "{:?}", import.findings);
+    import
+}
+
+fn script_check(settings: &str) -> CheckSpec {
+    let import = with_address(&format!("vrrp_script up {{\n{settings}\n}}"), "track_script { up }");
+    import.spec.unwrap().checks.remove(0)
+}
+
+#[track_caller]
+fn assert_lost(import: &Import, words: &str) {
+    assert!(import.losses().any(|finding| finding.text.contains(words)), "{words}: {:?}", import.findings);
+}
+
+#[test]
+fn only_a_command_with_shell_syntax_gets_a_shell() {
+    for (line, expected) in [
+        ("\"pgrep -f my-server\"", &["/usr/bin/env", "pgrep", "-f", "my-server"][..]),
+        ("\"/bin/sh -c 'a || { b; }'\"", &["/bin/sh", "-c", "a || { b; }"]),
+        ("'/bin/probe $HOME a\\\\ b'", &["/bin/probe", "$HOME", "a b"]),
+        ("\"/bin/probe #1 !\" # comment", &["/bin/probe", "#1", "!"]),
+        ("/bin/probe ignored", &["/bin/probe"]),
+        ("\"/bin/ping -W 1 192.0.2.1\"", &["/bin/ping", "-W", "1", "192.0.2.1"]),
+        ("\"ss -ltn | grep -q 80\"", &["/bin/sh", "-c", "ss -ltn | grep -q 80"]),
+    ] {
+        assert_eq!(script_check(&format!("script {line}")).command, expected, "{line}");
+    }
+}
+
+#[test]
+fn script_keeps_its_user_and_its_timeout_defaults_to_its_interval() {
+    let check = script_check("script /bin/true\nuser monitor\ninterval 3");
+    assert_eq!((check.user.as_deref(), check.interval_ms, check.timeout_ms), (Some("monitor"), 3_000, 3_000));
+    let before = "vrrp_script up { script /bin/true }\nglobal_defs { script_user daemon }";
+    let spec = with_address(before, "track_script { up }\nnotify_master /bin/true root").spec.unwrap();
+    assert_eq!(
+        (spec.checks[0].user.as_deref(), &spec.groups[0].policy.hooks[0].user),
+        (Some("daemon"), &None)
+    );
+}
+
+#[test]
+fn conditions_become_scores_owners_and_checks_of_single_nodes() {
+    let before = "vrrp_script up {\n@a script /bin/one\n@^a script /bin/two\n}\n@a $P=120\n@b $P=90";
+    let import = with_address(before, "priority $P\ntrack_script { up }");
+    assert_group(&import, "web", &["scores = { a = 120, b = 90 }", "possible_owners = ['a', 'b']"]);
+    let checks = import.spec.unwrap().checks;
+    let summary: Vec<_> =
+        checks.iter().map(|check| (check.command[0].as_str(), check.nodes[0].as_str())).collect();
+    assert_eq!(summary, [("/bin/one", "a"), ("/bin/two", "b")]);
+    assert_group(&with_address("", "@a priority 120\n@^a priority 90"), "web", &["scores = { a = 30 }"]);
+}
+
+#[test]
+fn parameters_sequences_comments_and_apostrophes_are_read() {
+    let before = "$NET=192.0.2\n$BLOCK= \\\nvirtual_ipaddress { \\\n${NET}.${LAST}/24 \\\n}";
+    let settings = "$LAST=7\n$BLOCK\nauthentication {\nauth_pass o'k\"{\n}\nvirtual_ipaddress_excluded {\n\
+        ~SEQ(N, 1, 2) ${NET}.$N dev eth1!a\n~LST({A, B}, {3, 4}) 192.0.${A}.${B}/24#b\n~SEQx(H, 15, 16) fd00::$H\n}";
+    let import = imported(&file(before, settings));
+    let resources = &import.spec.as_ref().unwrap().groups[0].resources;
+    let addresses: Vec<_> =
+        resources.iter().map(|resource| resource.parameters["address"].to_string()).collect();
+    let expected =
+        ["192.0.2.7/24", "192.0.2.1/32", "192.0.2.2/32", "192.0.3.4/24", "fd00::f/128", "fd00::10/128"];
+    assert_eq!(addresses, expected.map(|address| format!("{address:?}")));
+    for endless in ["$A=x $A\n$A", format!("~SEQ(A, 60000) ~SEQ(B, 60000) {}", "x".repeat(9_999)).as_str()] {
+        assert!(importer::import(&file(endless, "")).is_err());
+    }
+}
+
+#[test]
+fn included_files_are_read_relative_to_the_including_file() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("parts")).unwrap();
+    for (name, text) in [
+        ("parts/web.conf", file("", "include addresses\nmisspelt 1")),
+        ("parts/addresses", ADDRESS.to_owned()),
+        ("parts/.hidden.conf", "}".to_owned()),
+        ("loop", "include loop".to_owned()),
+    ] {
+        std::fs::write(dir.path().join(name), text).unwrap();
+    }
+    let import = |text: &str| importer::import_in(text, Some(dir.path()));
+    let complete = import("\ninclude par?s/*.{conf,cfg}").unwrap();
+    assert_group(&complete, "web", &["address = '192.0.2.9/24'"]);
+    assert!(
+        complete.findings.iter().any(|item| item.line == 2 && item.subject == "misspelt in parts/web.conf:6")
+    );
+    assert_lost(&import("include missing.conf").unwrap(), "cannot read");
+    assert_lost(&import("include missing/*.conf").unwrap(), "cannot list");
+    assert_lost(&import("include /dev/null").unwrap(), "not a regular file");
+    assert_lost(&imported("include parts/web.conf"), "location of this file is unknown");
+    assert!(import("include loop").is_err());
+}
+
+#[test]
+fn preemption_follows_the_initial_state() {
+    assert_group(&with_address("", "nopreempt"), "web", &["failback = 'never'"]);
+    assert_group(
+        &with_address("", "preempt_delay 4.5"),
+        "web",
+        &["failback = 'immediate'\nfailback_delay = '4500ms'"],
+    );
+    let master = with_address("", "state MASTER\nnopreempt\npreempt_delay 9");
+    assert_group(&master, "web", &["failback = 'immediate'"]);
+    assert!(!master.file.contains("failback_delay"));
+    assert_finding(&master, 6, Verdict::Differs, "keepalived ignores");
+}
+
+#[test]
+fn notify_scripts_become_hooks_with_their_arguments() {
+    let import =
+        with_address("", "priority 120\nnotify \"/bin/any 'a b'\"\nnotify_fault \"/bin/role down\" daemon");
+    assert_group(&import, "web", &["node = { link-eth0 = 'failed' }\nthen = 'never'"]);
+    let hooks = import.spec.unwrap().groups.remove(0).policy.hooks;
+    let on_fault: Vec<_> = hooks.iter().filter(|hook| hook.on == [HookState::Fault]).collect();
+    assert_eq!(
+        (on_fault[0].command.join(" ").as_str(), on_fault[0].user.as_deref()),
+        ("/bin/role down", Some("daemon"))
+    );
+    assert_eq!(on_fault[1].command, ["/bin/any", "a b", "INSTANCE", "web", "FAULT", "120"]);
+    assert_eq!(hooks.len(), 5);
+}
+
+#[test]
+fn tracked_items_become_checks_and_rules() {
+    let before = "vrrp_track_process a {\nprocess nginx\ndelay 2\n}\n\
+        vrrp_track_process b {\nprocess /bin/a.b -x\nquorum 2\nweight 5 reverse\n}";
+    let import = with_address(
+        before,
+        "track_process {\na\nb\n}\ntrack_interface {\neth1 weight -7\neth2 weight 0 reverse\n}",
+    );
+    let rules = [
+        "node = { a = 'failed' }\nthen = 'never'",
+        "node = { b = 'ok' }\nthen = -5",
+        "node = { link-eth1 = 'failed' }\nthen = -7",
+        "node = { link-eth2 = 'ok' }\nthen = 'never'",
+    ];
+    assert_group(&import, "web", &rules);
+    assert!(declaration::parse(&import.file).unwrap().warnings.is_empty());
+    let checks = import.spec.unwrap().checks;
+    assert_eq!((&checks[0].builtin, checks[0].fall), (&Some(BuiltinCheck::Process("nginx".to_owned())), 3));
+    assert_eq!(checks[1].command[4], "^/bin/a\\.b -x$");
+    assert_eq!(checks[2].builtin, Some(BuiltinCheck::Interface("eth1".to_owned())));
+}
+
+#[test]
+fn routes_and_virtual_mac_move_with_the_address() {
+    let routes = "virtual_routes {\nsrc 192.0.2.9 to 10.1.0.0/16 gw 192.0.2.1 dev vrrp.10 scope global\nblackhole 10.2.0.0/16\n}";
+    let expected = [
+        "virtual_mac = '00:00:5e:00:01:0a'",
+        "routes = ['10.1.0.0/16 src 192.0.2.9 via 192.0.2.1 dev eth0', 'blackhole 10.2.0.0/16']",
+    ];
+    assert_group(&with_address("", &format!("use_vmac\n{routes}")), "web", &expected);
+}
+
+#[test]
+fn everything_that_decides_placement_or_traffic_is_imported_or_reported_as_lost() {
+    for (before, settings, words) in [
+        ("", "virtual_ipaddress {\n$UNDEFINED\n}", "not a valid address"),
+        ("", "virtual_ipaddress {\n@a 192.0.2.1\n@b 192.0.2.2\n}", "only some hosts"),
+        ("", "track_script { missing }", "not defined"),
+        ("vrrp_script up { interval 1 }", "track_script { up }", "nothing to test"),
+        ("vrrp_script up { script \"\" }", "track_script { up }", "nothing to test"),
+        ("vrrp_script up {\n@^a script /bin/true\n}", "track_script { up }", "replace `other-node`"),
+        ("", "track_interface { eth1 weight high }", "not a number"),
+        ("", "virtual_routes { 10.1.0.0/16 via 192.0.2.1 or 192.0.2.2 }", "`or` is not supported"),
+        ("", "virtual_routes { 10.1.0.0/16 via 192.0.2.1 }", "must move with one address"),
+        ("", "virtual_rules { from 10.1.0.0/16 table 1 }", "routing rules"),
+    ] {
+        assert_lost(&imported(&file(before, settings)), words);
+    }
+}

@@ -1,0 +1,155 @@
+//! Runs the `[[group.hook]]` commands when this node gains or loses a group.
+//!
+//! This task only observes the runner, so no start, stop or takeover can wait for a command. The commands of one group
+//! run one after another. If the state changes several times meanwhile, only the commands for the latest state follow.
+//! The last state of each group is kept until the next boot, so that a restarted daemon does not repeat its commands.
+
+use super::{HookError, build_job_as, run_to_success};
+use crate::node::Node;
+use crate::running::with_runner;
+use model::GroupName;
+use model::desired::{GroupHook, GroupSpec, HookState};
+use resource_api::Note;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+
+/// The interval at which the cluster configuration is checked for new hooks.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval at which running hooks are checked for completion.
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The longest time for which a shutdown waits for hooks.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The signals between the task that runs the hooks and the rest of the daemon.
+#[derive(Debug, Default)]
+pub(crate) struct TransitionSignals {
+    changed: Notify,
+    /// The hooks for the current states have finished, and the daemon is shutting down.
+    is_finished: AtomicBool,
+}
+
+impl TransitionSignals {
+    /// Makes the task evaluate the states again.
+    pub(crate) fn wake(&self) {
+        self.changed.notify_one();
+    }
+}
+
+/// Runs the hooks. Never returns.
+pub(crate) async fn run(node: Arc<Node>) {
+    let mut changes = node.running.changes.subscribe();
+    let mut entered = read_states(&node);
+    let mut running: BTreeMap<GroupName, JoinHandle<()>> = BTreeMap::new();
+    loop {
+        let (state, is_leaving) = (node.state(), node.is_leaving.load(Ordering::Relaxed));
+        let groups: Vec<_> =
+            state.spec.groups.iter().filter(|group| !group.policy.hooks.is_empty()).collect();
+        let before = entered.clone();
+        running.retain(|_, task| !task.is_finished());
+        entered.retain(|name, _| state.cluster.is_none() || groups.iter().any(|group| group.name == *name));
+        for group in &groups {
+            if !running.contains_key(&group.name)
+                && let Some(current) = current_state(&node, group, is_leaving)
+                && entered.insert(group.name.clone(), current) != Some(current)
+            {
+                let task = run_hooks(node.clone(), (*group).clone(), current);
+                running.insert(group.name.clone(), tokio::spawn(task));
+            }
+        }
+        if entered != before {
+            write_states(&node, &entered);
+        }
+        node.running.transitions.is_finished.store(is_leaving && running.is_empty(), Ordering::Relaxed);
+        let has_hooks = !groups.is_empty();
+        let interval = if running.is_empty() { POLL_INTERVAL } else { BUSY_POLL_INTERVAL };
+        tokio::select! {
+            _ = changes.changed(), if has_hooks => {}
+            () = node.running.transitions.changed.notified() => {}
+            () = node_data::clock::next_tick(interval) => {}
+        }
+    }
+}
+
+/// Waits for the hooks of a shutdown. Call it after the groups have stopped.
+pub(crate) async fn finish(node: &Node) {
+    if node.state().spec.groups.iter().all(|group| group.policy.hooks.is_empty()) {
+        return;
+    }
+    let signals = &node.running.transitions;
+    signals.is_finished.store(false, Ordering::Relaxed);
+    signals.wake();
+    let finished = async {
+        while !signals.is_finished.load(Ordering::Relaxed) {
+            node.shutdown.is_alive.notify_one();
+            tokio::time::sleep(BUSY_POLL_INTERVAL).await;
+        }
+    };
+    if tokio::time::timeout(SHUTDOWN_TIMEOUT, finished).await.is_err() {
+        tracing::warn!("shutting down although the hooks of a group have not finished");
+    }
+}
+
+/// The state of this node; `None` while it is changing or unknown.
+fn current_state(node: &Arc<Node>, group: &GroupSpec, is_leaving: bool) -> Option<HookState> {
+    if with_runner(node, |runner| runner.is_active(&group.name))?? {
+        return Some(HookState::Active);
+    }
+    if is_leaving {
+        return Some(HookState::Shutdown);
+    }
+    let own = |note: Note| match note {
+        Note::Attribute { node: of, name, value, .. } if of == node.name().as_str() => Some((name, value?)),
+        _ => None,
+    };
+    let attributes = node.monitors.notes().into_iter().filter_map(own).collect();
+    execution::runner::inactive_state(&node.state().spec, group, node.name(), &attributes)
+}
+
+async fn run_hooks(node: Arc<Node>, group: GroupSpec, state: HookState) {
+    for hook in &group.policy.hooks {
+        if hook.applies(node.name(), state)
+            && let Err(error) = run_hook(&node, &group.name, hook, state).await
+        {
+            let (group, state) = (group.name.clone(), state.as_str().to_owned());
+            node.log.raise(events::GroupHookFailed { group, state, problem: error.to_string() });
+        }
+    }
+}
+
+async fn run_hook(
+    node: &Node,
+    group: &GroupName,
+    hook: &GroupHook,
+    state: HookState,
+) -> Result<(), HookError> {
+    let job = build_job_as(&hook.command, hook.user.as_deref())
+        .await?
+        .env("STEADFAST_GROUP", group.as_str())
+        .env("STEADFAST_NODE", node.name().as_str())
+        .env("STEADFAST_STATE", state.as_str());
+    run_to_success(&job, Duration::from_millis(hook.timeout_ms)).await
+}
+
+fn states_path(node: &Node) -> PathBuf {
+    node.monitors.run_dir().join("hook-states.json")
+}
+
+/// The states that an earlier daemon has saved. Without a valid file, the hooks for the current states run again.
+fn read_states(node: &Node) -> BTreeMap<GroupName, HookState> {
+    let content = std::fs::read(states_path(node)).unwrap_or_default();
+    serde_json::from_slice(&content).unwrap_or_default()
+}
+
+fn write_states(node: &Node, states: &BTreeMap<GroupName, HookState>) {
+    let content = serde_json::to_vec(states).map_err(std::io::Error::from);
+    if let Err(error) = content.and_then(|content| std::fs::write(states_path(node), content)) {
+        tracing::warn!(%error, "could not save the states for the hooks of groups");
+    }
+}
