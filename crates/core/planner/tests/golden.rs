@@ -66,6 +66,7 @@ fn sample() -> View {
         resources: resources.clone(),
     };
     let web = GroupView {
+        migration: Default::default(),
         replication: planner::ReplicaFacts::EMPTY,
         wanted_offline: true,
         maintenance: true,

@@ -344,7 +344,6 @@ const TWO_NODES: Cluster = Cluster { nodes: 2, generations: 2, withdrawals: 3, m
 
 fn assert_safe(cluster: Cluster) {
     let checker = cluster.checker().spawn_dfs().join();
-    println!("{} states", checker.unique_state_count());
     checker.assert_properties();
 }
 
