@@ -37,7 +37,7 @@ pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, ParseErr
         };
         match parsed {
             Some((section @ "fencing-topology", levels)) => {
-                sections.entry(section).or_default().extend(levels.children)
+                sections.entry(section).or_default().extend(levels.children);
             }
             Some((section, element)) => sections.entry(section).or_default().push(element),
             None => {

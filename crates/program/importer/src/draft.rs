@@ -100,9 +100,9 @@ impl Piece<'_> {
         fragment.is_rejected.set(true);
         let text = format!("{what} is only a comment in the new file because of an error: {error}");
         if is_lost {
-            report.lost(&fragment.origin, text)
+            report.lost(&fragment.origin, text);
         } else {
-            report.no_equivalent(&fragment.origin, text)
+            report.no_equivalent(&fragment.origin, text);
         }
     }
 }

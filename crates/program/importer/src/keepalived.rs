@@ -83,7 +83,7 @@ fn report_omitted(statement: &Statement, report: &mut Report) {
         }
         "virtual_rules" => report.lost(&origin, "add and remove the routing rules with a [[group.hook]]"),
         "track_bfd" => {
-            report.lost(&origin, "add a [[check]] that queries a BFD daemon, and a rule to the group")
+            report.lost(&origin, "add a [[check]] that queries a BFD daemon, and a rule to the group");
         }
         "vrrp_strict" | "strict_mode" | "no_accept" => {
             report.differs(&origin, "the owner always accepts packets that are addressed to the virtual IP");

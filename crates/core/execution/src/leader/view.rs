@@ -233,7 +233,7 @@ impl Inputs<'_> {
 }
 
 /// Adds the checks that run on the node and have not set their attribute yet.
-fn with_pending_checks(spec: &ClusterSpec, node: NodeView) -> NodeView {
+fn with_pending_checks(spec: &model::desired::ClusterSpec, node: NodeView) -> NodeView {
     let names =
         spec.checks.iter().filter(|check| check.runs_on(&node.name)).map(|check| check.name.to_string());
     let pending_checks = names.filter(|name| !node.attributes.contains_key(name)).collect();

@@ -177,7 +177,7 @@ impl Runner {
             let is_idle = local.progress == Progress::Idle;
             match (stage, is_source) {
                 (MigrationStage::Aborted, _) | (MigrationStage::Cancelled, false) => {
-                    self.leave_migration(clock, &group)
+                    self.leave_migration(clock, &group);
                 }
                 (MigrationStage::Completing, true) => self.complete_migration(clock, &group),
                 (MigrationStage::Completing, false)
@@ -185,7 +185,7 @@ impl Runner {
                     {}
                 _ if local.is_inherited => self.abort_migration(&group, "the daemon was restarted"),
                 (MigrationStage::Preparing, true) if is_late => {
-                    self.abort_migration(&group, "the target did not get ready")
+                    self.abort_migration(&group, "the target did not get ready");
                 }
                 (MigrationStage::Sending, true) if is_idle => self.send_resource(&group),
                 (_, true) => {}
@@ -206,7 +206,7 @@ impl Runner {
             (_, Some(Phase::Closing)) => self.abort_migration(group, "the group is being stopped"),
             _ if !is_idle || is_busy => {}
             (MigrationStage::Preparing, _) if self.leaving => {
-                self.abort_migration(group, "the daemon is shutting down")
+                self.abort_migration(group, "the daemon is shutting down");
             }
             (MigrationStage::Preparing, _) if state != State::Offline => {
                 self.abort_migration(group, &format!("the resource is already {}", describe_state(state)));
@@ -220,7 +220,7 @@ impl Runner {
             }
             (MigrationStage::Preparing, Some(Phase::Open)) => self.call_for_migration(group, Verb::Validate),
             (MigrationStage::Receiving, Some(Phase::Open)) => {
-                self.call_for_migration(group, Verb::MigrateFrom)
+                self.call_for_migration(group, Verb::MigrateFrom);
             }
             (MigrationStage::Reverting, Some(Phase::Open)) => self.call_for_migration(group, Verb::Probe),
             _ => {}

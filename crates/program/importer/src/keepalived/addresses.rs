@@ -97,10 +97,10 @@ fn reorder_route(instance: &Statement, line: &Statement) -> String {
         match word {
             "via" | "gw" => options.extend(["via", words.next().unwrap_or_default()]),
             "dev" | "oif" => {
-                options.extend(["dev", resolve_interface(instance, words.next().unwrap_or_default())])
+                options.extend(["dev", resolve_interface(instance, words.next().unwrap_or_default())]);
             }
             "metric" | "priority" | "preference" => {
-                options.extend(["metric", words.next().unwrap_or_default()])
+                options.extend(["metric", words.next().unwrap_or_default()]);
             }
             "src" | "table" => match words.next().unwrap_or_default() {
                 "main" => {}

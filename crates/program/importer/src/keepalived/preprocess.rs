@@ -187,7 +187,7 @@ impl Reader<'_> {
                     self.read_text(&text, Some((position.line, &name)), depth)?;
                 }
                 Err(error) => {
-                    self.report.lost(&origin, format!("cannot read {}: {error}; {advice}", path.display()))
+                    self.report.lost(&origin, format!("cannot read {}: {error}; {advice}", path.display()));
                 }
             }
         }

@@ -117,7 +117,7 @@ async fn run_check_loop(node: Arc<Node>, check: CheckSpec) {
             publish_result(&node, &check, Some(if is_good { CheckSpec::OK } else { CheckSpec::FAILED }));
             match problem {
                 Some(problem) => {
-                    node.log.raise(events::NodeCheckFailed { check: check.name.to_string(), problem })
+                    node.log.raise(events::NodeCheckFailed { check: check.name.to_string(), problem });
                 }
                 None if is_first => {}
                 None => node.log.raise(events::NodeCheckRecovered { check: check.name.to_string() }),

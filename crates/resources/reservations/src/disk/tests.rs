@@ -36,7 +36,7 @@ impl Target {
                 self.holder.take_if(|holder| *holder == sender);
             }
             Command::Reserve(key) if registered == Some(key) && self.holder.is_none() => {
-                self.holder = Some(sender)
+                self.holder = Some(sender);
             }
             Command::Preempt { own, other } if registered == Some(own) => {
                 self.keys.retain(|_, key| *key != other);

@@ -238,7 +238,7 @@ impl Reservation {
             match member.evaluate_registrations(&found, is_recorded) {
                 RegistrationStatus::Ours if layout.hindrance.is_some() => {}
                 RegistrationStatus::Ours => {
-                    self.record.update(|held| held.disks.extend([device.to_owned()]))?
+                    self.record.update(|held| held.disks.extend([device.to_owned()]))?;
                 }
                 RegistrationStatus::Foreign(key) => {
                     unreserved = Some(format!("another cluster's key {key} holds the reservation"));

@@ -142,7 +142,7 @@ fn find_hosts(statements: &[Statement]) -> Vec<Host> {
             "on" => hosts.push(Host { names: rest.to_vec(), address: None }),
             "floating" => hosts.push(Host { names: Vec::new(), address }),
             "address" => {
-                hosts.iter_mut().rev().take(1).for_each(|host| host.address = host.address.or(address))
+                hosts.iter_mut().rev().take(1).for_each(|host| host.address = host.address.or(address));
             }
             _ => {}
         }

@@ -235,7 +235,7 @@ impl Supervisor {
     async fn serve_handlers(self: &Arc<Self>) {
         let (mut channel, mut listener) = (self.open_channel(), None::<UnixListener>);
         loop {
-            if !channel.current_view().is_some_and(|view| view.designated == Some(view.me)) {
+            if channel.current_view().is_none_or(|view| view.designated != Some(view.me)) {
                 listener = None;
             } else if listener.is_none() {
                 match socket::listen(&self.utilities.resource) {
