@@ -58,8 +58,8 @@ fn settings_require_protocol_3_and_appear_in_the_diff() {
 
 #[test]
 fn new_instance_name_restarts_the_resource_and_a_new_timeout_does_not() {
-    let before = spec(&agent("a", ""));
-    let renamed = spec(&agent("a", "instance_name = 'x'"));
+    let before = spec(&agent("a", "exclusive = 'process'"));
+    let renamed = spec(&agent("a", "exclusive = 'process'\ninstance_name = 'x'"));
     assert_eq!(interruptions(&before, &renamed).len(), 1);
     assert!(before.groups[0].resources[0].is_duplicate_of(&renamed.groups[0].resources[0]));
     assert_eq!(interruptions(&before, &spec(&agent("a", "check_within = '1m'"))).len(), 0);

@@ -165,7 +165,8 @@ fn colocation_by_an_attribute_that_identifies_nodes_is_by_node() {
 
 #[test]
 fn allow_migrate_becomes_live_migration() {
-    let import =
-        two_nodes("primitive guest VirtualDomain params config=/etc/guest.xml meta allow-migrate=true");
-    assert_group(&import, "guest", &["live_migration = true"]);
+    let import = two_nodes(
+        "primitive guest VirtualDomain params config=/etc/guest.xml meta allow-migrate=true op start timeout=90 op migrate_to timeout=10min",
+    );
+    assert_group(&import, "guest", &["live_migration = true", "online_within = '10m'"]);
 }

@@ -172,12 +172,17 @@ impl<'c> Translation<'c> {
             all.iter().filter(move |op| op.text("name") == name).filter_map(move |op| op.get(key))
         };
         let (origin, defaults) = (section.origin(), &self.operation_defaults);
-        for (key, [plain, of_role]) in
-            [("online_within", ["start", "promote"]), ("offline_within", ["stop", "demote"])]
-        {
+        // `online_within` also limits promotions and live migrations.
+        let limits = [
+            ("online_within", "start", &["promote", "migrate_to", "migrate_from"][..]),
+            ("offline_within", "stop", &["demote"]),
+        ];
+        for (key, plain, others) in limits {
             let limit_ms =
                 values(plain, "timeout").chain(defaults.get("timeout")).find_map(parse_duration_ms);
-            if let Some(ms) = limit_ms.max(values(of_role, "timeout").find_map(parse_duration_ms)) {
+            let others_ms =
+                others.iter().flat_map(|name| values(name, "timeout")).filter_map(parse_duration_ms);
+            if let Some(ms) = limit_ms.max(others_ms.max()) {
                 section.set_text(key, &format_duration(ms));
             }
         }

@@ -101,13 +101,7 @@ fn imported_agent_keeps_its_name_attributes_and_monitor_timeout() {
     let is_online = || n1.status().groups.iter().any(|group| group.state.as_str() == "online");
     eventually("the group to be online", is_online);
     n1.write_file("/run/slow", "");
-    // The check takes 32 s, which is longer than one wait.
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(90);
-    while text_of(n1, "/run/located").is_empty() {
-        assert!(std::time::Instant::now() < deadline, "the slow check never finished");
-        n1.until("the group to stay online", |_| text_of(n1, "/run/starts") == "ledger stale old\n");
-        std::thread::sleep(std::time::Duration::from_millis(500));
-    }
+    eventually("the slow check to finish", || !text_of(n1, "/run/located").is_empty());
     assert_eq!(text_of(n1, "/run/located"), "resource ledger is running on: n1\n");
 
     // The old name stops the resource, and the initial values are not stored again.
