@@ -36,6 +36,42 @@ impl Primitive<'_> {
     }
 }
 
+/// The manual step for an agent whose service depends on Pacemaker or Corosync.
+fn agent_remark(provider: &str, name: &str) -> Option<&'static str> {
+    match (provider, name) {
+        ("pacemaker", "controld") => Some(
+            "the lock manager still needs Corosync and its own fence devices in dlm.conf; this is untested, so prefer \
+             a file system that one node mounts at a time",
+        ),
+        (_, "drbd") => Some(
+            "DRBD's handlers crm-fence-peer and crm-unfence-peer write to Pacemaker's configuration and fail without \
+             it; replace them with Steadfast's handlers as docs/drbd.md describes, and switch only while all replicas \
+             are UpToDate",
+        ),
+        _ => None,
+    }
+}
+
+/// Sets the timeouts of a resource from its operations. `default` is the timeout of those that have none.
+fn set_timeouts(operations: &[&Element], default: Option<&str>, section: &mut Section) {
+    let default_ms = default.and_then(parse_duration_ms);
+    let timeouts = |names: &[&str]| -> Vec<Option<u64>> {
+        let named = operations.iter().filter(|op| names.contains(&op.text("name")));
+        named.map(|op| op.get("timeout").and_then(parse_duration_ms)).collect()
+    };
+    // The primitive's own operation precedes that of its template.
+    let first = |name| timeouts(&[name]).into_iter().flatten().next().or(default_ms);
+    let longest = |names: &[&str]| timeouts(names).into_iter().flatten().max();
+    let monitor = timeouts(&["monitor"]).into_iter().map(|ms| ms.or(default_ms)).max().unwrap_or(default_ms);
+    for (key, limit_ms) in [
+        ("online_within", first("start").max(longest(&["promote", "migrate_to", "migrate_from"]))),
+        ("offline_within", first("stop").max(longest(&["demote"]))),
+        ("check_within", monitor),
+    ] {
+        limit_ms.into_iter().for_each(|ms| section.set_text(key, &format_duration(ms)));
+    }
+}
+
 impl<'c> Translation<'c> {
     /// Translates a primitive. Returns `None`, and adds a finding, if it does not become a resource.
     pub(super) fn translate_primitive(
@@ -50,24 +86,10 @@ impl<'c> Translation<'c> {
             ("ocf", "pacemaker", "remote") => {
                 Err("remote nodes are not supported; make the machine a full member".to_owned())
             }
-            ("ocf", "pacemaker", "controld") => {
-                self.report.differs(
-                    &origin,
-                    "the lock manager still needs Corosync and its own fence devices in dlm.conf; this is untested, \
-                     so prefer a file system that one node mounts at a time",
-                );
-                Ok(format!("ocf:pacemaker:{name}"))
-            }
-            ("ocf", provider, "drbd") => {
-                self.report.differs(
-                    &origin,
-                    "DRBD's handlers crm-fence-peer and crm-unfence-peer write to Pacemaker's configuration and fail \
-                     without it; replace them with Steadfast's handlers as docs/drbd.md describes, and switch only \
-                     while all replicas are UpToDate",
-                );
+            ("ocf", provider, _) => {
+                agent_remark(provider, name).into_iter().for_each(|text| self.report.differs(&origin, text));
                 Ok(format!("ocf:{provider}:{name}"))
             }
-            ("ocf", provider, _) => Ok(format!("ocf:{provider}:{name}")),
             ("systemd" | "service", ..) => Ok(format!("systemd:{name}")),
             ("lsb" | "upstart", ..) => {
                 let text =
@@ -172,20 +194,7 @@ impl<'c> Translation<'c> {
             all.iter().filter(move |op| op.text("name") == name).filter_map(move |op| op.get(key))
         };
         let (origin, defaults) = (section.origin(), &self.operation_defaults);
-        // `online_within` also limits promotions and live migrations.
-        let limits = [
-            ("online_within", "start", &["promote", "migrate_to", "migrate_from"][..]),
-            ("offline_within", "stop", &["demote"]),
-        ];
-        for (key, plain, others) in limits {
-            let limit_ms =
-                values(plain, "timeout").chain(defaults.get("timeout")).find_map(parse_duration_ms);
-            let others_ms =
-                others.iter().flat_map(|name| values(name, "timeout")).filter_map(parse_duration_ms);
-            if let Some(ms) = limit_ms.max(others_ms.max()) {
-                section.set_text(key, &format_duration(ms));
-            }
-        }
+        set_timeouts(&all, defaults.get("timeout"), section);
         match values("monitor", "interval").filter_map(parse_duration_ms).filter(|ms| *ms > 0).min() {
             Some(ms) => {
                 section.set_text("looks_alive", &format_duration(ms));
@@ -196,14 +205,6 @@ impl<'c> Translation<'c> {
             None => {
                 self.report.differs(&origin, "the resource was not monitored; it is now checked every 5 s");
             }
-        }
-        let monitors = all.iter().filter(|op| op.text("name") == "monitor");
-        let timeouts =
-            monitors.map(|op| op.get("timeout").or(defaults.get("timeout")).and_then(parse_duration_ms));
-        if let Some(ms) =
-            timeouts.max().unwrap_or_else(|| defaults.get("timeout").and_then(parse_duration_ms))
-        {
-            section.set_text("check_within", &format_duration(ms));
         }
         let on_fail = values("monitor", "on-fail").chain(defaults.get("on-fail")).next();
         self.set_on_fail(on_fail, section);

@@ -201,7 +201,8 @@ impl<'c> Translation<'c> {
         }
     }
 
-    fn add_members(&mut self, group: &mut Group, primitives: &[Primitive<'c>]) {
+    /// Returns the index of the first member that was stopped. If that is the first member, bans the whole group.
+    fn find_stopped_member(&mut self, group: &mut Group, primitives: &[Primitive<'c>]) -> Option<usize> {
         let is_stopped = |primitive: &Primitive<'_>| {
             primitive.meta.get("target-role").is_some_and(|role| role.eq_ignore_ascii_case("stopped"))
         };
@@ -215,6 +216,11 @@ impl<'c> Translation<'c> {
                 "the group was stopped, so a generated rule bans it from every node",
             );
         }
+        first_stopped
+    }
+
+    fn add_members(&mut self, group: &mut Group, primitives: &[Primitive<'c>]) {
+        let first_stopped = self.find_stopped_member(group, primitives);
         let is_unmanaged = |primitive: &Primitive<'_>| {
             primitive.meta.flag("is-managed") == Some(false)
                 || primitive.meta.flag("maintenance") == Some(true)
