@@ -56,8 +56,11 @@ pub fn bound_for_profile(
     owner: NodeId,
     copy: &CopyRecord,
 ) -> Bound {
-    let settings =
-        settings_of(&Timers::for_profile(profile), state.spec.stall_policy, state.spec.assume_pause_below_ms);
+    // A guest can arrive on the target of a live migration after the monitor's stop, however short the stalls are.
+    let migration = state.groups.get(group).and_then(|record| record.migration.as_ref());
+    let is_target = migration.is_some_and(|migration| migration.target == owner);
+    let stall_policy = if is_target { StallPolicy::Strict } else { state.spec.stall_policy };
+    let settings = settings_of(&Timers::for_profile(profile), stall_policy, state.spec.assume_pause_below_ms);
     let spec = state.spec.group(group);
     let former = state.groups.get(group).map_or(&[][..], |record| &record.former);
     let spec_of = |name: &ResourceName| {
