@@ -74,6 +74,21 @@ fn node_loss_has_detection_lease_wait_and_start() {
 }
 
 #[test]
+fn live_migration_is_move_without_outage_despite_clock_skew() {
+    let arrived = || Fact::Serving { instance: instance(2), start_ms: 0, primary: false, exclusive: true };
+    let with_arrival =
+        |ms| store_with([(0, serving(1)), (10_000, stopped(1, StopCause::Migrated)), (ms, arrived())]);
+    for arrival_ms in [9_000, 10_000, 10_400] {
+        assert_eq!(changes(&with_arrival(arrival_ms)), [PeriodKind::Online, PeriodKind::Moved]);
+    }
+    assert_eq!(
+        history_since(&with_arrival(30_000), 0).groups[0].downtime_ms,
+        20_000,
+        "this is a later start"
+    );
+}
+
+#[test]
 fn time_without_quorum_is_cause_and_phase() {
     let mut store =
         store_with([(0, serving(1)), (10_000, stopped(1, StopCause::LeaseExpired)), (28_100, serving(1))]);

@@ -9,6 +9,7 @@ mod brute_force;
 mod cases;
 mod foresight;
 mod golden;
+mod migration;
 mod random;
 mod support;
 mod verdicts;

@@ -2,6 +2,7 @@
 
 mod copy_records;
 mod machine;
+mod migration_model;
 mod ownership;
 mod replicas;
 mod reservation_model;

@@ -91,6 +91,7 @@ mod tracking;
 mod types;
 mod unconfigured_takeover;
 mod versions;
+mod virtual_machines;
 mod watchdog;
 mod webhooks;
 mod witness;

@@ -15,7 +15,8 @@
 //! nodes report differing gates, watchdogs and shared storage (`equipment`). `writers` checks which nodes write to that
 //! storage, and `losses` checks a group's downtime after the loss of its node. `link_faults` checks liveness and alarms
 //! under permanent faults of one direction or one protocol. `forecast` compares the forecast with the actual outcome.
-//! `fencing` adds fence devices, and a group that can be taken over only after fencing.
+//! `fencing` adds fence devices, and a group that can be taken over only after fencing. `migration` adds a
+//! live-migrated guest.
 //! `reservations` adds a disk whose reservation is a fence.
 //!
 //! `cases` runs the seeds. `mutations` injects known bugs, one at a time, and expects the oracle to detect each.
@@ -35,6 +36,7 @@ mod leading;
 mod link_faults;
 mod losses;
 mod machine;
+mod migration;
 mod monitor;
 mod mutations;
 mod net;

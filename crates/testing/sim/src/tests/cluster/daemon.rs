@@ -266,7 +266,8 @@ impl World {
                 let resource = self.resource_index(&id);
                 self.set_health_checks(node, resource, on);
             }
-            Effect::Call { call, id, verb, timeout, .. } => {
+            Effect::Call { call, id, verb, timeout, arguments } => {
+                self.record_migration_target(node, &arguments);
                 if verb == Verb::Offline && self.mutation == Mutation::ReleasedBeforeStopped {
                     self.release_early(node, &id.group);
                 }
@@ -429,6 +430,7 @@ impl World {
         }
         self.san.iter_mut().for_each(|san| san.apply_database(node, &state));
         self.compare_capabilities(node, &state);
+        self.release_target_early(node);
         if self.with_runner(node, |runner| member::apply_database(runner, clock, id(node), &state)) {
             self.renew_lease(node);
         }

@@ -96,6 +96,9 @@ impl World {
         }
         let next = self.now_us + self.rng.within(50_000, self.pause_us);
         self.push(next, 0, Scope::World, Event::Fault);
+        if self.guest.is_some() {
+            self.move_guest();
+        }
         if self.fence_devices.is_some() && self.rng.per_mille(600) {
             return self.lose_owner_of_disk();
         }

@@ -51,6 +51,7 @@ impl Cluster {
             nftables: false,
             default_gate: false,
             fence_devices: None,
+            guest: None,
             reserved_disk: None,
             quiet: true,
         };

@@ -7,6 +7,7 @@
 //! Failure reasons can be written to the simulated disk, where their length affects torn writes. Changing their text
 //! can therefore change the course of a seed.
 
+use crate::tests::cluster::migration::is_guest;
 use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::world::{Event, World};
 use model::desired::Exclusive;
@@ -34,13 +35,15 @@ pub(crate) enum MonitorEvent {
     HealthCheck(usize),
     /// A new monitor process has started.
     Restarted,
+    /// This machine's hypervisor has sent the guest to this boot of the target.
+    TransferFinished { target: usize, boot: u64 },
 }
 
 /// The predetermined result of a call.
 #[derive(Debug, Clone)]
 pub(crate) struct CallResult {
-    runs: bool,
-    outcome: Outcome,
+    pub(crate) runs: bool,
+    pub(crate) outcome: Outcome,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -108,6 +111,11 @@ impl Monitor {
     }
 }
 
+/// Whether a call is refused or cancelled when the lease has expired.
+fn needs_lease(verb: Verb) -> bool {
+    matches!(verb, Verb::Online | Verb::MigrateTo | Verb::MigrateFrom)
+}
+
 impl World {
     /// Turns health checks on or off. Turning them on schedules a check, because the resource may already have exited.
     pub(crate) fn set_health_checks(&mut self, node: usize, resource: usize, on: bool) {
@@ -165,7 +173,7 @@ impl World {
             return;
         }
         let passed = monitor.leases.get(&id.group).is_some_and(|lease| lease.expired || lease.until <= now);
-        if verb == Verb::Online && passed && self.mutation != Mutation::MonitorIgnoresDeadline {
+        if needs_lease(verb) && passed && self.mutation != Mutation::MonitorIgnoresDeadline {
             self.send_call_result(node, call, Outcome::failed(Failure::Generic, "its lease has ended"));
             return;
         }
@@ -173,7 +181,14 @@ impl World {
             return;
         }
         let (end, takes_us) = match verb {
-            Verb::Online => self.start_resource(node, resource),
+            Verb::Online => {
+                self.hypervisors.boots += usize::from(is_guest(&id));
+                self.start_resource(node, resource)
+            }
+            Verb::MigrateTo => self.begin_transfer(node),
+            Verb::MigrateFrom | Verb::Validate if is_guest(&id) => {
+                (CallResult { runs: true, outcome: Outcome::done() }, self.rng.within(500, 100_000))
+            }
             Verb::Offline | Verb::Terminate => self.stop_resource(node, resource, verb),
             _ => {
                 let runs = self.machines[node].monitor.resources[resource].runs;
@@ -261,6 +276,7 @@ impl World {
                 }
             }
             MonitorEvent::HealthCheck(resource) => self.run_health_check(node, resource),
+            MonitorEvent::TransferFinished { target, boot } => self.finish_transfer(node, target, boot),
             MonitorEvent::Restarted => self.restart_monitor(node),
         }
     }
@@ -272,8 +288,13 @@ impl World {
             // A probe reports the state at its end, not at its beginning.
             Verb::Probe if self.machines[node].monitor.resources[resource].runs => Outcome::running(),
             Verb::Probe => Outcome::not_running(),
+            Verb::MigrateTo
+                if end.outcome.is_success() && self.machines[node].monitor.resources[resource].runs =>
+            {
+                Outcome::failed(Failure::Generic, "the target is gone")
+            }
             // The resource exited during its start.
-            Verb::Online if !self.machines[node].monitor.resources[resource].runs => {
+            Verb::Online | Verb::MigrateFrom if !self.machines[node].monitor.resources[resource].runs => {
                 Outcome::failed(Failure::Generic, "it ended at once")
             }
             _ => {
@@ -307,7 +328,7 @@ impl World {
         let cancelled: Vec<u64> = monitor
             .calls
             .iter()
-            .filter(|(_, (id, verb))| id.group == *group && *verb == Verb::Online)
+            .filter(|(_, (id, verb))| id.group == *group && needs_lease(*verb))
             .map(|(call, _)| *call)
             .collect();
         for call in cancelled {

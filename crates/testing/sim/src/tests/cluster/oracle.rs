@@ -6,8 +6,8 @@
 //!
 //! * S1: an exclusive group is never effective on two nodes at once, and never writes to the same shared storage from
 //!   two nodes (`writers`).
-//! * No database state has two holders of a group, generations strictly increase, and all nodes have the same
-//!   ownerships at the same revision.
+//! * No database state has two holders of a group outside a live migration, generations strictly increase, and all
+//!   nodes have the same ownerships at the same revision.
 //! * A node executes orders only for the generation that it holds.
 //! * For L1 and L2, it reports which groups are online and how often resources were started or stopped.
 
@@ -72,6 +72,8 @@ pub(crate) struct Oracle {
     ownership_hashes: BTreeMap<u64, u64>,
     generations: BTreeMap<GroupName, Generation>,
     owners: BTreeMap<(GroupName, Generation), NodeId>,
+    /// The nodes that have an ownership of each group in the newest database state.
+    current_owners: BTreeMap<GroupName, Vec<NodeId>>,
 }
 
 impl Oracle {
@@ -97,6 +99,7 @@ impl Oracle {
             ownership_hashes: BTreeMap::new(),
             generations: BTreeMap::new(),
             owners: BTreeMap::new(),
+            current_owners: BTreeMap::new(),
         }
     }
 
@@ -219,12 +222,23 @@ impl Oracle {
                 }
                 self.check_ownership(group, *node, instance.generation, is_newest);
             }
-            if held > 1 {
+            if is_newest {
+                self.current_owners.insert(group.clone(), record.copies.keys().copied().collect());
+            }
+            if held > 1 + usize::from(record.migration.is_some()) {
                 self.violations.push(format!("revision {revision}: {group} is held by {held} nodes"));
             }
         }
         if *self.ownership_hashes.entry(revision).or_insert(hash) != hash {
             self.violations.push(format!("revision {revision}: nodes have different ownerships"));
+        }
+    }
+
+    /// Checks that a live-migrated guest arrives on a node that owns its group.
+    pub(crate) fn check_arrival(&mut self, at_us: u64, group: &GroupName, node: NodeId) {
+        if !self.current_owners.get(group).is_some_and(|owners| owners.contains(&node)) {
+            self.violations
+                .push(format!("S1: at {at_us} us: {group} arrived on node {node}, which does not own it"));
         }
     }
 

@@ -32,7 +32,12 @@ pub(crate) fn group_name(name: &str) -> GroupName {
     GroupName::new(name).unwrap()
 }
 
-fn resource(name: &str, kind: &str, exclusive: Exclusive, dependency: Option<&str>) -> ResourceSpec {
+pub(crate) fn resource(
+    name: &str,
+    kind: &str,
+    exclusive: Exclusive,
+    dependency: Option<&str>,
+) -> ResourceSpec {
     let depends_on =
         dependency.into_iter().map(|name| AnyOf::One(ResourceName::new(name).unwrap())).collect();
     let policy = ResourcePolicy {
@@ -49,7 +54,7 @@ fn resource(name: &str, kind: &str, exclusive: Exclusive, dependency: Option<&st
     ResourceSpec { name, kind, depends_on, exclusive, policy, parameters }
 }
 
-fn group(name: &str, resources: Vec<ResourceSpec>) -> GroupSpec {
+pub(crate) fn group(name: &str, resources: Vec<ResourceSpec>) -> GroupSpec {
     GroupSpec {
         name: group_name(name),
         description: None,

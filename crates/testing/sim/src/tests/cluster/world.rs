@@ -7,6 +7,7 @@ use crate::tests::cluster::database::{form_cluster, sleep_us};
 use crate::tests::cluster::equipment::Equipment;
 use crate::tests::cluster::fencing::{self, FenceDevices, FenceEvent};
 use crate::tests::cluster::machine::Machine;
+use crate::tests::cluster::migration::{self, Guest, Hypervisors};
 use crate::tests::cluster::monitor::MonitorEvent;
 use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::{Message, Network};
@@ -116,6 +117,8 @@ pub(crate) struct World {
     /// The number of times that a leader released the groups of a node that it had fenced.
     pub(crate) fences: usize,
     pub(crate) san: Option<San>,
+    pub(crate) guest: Option<Guest>,
+    pub(crate) hypervisors: Hypervisors,
     /// Whether the gates use nftables.
     pub(crate) nftables: bool,
     /// Whether the run has no fault phase.
@@ -218,7 +221,7 @@ impl Parameters {
 
     /// Returns the cluster configuration.
     fn spec(&self) -> ClusterSpec {
-        if self.fence_devices.is_some() {
+        let mut spec = if self.fence_devices.is_some() {
             fencing::spec(self)
         } else if self.reserved_disk.is_some() {
             reservations::spec(self.profile)
@@ -226,7 +229,9 @@ impl Parameters {
             specification::spec_without_options(self.profile)
         } else {
             specification::spec(self.profile, self.assumes_stall_max || self.has_watchdog, self.nftables)
-        }
+        };
+        spec.groups.extend(self.guest.map(|_| migration::guest_group()));
+        spec
     }
 
     fn from_seed(seed: u64) -> Self {
@@ -242,6 +247,7 @@ impl Parameters {
             nftables,
             default_gate: false,
             fence_devices: None,
+            guest: None,
             reserved_disk: None,
             quiet: false,
         }
@@ -351,6 +357,7 @@ impl Shared {
             moves: world.oracle.moves,
             watchdog_resets: world.watchdog_resets,
             fences: world.fences,
+            migrations: world.hypervisors.arrivals,
             preemptions: world.san.as_ref().map_or(0, |san| san.preemptions),
             reopened: world.reopened,
             online_after_us,
@@ -429,6 +436,8 @@ impl World {
             watchdog_resets: 0,
             fence_devices: kind.fence_devices,
             fences: 0,
+            guest: kind.guest,
+            hypervisors: Hypervisors::default(),
             san: kind.reserved_disk.map(|behavior| San::new(behavior, nodes)),
             link_alarms: 0,
             nftables,

@@ -1,0 +1,29 @@
+//! Live migration: `faults` uses a simulated guest, and `libvirt` a real one.
+
+mod faults;
+mod libvirt;
+
+use crate::e2e::cluster::Node;
+use api::{GroupStatus, History};
+
+/// The name of the group in all tests, and in the example.
+const GROUP: &str = "guest";
+
+fn guest_status(node: Node<'_>) -> GroupStatus {
+    node.status().groups.into_iter().find(|group| group.name == GROUP).unwrap()
+}
+
+fn guest_history(node: Node<'_>) -> History {
+    serde_json::from_str(&node.ok("history guest --json")).unwrap()
+}
+
+/// Waits until the history ends with a move to `owner`, and asserts that it has no outage.
+fn assert_no_outage(owner: Node<'_>) {
+    crate::e2e::cluster::eventually("the history to show the move without an outage", || {
+        let history = guest_history(owner);
+        let last = history.groups[0].timeline.last();
+        history.incidents.is_empty()
+            && last.is_some_and(|period| period.node.as_deref() == Some(owner.name()))
+    });
+    assert_eq!(guest_history(owner).groups[0].downtime_ms, 0);
+}
