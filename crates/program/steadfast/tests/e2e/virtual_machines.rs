@@ -3,8 +3,8 @@
 mod faults;
 mod libvirt;
 
-use crate::e2e::cluster::Node;
-use api::{GroupStatus, History};
+use crate::e2e::cluster::{Node, eventually};
+use api::{GroupStatus, History, IncidentCause, PeriodKind};
 
 /// The name of the group in all tests, and in the example.
 const GROUP: &str = "guest";
@@ -17,13 +17,14 @@ fn guest_history(node: Node<'_>) -> History {
     serde_json::from_str(&node.ok("history guest --json")).unwrap()
 }
 
-/// Waits until the history ends with a move to `owner`, and asserts that it has no outage.
+/// Waits until the history ends with a move to `owner`, and has no outage after the guest's first start.
 fn assert_no_outage(owner: Node<'_>) {
-    crate::e2e::cluster::eventually("the history to show the move without an outage", || {
+    eventually("the history to show the move without an outage", || {
         let history = guest_history(owner);
         let last = history.groups[0].timeline.last();
-        history.incidents.is_empty()
-            && last.is_some_and(|period| period.node.as_deref() == Some(owner.name()))
+        history.incidents.iter().all(|incident| incident.cause == IncidentCause::NotStarted)
+            && last.is_some_and(|last| {
+                last.kind == PeriodKind::Moved && last.node.as_deref() == Some(owner.name())
+            })
     });
-    assert_eq!(guest_history(owner).groups[0].downtime_ms, 0);
 }

@@ -201,7 +201,7 @@ fn guest_stays_down_until_lost_node_of_migration_is_confirmed_down() {
         });
         assert_ne!(guest_status(n3).state, GroupState::Online);
         assert!(!in_guest_dir(n3, "cat log").contains("start"));
-        n3.ok(&format!("{command} --yes"));
+        n3.ok(&command);
         wait_until_group_on(n3, GROUP, survivor.name());
         assert_eq!(
             take_actions(n3)[1..],
@@ -215,7 +215,7 @@ fn guest_stays_down_until_lost_node_of_migration_is_confirmed_down() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn guest_is_stopped_and_started_until_all_members_are_upgraded() {
+fn guest_is_stopped_and_started_until_cluster_is_upgraded() {
     let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();
@@ -237,6 +237,7 @@ fn guest_is_stopped_and_started_until_all_members_are_upgraded() {
     assert_eq!(take_actions(n1), ["stop on n1", "start on n2"]);
     assert_eq!(n1.events_with_id(MigrationStarted::ENTRY.id), []);
     upgrade(n3);
+    eventually("the upgrade to be accepted", || n1.run("cluster upgrade").code == Some(0));
     eventually("live migration to be planned", || {
         n1.run("group move guest --to n3 --dry-run").stdout.contains("migrate")
     });

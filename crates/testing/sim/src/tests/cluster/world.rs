@@ -180,6 +180,7 @@ pub(crate) struct RunResult {
     pub(crate) watchdog_resets: usize,
     pub(crate) fences: usize,
     pub(crate) preemptions: usize,
+    pub(crate) migrations: usize,
     /// The time from the end of the fault phase until all groups were online.
     pub(crate) online_after_us: u64,
     /// A hash of all delivered events.
@@ -198,6 +199,7 @@ pub(crate) struct Parameters {
     pub(crate) nftables: bool,
     pub(crate) default_gate: bool,
     pub(crate) fence_devices: Option<FenceDevices>,
+    pub(crate) guest: Option<Guest>,
     pub(crate) reserved_disk: Option<DiskResource>,
     pub(crate) quiet: bool,
 }

@@ -92,6 +92,7 @@ fn simulate_group_change(state: &ClusterState, spec: &ClusterSpec, view: &mut Vi
             }
             Verb::MaintenanceOff => known.maintenance = state.maintenance,
             Verb::Clear => {
+                known.retry_migration();
                 let runs = known.copies.iter().any(|instance| instance.owned);
                 known.failures.retain(|failure| runs && failure.resource.as_str() != resource);
             }
@@ -127,7 +128,9 @@ fn simulate_node_change(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &
     let Some(node) = view.nodes.iter_mut().find(|node| node.name.as_str() == name) else { return };
     match verb {
         _ if node.standing == NodeAvailability::Down => {}
-        Verb::Drain => node.standing = NodeAvailability::Draining,
+        Verb::Drain => {
+            let _ = Hypothesis::Node(node.name.clone(), NodeAvailability::Draining).apply(spec, view);
+        }
         Verb::Pause => node.standing = NodeAvailability::Paused,
         Verb::Resume => node.standing = NodeAvailability::Up,
         Verb::Evict => {
