@@ -77,6 +77,7 @@ fn is_struct<T>() -> bool {
         "CredentialKind",
         "HelloAnswer",
         "GroupChange",
+        "MigrationResult",
         "FencingChange",
         "ReplicaChange",
         "ReservationChange",

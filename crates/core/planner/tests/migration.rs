@@ -6,8 +6,7 @@ use planner::impact::{Baseline, Impact};
 use planner::{Migration, NodeAvailability, Outcome, Plan, Step};
 
 const CLONE: &str = "[group.clones]\n[[group.resource]]\nname = \"mount\"\ntype = \"dummy\"";
-const DISK: &str =
-    "[[group.resource]]\nname = \"mount\"\ntype = \"physical-disk\"\ndevice = \"/dev/sdb\"\nmount = \"/srv\"";
+const DISK: &str = "[[group.resource]]\nname = \"mount\"\ntype = \"physical-disk\"\ndevice = \"/dev/sdb\"\nmount_point = \"/srv\"";
 
 /// A guest that needs the group `storage` on its node, a group `agent` that follows the guest, and a group `client` that
 /// depends on it from n3.

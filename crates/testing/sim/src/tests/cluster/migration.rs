@@ -38,6 +38,13 @@ pub(crate) struct Hypervisors {
     pub(crate) arrivals: usize,
 }
 
+impl Hypervisors {
+    /// Each start and each arrival creates a new process, to which earlier transfers do not apply.
+    fn current_process(&self) -> usize {
+        self.boots + self.arrivals
+    }
+}
+
 pub(crate) fn guest_group() -> GroupSpec {
     let mut guest = specification::resource("guest", "ocf:heartbeat:VirtualDomain", Exclusive::Process, None);
     guest.policy.live_migration = true;
@@ -76,7 +83,11 @@ impl World {
             return (failed, self.rng.within(5_000, 400_000));
         }
         let takes_us = self.rng.within(20_000, if draw < 45 { 6_000_000 } else { 1_200_000 });
-        let arrival = MonitorEvent::TransferFinished { target, boot: self.machines[target].boot };
+        let arrival = MonitorEvent::TransferFinished {
+            target,
+            boot: self.machines[target].boot,
+            process: self.hypervisors.current_process(),
+        };
         self.push_machine(self.now_us + takes_us, source, Event::Monitor(arrival));
         // Some agents report an error although the guest has moved.
         let result = if draw % 10 == 0 && draw < 100 {
@@ -87,10 +98,12 @@ impl World {
         (result, takes_us + 1_000)
     }
 
-    pub(crate) fn finish_transfer(&mut self, source: usize, target: usize, boot: u64) {
+    pub(crate) fn finish_transfer(&mut self, source: usize, process: usize, target: usize, boot: u64) {
         let guest = self.resource_index(&guest_id());
         let is_reachable = self.machines[target].up && self.machines[target].boot == boot;
-        if !is_reachable || !self.machines[source].monitor.resources[guest].runs {
+        let runs = self.machines[source].monitor.resources[guest].runs
+            && process == self.hypervisors.current_process();
+        if !(is_reachable && runs) {
             return;
         }
         self.hypervisors.arrivals += 1;

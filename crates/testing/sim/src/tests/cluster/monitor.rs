@@ -36,7 +36,7 @@ pub(crate) enum MonitorEvent {
     /// A new monitor process has started.
     Restarted,
     /// This machine's hypervisor has sent the guest to this boot of the target.
-    TransferFinished { target: usize, boot: u64 },
+    TransferFinished { target: usize, boot: u64, process: usize },
 }
 
 /// The predetermined result of a call.
@@ -276,7 +276,9 @@ impl World {
                 }
             }
             MonitorEvent::HealthCheck(resource) => self.run_health_check(node, resource),
-            MonitorEvent::TransferFinished { target, boot } => self.finish_transfer(node, target, boot),
+            MonitorEvent::TransferFinished { target, boot, process } => {
+                self.finish_transfer(node, process, target, boot);
+            }
             MonitorEvent::Restarted => self.restart_monitor(node),
         }
     }

@@ -8,7 +8,7 @@ use model::desired::{
     AnyOf, ClusterSpec, Exclusive, FailureLimit, GroupSpec, Profile, ResourcePolicy, ResourceSpec,
     StallPolicy, Value,
 };
-use model::stored::{ClusterRecord, Command, NewNode, NodeMeans, PROTOCOL, SoftwareVersion};
+use model::stored::{ClusterRecord, Command, NewNode, NodeMeans, PROTOCOL, ProtocolRange, SoftwareVersion};
 use model::{ClusterId, GroupName, NodeId, ResourceName, Secret, Timestamp, TokenId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -124,13 +124,16 @@ pub(crate) fn setup_commands(spec: ClusterSpec, capabilities: &[NodeMeans]) -> V
         ca_key: Secret::new("key"),
         heartbeat_key: Secret::new("key"),
     };
+    // Live migration needs an upgraded cluster.
+    let is_upgraded = spec.groups.iter().any(|group| group.migratable_resource().is_some());
+    let protocol = ProtocolRange { min: if is_upgraded { PROTOCOL.max } else { PROTOCOL.min }, ..PROTOCOL };
     let new_node = |node: usize| NewNode {
         name: format!("n{}", node + 1).parse().unwrap(),
         endpoints: (0..2)
             .map(|network| format!("10.99.{network}.{}:7400", node + 1).parse().unwrap())
             .collect(),
         certificate: format!("{node:02}"),
-        protocol: PROTOCOL,
+        protocol,
         software: SoftwareVersion::current(),
     };
     let mut commands = vec![Command::Form { cluster, node: new_node(0) }];
