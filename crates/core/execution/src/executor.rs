@@ -8,6 +8,7 @@
 //! the takeover wait. And because plans use the wall clock, which can jump, it checks the wait against the caller's
 //! monotonic clock (`may_take_over`) before it assigns a group to another node.
 
+use crate::migration;
 use crate::order::{CopyReport, Order, Reports, is_newcomer_failure};
 use model::stored::{ClusterState, Command, CopyStage, GroupRecord};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, ResourceName, Revision};
@@ -410,17 +411,10 @@ impl ExecutorInputs<'_> {
         let empty = GroupRecord::default();
         let record = self.state.groups.get(&step.group).unwrap_or(&empty);
         let key = RequestKey::Step(step.action, step.group.clone(), step.resource.clone(), node);
-        if let Some(migration) = &record.migration {
-            // The two nodes follow the record. Another node may only stop an instance that it should not have.
-            let is_bystander = node != migration.source && node != migration.target;
-            if !(is_bystander && matches!(step.action, Action::Probe | Action::Stop)) {
-                return None;
-            }
-        }
-        if step.action == Action::Migrate {
-            let (target, _) = self.state.node_named(step.to.as_ref()?)?;
-            let (group, if_generation) = (step.group.clone(), record.generation);
-            return Some((key, Dispatch::Migrate { group, source: node, target, if_generation }));
+        if migration::defers_step(record, step, node) {
+            return None;
+        } else if step.action == Action::Migrate {
+            return Some((key, migration::dispatch_begin(self.state, record, step, node)?));
         }
         if step.action == Action::Acquire {
             let failover = failed_elsewhere(record, node);

@@ -1,15 +1,37 @@
-//! Live migration as the leader sees it: the state of a group's migration in the planner's view.
+//! Live migration as the leader sees it: its state in the planner's view, and the request that begins it.
 //!
 //! The leader only begins a migration, and releases the ownerships of lost nodes. It sends no orders for the group while
 //! the migration exists; the two nodes follow its record in the database (`runner::migration`).
 
+use crate::Dispatch;
 use crate::order::Reports;
 use crate::overview::node_name;
-use model::NodeName;
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, GroupRecord, MigrationRecord, MigrationStage};
-use planner::{GroupView, Migration, State};
+use model::{NodeId, NodeName};
+use planner::{Action, GroupView, Migration, State, Step};
 use std::collections::BTreeMap;
+
+/// The request that begins the migration of a `migrate` step.
+pub(crate) fn dispatch_begin(
+    state: &ClusterState,
+    record: &GroupRecord,
+    step: &Step,
+    source: NodeId,
+) -> Option<Dispatch> {
+    let (target, _) = state.node_named(step.to.as_ref()?)?;
+    Some(Dispatch::Migrate { group: step.group.clone(), source, target, if_generation: record.generation })
+}
+
+/// Whether a step on `node` must wait for the end of the group's migration. A third node may probe and stop a stray
+/// instance meanwhile.
+pub(crate) fn defers_step(record: &GroupRecord, step: &Step, node: NodeId) -> bool {
+    record.migration.as_ref().is_some_and(|migration| {
+        node == migration.source
+            || node == migration.target
+            || !matches!(step.action, Action::Probe | Action::Stop)
+    })
+}
 
 /// Adds the state of a group's migration to its view. `is_up` returns whether a node is up.
 pub(crate) fn add_to_view(

@@ -1,9 +1,9 @@
-//! Events about live migration. Native ids 20930 to 20939.
+//! Events about live migration. Native ids 20934 to 20937.
 
 use model::{GroupName, NodeName};
 
 catalogue! {
-    20930 MigrationStarted "MIGRATION_STARTED" Information {
+    20934 MigrationStarted "MIGRATION_STARTED" Information {
         /// the group
         group: GroupName,
         /// the node that the group leaves
@@ -13,9 +13,9 @@ catalogue! {
     } => "The live migration of group {group} from {source} to {target} has started."
     cause: "The group has to move, and its resource has `live_migration = true`. Both nodes own the group until the \
             migration ends.",
-    remedy: "No action is needed. Do not restart either node before event 20931, 20932 or 20933.";
+    remedy: "No action is needed. Do not restart either node before event 20935, 20936 or 20937.";
 
-    20931 MigrationCompleted "MIGRATION_COMPLETED" Information {
+    20935 MigrationCompleted "MIGRATION_COMPLETED" Information {
         /// the group
         group: GroupName,
         /// the node that the group has left
@@ -26,7 +26,7 @@ catalogue! {
     cause: "The resource runs on the target, and the source has released its ownership.",
     remedy: "No action is needed.";
 
-    20932 MigrationFailed "MIGRATION_FAILED" Warning {
+    20936 MigrationFailed "MIGRATION_FAILED" Warning {
         /// the group
         group: GroupName,
         /// the node that keeps the group
@@ -41,7 +41,7 @@ catalogue! {
     remedy: "`steadfast logs GROUP/RESOURCE` shows the agent's output. Correct the cause, then repeat `steadfast \
              group move` or `steadfast node drain`. The migration is not retried until then.";
 
-    20933 MigrationAborted "MIGRATION_ABORTED" Error {
+    20937 MigrationAborted "MIGRATION_ABORTED" Error {
         /// the group
         group: GroupName,
         /// the node that the group was leaving

@@ -49,9 +49,14 @@ pub fn simulate_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
             _ => {}
         }
     }
-    // A move request persists only while the group is on the requested node. An infeasible request is dropped, so
-    // that it does not cause an unexpected move later.
-    for known in result.groups.values_mut() {
+    drop_unmet_move_requests(&mut result);
+    result
+}
+
+/// A move request persists only while the group is on the requested node. An infeasible request is dropped, so that it
+/// does not cause an unexpected move later.
+fn drop_unmet_move_requests(view: &mut View) {
+    for known in view.groups.values_mut() {
         let is_owner = |target: &NodeName| {
             known.copies.iter().any(|instance| instance.owned && instance.node == *target)
         };
@@ -59,7 +64,6 @@ pub fn simulate_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
             known.asked = None;
         }
     }
-    result
 }
 
 /// An instance that the node does not own yet.

@@ -173,7 +173,7 @@ fn build_group<'a>(
         let targets = policy.never_with.iter().filter(|to| to.primary == primary);
         targets.filter_map(|to| Some((names.group_index(&to.group)?, policy.apart_by))).collect()
     };
-    let mut group = Group {
+    let group = Group {
         none_ready: false,
         old_defaults,
         spec,
@@ -198,6 +198,11 @@ fn build_group<'a>(
         failover_limit: policy.failovers.map(with_default_window),
         instances: build_instances(names, spec, view),
     };
+    with_restrictions(problem, group)
+}
+
+/// Restricts the placement of a group that is being migrated, is frozen, or has not been probed.
+fn with_restrictions<'a>(problem: &Problem<'a>, mut group: Group<'a>) -> Group<'a> {
     group.migrating = crate::migration::migration_in_progress(problem, &group);
     group.frozen = freeze_reason(problem, &group).filter(|_| group.migrating.is_none());
     if group.instances.iter().any(|instance| is_unknown(problem, instance)) {

@@ -11,11 +11,11 @@ pub(super) fn is_migrating(group: &GroupStatus) -> bool {
     group.migration.as_ref().is_some_and(|migration| migration.state != MigrationState::Failed)
 }
 
-/// The error for the groups that stay on their nodes because their migrations failed; `None` if there are none.
-pub(super) fn migration_error<'g>(
+/// Fails if any of these groups stays on its node because its migration failed.
+pub(super) fn ensure_none_failed<'g>(
     groups: impl Iterator<Item = &'g GroupStatus>,
     changed: &Changed,
-) -> Option<CliError> {
+) -> Result<(), CliError> {
     let mut error: Option<CliError> = None;
     for group in groups {
         let Some(migration) = group.migration.as_ref().filter(|known| known.state == MigrationState::Failed)
@@ -36,7 +36,7 @@ pub(super) fn migration_error<'g>(
             migration.reason.as_deref().unwrap_or_default()
         )));
     }
-    error
+    error.map_or(Ok(()), Err)
 }
 
 /// Warns of the migrations that were aborted since the request, `elapsed` ago. Their groups were restarted.

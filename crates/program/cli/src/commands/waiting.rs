@@ -121,33 +121,27 @@ pub(crate) async fn wait(
         if let Ok(groups) = groups {
             for group in groups.iter().filter(|group| watched(group)) {
                 let now = progress_line(group);
-                if known.get(&group.name) != Some(&now) {
+                if known.insert(group.name.clone(), now.clone()).as_ref() != Some(&now) {
                     show_progress(context, &now);
-                    known.insert(group.name.clone(), now);
                     changed_at = Instant::now();
                 }
             }
-            let pending = groups.iter().any(|group| watched(group) && is_in_transition(group));
             if done(&groups) {
                 migrations::warn_of_aborts(context, &client, changed, began.elapsed()).await;
                 return Ok(Exit::Done);
             }
+            let pending = groups.iter().any(|group| watched(group) && is_in_transition(group));
             let idle = changed_at.elapsed();
             let is_idle = !pending && idle > STALL_TIMEOUT && !roles_pending(&client, &known, idle).await;
             // A promotion may finish between the two requests, so the groups are read once more before giving up.
             if std::mem::replace(&mut was_idle, is_idle) && is_idle {
-                if let Some(error) =
-                    migrations::migration_error(groups.iter().filter(|group| watched(group)), changed)
-                {
-                    return Err(error);
-                }
+                migrations::ensure_none_failed(groups.iter().filter(|group| watched(group)), changed)?;
                 let failed = recent_failures(&client, began.elapsed()).await;
                 return Err(stall_error(&groups, &watched, changed, &failed)
                     .because(format!("the request may still apply{}", undo_hint("; to undo it"))));
             }
         } else if changed_at.elapsed() > STALL_TIMEOUT * 10 {
-            return Err(CliError::new(format!("{}, but no node confirmed completion", changed.text))
-                .next("steadfast status"));
+            return Err(unconfirmed_error(changed));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -221,6 +215,10 @@ async fn recent_failures(client: &Client, elapsed: Duration) -> BTreeMap<NodeNam
         Some((event.node.clone(), (field("resource")?, field("problem")?)))
     };
     failures.into_iter().filter_map(failure).collect()
+}
+
+fn unconfirmed_error(changed: &Changed) -> CliError {
+    CliError::new(format!("{}, but no node confirmed completion", changed.text)).next("steadfast status")
 }
 
 fn stall_error(
