@@ -89,8 +89,8 @@ pub async fn evacuate_groups(node: &Arc<Node>) -> LeftRunning {
     node.is_leaving.store(true, Ordering::Relaxed);
     with_runner(node, |runner| runner.begin_shutdown());
     let left = move_or_stop_groups(node).await;
-    crate::hooks::transitions::finish(node).await;
     node.shutdown.is_evacuated.store(true, Ordering::Relaxed);
+    crate::hooks::transitions::finish(node).await;
     left
 }
 
