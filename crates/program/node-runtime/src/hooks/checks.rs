@@ -143,6 +143,15 @@ async fn find_problem(check: &CheckSpec) -> Option<String> {
     }
 }
 
+/// Whether a rule of a group without an owner tests the check.
+fn decides_unplaced_group(node: &Node, check: &CheckSpec) -> bool {
+    let state = node.state();
+    state.spec.groups.iter().any(|group| {
+        group.policy.rules.iter().any(|rule| rule.node.contains_key(check.name.as_str()))
+            && state.groups.get(&group.name).is_none_or(|record| record.copies.is_empty())
+    })
+}
+
 fn publish_result(node: &Arc<Node>, check: &CheckSpec, value: Option<&str>) {
     let note = |dampening| Note::Attribute {
         node: node.name().to_string(),
@@ -152,7 +161,8 @@ fn publish_result(node: &Arc<Node>, check: &CheckSpec, value: Option<&str>) {
         dampening,
     };
     let is_first = !has_result(&node.monitors.notes(), node.name(), check);
-    let dampening = is_first.then_some(Dampening { delay_ms: FIRST_RESULT_DELAY_MS, previous: None });
+    let dampening = (is_first && decides_unplaced_group(node, check))
+        .then_some(Dampening { delay_ms: FIRST_RESULT_DELAY_MS, previous: None });
     notes::broadcast_note(node, &note(dampening));
     // The stored note is repeated in later exchanges, which must not delay it again.
     node.monitors.apply_note(&note(None));

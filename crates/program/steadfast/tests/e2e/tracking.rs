@@ -27,7 +27,7 @@ fn booted_node_gets_no_group_before_its_check_has_a_result() {
     n1.host().start().unwrap();
     n1.start();
     eventually("n1 to wait for its check", || n2.ok("explain web").contains("first result of check `ready`"));
-    n1.write_file("/run/result", "broken");
+    n1.write_file("/run/result", "down");
     eventually("n1 to be excluded", || n2.ok("explain web").contains("rule 1"));
     assert_eq!(n2.status().groups[0].generation, generation, "the group has not moved");
     n1.write_file("/run/result", "ok");
