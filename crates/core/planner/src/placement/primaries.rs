@@ -44,11 +44,9 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
             let conflicts = |(other, scope): &(GroupIx, SeparationScope)| {
                 pass.presence_of(*other, at.node, *scope) == constraints::Presence::Placed
             };
-            if group.primary_never_with.iter().any(conflicts) {
-                return None;
-            }
             let has_role = instance.view.may_be_primary();
-            if !has_role && problem.pending_check(group, at.node, true).is_some() {
+            let is_pending = !has_role && problem.pending_check(group, at.node, true).is_some();
+            if is_pending || group.primary_never_with.iter().any(conflicts) {
                 return None;
             }
             let is_sticky = has_role && !group.may_fail_back && pass.feasible_move_target(ix).is_none();

@@ -68,14 +68,7 @@ fn read_track(
     report: &mut Report,
 ) -> Option<Track> {
     let origin = line.origin();
-    let keywords: &[&str] = match list {
-        "track_script" => &["vrrp_script"],
-        "track_process" => &["vrrp_track_process"],
-        _ => &["track_file", "vrrp_track_file"],
-    };
-    let is_definition =
-        |other: &&Statement| keywords.contains(&other.word(0)) && other.word(1) == line.word(0);
-    let definition = file.block.iter().find(is_definition).filter(|_| list != "track_interface");
+    let definition = find_definition(file, list, line.word(0));
     let Some((mut weight, is_reversed)) = read_weight(line, definition, i32::from(list == "track_file"))
     else {
         report.lost(&origin, "the weight is not a number");
@@ -84,7 +77,7 @@ fn read_track(
     if weight != 0
         && (weights == Weights::AddressOwner || weights == Weights::SyncMember && list == "track_script")
     {
-        report.differs(&origin, "not imported, because keepalived ignores it: it has a weight, and the instance is in a sync group or has priority 255");
+        report.differs(&origin, "keepalived ignores this weighted item in a sync group or with priority 255");
         return None;
     } else if weights == Weights::SyncMember && list != "track_process" {
         weight = 0;
@@ -115,6 +108,17 @@ fn read_track(
     let name =
         if definition.is_some() { valid_name(line.word(0)) } else { Track::interface(line.word(0)).name };
     Some(Track { name, check, result, score })
+}
+
+/// The definition of an item in a list. Interfaces have none.
+fn find_definition<'f>(file: &'f Statement, list: &str, name: &str) -> Option<&'f Statement> {
+    let keywords: &[&str] = match list {
+        "track_script" => &["vrrp_script"],
+        "track_process" => &["vrrp_track_process"],
+        "track_file" => &["track_file", "vrrp_track_file"],
+        _ => &[],
+    };
+    file.block.iter().find(|other| keywords.contains(&other.word(0)) && other.word(1) == name)
 }
 
 /// The weight of a tracked item and whether it is reversed; `None` if the weight is invalid.
