@@ -11,7 +11,7 @@ use crate::Network;
 /// The sysfs of the namespaces around the guest, where `init.sh` leaves it.
 const OUTSIDE_INTERFACES: &str = "/.machine/sys/class/net";
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn follow() {
     let mut carriers = Network::ALL.map(|network| (network.interface(), true));
