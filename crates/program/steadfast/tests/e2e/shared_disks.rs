@@ -104,6 +104,7 @@ fn multipath_disk_is_reserved_on_all_paths_and_holds_the_vote() {
 
     check_new_and_failed_paths(&cluster, &san);
     check_unready_standby(n1, n2, &san);
+    check_failed_takeover(&cluster);
 
     // The survivor has one path left, for both the vote and the data.
     write_synced(n1, "/srv/data/last");
@@ -139,6 +140,34 @@ fn check_new_and_failed_paths(cluster: &Cluster, san: &San) {
     n1.ok("group online data");
     wait_until_group_on(n1, "data", "n1");
     eventually("both paths to be registered", || registered(n2, 0) == "11");
+    wait_until_protected(n1);
+}
+
+/// An evicted node holds the reservation, and the disk rejects the commands that would replace it.
+fn check_failed_takeover(cluster: &Cluster) {
+    let [n1, n2, storage] = cluster.all();
+    let persist = format!("sg_persist -n {}", San::device(0));
+    let evicted = n1.sh(&format!("{persist} -i -k | sed -n '$s/.$/9/p'"));
+    n1.ok("group offline data");
+    eventually("the release", || registered(n2, 0).is_empty());
+    let key = evicted.trim();
+    n2.sh(&format!("{persist} -o --register-ignore -S {key}; {persist} -o --reserve -K {key} -T 5"));
+    // LIO fails these commands if it cannot save their result.
+    storage.sh("for root in /var/target /etc/target; do mv $root/pr $root/away; done");
+    n1.ok("group online data --no-wait");
+    eventually("a failed start", || {
+        let failures = n1.events_with_id(events::ResourceFailed::ENTRY.id);
+        failures.iter().any(|failure| failure.text.contains("rejected the command"))
+    });
+    n1.ok("group offline data");
+    for node in [n1, n2] {
+        assert_eq!(node.sh("grep -c /srv/data /proc/mounts || :"), "0\n");
+    }
+    storage.sh("for root in /var/target /etc/target; do mv $root/away $root/pr; done");
+    n1.ok("resource clear data/data");
+    n1.ok("group online data");
+    move_group(n1, "data", "n1");
+    assert_eq!(registered(n2, 0), "11");
     wait_until_protected(n1);
 }
 

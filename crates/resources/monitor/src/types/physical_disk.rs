@@ -36,6 +36,7 @@ mod record;
 mod reservation;
 mod storage;
 mod users;
+mod validation;
 mod volume_group;
 
 use super::params::{self, parameter, required, with_default};
@@ -54,6 +55,7 @@ use std::time::Duration;
 use storage::Storage;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::timeout;
+use validation::Validation;
 
 /// Describes any remaining use of a disk on this node, for a disk that appears to be unmounted.
 pub(super) fn describe_remaining_use(device: &Path) -> Option<String> {
@@ -115,7 +117,7 @@ impl ResourceType for PhysicalDisk {
         Ok(Arc::new(DiskResource {
             disk: Arc::new(disk),
             operation_lock: Arc::default(),
-            validation_lock: Arc::default(),
+            validation: Validation::default(),
         }))
     }
 }
@@ -268,8 +270,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 struct DiskResource {
     disk: Arc<Disk>,
     operation_lock: Arc<Mutex<()>>,
-    /// Validations change nothing, and one that waits for a failed path must not delay a start.
-    validation_lock: Arc<Mutex<()>>,
+    /// Runs without the lock: it changes nothing, and must not delay a start while it waits for a failed path.
+    validation: Validation,
 }
 
 impl DiskResource {
@@ -283,12 +285,8 @@ impl DiskResource {
     }
 
     /// Like [`Self::run_blocking`], but for a health check, which waits only briefly for the lock.
-    async fn run_check(
-        &self,
-        lock: &Arc<Mutex<()>>,
-        work: impl FnOnce(&Disk) -> Outcome + Send + 'static,
-    ) -> Outcome {
-        let Ok(guard) = timeout(LOCK_TIMEOUT, lock.clone().lock_owned()).await else {
+    async fn run_check(&self, work: impl FnOnce(&Disk) -> Outcome + Send + 'static) -> Outcome {
+        let Ok(guard) = timeout(LOCK_TIMEOUT, self.operation_lock.clone().lock_owned()).await else {
             let device = self.disk.device.display();
             let why = format!("{device} is not responding: an earlier operation has not completed");
             return Outcome::failed(Failure::Generic, why);
@@ -315,12 +313,15 @@ impl Resource for DiskResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
         Box::pin(async move {
             let done = match request.verb {
-                Verb::Validate => return self.run_check(&self.validation_lock, Disk::validate).await,
+                Verb::Validate => {
+                    let disk = self.disk.clone();
+                    return self.validation.run(&self.disk.device, move || disk.validate()).await;
+                }
                 Verb::Probe | Verb::LooksAlive => {
-                    return self.run_check(&self.operation_lock, |disk| disk.check_state(false)).await;
+                    return self.run_check(|disk| disk.check_state(false)).await;
                 }
                 Verb::IsAlive => {
-                    return self.run_check(&self.operation_lock, |disk| disk.check_state(true)).await;
+                    return self.run_check(|disk| disk.check_state(true)).await;
                 }
                 Verb::Online => online::online(&self, request.deadline).await,
                 Verb::Offline => offline::offline(&self, request.deadline, false).await,
