@@ -3,21 +3,30 @@
 
 // needs-packages-full: lvm2, fdisk, kpartx
 
-use crate::e2e::cluster::{Cluster, Node, eventually};
+use crate::e2e::cluster::{Cluster, Node};
 use crate::e2e::failover::wait_until_group_on;
 use api::{ProtectionState, Status};
 use events::{DiskNotReserved, GroupUnprotected};
 use lab::{Network, San, Traffic};
+use std::time::Duration;
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/shared-disk");
 
 fn attach(cluster: &Cluster, luns: u8) -> San {
-    let [n1, n2, storage] = cluster.all();
-    let san = San::serve(storage.host(), luns).unwrap();
-    for node in [n1, n2] {
-        san.attach(node.host()).unwrap();
+    let san = San::serve(cluster.node(3).host(), luns).unwrap();
+    for number in [1, 2] {
+        san.attach(cluster.node(number).host()).unwrap();
     }
     san
+}
+
+/// Polls once a second, because starting a program is expensive in user-mode Linux.
+#[track_caller]
+fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+    crate::e2e::cluster::eventually(what, || {
+        std::thread::sleep(Duration::from_secs(1));
+        holds()
+    });
 }
 
 /// The node numbers in the keys of a disk, one for each registered path, sorted.
@@ -193,8 +202,8 @@ fn check_unready_standby(n1: Node<'_>, n2: Node<'_>, san: &San) {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn volume_group_and_partitioned_disk_are_reserved_for_one_group() {
-    let cluster = own_kernels!(3 of 3);
-    let [n1, n2, storage] = cluster.all();
+    let cluster = own_kernels!(3 of 4);
+    let [n1, n2, _, witness] = cluster.all();
     attach(&cluster, 3);
     let [first, second, third] = [0, 1, 2].map(San::device);
     let partition = |number: u8| format!("/dev/disk/by-id/dm-uuid-part{number}-mpath-{}", San::wwid(2));
@@ -209,7 +218,7 @@ fn volume_group_and_partitioned_disk_are_reserved_for_one_group() {
     n1.sh(&format!("mkfs.ext4 -q {}; mkfs.ext4 -q {}; vgchange -an my-shop", partition(1), partition(2)));
     // As after a boot with autoactivation.
     n2.sh("vgchange -ay my-shop");
-    cluster.form_services(&[n1, n2], Some(storage));
+    cluster.form_services(&[n1, n2], Some(witness));
     let volume = |name| (name, format!("device = '/dev/my-shop/{name}'\nvolume_group = 'my-shop'"));
     let part = |name, number| (name, format!("device = '{}'", partition(number)));
     apply(n1, &group("data", &[volume("a"), volume("b"), part("c", 1), part("d", 2)]));
