@@ -90,10 +90,10 @@ fn apply(node: Node<'_>, groups: &str) {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn multipath_disk_is_reserved_on_all_paths_and_holds_the_vote() {
-    let cluster = own_kernels!(3 of 3);
-    let [n1, n2, _] = cluster.all();
-    let san = attach(&cluster, 2);
+fn multipath_disk_is_reserved_on_all_paths() {
+    let cluster = own_kernels!(3 of 4);
+    let [n1, n2, _, witness] = cluster.all();
+    let san = attach(&cluster, 1);
     for node in [n1, n2] {
         node.sh(&format!(
             "cd {EXAMPLE}; sh install.sh {}; udevadm wait -t 60 /dev/mapper/shop-data",
@@ -101,9 +101,8 @@ fn multipath_disk_is_reserved_on_all_paths_and_holds_the_vote() {
         ));
     }
     n1.sh("mkfs.ext4 -q /dev/mapper/shop-data 200M");
-    cluster.form_services(&[n1, n2], None);
+    cluster.form_services(&[n1, n2], Some(witness));
     apply(n1, &group("data", &[("data", "device = '/dev/mapper/shop-data'".to_owned())]));
-    n1.ok(&format!("quorum set disk:{}", San::device(1)));
     wait_until_group_on(n1, "data", "n1");
     wait_until_protected(n1);
     assert_eq!(registered(n2, 0), "11");
@@ -115,7 +114,7 @@ fn multipath_disk_is_reserved_on_all_paths_and_holds_the_vote() {
     check_unready_standby(n1, n2, &san);
     check_failed_takeover(&cluster);
 
-    // The survivor has one path left, for both the vote and the data.
+    // The survivor has only one path left.
     write_synced(n1, "/srv/data/last");
     cluster.lab().cut(Traffic::between(n2.host(), cluster.node(3).host()).on(Network::First)).unwrap();
     eventually("the path to fail", || n2.sh("multipathd show paths format %t").contains("failed"));
@@ -127,7 +126,7 @@ fn multipath_disk_is_reserved_on_all_paths_and_holds_the_vote() {
 }
 
 fn check_new_and_failed_paths(cluster: &Cluster, san: &San) {
-    let [n1, n2, storage] = cluster.all();
+    let [n1, n2, storage, _] = cluster.all();
     let mount_id = || {
         n1.sh("findmnt -no ID /srv/data; dumpe2fs -h /dev/mapper/shop-data 2>/dev/null | grep '^Mount count'")
     };
@@ -154,7 +153,7 @@ fn check_new_and_failed_paths(cluster: &Cluster, san: &San) {
 
 /// An evicted node holds the reservation, and the disk rejects the commands that would replace it.
 fn check_failed_takeover(cluster: &Cluster) {
-    let [n1, n2, storage] = cluster.all();
+    let [n1, n2, storage, _] = cluster.all();
     let persist = format!("sg_persist -n {}", San::device(0));
     let evicted = n1.sh(&format!("{persist} -i -k | sed -n '$s/.$/9/p'"));
     n1.ok("group offline data");
@@ -197,6 +196,36 @@ fn check_unready_standby(n1: Node<'_>, n2: Node<'_>, san: &San) {
     wait_until_not_ready(n1, "no working path");
     set_state("running");
     wait_until_protected(n1);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn disk_witness_votes_through_the_remaining_path() {
+    let cluster = own_kernels!(2 of 2);
+    let [n1, n2] = cluster.all();
+    let san = San::serve(n2.host(), 1).unwrap();
+    for node in [n1, n2] {
+        san.attach(node.host()).unwrap();
+    }
+    cluster.form_services(&[n1, n2], None);
+    apply(
+        n1,
+        "[[group]]\nname = 'web'\npreferred_owners = ['n1']\n[[group.resource]]\nname = 'd'\ntype = 'dummy'\n",
+    );
+    wait_until_group_on(n1, "web", "n1");
+    n1.ok(&format!("quorum set disk:{}", San::device(0)));
+    n2.until("three votes", |status| status.quorum.present == 3);
+
+    // The path does not fail at once: its commands hang until the session times out.
+    n2.sh(&format!(
+        "nft 'add table ip san; add chain ip san input {{ type filter hook input priority 0; }}; \
+         add rule ip san input ip daddr {} tcp dport 3260 drop'",
+        n2.host().ipv4(Network::First)
+    ));
+    n1.host().kill().unwrap();
+    wait_until_group_on(n2, "web", "n2");
+    eventually("the path to fail", || n2.sh("multipathd show paths format %t").contains("failed"));
+    n2.ok("group offline web");
 }
 
 #[test]
