@@ -87,6 +87,16 @@ fn postgresql_and_promote_stale_require_protocol_3() {
     assert_eq!(messages, expected);
 }
 
+#[test]
+fn volume_group_requires_protocol_3() {
+    let text = include_str!("cases/refused_a_shared_volume_group.toml");
+    let first_group = text.split("[[group]]\nname = \"web\"").next().expect("the text has a beginning");
+    let parsed = parse(first_group).expect("a valid case");
+    assert_eq!(declaration::check_protocol(&parsed, 3), []);
+    let found = declaration::check_protocol(&parsed, 2);
+    assert!(found.len() == 1 && found[0].message.contains("`db/data` sets `volume_group`"), "{found:?}");
+}
+
 /// Collects all keys recursively, without descending into free-form tables.
 fn collect_keys(value: &toml::Value, found: &mut std::collections::BTreeSet<String>) {
     match value {
