@@ -109,7 +109,7 @@ fn standby_reports_missing_disk_unless_another_resource_may_provide_it() {
     node.heartbeat(1);
     assert_eq!(node.calls.len(), 0, "the next check is not due");
     let missing = Outcome::failed(Failure::Arguments, "cannot find /dev/sdb");
-    let reported = "cannot run here: cannot find /dev/sdb";
+    let reported = "cannot run here: a parameter is invalid on this node: cannot find /dev/sdb";
     for (outcome, expected) in [(&missing, reported), (&missing, reported), (&Outcome::done(), "")] {
         node.advance_ms(20_000);
         node.heartbeat(1);
