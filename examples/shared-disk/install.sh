@@ -10,7 +10,7 @@ device=/dev/mapper/shop-data
 
 # An existing configuration may describe other disks, so it is extended instead of replaced.
 config=/etc/multipath.conf
-if [ -e $config ] && ! grep -q shop-data $config; then config=/etc/multipath/conf.d/shop-data.conf; fi
+if [ -e $config ] && ! grep -q '^# Installed by Steadfast' $config; then config=/etc/multipath/conf.d/shop-data.conf; fi
 mkdir -p /etc/multipath/conf.d /srv/data
 sed "s/@WWID@/$wwid/" multipath.conf >$config
 # By default, multipathd uses only the disks that this file lists.
