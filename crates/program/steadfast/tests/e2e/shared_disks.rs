@@ -3,21 +3,30 @@
 
 // needs-packages-full: lvm2, fdisk, kpartx
 
-use crate::e2e::cluster::{Cluster, Node, eventually};
+use crate::e2e::cluster::{Cluster, Node};
 use crate::e2e::failover::wait_until_group_on;
 use api::{ProtectionState, Status};
 use events::{DiskNotReserved, GroupUnprotected};
 use lab::{Network, San, Traffic};
+use std::time::Duration;
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/shared-disk");
 
 fn attach(cluster: &Cluster, luns: u8) -> San {
-    let [n1, n2, storage] = cluster.all();
-    let san = San::serve(storage.host(), luns).unwrap();
-    for node in [n1, n2] {
-        san.attach(node.host()).unwrap();
+    let san = San::serve(cluster.node(3).host(), luns).unwrap();
+    for number in [1, 2] {
+        san.attach(cluster.node(number).host()).unwrap();
     }
     san
+}
+
+/// Polls once a second, because starting a program is expensive in user-mode Linux.
+#[track_caller]
+fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+    crate::e2e::cluster::eventually(what, || {
+        std::thread::sleep(Duration::from_secs(1));
+        holds()
+    });
 }
 
 /// The node numbers in the keys of a disk, one for each registered path, sorted.
@@ -81,10 +90,10 @@ fn apply(node: Node<'_>, groups: &str) {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn multipath_disk_is_reserved_on_all_paths_and_holds_the_vote() {
-    let cluster = own_kernels!(3 of 3);
-    let [n1, n2, _] = cluster.all();
-    let san = attach(&cluster, 2);
+fn multipath_disk_is_reserved_on_all_paths() {
+    let cluster = own_kernels!(3 of 4);
+    let [n1, n2, _, witness] = cluster.all();
+    let san = attach(&cluster, 1);
     for node in [n1, n2] {
         node.sh(&format!(
             "cd {EXAMPLE}; sh install.sh {}; udevadm wait -t 60 /dev/mapper/shop-data",
@@ -92,9 +101,8 @@ fn multipath_disk_is_reserved_on_all_paths_and_holds_the_vote() {
         ));
     }
     n1.sh("mkfs.ext4 -q /dev/mapper/shop-data 200M");
-    cluster.form_services(&[n1, n2], None);
+    cluster.form_services(&[n1, n2], Some(witness));
     apply(n1, &group("data", &[("data", "device = '/dev/mapper/shop-data'".to_owned())]));
-    n1.ok(&format!("quorum set disk:{}", San::device(1)));
     wait_until_group_on(n1, "data", "n1");
     wait_until_protected(n1);
     assert_eq!(registered(n2, 0), "11");
@@ -104,8 +112,9 @@ fn multipath_disk_is_reserved_on_all_paths_and_holds_the_vote() {
 
     check_new_and_failed_paths(&cluster, &san);
     check_unready_standby(n1, n2, &san);
+    check_failed_takeover(&cluster);
 
-    // The survivor has one path left, for both the vote and the data.
+    // The survivor has only one path left.
     write_synced(n1, "/srv/data/last");
     cluster.lab().cut(Traffic::between(n2.host(), cluster.node(3).host()).on(Network::First)).unwrap();
     eventually("the path to fail", || n2.sh("multipathd show paths format %t").contains("failed"));
@@ -117,7 +126,7 @@ fn multipath_disk_is_reserved_on_all_paths_and_holds_the_vote() {
 }
 
 fn check_new_and_failed_paths(cluster: &Cluster, san: &San) {
-    let [n1, n2, storage] = cluster.all();
+    let [n1, n2, storage, _] = cluster.all();
     let mount_id = || {
         n1.sh("findmnt -no ID /srv/data; dumpe2fs -h /dev/mapper/shop-data 2>/dev/null | grep '^Mount count'")
     };
@@ -142,6 +151,34 @@ fn check_new_and_failed_paths(cluster: &Cluster, san: &San) {
     wait_until_protected(n1);
 }
 
+/// An evicted node holds the reservation, and the disk rejects the commands that would replace it.
+fn check_failed_takeover(cluster: &Cluster) {
+    let [n1, n2, storage, _] = cluster.all();
+    let persist = format!("sg_persist -n {}", San::device(0));
+    let evicted = n1.sh(&format!("{persist} -i -k | sed -n '$s/.$/9/p'"));
+    n1.ok("group offline data");
+    eventually("the release", || registered(n2, 0).is_empty());
+    let key = evicted.trim();
+    n2.sh(&format!("{persist} -o --register-ignore -S {key}; {persist} -o --reserve -K {key} -T 5"));
+    // LIO fails these commands if it cannot save their result.
+    storage.sh("for root in /var/target /etc/target; do mv $root/pr $root/away; done");
+    n1.ok("group online data --no-wait");
+    eventually("a failed start", || {
+        let failures = n1.events_with_id(events::ResourceFailed::ENTRY.id);
+        failures.iter().any(|failure| failure.text.contains("rejected the command"))
+    });
+    n1.ok("group offline data");
+    for node in [n1, n2] {
+        assert_eq!(node.sh("grep -c /srv/data /proc/mounts || :"), "0\n");
+    }
+    storage.sh("for root in /var/target /etc/target; do mv $root/away $root/pr; done");
+    n1.ok("resource clear data/data");
+    n1.ok("group online data");
+    move_group(n1, "data", "n1");
+    assert_eq!(registered(n2, 0), "11");
+    wait_until_protected(n1);
+}
+
 fn check_unready_standby(n1: Node<'_>, n2: Node<'_>, san: &San) {
     n2.sh("printf 'defaults {\\nreservation_key 0x7\\n}\\n' >/etc/multipath/conf.d/key.conf");
     wait_until_not_ready(n1, "reservation_key");
@@ -163,9 +200,39 @@ fn check_unready_standby(n1: Node<'_>, n2: Node<'_>, san: &San) {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
+fn disk_witness_votes_through_the_remaining_path() {
+    let cluster = own_kernels!(2 of 2);
+    let [n1, n2] = cluster.all();
+    let san = San::serve(n2.host(), 1).unwrap();
+    for node in [n1, n2] {
+        san.attach(node.host()).unwrap();
+    }
+    cluster.form_services(&[n1, n2], None);
+    apply(
+        n1,
+        "[[group]]\nname = 'web'\npreferred_owners = ['n1']\n[[group.resource]]\nname = 'd'\ntype = 'dummy'\n",
+    );
+    wait_until_group_on(n1, "web", "n1");
+    n1.ok(&format!("quorum set disk:{}", San::device(0)));
+    n2.until("three votes", |status| status.quorum.present == 3);
+
+    // The path does not fail at once: its commands hang until the session times out.
+    n2.sh(&format!(
+        "nft 'add table ip san; add chain ip san input {{ type filter hook input priority 0; }}; \
+         add rule ip san input ip daddr {} tcp dport 3260 drop'",
+        n2.host().ipv4(Network::First)
+    ));
+    n1.host().kill().unwrap();
+    wait_until_group_on(n2, "web", "n2");
+    eventually("the path to fail", || n2.sh("multipathd show paths format %t").contains("failed"));
+    n2.ok("group offline web");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
 fn volume_group_and_partitioned_disk_are_reserved_for_one_group() {
-    let cluster = own_kernels!(3 of 3);
-    let [n1, n2, storage] = cluster.all();
+    let cluster = own_kernels!(3 of 4);
+    let [n1, n2, _, witness] = cluster.all();
     attach(&cluster, 3);
     let [first, second, third] = [0, 1, 2].map(San::device);
     let partition = |number: u8| format!("/dev/disk/by-id/dm-uuid-part{number}-mpath-{}", San::wwid(2));
@@ -180,7 +247,7 @@ fn volume_group_and_partitioned_disk_are_reserved_for_one_group() {
     n1.sh(&format!("mkfs.ext4 -q {}; mkfs.ext4 -q {}; vgchange -an my-shop", partition(1), partition(2)));
     // As after a boot with autoactivation.
     n2.sh("vgchange -ay my-shop");
-    cluster.form_services(&[n1, n2], Some(storage));
+    cluster.form_services(&[n1, n2], Some(witness));
     let volume = |name| (name, format!("device = '/dev/my-shop/{name}'\nvolume_group = 'my-shop'"));
     let part = |name, number| (name, format!("device = '{}'", partition(number)));
     apply(n1, &group("data", &[volume("a"), volume("b"), part("c", 1), part("d", 2)]));
