@@ -1,7 +1,7 @@
 //! A model check of reservations as a fence, with the store's own rules for the records.
 //!
 //! The disk behaves like SCSI's "write exclusive, registrants only": it accepts REGISTER from anyone, a registered node
-//! can preempt, and every node can write while there is no reservation. Each command, commit and update of a node's view
+//! can preempt, and every node can write while there is no reservation. Each command, commit and read of the database
 //! is a separate step, and no node is obliged to take its next one, so every node freezes before every step. The leader
 //! revokes an ownership at any time. There is no clock: if the reservation is not a fence, a takeover resets the owner.
 
@@ -65,6 +65,10 @@ impl Database {
         self.owner.filter(|owner| owner.node == node && owner.is_held).map(|owner| owner.generation)
     }
 
+    fn has_former_owner_besides(&self, node: usize) -> bool {
+        self.reservations.former_owners.iter().any(|former| former.node.0 != node as u64)
+    }
+
     fn next_revision(&self) -> Revision {
         self.reservations.version.next()
     }
@@ -88,9 +92,10 @@ struct Node {
     step: Step,
     /// The number of the mount from which the node has dirty pages.
     mount: Option<u8>,
-    /// The ownership under which the resource was started.
+    /// The ownership under which the resource was started. The node may never learn that it has ended.
     started_in: Generation,
-    view: Arc<Database>,
+    /// Whether the node knew of a former owner when it last read the database.
+    must_keep: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -174,7 +179,7 @@ impl Cluster {
             let is_fence =
                 database.record().is_some_and(|record| record.finished_in == Some(lost.generation));
             if !is_fence && !self.has(Mutation::TakeOverWithoutFinish) {
-                (state.nodes[lost.node].step, state.nodes[lost.node].mount) = (Step::Stopped, None);
+                state.nodes[lost.node] = Node::default();
             }
         }
         state.generation = state.generation.next();
@@ -190,9 +195,9 @@ impl Cluster {
 
     fn begin(&self, state: &mut State, me: usize) -> Option<()> {
         let node = &mut state.nodes[me];
-        let generation = node.view.held_by(me).filter(|_| state.withdrawals < self.withdrawals)?;
+        (state.withdrawals < self.withdrawals).then_some(())?;
         match node.step {
-            Step::Stopped => node.started_in = generation,
+            Step::Stopped => node.started_in = state.database.held_by(me)?,
             Step::Running if self.has(Mutation::RegisterPathWithoutWithdrawal) => {
                 node.step = Step::Register;
                 return Some(());
@@ -202,7 +207,7 @@ impl Cluster {
         }
         state.withdrawals += 1;
         let token = state.withdrawals;
-        state.in_flight.push((me, generation, ReservationChange::Withdraw { token }));
+        state.in_flight.push((me, node.started_in, ReservationChange::Withdraw { token }));
         node.step =
             if self.has(Mutation::RegisterBeforeCommit) { Step::Register } else { Step::AwaitCommit(token) };
         Some(())
@@ -211,7 +216,10 @@ impl Cluster {
     fn take_step(&self, state: &mut State, me: usize) -> Option<()> {
         let node = &mut state.nodes[me];
         node.step = match node.step {
-            Step::AwaitCommit(token) if node.view.record()?.token == token => Step::Register,
+            Step::AwaitCommit(token) if state.database.record()?.token == token => {
+                node.must_keep = state.database.has_former_owner_besides(me);
+                Step::Register
+            }
             Step::Register => {
                 state.keys.insert(me);
                 if node.mount.is_some() { Step::Running } else { Step::Preempt }
@@ -229,10 +237,7 @@ impl Cluster {
                 Step::Running
             }
             Step::Release => {
-                let former = &node.view.reservations.former_owners;
-                if former.iter().all(|former| former.node.0 == me as u64)
-                    || self.has(Mutation::ReleaseDespiteFormerOwner)
-                {
+                if !std::mem::take(&mut node.must_keep) || self.has(Mutation::ReleaseDespiteFormerOwner) {
                     state.holder.take_if(|holder| *holder == me);
                     state.keys.remove(&me);
                 }
@@ -255,17 +260,14 @@ impl Cluster {
     }
 
     fn send_finish(&self, state: &mut State, me: usize) -> Option<()> {
-        let Node { step, view, .. } = &state.nodes[me];
+        let (step, view) = (&state.nodes[me].step, &state.database);
         let is_early = *step == Step::Register && self.has(Mutation::FinishBeforePreempt);
         let generation =
             view.held_by(me).filter(|_| is_early || matches!(step, Step::Mount | Step::Running))?;
         let if_version = view.record().filter(|record| record.finished_in != Some(generation))?.version;
         let request =
             (me, generation, ReservationChange::Finish { if_version, disks: ["lun".to_owned()].into() });
-        // A second copy matters only if the store accepts a request twice.
-        let copies = state.in_flight.iter().filter(|sent| **sent == request).count();
-        (copies <= usize::from(self.has(Mutation::FinishIgnoresVersion)))
-            .then(|| state.in_flight.push(request))
+        (!state.in_flight.contains(&request)).then(|| state.in_flight.push(request))
     }
 
     fn apply(&self, state: &mut State, action: Action) -> Option<()> {
@@ -273,7 +275,9 @@ impl Cluster {
             Action::Commit(index) => self.commit(state, index),
             Action::Revoke => Self::revoke(state)?,
             Action::Assign(node) => self.assign(state, node)?,
-            Action::Refresh(node) => state.nodes[node].view = state.database.clone(),
+            Action::Refresh(node) => {
+                state.nodes[node].must_keep &= state.database.has_former_owner_besides(node)
+            }
             Action::Begin(node) => self.begin(state, node)?,
             Action::Continue(node) => self.take_step(state, node)?,
             Action::Fail(node) => self.fail(&mut state.nodes[node])?,
@@ -289,8 +293,7 @@ impl Cluster {
             Action::ConfirmStopped(me) => {
                 let node = &state.nodes[me];
                 (node.step == Step::Stopped || self.has(Mutation::ConfirmStopWhileMounted)).then_some(())?;
-                let known = &node.view.reservations.former_owners;
-                let is_own = |former: &FormerDiskOwner| former.node.0 == me as u64 && known.contains(former);
+                let is_own = |former: &FormerDiskOwner| former.node.0 == me as u64;
                 Self::remove_former(Arc::make_mut(&mut state.database), is_own);
             }
         }
@@ -314,18 +317,21 @@ impl Model for Cluster {
             Assign, Begin, ConfirmStopped, Continue, Fail, Refresh, ReleaseOwnership, SendFinish, Unmount,
         };
         actions.extend((0..state.in_flight.len()).map(Action::Commit).chain([Action::Revoke]));
-        for (me, node) in state.nodes.iter().enumerate() {
-            // The view of a node that has never owned the group has no effect.
-            let is_involved = node.started_in.0 > 0 || state.database.held_by(me).is_some();
-            actions.extend(is_involved.then_some(Refresh(me)));
+        for me in 0..self.nodes {
             actions.extend([Assign(me), Begin(me), Continue(me), Fail(me), SendFinish(me), Unmount(me)]);
-            actions.extend([ReleaseOwnership(me), ConfirmStopped(me)]);
+            actions.extend([Refresh(me), ReleaseOwnership(me), ConfirmStopped(me)]);
         }
     }
 
     fn next_state(&self, before: &State, action: Action) -> Option<State> {
         let mut state = before.clone();
         self.apply(&mut state, action)?;
+        // A generation is never held again, so these requests would be rejected whenever they arrive.
+        if !self.has(Mutation::WithdrawAfterRevocation) {
+            state
+                .in_flight
+                .retain(|(node, generation, _)| state.database.held_by(*node) == Some(*generation));
+        }
         (state != *before).then_some(state)
     }
 

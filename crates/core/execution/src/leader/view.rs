@@ -171,7 +171,7 @@ impl Inputs<'_> {
             .map_or(Takeover::Now, |copy| self.takeover_of_instance(group, owner, copy))
     }
 
-    /// The resources that cannot start on any node because another group still holds their disk or address.
+    /// The resources that cannot start on any node because another group or a lost node still holds their disk or address.
     #[must_use]
     pub fn blocked_resources(&self) -> Vec<NotReady> {
         let takeover = |group: &GroupName, owner: NodeId, resource: &ResourceName| {
@@ -179,7 +179,10 @@ impl Inputs<'_> {
             copy.needs.retain(|need| need.resource == *resource);
             self.takeover_of_instance(group, owner, &copy)
         };
-        occupied::blocked_resources(self.state, self.reports, |id| self.observed.is_available(id), takeover)
+        let is_up = |id| self.observed.is_available(id);
+        let mut blocked = occupied::blocked_resources(self.state, self.reports, is_up, takeover);
+        blocked.extend(crate::reservations::unfenced_replacements(self.state));
+        blocked
     }
 
     fn instance_record(&self, group: &GroupName, owner: NodeId) -> Option<&CopyRecord> {

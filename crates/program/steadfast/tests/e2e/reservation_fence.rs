@@ -101,7 +101,9 @@ fn freeze_with_dirty_pages(n1: Node<'_>, n2: Node<'_>, storage: Node<'_>) {
     n2.apply(&configuration("reservation = \"off\"")).ok();
     n2.run("group online data");
     eventually("a start that cannot preempt fails", || {
-        n2.events("").iter().any(|event| event.text.contains("cannot be preempted"))
+        n2.events("")
+            .iter()
+            .any(|event| event.text.contains("n1 may still write to the disk, which cannot be reserved"))
     });
     assert!(!is_mounted(n2) && is_reserved(n2));
     stop(n2);
