@@ -7,6 +7,9 @@ use lab::San;
 
 const MOUNT_POINT: &str = "/srv/data";
 
+/// Hosts with their own kernel are slow, and the test does not depend on timers.
+const CLUSTER: &str = "[cluster]\nname = \"shop\"\nprofile = \"patient\"\n";
+
 /// A gated resource that the disk waits for, and whose start outlasts the test's next step.
 const SLOW_RESOURCE: &str = r#"depends_on = ["slow"]
 [[group.resource]]
@@ -18,12 +21,9 @@ parameters = { startdelay = "600", stopdelay = "0", mondelay = "0" }"#;
 fn configuration(disk_options: &str) -> String {
     format!(
         r#"
-[cluster]
-name = "shop"
-
+{CLUSTER}
 [[group]]
 name = "data"
-possible_owners = ["n1", "n2"]
 preferred_owners = ["n1"]
 failovers = "100 in 15m"
 [[group.resource]]
@@ -35,30 +35,46 @@ mount_point = "{MOUNT_POINT}"
 [[group.resource]]
 name = "app"
 type = "process"
-command = ["/bin/sh", "-c", "while sleep 0.2; do hostname >> {MOUNT_POINT}/log; done"]
+command = ["/bin/sh", "-c", "while sleep 2; do hostname >> {MOUNT_POINT}/log; done"]
 depends_on = ["disk"]
 "#,
         San::device(0)
     )
 }
 
-/// Forms a cluster in which n3 is the storage host.
+/// Forms a cluster of n1, n2 and the witness n4. n3 is the storage host.
 fn form(cluster: &Cluster) -> San {
-    let [n1, n2, n3] = cluster.all();
+    let [n1, n2, n3, witness] = cluster.all();
     let san = San::serve(n3.host(), 1).unwrap();
     for node in [n1, n2] {
         lab::hide_shared_storage(node.host()).unwrap();
         san.attach(node.host()).unwrap();
     }
     n1.sh(&format!("mkfs.ext4 -q {}", San::device(0)));
-    cluster.form_services(&[n1, n2, n3], None);
+    [n1, n2].into_iter().for_each(Node::start_service);
+    n1.ok("init --name shop");
+    n1.apply(CLUSTER).ok();
+    n2.join(n1);
+    witness.start_witness();
+    witness.join_with(n1, &n1.token("--witness")).ok();
+    n2.until("every member votes", |status| status.quorum.present == 3);
     san
+}
+
+/// Like [`eventually`], for conditions that run commands, which are expensive on these hosts.
+#[track_caller]
+fn poll(what: &str, mut holds: impl FnMut() -> bool) {
+    eventually(what, || {
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        holds()
+    });
 }
 
 fn wait_until_fenced(observer: Node<'_>, owner: &str) {
     wait_until_group_on(observer, "data", owner);
-    eventually("the reservation is a fence", || {
+    poll("the reservation is a fence", || {
         let explained = observer.ok("explain data");
+        println!("{explained}");
         explained.contains("preempts the disk reservation") && explained.contains("can take over after")
     });
 }
@@ -74,9 +90,7 @@ fn is_mounted(node: Node<'_>) -> bool {
 /// The owner freezes after the assignment, before it has committed that its registrations are finished.
 fn freeze_before_commit(n1: Node<'_>, n2: Node<'_>) {
     n1.apply(&configuration(SLOW_RESOURCE)).ok();
-    eventually("n1 starts the group", || {
-        n1.try_sh("ps -eo args | grep -x 'sleep 600'").stdout.contains("sleep")
-    });
+    poll("n1 starts the group", || n1.try_sh("ps -eo args | grep -x 'sleep 600'").stdout.contains("sleep"));
     n1.host().freeze().unwrap();
     n2.until("the takeover is refused", |status| {
         status.alarms.iter().any(|alarm| alarm.event == TakeoverNotSafe::ENTRY.id)
@@ -100,7 +114,7 @@ fn freeze_with_dirty_pages(n1: Node<'_>, n2: Node<'_>, storage: Node<'_>) {
 
     n2.apply(&configuration("reservation = \"off\"")).ok();
     n2.run("group online data");
-    eventually("a start that cannot preempt fails", || {
+    poll("a start that cannot preempt fails", || {
         n2.events("")
             .iter()
             .any(|event| event.text.contains("n1 may still write to the disk, which cannot be reserved"))
@@ -118,7 +132,7 @@ fn freeze_with_dirty_pages(n1: Node<'_>, n2: Node<'_>, storage: Node<'_>) {
 }
 
 fn start_on(observer: Node<'_>, owner: &str) {
-    eventually("all nodes are up", || observer.status().quorum.present == 3);
+    poll("all nodes are up", || observer.status().quorum.present == 3);
     observer.ok("group online data");
     observer.ok(&format!("group move data --to {owner}"));
     wait_until_fenced(observer, owner);
@@ -132,8 +146,8 @@ fn stop(owner: Node<'_>) {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn lost_owner_is_replaced_only_if_its_reservation_is_a_fence() {
-    let cluster = own_kernels!(3 of 3);
-    let [n1, n2, storage] = cluster.all();
+    let cluster = own_kernels!(3 of 4);
+    let [n1, n2, storage, _] = cluster.all();
     let san = form(&cluster);
     freeze_before_commit(n1, n2);
     freeze_with_dirty_pages(n1, n2, storage);

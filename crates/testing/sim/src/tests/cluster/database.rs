@@ -427,6 +427,10 @@ pub(crate) async fn form_cluster(handle: &Handle) {
         let spec = (*world.spec).clone();
         let capabilities: Vec<_> = (0..engines.len()).map(|node| world.capabilities(node)).collect();
         let commands = crate::tests::cluster::specification::setup_commands(spec, &capabilities);
+        let commands = match world.san {
+            Some(_) => commands.into_iter().map(super::reservations::require_protocol).collect(),
+            None => commands,
+        };
         let at = Timestamp::from_unix_ms(1_000);
         commands.into_iter().map(|command| world.proposal(0, command, at)).collect::<Vec<Arc<Proposal>>>()
     };

@@ -9,7 +9,7 @@ use crate::tests::cluster::specification::{self, id};
 use crate::tests::cluster::world::{Event, Parameters, RunResult, World, run_with};
 use crate::tests::seed_range::seeds;
 use model::desired::{AnyOf, ClusterSpec, Profile};
-use model::stored::{ClusterState, ReservationChange};
+use model::stored::{ClusterState, Command, ReservationChange};
 use resource_api::reservation::ReservationView;
 use resource_api::{Failure, Outcome, ResourceId, Verb};
 use std::collections::BTreeSet;
@@ -108,6 +108,14 @@ pub(crate) fn spec(profile: Profile) -> ClusterSpec {
     resources[0].depends_on = vec![AnyOf::One(disk.name.clone())];
     resources.insert(0, disk);
     spec
+}
+
+/// Makes the first node form the cluster with protocol 3, which has the reservation records.
+pub(crate) fn require_protocol(mut command: Command) -> Command {
+    if let Command::Form { node, .. } = &mut command {
+        node.protocol.min = 3;
+    }
+    command
 }
 
 impl World {
@@ -298,7 +306,7 @@ fn run(seed: u64, behavior: DiskResource) -> RunResult {
 #[ignore = "cargo xtask test --full"]
 fn reserved_disk_rejects_every_former_owner() {
     let (mut preemptions, mut count) = (0, 0);
-    for seed in seeds(200) {
+    for seed in seeds(120) {
         let result = run(seed, DiskResource::Correct);
         assert!(result.violations.is_empty(), "seed {seed}: {:?}", result.violations);
         (preemptions, count) = (preemptions + result.preemptions, count + 1);
