@@ -41,7 +41,7 @@ pub fn fence_peer() -> ExitCode {
     })
 }
 
-/// Makes the primary's monitor check its peers now instead of at its next poll. It never waits, because DRBD's worker
+/// Makes the primary's monitor check whether it can add a peer to the set. It never waits, because DRBD's worker
 /// thread waits for it. On any other node it does nothing.
 #[must_use]
 pub fn unfence_peer() -> ExitCode {

@@ -20,7 +20,10 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest time between two polls. DRBD's events and the agent's calls cause further ones.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The shortest time between two polls, because events come in bursts.
+const POLL_SPACING: Duration = Duration::from_millis(100);
 /// The interval at which the settings are read, and an unchanged report is repeated.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay before a request that a caller waits for is repeated.
@@ -40,6 +43,8 @@ pub(super) struct Supervisor {
     /// The epoch of a promotion has begun, and DRBD is being promoted.
     is_promoting: AtomicBool,
     poll_now: Notify,
+    /// Notified by each poll that finds the resource up.
+    found_up: Notify,
 }
 
 /// Clears a flag when a call ends or is cancelled.
@@ -69,6 +74,7 @@ impl Supervisor {
             needs_refresh: AtomicBool::new(true),
             is_promoting: AtomicBool::new(false),
             poll_now: Notify::new(),
+            found_up: Notify::new(),
         }
     }
 
@@ -83,7 +89,18 @@ impl Supervisor {
 
     /// Runs until the task is aborted.
     pub(super) async fn run(self: Arc<Self>) {
-        tokio::join!(self.poll_forever(), self.serve_handlers());
+        tokio::join!(self.poll_forever(), self.follow_events(), self.serve_handlers());
+    }
+
+    /// DRBD calls no handler when a disk fails, so only an event removes its node from the set at once.
+    async fn follow_events(&self) {
+        loop {
+            self.found_up.notified().await;
+            if let Err(error) = self.utilities.follow_events(|| self.poll_now.notify_one()).await {
+                tracing::warn!(id = %self.id, %error, "cannot follow DRBD's events");
+            }
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     fn open_channel(&self) -> RecordChannel {
@@ -105,7 +122,8 @@ impl Supervisor {
     async fn poll_forever(&self) {
         let (mut channel, mut refreshed_at) = (self.open_channel(), Instant::now());
         loop {
-            if let Some(view) = channel.current_view()
+            let view = channel.current_view();
+            if let Some(view) = &view
                 && self.may_be_up.swap(false, Ordering::SeqCst)
             {
                 let needs_refresh = self.needs_refresh.swap(false, Ordering::SeqCst)
@@ -114,11 +132,28 @@ impl Supervisor {
                     refreshed_at = Instant::now();
                     channel.forget_report();
                 }
-                let is_up = self.poll(&mut channel, &view, needs_refresh).await;
+                let is_up = self.poll(&mut channel, view, needs_refresh).await;
                 self.may_be_up.fetch_or(is_up, Ordering::SeqCst);
                 self.needs_refresh.fetch_or(!is_up, Ordering::SeqCst);
             }
-            let _ = timeout(POLL_INTERVAL, self.poll_now.notified()).await;
+            sleep(POLL_SPACING).await;
+            let essence = |view: &ReplicationView| {
+                (
+                    view.designated,
+                    view.record.version,
+                    view.peers.iter().find(|peer| peer.is_move_target).map(|peer| peer.id),
+                )
+            };
+            let seen = view.as_ref().map(essence);
+            let view_changed = async {
+                while channel.current_view().as_ref().map(essence) == seen {
+                    channel.wait_for_view(POLL_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                () = view_changed => {}
+                _ = timeout(POLL_INTERVAL, self.poll_now.notified()) => {}
+            }
         }
     }
 
@@ -137,6 +172,7 @@ impl Supervisor {
                 return true;
             }
         };
+        self.found_up.notify_one();
         if reads_settings {
             let settings = Arc::new(self.utilities.read_settings().await);
             *self.settings.lock().unwrap_or_else(PoisonError::into_inner) = settings;
@@ -153,7 +189,12 @@ impl Supervisor {
                 channel.send_request(view.record.version, self.promotion());
             } else if members != view.record.in_sync && !members.is_empty() {
                 channel.send_request(view.record.version, ReplicaChange::SetMembers { members });
+            } else {
+                return true;
             }
+            // The next poll repeats the request if it has had no effect.
+            channel.wait_for_view(COMMIT_RETRY_DELAY).await;
+            self.poll_now.notify_one();
         }
         true
     }

@@ -3,8 +3,11 @@
 use super::settings::Settings;
 use super::status::Status;
 use process::{Job, Termination};
+use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 /// The directories in which the agent finds the utilities.
 const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -43,6 +46,21 @@ impl Utilities {
         };
         let is_installed = |word: &str| find_program(word, HANDLER_PATH).is_some();
         Ok(Settings::parse(&file, &kernel, &program.to_string_lossy(), &is_installed))
+    }
+
+    /// Calls `on_change` when DRBD reports a change of the resource. Returns when `drbdsetup` ends.
+    pub(super) async fn follow_events(&self, on_change: impl Fn()) -> io::Result<()> {
+        let program = find_program("drbdsetup", SEARCH_PATH).ok_or(io::ErrorKind::NotFound)?;
+        let mut command = tokio::process::Command::new(program);
+        command.args(["events2", &self.resource]).env_clear().env("PATH", SEARCH_PATH).kill_on_drop(true);
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+        // Starting a program blocks for as long as its disk is unresponsive.
+        let mut child = tokio::task::spawn_blocking(move || command.spawn()).await??;
+        let mut lines = BufReader::new(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?).lines();
+        while lines.next_line().await?.is_some() {
+            on_change();
+        }
+        Ok(())
     }
 
     /// Promotes a resource whose disk is outdated, which the agent cannot.
