@@ -50,7 +50,10 @@ impl<'c> FileServer<'c> {
         let text = std::fs::read_to_string(format!("{dir}/cluster.toml")).unwrap();
         let text =
             text.replace("10.0.0.", &format!("{a}.{b}.{c}.")).replace("/dev/disk/by-id/scsi-36001405", disk);
-        // The hosts are much slower than real machines.
+        // The hosts are much slower than real machines, most of all for shell scripts.
+        let limits = "looks_alive = '5m'\nis_alive = '5m'\ncheck_within = '2m'\nonline_within = '2m'\noffline_within = '2m'";
+        let text = text
+            .replace("\n[group.resource.parameters]", &format!("\n{limits}\n[group.resource.parameters]"));
         n1.apply(&text.replace("[cluster]\n", "[cluster]\nprofile = \"patient\"\n")).ok();
         let server = Self { cluster, export: format!("{a}.{b}.{c}.100:{path}"), versions };
         let owner = server.wait("the share to be online", || online_on(n1, "files"));
@@ -93,7 +96,7 @@ impl<'c> FileServer<'c> {
         self.wait_for_clients("the start");
     }
 
-    /// Polls until `poll` returns a value, and prints the logs if it does not.
+    /// Polls until `poll` returns a value, at intervals that suit these slow hosts.
     fn wait<T>(&self, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
         let started = Instant::now();
         loop {
@@ -197,9 +200,9 @@ impl<'c> FileServer<'c> {
 }
 
 impl Drop for FileServer<'_> {
-    /// Prints the logs of all hosts if the test failed.
+    /// Prints the logs of the clients and the resources if the test failed.
     fn drop(&mut self) {
-        let script = "tail -n 3 /run/client-*; dmesg | tail -n 15; journalctl -n 50 --no-pager; steadfast logs files | tail -n 60";
+        let script = "tail -n 3 /run/client-*; steadfast logs files | tail -n 60";
         for node in (1..=4).map(|number| self.cluster.node(number)) {
             if std::thread::panicking() && node.host().is_up() {
                 let logs = node.try_sh(&format!("set +e; {script}")).stdout;

@@ -46,6 +46,10 @@ pub(super) fn runs_dir(run_dir: &Path) -> PathBuf {
     run_dir.join("ocf").join("runs")
 }
 
+/// Programs that the agents `nfsnotify` and `clvm` expect in `HA_SBIN_DIR`, which is `/usr/sbin` with Pacemaker. The
+/// link to a program that is not installed dangles, so the agent reports it as missing.
+const SYSTEM_PROGRAMS: [&str; 4] = ["clvmd", "cmirrord", "lvmconf", "sm-notify"];
+
 /// A tool sends its request right after connecting, and the slowest request waits for the cluster database.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(9);
 /// Time to wait for the cluster database to commit an attribute. The daemon gives up earlier.
@@ -70,6 +74,9 @@ impl ToolServer {
         fs::create_dir_all(&dir)?;
         for tool in TOOLS.into_iter().chain(USER_TOOLS) {
             recreate_path(&dir.join(tool), |link| symlink(program, link))?;
+        }
+        for name in SYSTEM_PROGRAMS {
+            recreate_path(&dir.join(name), |link| symlink(Path::new("/usr/sbin").join(name), link))?;
         }
         // Replace any socket that a previous monitor left behind.
         let listener = recreate_path(&socket, |socket| UnixListener::bind(socket))?;
