@@ -1,7 +1,12 @@
 #!/bin/sh
-# Prepares one Debian node for cluster.toml. Run it as root. It stops the node's NFS server.
+# Prepares one Debian node for cluster.toml. Run it as root, with the virtual IP as its argument. It stops the node's
+# NFS server.
 # needs-packages: nfs-kernel-server, psmisc, resource-agents
 set -eu
+address=${1:?usage: install.sh VIRTUAL_IP}
+
+# sm-notify looks up the name of the address, and fails if DNS does not respond.
+grep -qwF "$address" /etc/hosts || echo "$address nfs-server" >> /etc/hosts
 
 # The cluster starts the server. The agent runs rpc.statd itself, after it has mounted the shared state directory.
 systemctl disable --now nfs-server.service

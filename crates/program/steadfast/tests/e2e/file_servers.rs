@@ -37,16 +37,16 @@ impl<'c> FileServer<'c> {
              cd /; umount /mnt",
             versions.join(" ")
         ));
+        let [a, b, c, _] = n1.host().ipv4(Network::First).octets();
         for node in [n1, n2] {
             node.sh(&format!(
-                "echo softdog > /etc/modules-load.d/softdog.conf; modprobe softdog; sh {dir}/install.sh; sync"
+                "echo softdog > /etc/modules-load.d/softdog.conf; modprobe softdog; sh {dir}/install.sh {a}.{b}.{c}.100; sync"
             ));
             node.configure(
                 &(node.default_config() + "watchdog = \"/dev/watchdog1\"\nwatchdog_timeout = \"15s\"\n"),
             );
         }
         cluster.form_services(&[n1, n2], Some(witness));
-        let [a, b, c, _] = n1.host().ipv4(Network::First).octets();
         let text = std::fs::read_to_string(format!("{dir}/cluster.toml")).unwrap();
         let text =
             text.replace("10.0.0.", &format!("{a}.{b}.{c}.")).replace("/dev/disk/by-id/scsi-36001405", disk);
