@@ -20,6 +20,10 @@ use crate::switch::Switch;
 use crate::wait::{KERNEL_TIMEOUT, wait_for};
 use crate::{Daemon, HostCommand, LabError, Network, network, own_kernel, root, tool};
 
+/// Podman's default storage driver does not work on a host's root, which is an overlay itself. The separate directory
+/// hides this machine's images and containers.
+const PODMAN_STORAGE: &str = "[storage]\ndriver = \"vfs\"\ngraphroot = \"/var/lib/lab-containers\"\nrunroot = \"/run/containers/storage\"\n";
+
 /// A host of a [`Lab`](crate::Lab).
 pub struct Host {
     name: String,
@@ -349,8 +353,11 @@ impl Host {
             ("/etc/hostname", format!("{}\n", self.name)),
             ("/etc/hosts", format!("127.0.0.1 localhost\n::1 localhost\n{}", hosts.collect::<String>())),
             ("/etc/machine-id", format!("{:032x}\n", self.number)),
+            ("/etc/containers/storage.conf", PODMAN_STORAGE.to_owned()),
         ];
         start.write_units()?;
+        fs::create_dir_all("/etc/containers")
+            .with_context(|| format!("create /etc/containers on {}", self.name))?;
         for (path, text) in files {
             fs::write(path, text).with_context(|| format!("write {path} on {}", self.name))?;
         }
