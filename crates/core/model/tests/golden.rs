@@ -116,7 +116,7 @@ types! {
     SecretRecord
     FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
     GroupRecord CopyRecord CopyStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeMeans GateKind WatchdogRecord
-    StorageReach
+    StorageReach ImageRecord
     Backup RestoreRecord
     RestartGrace
     ReplicaRecord DataIdentity LogPosition Lineage ReplicaRequest ReplicaChange ReplicationReport ReplicationState

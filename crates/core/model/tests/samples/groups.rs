@@ -4,7 +4,8 @@ use super::{Samples, at, node_name};
 use model::desired::{Exclusive, Profile};
 use model::stored::{
     Command, CopyRecord, CopyStage, FailureRecord, FormerResource, GateKind, GroupChange, GroupRecord,
-    NeedRecord, NewOwner, NodeIntent, NodeMeans, Rejection, RestartGrace, StorageReach, WatchdogRecord,
+    ImageRecord, NeedRecord, NewOwner, NodeIntent, NodeMeans, Rejection, RestartGrace, StorageReach,
+    WatchdogRecord,
 };
 use model::{Generation, GroupName, Incarnation, NodeId, ResourceName, Revision};
 use std::collections::BTreeMap;
@@ -121,7 +122,17 @@ impl Samples for NodeMeans {
             nftables,
             Self { storage: Some(storage), units: Some(["web/app".to_owned()].into()), ..Self::default() },
             Self { socket_units: ["web/app".to_owned()].into(), ..Self::default() },
+            Self {
+                images: [("localhost/shop:1".to_owned(), ImageRecord::Missing)].into(),
+                ..Self::default()
+            },
         ]
+    }
+}
+
+impl Samples for ImageRecord {
+    fn samples() -> Vec<Self> {
+        vec![Self::Id("0f".repeat(32)), Self::Missing, Self::Unreadable("Podman did not respond".to_owned())]
     }
 }
 

@@ -1,6 +1,6 @@
 //! The type `container`, with real Podman and the image of `examples/container`.
 
-// needs-packages-full: podman crun containernetworking-plugins iptables busybox-static nftables python3
+// needs-packages-full: podman, crun, containernetworking-plugins, iptables, busybox-static, nftables, python3
 
 mod gate;
 mod images;
@@ -18,7 +18,7 @@ const CONTAINER: &str = "steadfast-web-app";
 /// A group that prefers n2 and cannot run on other nodes than n1 and n2. `parameters` completes its container.
 fn configuration(parameters: &str) -> String {
     format!(
-        "[cluster]\nname = \"shop\"\n\n\
+        "[cluster]\nname = \"shop\"\nprofile = \"patient\"\n\n\
          [[group]]\nname = \"web\"\npreferred_owners = [\"n2\"]\npossible_owners = [\"n1\", \"n2\"]\n\
          restarts = \"100 in 15m\"\n\
          [[group.resource]]\nname = \"ip\"\ntype = \"ip-address\"\naddress = \"10.99.0.200/24\"\n\
@@ -26,26 +26,15 @@ fn configuration(parameters: &str) -> String {
     )
 }
 
-/// Runs a shell script that must succeed, and returns its output.
+/// Runs a shell script that must succeed, and returns its output without surrounding whitespace.
 fn sh(node: Node<'_>, script: &str) -> String {
-    let output = node.host().command("sh").args(["-ec", script]).output().unwrap();
-    assert!(output.status.success(), "{script} on {}: {output:?}", node.name());
-    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    node.sh(script).trim().to_owned()
 }
 
-/// Hides this machine's Podman storage from a host, whose root file system may need another storage driver.
-fn reset_podman(node: Node<'_>) {
-    sh(node, "rm -rf /var/lib/containers /var/lib/cni");
-}
-
-fn build_image(node: Node<'_>) {
-    sh(node, &format!("cd {EXAMPLE_DIR}; ./install.sh"));
-}
-
+/// Builds the example's image on each node.
 fn install(nodes: &[Node<'_>]) {
     for node in nodes {
-        reset_podman(*node);
-        build_image(*node);
+        node.sh(&format!("cd {EXAMPLE_DIR}; ./install.sh"));
     }
 }
 

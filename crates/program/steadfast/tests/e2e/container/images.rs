@@ -1,7 +1,7 @@
 //! A node is ready for a container only if it has the owner's image.
 
-use super::{IMAGE, build_image, configuration, containers, install, reset_podman, sh};
-use crate::e2e::cluster::{Node, eventually, wait_for};
+use super::{IMAGE, configuration, containers, install, sh};
+use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::wait_until_group_on;
 use events::ImageNotReady;
 
@@ -22,7 +22,6 @@ fn standby_without_the_image_of_the_owner_is_not_ready() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     install(&[n2]);
-    reset_podman(n1);
     n1.apply(&configuration("")).ok();
     wait_until_group_on(n1, "web", "n2");
     wait_for_alarm(n3, &format!("is missing; on n2, run `podman save {IMAGE} | ssh n1 podman load`"));
@@ -30,7 +29,7 @@ fn standby_without_the_image_of_the_owner_is_not_ready() {
     n1.run("group move web --to n1").refused(&["is missing"]);
     assert_eq!(sh(n1, "podman images --quiet"), "", "nothing may be pulled");
 
-    build_image(n1);
+    install(&[n1]);
     let is_ready = |status: &api::Status| status.alarms.is_empty();
     n3.until("both nodes have built the same image", is_ready);
 
@@ -49,9 +48,5 @@ fn standby_without_the_image_of_the_owner_is_not_ready() {
     n1.run("group move web --to n1").ok();
     eventually("n2 has no container", || containers(n2).is_empty());
 
-    n1.apply(&configuration("").replace(IMAGE, "localhost/stateful:1"));
-    wait_for("the unconfigured volume is reported", || {
-        n1.ok("status").contains("`volumes` lacks /state").then_some(())
-    });
-    assert_eq!(containers(n1), "");
+    n1.apply(&configuration("").replace(IMAGE, "localhost/stateful:1")).refused(&["`volumes` lacks /state"]);
 }

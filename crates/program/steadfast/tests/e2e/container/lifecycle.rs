@@ -109,3 +109,62 @@ fn container_stays_with_local_volumes_unless_configured_otherwise() {
     n2.start();
     assert_nothing_left(n2);
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn interrupted_start_does_not_divert_the_ports_of_the_next_container() {
+    let cluster = formed!(3 of 4);
+    let [n1, n2, _, client] = cluster.all();
+    install(&[n1, n2]);
+    // `tuning` is the last CNI plug-in, so the port is already forwarded when it hangs.
+    n2.sh("mv /usr/lib/cni/tuning /root/tuning");
+    let hangs_once = "#!/bin/sh\n[ $CNI_COMMAND = ADD ] && mkdir /root/hung 2>/dev/null && sleep 1000\nexec /root/tuning\n";
+    n2.write_file("/usr/lib/cni/tuning", hangs_once);
+    n2.sh("chmod +x /usr/lib/cni/tuning");
+    n1.apply(&configuration(STATELESS).replace("\"n1\", ", "")).ok();
+    eventually("Podman hangs", || sh(n2, "ls /root").contains("hung"));
+    let count_rules = || sh(n2, "iptables -t nat -S | grep -c -e '--dports 8080'");
+    assert_eq!(count_rules(), "1");
+    n2.sh("pkill -KILL -f '^/usr/bin/podman run'");
+    wait_for_replacement(n2, client, "");
+    assert_eq!(count_rules(), "1");
+}
+
+/// Podman runs with the distribution's settings here: overlay storage, the systemd cgroup manager and the journal.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn container_survives_a_daemon_restart_and_is_removed_after_a_power_failure() {
+    let cluster = own_kernels!(2 of 4);
+    let [n1, n2, witness, client] = cluster.all();
+    let mount = format!(
+        "rm /etc/containers/storage.conf; mkdir -p /var/lib/containers; mount {} /var/lib/containers",
+        lab::LOCAL_DISK
+    );
+    for node in [n1, n2] {
+        node.sh(&format!("mkfs.ext4 -q {}; {mount}", lab::LOCAL_DISK));
+    }
+    install(&[n1, n2]);
+    let settings = sh(n2, "podman info --format '{{.Store.GraphDriverName}} {{.Host.CgroupManager}}'");
+    assert_eq!(settings, "overlay systemd");
+    cluster.form_services(&[n1, n2], Some(witness));
+    n2.sh("systemctl disable steadfast; sync");
+    // The hosts see the lab's shared disk, which the container does not use.
+    n1.apply(&configuration(&format!("{STATELESS}\nexclusive = \"gate\""))).ok();
+    let first = wait_for_replacement(n2, client, "");
+
+    n1.ok("maintenance on web");
+    n2.sh("systemctl restart steadfast");
+    eventually("the daemon responds", || n2.run("maintenance off web").code == Some(0));
+    wait_until_group_on(n2, "web", "n2");
+    assert_eq!(wait_for_replacement(n2, client, ""), first, "the new daemon must adopt the container");
+
+    n2.sh("sync");
+    n2.host().kill().unwrap();
+    wait_for_replacement(n1, client, "");
+    n2.host().start().unwrap();
+    n2.sh(&format!("{mount}; systemctl start steadfast"));
+    assert_nothing_left(n2);
+    eventually("the group moves back", || n1.run("group move web --to n2").code == Some(0));
+    wait_for_replacement(n2, client, &first);
+    assert_nothing_left(n1);
+}

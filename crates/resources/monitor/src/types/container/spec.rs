@@ -163,3 +163,60 @@ fn parse_variable(text: &str) -> Result<(String, String), Outcome> {
         _ => Err(params::invalid_parameter("environment", "contains an item that is not NAME=value")),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use resource_api::{Checks, ResourceId, Verdict};
+    use serde_json::json;
+
+    fn parse_spec(parameters: &serde_json::Value) -> Result<ContainerSpec, Outcome> {
+        let mut all = json!({"image": "localhost/shop:1"});
+        all.as_object_mut().unwrap().extend(parameters.as_object().unwrap().clone());
+        let id = ResourceId { group: "web".parse().unwrap(), resource: "app".parse().unwrap() };
+        let (kind, parameters) = ("container".parse().unwrap(), serde_json::from_value(all).unwrap());
+        ContainerSpec::from_instance(&Instance {
+            id,
+            kind,
+            parameters,
+            checks: Checks::default(),
+            reserved: false,
+        })
+    }
+
+    #[test]
+    fn each_invalid_parameter_is_rejected_by_name() {
+        let invalid = json!({
+            "image": "--privileged", "command": "sleep", "user": "", "ports": ["80"], "volumes": ["/a:/a:O"],
+            "stay_with_volumes": "no", "environment": ["A*=s3cret"], "health_command": true, "health_interval": "1",
+            "health_timeout": 1, "health_failures": 0, "stop_timeout": "soon",
+        });
+        for (name, value) in invalid.as_object().unwrap() {
+            let error = parse_spec(&json!({name: value})).err().unwrap();
+            assert_eq!(error.verdict, Verdict::Failed { failure: Failure::NotConfigured }, "{name}");
+            assert!(
+                error.text.starts_with(&format!("`{name}` ")) && !error.text.contains("s3cret"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn values_of_variables_are_not_arguments_and_the_command_is_not_an_option() {
+        let spec =
+            parse_spec(&json!({"environment": ["A=one", "B=two\nlines"], "command": ["--privileged"]}));
+        let job = spec.unwrap().complete_run_job(Job::new("/usr/bin/podman"));
+        assert_eq!(job.args[FIXED_OPTIONS.len()..], ["--env=B", "--", "localhost/shop:1", "--privileged"]);
+        assert_eq!(job.input.unwrap(), b"A=one\n");
+        assert_eq!(job.environment, [("B".into(), "two\nlines".into())]);
+    }
+
+    #[test]
+    fn volume_of_the_image_must_be_configured_or_disposable() {
+        let is_accepted =
+            |parameters| parse_spec(&parameters).unwrap().check_image_volumes(&["/db/".to_owned()]).is_ok();
+        assert!(!is_accepted(json!({"volumes": ["/srv:/db/logs"]})));
+        assert!(is_accepted(json!({"volumes": ["/srv:/db"]})));
+        assert!(is_accepted(json!({"stay_with_volumes": false})));
+    }
+}

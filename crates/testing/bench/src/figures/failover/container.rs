@@ -11,12 +11,9 @@ use std::time::Duration;
 /// Target from the node failure to the next response.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Builds the image in empty Podman storage.
-const PREPARE: &str = concat!(
-    "rm -rf /var/lib/containers /var/lib/cni; cd '",
-    env!("CARGO_MANIFEST_DIR"),
-    "/../../../examples/container'; ./install.sh"
-);
+/// Builds the image.
+const PREPARE: &str =
+    concat!("cd '", env!("CARGO_MANIFEST_DIR"), "/../../../examples/container'; ./install.sh");
 
 const RESOURCE: &str = "type = \"container\"\nimage = \"localhost/records:1\"\nports = [\"80:8080\"]";
 
