@@ -241,5 +241,12 @@ fn write_units(agent: &Path) -> std::io::Result<()> {
     if fs::exists("/.dockerenv")? {
         fs::remove_file("/.dockerenv")?;
     }
+    // The kernel lacks the IPv4 tables of nftables, which Podman's networks would use.
+    for program in ["iptables", "iptables-restore", "iptables-save"] {
+        let link = Path::new("/etc/alternatives").join(program);
+        if fs::remove_file(&link).is_ok() {
+            symlink(format!("/usr/sbin/{}", program.replace("iptables", "iptables-legacy")), link)?;
+        }
+    }
     fs::write("/etc/fstab", "")
 }
