@@ -136,3 +136,12 @@ fn more_synchronous_replicas_than_nodes_are_reported() {
     assert_eq!((found.len(), found[0].severity, found[0].line), (1, Severity::Warning, 9));
     assert!(found[0].message.contains("requires 3 nodes, but group `db` has 2"), "{found:?}");
 }
+
+#[test]
+fn container_requires_protocol_3() {
+    let parsed = parse(include_str!("../../../../examples/container/cluster.toml")).expect("a valid example");
+    assert_eq!(declaration::check_protocol(&parsed, 3), []);
+    let [found] = &declaration::check_protocol(&parsed, 2)[..] else { panic!("expected one error") };
+    assert_eq!(found.severity, Severity::Error);
+    assert!(found.message.starts_with("group `web` uses the type `container`"), "{}", found.message);
+}

@@ -7,17 +7,22 @@ use api::Alarm;
 use execution::images::{containers_of_node, image_verdicts};
 use model::stored::{ClusterState, ImageRecord, NodeRecord};
 use node_data::clock;
-use process::{Job, Termination};
+use process::{Job, RunResult, SpawnError, Termination};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-/// The interval at which the configuration is checked for new images.
+/// The interval at which the configuration and Podman's image index are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// All images are looked up again after this many polls. A lookup takes about 50 ms of CPU time.
-const POLLS_PER_LOOKUP: u32 = 10;
+/// The age at which results are discarded although the index is unchanged, to cover additional image stores. Running
+/// Podman more often would fill the journal, because it mounts its storage each time.
+const RESULT_AGE_MAX: Duration = Duration::from_secs(600);
+
+/// The same age if the location of the index is unknown, or Podman has failed.
+const UNCERTAIN_RESULT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Podman waits for the lock of its storage, which a concurrent `podman load` can hold for a long time.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,47 +35,82 @@ const ERROR_CHARS_MAX: usize = 200;
 /// Keeps the images in this node's capabilities current. Never returns.
 pub async fn watch_images(node: Arc<Node>) {
     let mut reported = BTreeSet::new();
-    let mut known: Option<BTreeMap<String, ImageRecord>> = None;
-    for poll in (0..POLLS_PER_LOOKUP).cycle() {
+    let mut cache = ImageCache::default();
+    loop {
         let state = node.state();
         if let Some(member) = node.id().and_then(|id| state.nodes.get(&id)) {
-            let cached = known.take().filter(|_| poll > 0).unwrap_or_default();
-            let images = look_up_all(&state, member, cached).await;
-            node.running.lock().gates.set_images(images.clone());
-            known = Some(images);
+            let containers = containers_of_node(&state, member);
+            let names = containers.filter_map(|(_, resource)| resource.container_image()).map(str::to_owned);
+            let names: BTreeSet<String> = names.collect();
+            cache.refresh(names).await;
+            node.running.lock().gates.set_images(cache.images.clone());
             reported = log_new_problems(&node, &reported);
         }
         clock::next_tick(POLL_INTERVAL).await;
     }
 }
 
-/// Looks up the images that are not in `cached`. Without Podman there are none, and the type is reported as unusable.
-async fn look_up_all(
-    state: &ClusterState,
-    member: &NodeRecord,
-    mut cached: BTreeMap<String, ImageRecord>,
-) -> BTreeMap<String, ImageRecord> {
-    let names: BTreeSet<&str> =
-        containers_of_node(state, member).filter_map(|(_, resource)| resource.container_image()).collect();
-    cached.retain(|name, _| names.contains(name.as_str()));
-    for name in names {
-        if !cached.contains_key(name)
-            && let Ok(Some(podman)) = scheduling::run_at_normal_priority(find_podman).await
-        {
-            cached.insert(name.to_owned(), look_up(&podman, name).await);
+/// The results of the lookups, which stay valid while Podman's image index is unchanged.
+#[derive(Default)]
+struct ImageCache {
+    images: BTreeMap<String, ImageRecord>,
+    /// The file that Podman replaces whenever an image or a tag changes.
+    index: Option<PathBuf>,
+    /// The modification time of `index` before the lookups.
+    index_modified: Option<SystemTime>,
+    /// The number of polls since the results were discarded.
+    polls: u32,
+}
+
+impl ImageCache {
+    /// Updates the results for `names`. Without Podman there are none, and the type is reported as unusable.
+    async fn refresh(&mut self, names: BTreeSet<String>) {
+        self.images.retain(|name, _| names.contains(name));
+        if names.is_empty() {
+            return;
+        }
+        let Ok(Some(podman)) = scheduling::run_at_normal_priority(find_podman).await else { return };
+        let has_failed = self.images.values().any(|image| matches!(image, ImageRecord::Unreadable(_)));
+        let age_max =
+            if has_failed || self.index.is_none() { UNCERTAIN_RESULT_AGE_MAX } else { RESULT_AGE_MAX };
+        self.polls += 1;
+        if self.images.is_empty() || POLL_INTERVAL * self.polls >= age_max {
+            (self.index, self.polls) = (find_index(&podman).await, 0);
+            self.images.clear();
+        }
+        let index = self.index.clone();
+        let modified = scheduling::run_at_normal_priority(move || index?.metadata().ok()?.modified().ok());
+        let modified = modified.await.ok().flatten();
+        if std::mem::replace(&mut self.index_modified, modified) != modified {
+            self.images.clear();
+        }
+        for name in names {
+            if let Entry::Vacant(entry) = self.images.entry(name) {
+                let found = look_up(&podman, entry.key()).await;
+                entry.insert(found);
+            }
         }
     }
-    cached
 }
 
 fn find_podman() -> Option<PathBuf> {
     SEARCH_PATH.split(':').map(|dir| Path::new(dir).join("podman")).find(|path| path.is_file())
 }
 
-async fn look_up(podman: &Path, image: &str) -> ImageRecord {
+async fn run_podman(podman: &Path, args: &[&str]) -> Result<RunResult, SpawnError> {
     let job = Job { separate_stderr: true, ..Job::new(podman) }.env("PATH", SEARCH_PATH);
-    let job = ["image", "inspect", "--format={{.Id}}", "--", image].into_iter().fold(job, Job::arg);
-    match process::run(&job, LOOKUP_TIMEOUT).await {
+    let job = args.iter().fold(job, Job::arg);
+    process::run(&job, LOOKUP_TIMEOUT).await
+}
+
+async fn find_index(podman: &Path) -> Option<PathBuf> {
+    let format = "--format={{.Store.GraphRoot}}/{{.Store.GraphDriverName}}-images/images.json";
+    let result = run_podman(podman, &["info", format]).await.ok()?;
+    (result.termination == Termination::Exited(0)).then(|| result.output.trim().into())
+}
+
+async fn look_up(podman: &Path, image: &str) -> ImageRecord {
+    match run_podman(podman, &["image", "inspect", "--format={{.Id}}", "--", image]).await {
         Ok(result) => parse_lookup(result.termination, &result.output, &result.errors),
         Err(error) => ImageRecord::Unreadable(error.to_string()),
     }

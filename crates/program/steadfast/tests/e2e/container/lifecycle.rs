@@ -4,6 +4,7 @@ use super::{CONTAINER, configuration, containers, install, request, sh, wait_unt
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::watchdog::signal;
+use std::time::{Duration, Instant};
 
 const SERVICE: &str = r#"
 command = ["sh", "-c", "echo started; trap 'echo stopped >/data/signal; exit' TERM; httpd -f -p 8080 -h /www & wait $!"]
@@ -130,41 +131,62 @@ fn interrupted_start_does_not_divert_the_ports_of_the_next_container() {
     assert_eq!(count_rules(), "1");
 }
 
-/// Podman runs with the distribution's settings here: overlay storage, the systemd cgroup manager and the journal.
+/// Polls once a second for ten minutes. Each Podman command takes seconds on user-mode Linux.
+fn wait_patiently(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(600);
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_secs(1));
+    }
+}
+
+/// On n1, Podman runs with the distribution's settings: overlay storage, the systemd cgroup manager and the journal.
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn container_survives_a_daemon_restart_and_is_removed_after_a_power_failure() {
-    let cluster = own_kernels!(2 of 4);
-    let [n1, n2, witness, client] = cluster.all();
+    let cluster = own_kernels!(1 of 4);
+    let [n1, n2, n3, client] = cluster.all();
+    let disk = lab::LOCAL_DISK;
     let mount = format!(
-        "rm /etc/containers/storage.conf; mkdir -p /var/lib/containers; mount {} /var/lib/containers",
-        lab::LOCAL_DISK
+        "rm /etc/containers/storage.conf; mkdir -p /var/lib/containers; mount {disk} /var/lib/containers"
     );
-    for node in [n1, n2] {
-        node.sh(&format!("mkfs.ext4 -q {}; {mount}", lab::LOCAL_DISK));
-    }
+    n1.sh(&format!("mkfs.ext4 -q {disk}; {mount}"));
     install(&[n1, n2]);
-    let settings = sh(n2, "podman info --format '{{.Store.GraphDriverName}} {{.Host.CgroupManager}}'");
-    assert_eq!(settings, "overlay systemd");
-    cluster.form_services(&[n1, n2], Some(witness));
-    n2.sh("systemctl disable steadfast; sync");
-    // The hosts see the lab's shared disk, which the container does not use.
-    n1.apply(&configuration(&format!("{STATELESS}\nexclusive = \"gate\""))).ok();
-    let first = wait_for_replacement(n2, client, "");
+    n1.sh("test -d /var/lib/containers/storage/overlay-images");
+    cluster.form_services(&[n1], None);
+    n1.sh("systemctl disable steadfast");
+    // n1 can write to the lab's shared storage, which the container does not use.
+    let parameters = format!("{STATELESS}\nexclusive = \"gate\"\nonline_within = \"10m\"");
+    n1.apply(&configuration(&parameters).replace("[\"n2\"]", "[\"n1\"]")).ok();
+    for node in [n2, n3] {
+        node.start();
+        node.join(n1);
+    }
+    let wait_until_served_by = |owner: &str| {
+        let is_served =
+            || online_on(n3, "web").is_some_and(|node| node == owner) && request(client, "").is_some();
+        wait_patiently(&format!("{owner} serves"), is_served);
+    };
+    wait_until_served_by("n1");
+    let first = containers(n1);
 
-    n1.ok("maintenance on web");
-    n2.sh("systemctl restart steadfast");
-    eventually("the daemon responds", || n2.run("maintenance off web").code == Some(0));
-    wait_until_group_on(n2, "web", "n2");
-    assert_eq!(wait_for_replacement(n2, client, ""), first, "the new daemon must adopt the container");
+    n3.ok("maintenance on web");
+    n1.sh("systemctl restart steadfast");
+    wait_patiently("the daemon responds", || n1.run("maintenance off web").code == Some(0));
+    wait_until_served_by("n1");
+    assert_eq!(containers(n1), first, "the new daemon must adopt the container");
 
-    n2.sh("sync");
-    n2.host().kill().unwrap();
-    wait_for_replacement(n1, client, "");
-    n2.host().start().unwrap();
-    n2.sh(&format!("{mount}; systemctl start steadfast"));
+    n1.sh("sync");
+    n1.host().kill().unwrap();
+    wait_until_served_by("n2");
+    n1.host().start().unwrap();
+    let is_stored =
+        || sh(n1, "cat /var/lib/containers/storage/overlay-containers/containers.json").contains(&first);
+    n1.sh(&mount);
+    assert!(is_stored());
+    n1.sh("systemctl start steadfast");
+    wait_patiently("the dead container is removed", || !is_stored());
+    wait_patiently("the move is accepted", || n3.run("group move web --to n1 --no-wait").code == Some(0));
+    wait_until_served_by("n1");
     assert_nothing_left(n2);
-    eventually("the group moves back", || n1.run("group move web --to n2").code == Some(0));
-    wait_for_replacement(n2, client, &first);
-    assert_nothing_left(n1);
 }
