@@ -4,6 +4,7 @@ use super::{CONTAINER, configuration, containers, install, request, sh, wait_unt
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::watchdog::signal;
+use std::time::{Duration, Instant};
 
 const SERVICE: &str = r#"
 command = ["sh", "-c", "echo started; trap 'echo stopped >/data/signal; exit' TERM; httpd -f -p 8080 -h /www & wait $!"]
@@ -107,5 +108,85 @@ fn container_stays_with_local_volumes_unless_configured_otherwise() {
     wait_for_replacement(n1, client, "");
     n2.host().start().unwrap();
     n2.start();
+    assert_nothing_left(n2);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn interrupted_start_does_not_divert_the_ports_of_the_next_container() {
+    let cluster = formed!(3 of 4);
+    let [n1, n2, _, client] = cluster.all();
+    install(&[n1, n2]);
+    // `tuning` is the last CNI plug-in, so the port is already forwarded when it hangs.
+    n2.sh("mv /usr/lib/cni/tuning /root/tuning");
+    let hangs_once = "#!/bin/sh\n[ $CNI_COMMAND = ADD ] && mkdir /root/hung 2>/dev/null && sleep 1000\nexec /root/tuning\n";
+    n2.write_file("/usr/lib/cni/tuning", hangs_once);
+    n2.sh("chmod +x /usr/lib/cni/tuning");
+    n1.apply(&configuration(STATELESS).replace("\"n1\", ", "")).ok();
+    eventually("Podman hangs", || sh(n2, "ls /root").contains("hung"));
+    let count_rules = || sh(n2, "iptables -t nat -S | grep -c -e '--dports 8080'");
+    assert_eq!(count_rules(), "1");
+    n2.sh("pkill -KILL -f '^/usr/bin/podman run'");
+    wait_for_replacement(n2, client, "");
+    assert_eq!(count_rules(), "1");
+}
+
+/// Polls once a second for ten minutes. Each Podman command takes seconds on user-mode Linux.
+fn wait_patiently(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(600);
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_secs(1));
+    }
+}
+
+/// On n1, Podman runs with the distribution's settings: overlay storage, the systemd cgroup manager and the journal.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn container_survives_a_daemon_restart_and_is_removed_after_a_power_failure() {
+    let cluster = own_kernels!(1 of 4);
+    let [n1, n2, n3, client] = cluster.all();
+    let disk = lab::LOCAL_DISK;
+    let mount = format!(
+        "rm /etc/containers/storage.conf; mkdir -p /var/lib/containers; mount {disk} /var/lib/containers"
+    );
+    n1.sh(&format!("mkfs.ext4 -q {disk}; {mount}"));
+    install(&[n1, n2]);
+    n1.sh("test -d /var/lib/containers/storage/overlay-images");
+    cluster.form_services(&[n1], None);
+    n1.sh("systemctl disable steadfast");
+    // n1 can write to the lab's shared storage, which the container does not use.
+    let parameters = format!("{STATELESS}\nexclusive = \"gate\"\nonline_within = \"10m\"");
+    n1.apply(&configuration(&parameters).replace("[\"n2\"]", "[\"n1\"]")).ok();
+    for node in [n2, n3] {
+        node.start();
+        node.join(n1);
+    }
+    let wait_until_served_by = |owner: &str| {
+        let is_served =
+            || online_on(n3, "web").is_some_and(|node| node == owner) && request(client, "").is_some();
+        wait_patiently(&format!("{owner} serves"), is_served);
+    };
+    wait_until_served_by("n1");
+    let first = containers(n1);
+
+    n3.ok("maintenance on web");
+    n1.sh("systemctl restart steadfast");
+    wait_patiently("the daemon responds", || n1.run("maintenance off web").code == Some(0));
+    wait_until_served_by("n1");
+    assert_eq!(containers(n1), first, "the new daemon must adopt the container");
+
+    n1.sh("sync");
+    n1.host().kill().unwrap();
+    wait_until_served_by("n2");
+    n1.host().start().unwrap();
+    let is_stored =
+        || sh(n1, "cat /var/lib/containers/storage/overlay-containers/containers.json").contains(&first);
+    n1.sh(&mount);
+    assert!(is_stored());
+    n1.sh("systemctl start steadfast");
+    wait_patiently("the dead container is removed", || !is_stored());
+    wait_patiently("the move is accepted", || n3.run("group move web --to n1 --no-wait").code == Some(0));
+    wait_until_served_by("n1");
     assert_nothing_left(n2);
 }
