@@ -1,7 +1,7 @@
 //! Reservations on multipath devices, LVM volume groups and partitioned disks, and the disk witness on a multipath device.
 //! The target is LIO, and the nodes run open-iscsi, multipathd and LVM on their own kernels.
 
-// needs-packages-full: lvm2, fdisk, kpartx
+// needs-packages-full: lvm2, fdisk, kpartx, iptables
 
 use crate::e2e::cluster::{Cluster, Node};
 use crate::e2e::failover::wait_until_group_on;
@@ -217,11 +217,8 @@ fn disk_witness_votes_through_the_remaining_path() {
     n2.until("three votes", |status| status.quorum.present == 3);
 
     // The path does not fail at once: its commands hang until the session times out.
-    n2.sh(&format!(
-        "nft 'add table ip san; add chain ip san input {{ type filter hook input priority 0; }}; \
-         add rule ip san input ip daddr {} tcp dport 3260 drop'",
-        n2.host().ipv4(Network::First)
-    ));
+    let portal = n2.host().ipv4(Network::First);
+    n2.sh(&format!("iptables-legacy -I INPUT -d {portal} -p tcp --dport 3260 -j DROP"));
     n1.host().kill().unwrap();
     wait_until_group_on(n2, "web", "n2");
     eventually("the path to fail", || n2.sh("multipathd show paths format %t").contains("failed"));
