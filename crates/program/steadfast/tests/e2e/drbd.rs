@@ -3,7 +3,7 @@
 // needs-packages-full: drbd-utils, e2fsprogs, resource-agents, user-mode-linux
 
 use crate::e2e::cluster::{Cluster, Node};
-use api::{GroupStatus, ReplicaRole, Status};
+use api::{GroupStatus, Status};
 use std::time::{Duration, Instant};
 
 const EXAMPLE_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/drbd");
@@ -26,7 +26,7 @@ fn wait_for_status(node: Node<'_>, what: &str, mut holds: impl FnMut(&Status) ->
     }
 }
 
-/// Follows the instructions of the example, with a small disk. Returns when `n1` is the primary and `n2` is in sync.
+/// Follows the instructions of the example, with a small disk. Returns the primary and the replica once it is in sync.
 fn start_example(cluster: &Cluster) -> [Node<'_>; 2] {
     let [n1, n2, witness] = cluster.all();
     for node in [n1, n2] {
@@ -52,8 +52,13 @@ fn start_example(cluster: &Cluster) -> [Node<'_>; 2] {
     let text = std::fs::read_to_string(format!("{EXAMPLE_DIR}/cluster.toml")).unwrap();
     let text = text.replace("10.0.0.", "10.99.0.").replace("[cluster]\nname = \"shop\"\n", CLUSTER_SECTION);
     n1.apply(&text.replace("looks_alive = \"15s\"", "looks_alive = \"60s\"")).ok();
-    wait_until_green(n1);
-    [n1, n2]
+    let status = wait_for_status(n1, "the file system has an owner", |status| {
+        group(status, "data-address").is_some_and(|group| group.owner.is_some())
+    });
+    let is_first = group(&status, "data-address").unwrap().is_owned_by("n1");
+    let [primary, replica] = if is_first { [n1, n2] } else { [n2, n1] };
+    wait_until_green(primary);
+    [primary, replica]
 }
 
 fn group<'s>(status: &'s Status, name: &str) -> Option<&'s GroupStatus> {
@@ -115,18 +120,20 @@ fn cut_replication(node: Node<'_>) {
 }
 
 fn move_primary(to: Node<'_>) {
-    to.ok(&format!("group move data --to {}", to.name()));
+    to.ok(&format!("group move data --to {} --no-wait", to.name()));
     wait_until_serving(to);
 }
 
 /// Cuts the power of the primary, and waits until the cluster refuses to promote the stale `replica`.
 fn lose_only_member(primary: Node<'_>, replica: Node<'_>) {
-    let status = wait_for_status(replica, "the replica has left the set", |status| {
-        members(status) == [primary.name()]
+    let reason = format!("{} is not in sync", replica.name());
+    let status = wait_for_status(replica, "the forecast refuses the takeover", |status| {
+        let forecast = group(status, "data").and_then(|group| group.protection.as_ref());
+        forecast.is_some_and(|forecast| forecast.losses.iter().any(|loss| loss.reason.contains(&reason)))
     });
+    assert_eq!(members(&status), [primary.name()]);
     assert_ne!(protection(&status), Some("protected"));
-    let plan = replica.run(&format!("plan --if node:{}=down", primary.name())).stdout;
-    assert!(plan.contains(&format!("{} is not in sync", replica.name())), "{plan}");
+    eprintln!("{}{}", replica.run(&format!("plan --if node:{}=down", primary.name())).stdout, replica.run("status").stdout); // TRACE
     primary.host().kill().unwrap();
     wait_for_status(replica, "the wait for the lost primary has ended", |status| {
         group(status, "data").is_some_and(|group| group.owners == [replica.name()])
@@ -139,43 +146,43 @@ fn lose_only_member(primary: Node<'_>, replica: Node<'_>) {
 #[ignore = "cargo xtask test --full"]
 fn drbd_keeps_synced_writes_through_takeover_failback_and_restarts() {
     let cluster = own_kernels!(2 of 3);
-    let [n1, n2] = start_example(&cluster);
-    write_synced(n1, "1-first");
-    n1.host().kill().unwrap();
-    wait_until_serving(n2);
-    write_synced(n2, "2-after-takeover");
-    assert_eq!(members(&n2.status()), ["n2"]);
+    let [first, second] = start_example(&cluster);
+    write_synced(first, "1-first");
+    first.host().kill().unwrap();
+    wait_until_serving(second);
+    write_synced(second, "2-after-takeover");
+    assert_eq!(members(&second.status()), [second.name()]);
 
-    n1.host().start().unwrap();
-    wait_until_green(n2);
-    move_primary(n1);
-    wait_until_green(n1);
-    assert_files(n1, &["1-first", "2-after-takeover"]);
+    first.host().start().unwrap();
+    wait_until_green(second);
+    move_primary(first);
+    wait_until_green(first);
+    assert_files(first, &["1-first", "2-after-takeover"]);
 
     // A primary without a disk writes only to its peer.
-    n1.sh("drbdadm detach data");
-    wait_for_status(n2, "the primary has left the set", |status| members(status) == ["n2"]);
-    write_synced(n1, "3-diskless");
-    n1.sh("drbdadm attach data");
-    wait_until_green(n1);
+    first.sh("drbdadm detach data");
+    wait_for_status(second, "the primary has left the set", |status| members(status) == [second.name()]);
+    write_synced(first, "3-diskless");
+    first.sh("drbdadm attach data");
+    wait_until_green(first);
 
     // A member that returns alone has a disk that is only `Consistent`.
-    write_synced(n1, "4-before-outage");
-    n1.host().freeze().unwrap();
-    n2.host().kill().unwrap();
-    n1.host().kill().unwrap();
-    n2.host().start().unwrap();
-    wait_for_status(n2, "the cluster has quorum", |status| status.leader.is_some());
-    wait_until_serving(n2);
-    assert_files(n2, &["1-first", "2-after-takeover", "3-diskless", "4-before-outage"]);
-    n1.host().start().unwrap();
-    wait_until_green(n2);
+    write_synced(first, "4-before-outage");
+    first.host().freeze().unwrap();
+    second.host().kill().unwrap();
+    first.host().kill().unwrap();
+    second.host().start().unwrap();
+    wait_for_status(second, "the cluster has quorum", |status| status.leader.is_some());
+    wait_until_serving(second);
+    assert_files(second, &["1-first", "2-after-takeover", "3-diskless", "4-before-outage"]);
+    first.host().start().unwrap();
+    wait_until_green(second);
 
-    n2.ok("group offline data");
-    wait_for_status(n2, "DRBD is down", |status| {
+    second.ok("group offline data --no-wait");
+    wait_for_status(second, "DRBD is down", |status| {
         group(status, "data").is_some_and(|group| group.state.as_str() == "offline")
     });
-    for node in [n1, n2] {
+    for node in [first, second] {
         node.sh(&format!("e2fsck -fn {}", lab::LOCAL_DISK));
     }
 }
@@ -184,69 +191,75 @@ fn drbd_keeps_synced_writes_through_takeover_failback_and_restarts() {
 #[ignore = "cargo xtask test --full"]
 fn drbd_stale_replica_is_promoted_only_with_consent_and_split_brain_is_reported() {
     let cluster = own_kernels!(2 of 3);
-    let [n1, n2] = start_example(&cluster);
-    cut_replication(n1);
-    write_synced(n1, "only-on-n1");
-    assert_eq!(members(&n1.status()), ["n1"], "the write waits for the removal of the replica");
-    lose_only_member(n1, n2);
+    let [first, second] = start_example(&cluster);
+    cut_replication(first);
+    write_synced(first, "only-on-first");
+    assert_eq!(members(&first.status()), [first.name()], "the write waits for the removal of the replica");
+    lose_only_member(first, second);
     assert!(
-        n2.try_sh("DRBD_RESOURCE=data steadfast drbd fence-peer").exited(1).stderr.contains("not designated")
+        second
+            .try_sh("DRBD_RESOURCE=data steadfast drbd fence-peer")
+            .exited(1)
+            .stderr
+            .contains("not designated")
     );
-    n2.sh("if drbdadm primary data; then exit 1; fi");
-    n1.host().start().unwrap();
-    wait_until_green(n1);
-    assert_files(n1, &["only-on-n1"]);
+    second.sh("if drbdadm primary data; then exit 1; fi");
+    first.host().start().unwrap();
+    wait_until_green(first);
+    assert_files(first, &["only-on-first"]);
 
     // A replica that disconnects in an orderly way marks its own disk as outdated, and DRBD calls no handler.
-    n2.sh("drbdadm disconnect data; drbdadm dstate data | grep ^Outdated");
-    write_synced(n1, "given-up");
-    lose_only_member(n1, n2);
-    n2.ok("group promote data --on n2 --accept-data-loss");
-    wait_until_serving(n2);
-    write_synced(n2, "only-on-n2");
-    n2.sh("drbdadm adjust data");
-    n1.host().start().unwrap();
-    let alarm = wait_for_alarm(n2, &["has a split brain", "discard the changes of n1"]);
+    second.sh("drbdadm disconnect data; drbdadm dstate data | grep ^Outdated");
+    write_synced(first, "given-up");
+    lose_only_member(first, second);
+    second.ok(&format!("group promote data --on {} --accept-data-loss --no-wait", second.name()));
+    wait_until_serving(second);
+    write_synced(second, "only-on-second");
+    second.sh("drbdadm adjust data");
+    first.host().start().unwrap();
+    let alarm =
+        wait_for_alarm(second, &["has a split brain", &format!("discard the changes of {}", first.name())]);
     let remedy: Vec<&str> = alarm.split_once("has a split brain").unwrap().1.split('`').collect();
-    n1.sh(remedy[1]);
-    n2.sh(remedy[3]);
-    wait_until_green(n2);
-    move_primary(n1);
-    assert_files(n1, &["only-on-n1", "only-on-n2"]);
+    first.sh(remedy[1]);
+    second.sh(remedy[3]);
+    wait_until_green(second);
+    move_primary(first);
+    assert_files(first, &["only-on-first", "only-on-second"]);
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn drbd_with_unsafe_settings_raises_an_alarm_and_keeps_no_replica_in_sync() {
     let cluster = own_kernels!(2 of 3);
-    let [n1, n2] = start_example(&cluster);
-    let edit = |script: &str| [n1, n2].map(|node| node.sh(&format!("{script}; drbdadm adjust data; sync")));
+    let [first, second] = start_example(&cluster);
+    let edit =
+        |script: &str| [first, second].map(|node| node.sh(&format!("{script}; drbdadm adjust data; sync")));
     let fencing = "set `disk { fencing resource-and-stonith; }`";
     let handler = "set `handlers { fence-peer \"/usr/bin/steadfast drbd fence-peer\"; }`";
     edit(&format!(
         "sed -i 's/resource-and-stonith/resource-only/; s,/usr/bin/steadfast drbd \\(.*fence-peer\\),/usr/lib/drbd/crm-\\1.sh,' \
          {RESOURCE_FILE}"
     ));
-    wait_for_alarm(n1, &["on n1 and n2", RESOURCE_FILE, fencing, handler, "unfence-peer"]);
-    wait_for_status(n1, "the replica has left the set", |status| members(status) == ["n1"]);
-    move_primary(n2);
+    wait_for_alarm(first, &["on n1 and n2", RESOURCE_FILE, fencing, handler, "unfence-peer"]);
+    wait_for_status(first, "the replica has left the set", |status| members(status) == [first.name()]);
+    move_primary(second);
 
     edit(&format!("sed -i '/^ *fencing /d; /fence-peer/d' {RESOURCE_FILE}"));
-    cut_replication(n2);
-    write_synced(n2, "only-on-n2");
-    lose_only_member(n2, n1);
-    n2.host().start().unwrap();
-    wait_until_serving(n2);
-    assert_files(n2, &["only-on-n2"]);
+    cut_replication(second);
+    write_synced(second, "only-on-second");
+    lose_only_member(second, first);
+    second.host().start().unwrap();
+    wait_until_serving(second);
+    assert_files(second, &["only-on-second"]);
 
     // The lines of the alarm are sufficient, also in the `common` section.
     let lines = [fencing, handler].map(|change| change.split('`').nth(1).unwrap()).join(" ");
     edit(&format!(
         "echo 'global {{ usage-count no; }} common {{ {lines} }}' >/etc/drbd.d/global_common.conf"
     ));
-    wait_until_green(n2);
-    write_synced(n2, "replicated");
-    n2.host().kill().unwrap();
-    wait_until_serving(n1);
-    assert_files(n1, &["only-on-n2", "replicated"]);
+    wait_until_green(second);
+    write_synced(second, "replicated");
+    second.host().kill().unwrap();
+    wait_until_serving(first);
+    assert_files(first, &["only-on-second", "replicated"]);
 }
