@@ -18,7 +18,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(240);
 /// A cluster that serves one of the examples.
 struct FileServer<'c> {
     cluster: &'c Cluster,
-    /// The argument for `mount`.
+    /// The argument for `mount` with NFSv4.
     export: String,
     versions: &'static [&'static str],
 }
@@ -28,15 +28,7 @@ impl<'c> FileServer<'c> {
     fn start(cluster: &'c Cluster, example: &str, path: &str, versions: &'static [&'static str]) -> Self {
         let [n1, n2, _, _, witness] = cluster.all();
         let (dir, disk) = (format!("{SOURCE_DIR}/examples/nfs/{example}"), lab::SHARED_DISK);
-        n1.sh(&format!(
-            "mkfs.ext4 -q {disk}; mount {disk} /mnt; cd /mnt; mkdir -m 777 projects
-             for version in {}; do
-                 mkdir -m 777 projects/$version; install -m 666 /dev/null projects/$version/data
-                 install -m 666 /dev/null projects/$version/idle
-             done
-             cd /; umount /mnt",
-            versions.join(" ")
-        ));
+        format_disk(n1, versions);
         let [a, b, c, _] = n1.host().ipv4(Network::First).octets();
         for node in [n1, n2] {
             node.sh(&format!(
@@ -45,6 +37,12 @@ impl<'c> FileServer<'c> {
             node.configure(
                 &(node.default_config() + "watchdog = \"/dev/watchdog1\"\nwatchdog_timeout = \"15s\"\n"),
             );
+        }
+        if example == "kernel" {
+            // On these hosts, the agents that run after the server's start can take longer than the example's 40 s.
+            for node in [n1, n2] {
+                node.sh("sed -i 's/^grace-time.*/grace-time = 75/' /etc/nfs.conf.d/cluster.conf");
+            }
         }
         cluster.form_services(&[n1, n2], Some(witness));
         let text = std::fs::read_to_string(format!("{dir}/cluster.toml")).unwrap();
@@ -80,7 +78,7 @@ impl<'c> FileServer<'c> {
         for client in [self.holder(), self.competitor()] {
             client.sh("modprobe nfsv4; modprobe nfsv3; systemctl start rpcbind.socket rpc-statd.service");
             for version in self.versions {
-                let export = &self.export;
+                let export = self.export.clone() + if *version == "3" { "srv/data/projects" } else { "" };
                 client.sh(&format!(
                     "mkdir /mnt/{version}; mount -t nfs -o vers={version} {export} /mnt/{version}"
                 ));
@@ -215,6 +213,20 @@ impl Drop for FileServer<'_> {
     }
 }
 
+/// Creates the file system, with a directory and two files for each NFS version.
+fn format_disk(node: Node<'_>, versions: &[&str]) {
+    let disk = lab::SHARED_DISK;
+    node.sh(&format!(
+        "mkfs.ext4 -q {disk}; mount {disk} /mnt; cd /mnt; mkdir -m 777 projects
+         for version in {}; do
+             mkdir -m 777 projects/$version; install -m 666 /dev/null projects/$version/data
+             install -m 666 /dev/null projects/$version/idle
+         done
+         cd /; umount /mnt",
+        versions.join(" ")
+    ));
+}
+
 /// Starts `client.c` as a service, on the directory of this version or on a file in it.
 fn run_client(client: Node<'_>, role: &str, version: &str, file: &str) {
     client.sh(&format!(
@@ -239,6 +251,5 @@ fn file_share_keeps_writes_and_locks_through_moves_and_a_power_failure() {
 #[ignore = "cargo xtask test --full"]
 fn kernel_server_keeps_writes_and_locks_through_moves_and_a_power_failure() {
     let cluster = own_kernels!(4 of 5);
-    FileServer::start(&cluster, "kernel", "/srv/data/projects", &["4.2", "4.1", "4.0", "3"])
-        .check_failovers();
+    FileServer::start(&cluster, "kernel", "/", &["4.2", "4.1", "4.0", "3"]).check_failovers();
 }
