@@ -186,27 +186,14 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
             Ok(restart_grace::begin(state, ctx.at, *node, *incarnation, copies))
         }
         Command::EndRestartGrace { node, groups } => Ok(restart_grace::end(state, *node, groups)),
-        Command::BeginMigration { group, source, target, if_generation } => {
-            migration::begin(state, &ctx, group, (*source, *target), *if_generation)
-        }
-        Command::AdvanceMigration { group, node, generation, result } => {
-            Ok(migration::advance(state, group, (*node, *generation), result))
-        }
-        Command::SetPrimary { group, node, generation, primary } => {
-            ownership::set_primary(state, group, *node, *generation, *primary)
-        }
-        Command::ChangeReplicas { group, node, generation, request } => {
-            replicas::apply_request(state, group, (*node, *generation), request)
-        }
-        Command::AllowPromotion { group, node } => replicas::allow_promotion(state, &ctx, group, node),
-        Command::DistrustReplicas {} => {
-            let accepted = replicas::distrust_records(state);
-            Ok(Accepted { changed: reservations::distrust_records(state) || accepted.changed, ..accepted })
-        }
-        Command::ChangeReservation { group, resource, node, generation, change } => {
-            reservations::apply_change(state, (group, resource), (*node, *generation), change)
-        }
-        Command::ConfirmStopped { node, copies } => Ok(reservations::confirm_stopped(state, *node, copies)),
+        Command::BeginMigration { .. }
+        | Command::AdvanceMigration { .. }
+        | Command::SetPrimary { .. }
+        | Command::ChangeReplicas { .. }
+        | Command::AllowPromotion { .. }
+        | Command::DistrustReplicas {}
+        | Command::ChangeReservation { .. }
+        | Command::ConfirmStopped { .. } => apply_to_writers(state, &ctx, command),
         Command::ConfirmDown { node, incarnation } => {
             ownership::confirm_down(state, &ctx, node, *incarnation)
         }
@@ -247,5 +234,34 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         Command::RecordUse { subject, files } => components::record_use(state, subject, files),
         // Not reached: data nodes unseal commands on receipt, and a witness applies no commands.
         Command::Sealed { .. } => Ok(Accepted::unchanged()),
+    }
+}
+
+/// Applies a command that changes which node may write a group's data: migrations, primaries and reservations.
+fn apply_to_writers(state: &mut ClusterState, ctx: &CommandContext, command: &Command) -> CommandResult {
+    match command {
+        Command::BeginMigration { group, source, target, if_generation } => {
+            migration::begin(state, ctx, group, (*source, *target), *if_generation)
+        }
+        Command::AdvanceMigration { group, node, generation, result } => {
+            Ok(migration::advance(state, group, (*node, *generation), result))
+        }
+        Command::SetPrimary { group, node, generation, primary } => {
+            ownership::set_primary(state, group, *node, *generation, *primary)
+        }
+        Command::ChangeReplicas { group, node, generation, request } => {
+            replicas::apply_request(state, group, (*node, *generation), request)
+        }
+        Command::AllowPromotion { group, node } => replicas::allow_promotion(state, ctx, group, node),
+        Command::DistrustReplicas {} => {
+            let accepted = replicas::distrust_records(state);
+            Ok(Accepted { changed: reservations::distrust_records(state) || accepted.changed, ..accepted })
+        }
+        Command::ChangeReservation { group, resource, node, generation, change } => {
+            reservations::apply_change(state, (group, resource), (*node, *generation), change)
+        }
+        Command::ConfirmStopped { node, copies } => Ok(reservations::confirm_stopped(state, *node, copies)),
+        // Not reached: `apply_to_cluster` handles all other commands.
+        _ => Ok(Accepted::unchanged()),
     }
 }

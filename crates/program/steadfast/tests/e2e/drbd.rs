@@ -133,7 +133,11 @@ fn lose_only_member(primary: Node<'_>, replica: Node<'_>) {
     });
     assert_eq!(members(&status), [primary.name()]);
     assert_ne!(protection(&status), Some("protected"));
-    eprintln!("{}{}", replica.run(&format!("plan --if node:{}=down", primary.name())).stdout, replica.run("status").stdout); // TRACE
+    eprintln!(
+        "{}{}",
+        replica.run(&format!("plan --if node:{}=down", primary.name())).stdout,
+        replica.run("status").stdout
+    ); // TRACE
     primary.host().kill().unwrap();
     wait_for_status(replica, "the wait for the lost primary has ended", |status| {
         group(status, "data").is_some_and(|group| group.owners == [replica.name()])

@@ -83,7 +83,7 @@ enum Target {
     Url(Url),
     Tcp(SocketAddr),
     Command(Job),
-    /// A command whose job is built anew for each check.
+    /// A command whose job is built again for each check.
     Embedded(JobFactory),
 }
 

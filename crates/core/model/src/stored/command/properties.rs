@@ -1,0 +1,95 @@
+//! The protocol version and the verb of each command.
+
+use super::Command;
+
+impl Command {
+    /// The first protocol version that supports the command. A cluster on an older version rejects it before it is
+    /// written to the log.
+    #[must_use]
+    pub fn since_version(&self) -> u32 {
+        match self {
+            Self::ConfirmConfiguration { .. }
+            | Self::BeginRestartGrace { .. }
+            | Self::EndRestartGrace { .. } => 3,
+            Self::BeginMigration { .. } | Self::AdvanceMigration { .. } => 3,
+            Self::SetStopped { .. } => 3,
+            Self::SetSecret { .. } => 3,
+            Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => 3,
+            Self::IfUnchanged { command, .. } if command.since_version() > 2 => command.since_version(),
+            Self::ReportMeans { means, .. } if !means.images.is_empty() => 3,
+            Self::ReportMeans { means, .. } if !means.socket_units.is_empty() => 3,
+            Self::OwnAll { .. }
+            | Self::IfUnchanged { .. }
+            | Self::EndSessions {}
+            | Self::CreateCredential { role: Role::Viewer | Role::Operator, .. }
+            | Self::SetAttribute { .. }
+            | Self::AdmitWitness { .. }
+            | Self::SetVotePlace { .. }
+            | Self::NumberVotePlace { .. }
+            | Self::Sealed { .. } => 2,
+            Self::UpdateFencing { .. }
+            | Self::ChangeReplicas { .. }
+            | Self::AllowPromotion { .. }
+            | Self::DistrustReplicas {} => 3,
+            Self::Restore { .. } | Self::ConfirmOldNodeDown { .. } => 3,
+            Self::CreateToken { witness: true, .. } => 2,
+            Self::ReportMeans { means, .. } if means.storage.is_some() || means.units.is_some() => 2,
+            _ => 1,
+        }
+    }
+
+    /// A short verb phrase that describes the command in logs and errors. It never contains a secret.
+    #[must_use]
+    pub fn verb(&self) -> &'static str {
+        match self {
+            Self::Form { .. } | Self::Restore { .. } => "form the cluster",
+            Self::Configure { .. } => "apply the cluster configuration",
+            Self::CreateToken { .. } => "create a join token",
+            Self::Admit { .. } | Self::AdmitWitness { .. } => "admit a member",
+            Self::SetVotePlace { .. } => "set the tiebreaker",
+            Self::NumberVotePlace { .. } => "update the sequence number of the tiebreaker's vote record",
+            Self::Confirm { .. } => "confirm a node",
+            Self::UpdateFencing { .. } => "record the state of fence devices",
+            Self::UpdateNode { .. } => "update a node",
+            Self::ReportTypes { .. } => "report the availability of resource types",
+            Self::Own { .. } | Self::OwnAll { .. } => "assign groups to nodes",
+            Self::Release { .. } => "release groups",
+            Self::Revoke { .. } => "revoke a lost node's groups",
+            Self::ConfirmConfiguration { .. } => "confirm the configuration of running groups",
+            Self::BeginRestartGrace { .. } => "keep groups running during a daemon restart",
+            Self::EndRestartGrace { .. } => "end the grace period of a daemon restart",
+            Self::BeginMigration { .. } | Self::AdvanceMigration { .. } => "migrate a group",
+            Self::SetPrimary { .. } => "set the primary",
+            Self::ChangeReplicas { .. } | Self::DistrustReplicas {} => "change the replica record",
+            Self::AllowPromotion { .. } => "allow a promotion with data loss",
+            Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => "change a reservation record",
+            Self::RecordFailure { .. } => "record a failure",
+            Self::SetAttribute { .. } => "set an attribute",
+            Self::ClearFailures { .. } => "clear failures",
+            Self::SetNodeIntent { .. } => "drain, pause or resume a node",
+            Self::SetGroup { .. } => "change the desired state of a group",
+            Self::SetMaintenance { .. } => "turn maintenance mode on or off",
+            Self::SetStopped { .. } => "stop or start the cluster",
+            Self::ReportMeans { .. } => "report a node's protection mechanisms",
+            Self::ConfirmDown { .. } | Self::ConfirmOldNodeDown { .. } => "confirm that a node is down",
+            Self::SettleProfile { .. } => "complete a profile change",
+            Self::Evict { .. } => "evict a node",
+            Self::IfUnchanged { command, .. } => command.verb(),
+            Self::EndSessions {} => "end all sessions",
+            Self::CreateCredential { role: Role::Viewer | Role::Operator, .. } => {
+                "create a credential with this role"
+            }
+            Self::CreateCredential { .. } => "create a credential",
+            Self::RevokeCredential { .. } => "revoke a credential",
+            Self::SetSecret { .. } => "set or remove a secret",
+            Self::InstallBaseline { .. } => "install a baseline",
+            Self::AddSigner { .. } | Self::RemoveSigner { .. } => "change the baseline signers",
+            Self::ReportReadiness { .. } => "report readiness",
+            Self::StartRollout { .. } => "start a rollout",
+            Self::AdvanceRollout { .. } => "advance a rollout",
+            Self::ControlRollout { .. } => "pause, resume or abort a rollout",
+            Self::RecordUse { .. } => "record the files used at run time",
+            Self::Sealed { .. } => "store an encrypted change",
+        }
+    }
+}
