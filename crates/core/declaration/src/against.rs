@@ -100,49 +100,39 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
                        nodes, then run `steadfast cluster upgrade`";
         findings.error(&parsed.cluster_span, message);
     }
-    for key in tracking_keys_of_protocol_3(spec).filter(|_| version < 3) {
-        let message =
-            format!("{key} requires protocol 3; upgrade all nodes, then run `steadfast cluster upgrade`");
-        findings.error(&parsed.cluster_span, message);
-    }
-    for group in spec.groups.iter().filter(|_| version < 3) {
-        let has_server =
-            group.resources.iter().any(|resource| resource.kind.as_str() == model::desired::POSTGRESQL);
-        if has_server || group.promotes_stale() {
-            let feature = if has_server { "the type `postgresql`" } else { "`promote_stale`" };
+    if version < 3 {
+        let keys = tracking_keys_of_protocol_3(spec).map(|key| key.to_string());
+        for subject in keys.chain(spec.groups.iter().flat_map(features_of_protocol_3)) {
             let message = format!(
-                "group `{}` uses {feature}, which requires protocol 3; upgrade all nodes, then run `steadfast \
-                 cluster upgrade`",
-                group.name
-            );
-            findings.error(&parsed.cluster_span, message);
-        }
-        if group.resources.iter().any(ResourceSpec::is_container) {
-            let message = format!(
-                "group `{}` uses the type `container`, which requires protocol 3; upgrade all nodes, then run \
-                 `steadfast cluster upgrade`",
-                group.name
-            );
-            findings.error(&parsed.cluster_span, message);
-        }
-        for resource in group.resources.iter().filter(|resource| resource.volume_group().is_some()) {
-            let message = format!(
-                "resource `{}/{}` sets `volume_group`, which requires protocol 3; upgrade all nodes, then run \
-                 `steadfast cluster upgrade`",
-                group.name, resource.name
-            );
-            findings.error(&parsed.cluster_span, message);
-        }
-        for resource in group.resources.iter().filter(|resource| is_https_check(resource)) {
-            let message = format!(
-                "resource `{}/{}` checks an https:// URL, which requires protocol 3; upgrade all nodes, then run \
-                 `steadfast cluster upgrade`",
-                group.name, resource.name
+                "{subject} requires protocol 3; upgrade all nodes, then run `steadfast cluster upgrade`"
             );
             findings.error(&parsed.cluster_span, message);
         }
     }
     findings.into_list()
+}
+
+/// The features of protocol 3 that the group uses, each as the subject of "requires protocol 3".
+fn features_of_protocol_3(group: &model::desired::GroupSpec) -> Vec<String> {
+    let (name, resources) = (&group.name, &group.resources);
+    let has_server = resources.iter().any(|resource| resource.kind.as_str() == model::desired::POSTGRESQL);
+    let of_group = [
+        (has_server, "the type `postgresql`"),
+        (!has_server && group.promotes_stale(), "`promote_stale`"),
+        (resources.iter().any(ResourceSpec::is_container), "the type `container`"),
+    ];
+    let of_group = of_group.into_iter().filter(|(is_used, _)| *is_used);
+    let mut features: Vec<_> =
+        of_group.map(|(_, feature)| format!("group `{name}` uses {feature}, which")).collect();
+    for resource in resources {
+        if resource.volume_group().is_some() {
+            features.push(format!("resource `{name}/{}` sets `volume_group`, which", resource.name));
+        }
+        if is_https_check(resource) {
+            features.push(format!("resource `{name}/{}` checks an https:// URL, which", resource.name));
+        }
+    }
+    features
 }
 
 /// The keys of checks, hooks, failback and virtual IPs that the configuration uses and that protocol 2 lacks.

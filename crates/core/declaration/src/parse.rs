@@ -150,13 +150,10 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
     check::cluster(cluster.as_ref(), &groups, findings);
     let notify = read::notify(&root, &groups, findings);
     let mentions = node_references(&nodes, &groups, &check_nodes);
-    let agents =
-        groups.iter().flat_map(|group| &group.resources).filter_map(|resource| resource.agent.clone());
-    let agents = agents.collect();
+    let agents = groups.iter().flat_map(|group| &group.resources).filter_map(|it| it.agent.clone()).collect();
     let roles = groups.iter().filter_map(LocatedRoles::from_group).collect();
     let synchronous_replicas = read::find_synchronous_replicas(&groups);
-    let cluster = cluster?;
-    let types = types.into_iter().map(name_and_library).collect::<Option<Vec<_>>>()?;
+    let (cluster, types) = (cluster?, types.into_iter().map(name_and_library).collect::<Option<Vec<_>>>()?);
     let spec = ClusterSpec {
         profile: cluster.profile,
         stall_policy: cluster.stall_policy,

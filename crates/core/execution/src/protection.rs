@@ -230,8 +230,8 @@ pub fn compute_takeover_bound<'s>(
     let reservations = InstanceReservations { state, group, generation: copy.generation };
     let shared_storage = LazyCell::new(|| reservations.unfenced_storage(owner).map(GateGap::Storage));
     // A hypothetical instance has generation 0, and its units are assumed to be in their slices.
-    let record = state.groups.get(group).filter(|_| copy.generation.0 > 0);
     let is_real = copy.generation.0 > 0;
+    let record = state.groups.get(group).filter(|_| is_real);
     let gap = |spec: &ResourceSpec| {
         let unit = unit_gap(means, group, spec).filter(|gap| is_real || *gap == GateGap::Socket);
         let is_unconfirmed = |_: &GateGap| is_real || !confirms_new_servers(state, means);
@@ -260,8 +260,7 @@ pub fn compute_takeover_bound<'s>(
         }
         if is_outdated { Requirement { gap: Some(GateGap::Outdated), ..demand } } else { demand }
     });
-    let demands: Vec<Requirement> = demands.collect();
-    let bound = bound_with_remedies(settings, state, means, group, &demands);
+    let bound = bound_with_remedies(settings, state, means, group, &demands.collect::<Vec<_>>());
     match record.and_then(|record| record.restart_grace_of(owner, copy.generation)) {
         Some(_) => bound.with_restart_grace(RestartGrace::PERIOD),
         None => bound,

@@ -276,7 +276,7 @@ impl Cluster {
             Action::Revoke => Self::revoke(state)?,
             Action::Assign(node) => self.assign(state, node)?,
             Action::Refresh(node) => {
-                state.nodes[node].must_keep &= state.database.has_former_owner_besides(node)
+                state.nodes[node].must_keep &= state.database.has_former_owner_besides(node);
             }
             Action::Begin(node) => self.begin(state, node)?,
             Action::Continue(node) => self.take_step(state, node)?,

@@ -65,6 +65,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
 }
 
 async fn run_command(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let not_a_client = || CliError::new("this command cannot be run as a client command");
     match command {
         Command::Init(args) => init::run(args, context).await,
         Command::Join(args) => join::run(args, context).await,
@@ -106,13 +107,8 @@ async fn run_command(command: Command, context: &mut Context<'_>) -> Result<Exit
         Command::Credential(command) => credential::run(command, context).await,
         Command::Completion(args) => completion::run(&args, context),
         Command::Man(args) => man::run(&args, context),
-        Command::Run
-        | Command::Witness(_)
-        | Command::Demo(_)
-        | Command::Drbd(_)
-        | Command::Monitor
-        | Command::GateKeeper(_)
-        | Command::Trace(_) => Err(CliError::new("this command cannot be run as a client command")),
+        Command::Run | Command::Witness(_) | Command::Demo(_) | Command::Drbd(_) => Err(not_a_client()),
+        Command::Monitor | Command::GateKeeper(_) | Command::Trace(_) => Err(not_a_client()),
     }
 }
 

@@ -29,8 +29,7 @@ pub(super) fn read_builtin(
     kind: &ResourceType,
     findings: &mut Findings<'_>,
 ) -> Parameters {
-    let own = kind.parameters.iter().map(|parameter| parameter.name);
-    let known: Vec<&str> = common_keys().chain(own).collect();
+    let known: Vec<&str> = common_keys().chain(kind.parameters.iter().map(|own| own.name)).collect();
     let label = format!("{} (type `{}`)", section.label, kind.name);
     if let Some((key, _)) = section.entries().into_iter().find(|(key, _)| key.value == "parameters") {
         // The parameters are misplaced, so do not also report them as missing.
@@ -46,8 +45,8 @@ pub(super) fn read_builtin(
     for parameter in kind.parameters {
         match section.get(parameter.name).map(|value| (value, read_value(parameter, value))) {
             None if parameter.required => {
-                let (name, kind) = (parameter.name, parameter.kind);
-                findings.error(&section.span, format!("{label} is missing `{name}`: expected {kind}"));
+                let message = format!("{label} is missing `{}`: expected {}", parameter.name, parameter.kind);
+                findings.error(&section.span, message);
             }
             None => {}
             Some((value, _)) if secrets::has_reference(value) => {
@@ -68,14 +67,23 @@ pub(super) fn read_builtin(
             }
         }
     }
-    check_exactly_one(section, kind, findings);
-    if kind.name == "health-check" {
-        check_tls_parameters(section, findings);
-    }
-    if kind.name == model::desired::CONTAINER {
-        super::container::check_parameters(&section.label, &parameters, findings);
-    }
+    check_combinations(section, kind, &parameters, findings);
     parameters
+}
+
+/// Checks the rules that involve several parameters of a built-in type.
+fn check_combinations(
+    section: &Section<'_>,
+    kind: &ResourceType,
+    parameters: &Parameters,
+    findings: &mut Findings<'_>,
+) {
+    check_exactly_one(section, kind, findings);
+    match kind.name {
+        "health-check" => check_tls_parameters(section, findings),
+        model::desired::CONTAINER => super::container::check_parameters(&section.label, parameters, findings),
+        _ => {}
+    }
 }
 
 /// Parameters in which leading or trailing spaces may be intentional: text to search for in a response.

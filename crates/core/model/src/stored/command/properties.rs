@@ -1,6 +1,7 @@
 //! The protocol version and the verb of each command.
 
 use super::Command;
+use crate::stored::Role;
 
 impl Command {
     /// The first protocol version that supports the command. A cluster on an older version rejects it before it is
@@ -76,10 +77,8 @@ impl Command {
             Self::Evict { .. } => "evict a node",
             Self::IfUnchanged { command, .. } => command.verb(),
             Self::EndSessions {} => "end all sessions",
-            Self::CreateCredential { role: Role::Viewer | Role::Operator, .. } => {
-                "create a credential with this role"
-            }
-            Self::CreateCredential { .. } => "create a credential",
+            Self::CreateCredential { role: Role::Administrator, .. } => "create a credential",
+            Self::CreateCredential { .. } => "create a credential with this role",
             Self::RevokeCredential { .. } => "revoke a credential",
             Self::SetSecret { .. } => "set or remove a secret",
             Self::InstallBaseline { .. } => "install a baseline",
