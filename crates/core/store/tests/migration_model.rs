@@ -196,7 +196,7 @@ impl Cluster {
                 (state.is_agent_running, state.is_transferring) = (true, !is_target_gone);
             }
             (TARGET, Stage::Preparing) => {
-                (node.is_prepared, node.result) = (true, Some(MigrationResult::Prepared))
+                (node.is_prepared, node.result) = (true, Some(MigrationResult::Prepared));
             }
             (TARGET, Stage::Receiving) if is_on_target => node.result = Some(MigrationResult::Received),
             (TARGET, Stage::Reverting) if !is_on_target || self.has(Mutation::RevertWithoutProbe) => {
@@ -286,7 +286,7 @@ impl Model for Cluster {
             }
             Action::AgentReturns { .. } | Action::AgentTimesOut => self.end_agent(&mut state, action)?,
             Action::LoseLease(me) => {
-                (state.nodes[me].is_closing, state.nodes[me].has_proposed_abort) = (true, true)
+                (state.nodes[me].is_closing, state.nodes[me].has_proposed_abort) = (true, true);
             }
             Action::Stop(me) | Action::Reset(me) => self.stop(&mut state, me, action == Action::Reset(me))?,
             Action::CommitResult(me) => state.commit_result(me, before.nodes[me].result.clone()?),
