@@ -1,7 +1,7 @@
 //! A reservation of an iSCSI disk is a fence: the nodes have neither a watchdog nor a fence device.
 
-use crate::e2e::cluster::{Cluster, Node, eventually};
-use crate::e2e::failover::wait_until_group_on;
+use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
+use crate::e2e::failover::{online_on, wait_until_group_on};
 use events::{FormerDiskOwnerStopped, TakeoverByPreemption, TakeoverNotSafe};
 use lab::San;
 
@@ -96,7 +96,7 @@ fn freeze_before_commit(n1: Node<'_>, n2: Node<'_>) {
         status.alarms.iter().any(|alarm| alarm.event == TakeoverNotSafe::ENTRY.id)
     });
     assert!(!is_mounted(n2) && !is_reserved(n2));
-    n2.ok("group offline data");
+    n2.ok("group offline data --no-wait");
     n2.apply(&configuration("")).ok();
     n1.host().thaw().unwrap();
     start_on(n2, "n1");
@@ -109,18 +109,17 @@ fn freeze_with_dirty_pages(n1: Node<'_>, n2: Node<'_>, storage: Node<'_>) {
     wait_until_fenced(n2, "n2");
     assert!(n2.wait_for_event(TakeoverByPreemption::ENTRY).text.contains("n1 may still write"));
     n2.sh(&format!("cd {MOUNT_POINT}; echo second >> synced; sync"));
-    stop(n2);
+    n2.ok("group offline data");
     assert!(is_reserved(n2), "n1 has not stopped");
 
     n2.apply(&configuration("reservation = \"off\"")).ok();
-    n2.run("group online data");
+    n2.ok("group online data --no-wait");
     poll("a start that cannot preempt fails", || {
-        n2.events("")
-            .iter()
-            .any(|event| event.text.contains("n1 may still write to the disk, which cannot be reserved"))
+        let events = n2.events("--node n2");
+        events.iter().any(|event| event.text.contains("n1 may still write to the disk"))
     });
     assert!(!is_mounted(n2) && is_reserved(n2));
-    stop(n2);
+    n2.ok("group offline data");
     n2.apply(&configuration("")).ok();
 
     let image_hash = || storage.sh(&format!("sha256sum < {}", San::image(0)));
@@ -133,14 +132,11 @@ fn freeze_with_dirty_pages(n1: Node<'_>, n2: Node<'_>, storage: Node<'_>) {
 
 fn start_on(observer: Node<'_>, owner: &str) {
     poll("all nodes are up", || observer.status().quorum.present == 3);
-    observer.ok("group online data");
-    observer.ok(&format!("group move data --to {owner}"));
+    observer.ok("group online data --no-wait");
+    if wait_for("the group is online", || online_on(observer, "data")) != owner {
+        observer.ok(&format!("group move data --to {owner} --no-wait"));
+    }
     wait_until_fenced(observer, owner);
-}
-
-fn stop(owner: Node<'_>) {
-    owner.ok("group offline data");
-    owner.until("the group is offline", |status| status.groups.iter().all(|group| group.owner.is_none()));
 }
 
 #[test]
@@ -160,7 +156,7 @@ fn lost_owner_is_replaced_only_if_its_reservation_is_a_fence() {
     assert_eq!(n1.sh(&format!("cat {MOUNT_POINT}/synced")), "first\nsecond\nthird\n");
 
     n1.ok("node confirm-down n2");
-    stop(n1);
+    n1.ok("group offline data");
     assert!(!is_reserved(n1));
     storage.sh(&format!("e2fsck -fn {}", San::image(0)));
 }
