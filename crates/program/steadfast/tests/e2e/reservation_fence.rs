@@ -74,7 +74,6 @@ fn wait_until_fenced(observer: Node<'_>, owner: &str) {
     wait_until_group_on(observer, "data", owner);
     poll("the reservation is a fence", || {
         let explained = observer.ok("explain data");
-        println!("{explained}");
         explained.contains("preempts the disk reservation") && explained.contains("can take over after")
     });
 }

@@ -99,7 +99,7 @@ impl World {
         if self.fence_devices.is_some() && self.rng.per_mille(600) {
             return self.lose_owner_of_disk();
         }
-        if self.san.is_some() && self.rng.per_mille(250) {
+        if self.san.is_some() && self.rng.per_mille(500) {
             return self.stall_disk_holder();
         }
         let node = self.random_node();

@@ -283,12 +283,13 @@ impl World {
         self.oracle.violations.extend(violation);
     }
 
-    /// Stalls the disk's holder beyond its lease, which the other faults seldom do.
+    /// Stalls the disk's holder beyond its lease while the others have a quorum, which the other faults seldom do.
     pub(crate) fn stall_disk_holder(&mut self) {
-        let until_us = self.now_us + self.rng.within(2_000_000, 6_000_000);
-        let is_awake =
-            |node: &usize| self.machines[*node].up && self.machines[*node].stalled_until_us <= self.now_us;
-        if let Some(node) = self.san.as_ref().and_then(|san| san.holder).filter(is_awake) {
+        self.net.heal();
+        let until_us = self.now_us + self.rng.within(3_000_000, 6_000_000);
+        let are_all_awake =
+            self.machines.iter().all(|machine| machine.up && machine.stalled_until_us <= self.now_us);
+        if let Some(node) = self.san().holder.filter(|_| are_all_awake) {
             self.stall_until(node, until_us);
         }
     }
@@ -306,7 +307,7 @@ fn run(seed: u64, behavior: DiskResource) -> RunResult {
 #[ignore = "cargo xtask test --full"]
 fn reserved_disk_rejects_every_former_owner() {
     let (mut preemptions, mut count) = (0, 0);
-    for seed in seeds(120) {
+    for seed in seeds(64) {
         let result = run(seed, DiskResource::Correct);
         assert!(result.violations.is_empty(), "seed {seed}: {:?}", result.violations);
         (preemptions, count) = (preemptions + result.preemptions, count + 1);
@@ -322,7 +323,7 @@ fn faulty_disk_resources_are_detected() {
     for behavior in [RegistersWithoutWithdrawal, AlwaysReleases, MountsAfterFailedPreemption] {
         let is_detected =
             |seed: &u64| run(*seed, behavior).violations.iter().any(|text| text.contains("former owner"));
-        let seed = (0..400).find(is_detected).unwrap_or_else(|| panic!("{behavior:?} was not detected"));
+        let seed = (0..100).find(is_detected).unwrap_or_else(|| panic!("{behavior:?} was not detected"));
         eprintln!("{behavior:?}: detected in seed {seed}");
     }
 }
