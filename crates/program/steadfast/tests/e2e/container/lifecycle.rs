@@ -148,7 +148,7 @@ fn container_survives_a_daemon_restart_and_is_removed_after_a_power_failure() {
     let [n1, n2, n3, client] = cluster.all();
     let disk = lab::LOCAL_DISK;
     let mount = format!(
-        "rm /etc/containers/storage.conf; mkdir -p /var/lib/containers; mount {disk} /var/lib/containers"
+        "rm -f /etc/containers/storage.conf; mkdir -p /var/lib/containers; mount {disk} /var/lib/containers"
     );
     n1.sh(&format!("mkfs.ext4 -q {disk}; {mount}"));
     install(&[n1, n2]);
