@@ -53,7 +53,7 @@ impl Record {
             .is_ok_and(|text| text.is_empty() || Holdings::parse(&text).disks.contains(disk))
     }
 
-    /// What all other resources hold.
+    /// The holdings of all other resources.
     pub(super) fn others(&self) -> Holdings {
         let paths = fs::read_dir(&self.directory).into_iter().flatten().flatten().map(|entry| entry.path());
         let texts = paths.filter(|path| *path != self.path).filter_map(|path| fs::read_to_string(path).ok());

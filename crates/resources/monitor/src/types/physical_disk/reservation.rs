@@ -33,7 +33,7 @@ pub(super) struct Reservation {
     context: Arc<MonitorContext>,
 }
 
-/// What this monitor has learned since the resource was started.
+/// The state that this monitor has collected since the resource was started.
 #[derive(Default)]
 struct Memory {
     /// The error with which a disk rejected the reservation. It is not attempted again before the next start.

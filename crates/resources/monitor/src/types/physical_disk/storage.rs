@@ -168,7 +168,7 @@ impl Storage {
         check()
     }
 
-    /// What may be deactivated without affecting the other resources of the group.
+    /// The volumes that may be deactivated without affecting the other resources of the group.
     fn unused_scope(&self, volumes: &VolumeGroup) -> Scope {
         let is_shared = self.reservation.record.others().volume_groups.contains(&volumes.name);
         if is_shared { Scope::Volume } else { Scope::WholeGroup }

@@ -26,7 +26,7 @@ pub(super) struct VolumeGroup {
     listed: Mutex<Vec<PathBuf>>,
 }
 
-/// What to deactivate.
+/// The volumes that an operation applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
     Volume,
