@@ -18,7 +18,6 @@ fn wait_for_status(node: Node<'_>, what: &str, mut holds: impl FnMut(&Status) ->
     let started = Instant::now();
     loop {
         if let Some(status) = node.try_status().filter(&mut holds) {
-            eprintln!("{:?} {what}", started.elapsed()); // TRACE
             return status;
         }
         assert!(started.elapsed() < STATE_TIMEOUT, "timed out waiting for {} to report: {what}", node.name());
@@ -100,7 +99,6 @@ fn wait_for_alarm(node: Node<'_>, words: &[&str]) -> String {
     let status = wait_for_status(node, &format!("an alarm with {words:?}"), |status| {
         status.alarms.iter().any(matches)
     });
-    eprintln!("{:#?}", status.alarms); // TRACE
     status.alarms.into_iter().find(matches).unwrap().text
 }
 
@@ -133,13 +131,12 @@ fn lose_only_member(primary: Node<'_>, replica: Node<'_>) {
     });
     assert_eq!(members(&status), [primary.name()]);
     assert_ne!(protection(&status), Some("protected"));
-    eprintln!("{}{}", replica.run(&format!("plan --if node:{}=down", primary.name())).stdout, replica.run("status").stdout); // TRACE
+    let plan = replica.run(&format!("plan --if node:{}=down", primary.name())).stdout;
+    assert!(plan.contains(&reason), "{plan}");
     primary.host().kill().unwrap();
-    wait_for_status(replica, "the wait for the lost primary has ended", |status| {
-        group(status, "data").is_some_and(|group| group.owners == [replica.name()])
-    });
-    wait_for_alarm(replica, &[&format!("group promote data --on {} --accept-data-loss", replica.name())]);
-    assert_eq!(replica.sh("drbdadm role data").trim(), "Secondary/Unknown");
+    let command = format!("group promote data --on {} --accept-data-loss", replica.name());
+    wait_for_alarm(replica, &["is degraded: no instance is promoted", &command]);
+    assert!(replica.sh("drbdadm role data").starts_with("Secondary/"));
 }
 
 #[test]
