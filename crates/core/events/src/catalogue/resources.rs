@@ -158,7 +158,7 @@ catalogue! {
         problem: String,
     } => "The disk of {resource} is not reserved: {problem}."
     cause: "The disk supports persistent reservations, but it has a partition that the group does not use, another group \
-            or the disk witness uses it, or multipathd is configured to register a key. The disk therefore accepts \
+            or the disk witness uses it, or multipathd or another program registers a key. The disk may accept \
             writes from other nodes, and a takeover requires a watchdog or a fence device.",
     remedy: "Remove the cause that the message names, and restart the resource. To use the disk without a reservation, \
              for example with `fence_mpath`, set `reservation = \"off\"`.";

@@ -1,9 +1,11 @@
 //! Shared disks: tells the monitors which devices are in use, and raises an alarm for a disk that could be reserved.
 
+use crate::node::Node;
 use api::{Alarm, GroupStatus, ResourceState};
 use model::desired::ExclusiveClaim;
 use model::stored::ClusterState;
 use resource_api::cluster::{DiskUser, RESERVATION_PREVENTED};
+use resource_api::{Outcome, ResourceId, Verb};
 
 /// The block devices of all groups and of the disk witness; `None` before protocol 3.
 pub(super) fn collect_disk_users(state: &ClusterState) -> Option<Vec<DiskUser>> {
@@ -16,6 +18,16 @@ pub(super) fn collect_disk_users(state: &ClusterState) -> Option<Vec<DiskUser>> 
     let witness = state.vote_place().and_then(|(_, place)| place.at.strip_prefix("disk:"));
     let witness = witness.map(|device| DiskUser { group: None, device: device.to_owned() });
     state.supports_protocol(3).then(|| of_groups.chain(witness).collect())
+}
+
+/// Logs a start that has mounted a disk without a reservation because of the configuration.
+pub(super) fn log_unreserved_start(node: &Node, id: &ResourceId, verb: Verb, outcome: &Outcome) {
+    if verb == Verb::Online
+        && outcome.is_success()
+        && let Some((_, problem)) = outcome.text.split_once(RESERVATION_PREVENTED)
+    {
+        node.log.raise(events::DiskNotReserved { resource: id.to_string(), problem: problem.to_owned() });
+    }
 }
 
 /// The alarms for the disks of a group that were mounted without a reservation because of the configuration.

@@ -88,7 +88,9 @@ pub(super) async fn call_with_notifications(
     // To the other instances, a forced stop is a stop.
     let announced = if verb == Verb::Terminate { Verb::Offline } else { verb };
     if clone_agent_type(&node.state(), id).is_none() || ocf_action(announced).is_none() {
-        return node.monitors.call(id, verb, within, arguments).await;
+        let outcome = node.monitors.call(id, verb, within, arguments).await;
+        super::disks::log_unreserved_start(node, id, verb, &outcome);
+        return outcome;
     }
     let began = Instant::now();
     let mut notice =

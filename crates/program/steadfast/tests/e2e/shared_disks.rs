@@ -113,6 +113,7 @@ fn multipath_disk_is_reserved_on_all_paths() {
     check_new_and_failed_paths(&cluster, &san);
     check_unready_standby(n1, n2, &san);
     check_failed_takeover(&cluster);
+    check_reservation_of_fence_scsi(n1, &san);
 
     // The survivor has only one path left.
     write_synced(n1, "/srv/data/last");
@@ -176,6 +177,26 @@ fn check_failed_takeover(cluster: &Cluster) {
     n1.ok("group online data");
     move_group(n1, "data", "n1");
     assert_eq!(registered(n2, 0), "11");
+    wait_until_protected(n1);
+}
+
+/// A configuration of version 0.2.0 in which `fence_scsi` reserves a multipath disk still starts.
+fn check_reservation_of_fence_scsi(n1: Node<'_>, san: &San) {
+    n1.ok("group offline data");
+    eventually("the release", || registered(n1, 0).is_empty());
+    let [first, second] = Network::ALL.map(|network| san.path(0, network));
+    n1.sh(&format!(
+        "for path in {first} {second}; do sg_turs $path || :; sg_persist -n -o --register-ignore -S 0x77 $path; done
+         sg_persist -n -o --reserve -K 0x77 -T 5 {first}"
+    ));
+    n1.ok("group online data");
+    n1.until("an alarm", |status| has_alarm(status, DiskNotReserved::ENTRY.id, "another cluster or program"));
+    n1.wait_for_event(&DiskNotReserved::ENTRY);
+    write_synced(n1, "/srv/data/foreign");
+    n1.ok("group offline data");
+    assert_eq!(registered(n1, 0), "77");
+    n1.sh(&format!("sg_persist -n -o --clear -K 0x77 {first}"));
+    n1.ok("group online data");
     wait_until_protected(n1);
 }
 

@@ -15,6 +15,8 @@ use std::path::{Path, PathBuf};
 pub(super) struct Layout {
     pub(super) units: Vec<LogicalUnit>,
     pub(super) hindrance: Option<Hindrance>,
+    /// Version 0.2.0 mounted this kind of disk without a reservation, so one of `fence_scsi` must not fail the start.
+    pub(super) tolerates_foreign_holder: bool,
 }
 
 /// The reason why the disks of a resource must not be reserved.
@@ -44,7 +46,7 @@ impl fmt::Display for Hindrance {
 
 impl Layout {
     pub(super) fn unsupported(why: String) -> Self {
-        Self { units: Vec::new(), hindrance: Some(Hindrance::Unsupported(why)) }
+        Self { hindrance: Some(Hindrance::Unsupported(why)), ..Self::default() }
     }
 
     /// Finds the disks of `volumes`, which are the canonical paths of a resource's device or of its physical volumes.
@@ -68,7 +70,7 @@ impl Layout {
                 })
             }
         };
-        Self { units, hindrance }
+        Self { tolerates_foreign_holder: units.iter().any(requires_protocol_3), units, hindrance }
     }
 
     pub(super) fn devices(&self) -> Vec<PathBuf> {
@@ -80,8 +82,11 @@ impl Layout {
 fn find_protocol_hindrance(unit: &LogicalUnit) -> Option<Hindrance> {
     let why = "reserving multipath devices, NVMe and disks with several partitions requires protocol 3; run `steadfast \
                cluster upgrade`";
-    let is_new = unit.is_multipath() || unit.is_nvme() || unit.partitions().len() > 1;
-    is_new.then(|| Hindrance::Unsupported(why.to_owned()))
+    requires_protocol_3(unit).then(|| Hindrance::Unsupported(why.to_owned()))
+}
+
+fn requires_protocol_3(unit: &LogicalUnit) -> bool {
+    unit.is_multipath() || unit.is_nvme() || unit.partitions().len() > 1
 }
 
 /// A user of a device that exists on this node.

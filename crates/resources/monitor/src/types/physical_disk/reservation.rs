@@ -18,6 +18,7 @@ use crate::kind::MonitorContext;
 use crate::types::reservation_fence::ReservationFence;
 use model::desired::Value;
 use reservations::{KnownPaths, LogicalUnit, ReservationError, SharedDisk};
+use resource_api::cluster::RESERVATION_PREVENTED;
 use resource_api::{Instance, Outcome};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -95,7 +96,7 @@ impl Reservation {
         self.forget()?;
         let Some(member) = self.member() else { return Ok(ReservationState::NotApplicable) };
         let devices = layout.devices();
-        let (why, may_be_held) = match self.find_hindrance(layout)? {
+        let (why, may_be_held) = match self.find_hindrance(&member, layout)? {
             Some(why) => (why, true),
             None => match self.reserve_all(&member, layout, false)? {
                 ReservationState::Unreserved(why) => (why, false),
@@ -123,7 +124,7 @@ impl Reservation {
     }
 
     /// Returns the reason for mounting without a reservation, if there is one.
-    fn find_hindrance(&self, layout: &Layout) -> Result<Option<String>, String> {
+    fn find_hindrance(&self, member: &Member, layout: &Layout) -> Result<Option<String>, String> {
         if !self.is_requested {
             return Ok(Some(DISABLED_REASON.to_owned()));
         }
@@ -131,6 +132,11 @@ impl Reservation {
             match SharedDisk::new(unit).registrations() {
                 Err(ReservationError::Unsupported { why, .. }) => return Ok(Some(why)),
                 Err(error) if layout.hindrance.is_none() => return Err(error.to_string()),
+                Ok(found) if layout.tolerates_foreign_holder && layout.hindrance.is_none() => {
+                    if let RegistrationStatus::Foreign(key) = member.evaluate_registrations(&found, false) {
+                        return Ok(Some(describe_foreign_holder(key)));
+                    }
+                }
                 _ => {}
             }
         }
@@ -240,9 +246,7 @@ impl Reservation {
                 RegistrationStatus::Ours => {
                     self.record.update(|held| held.disks.extend([device.to_owned()]))?;
                 }
-                RegistrationStatus::Foreign(key) => {
-                    unreserved = Some(format!("another cluster's key {key} holds the reservation"));
-                }
+                RegistrationStatus::Foreign(key) => unreserved = Some(describe_foreign_holder(key)),
                 RegistrationStatus::Lost(why) => return Err(format!("{} {why}", device.display())),
                 RegistrationStatus::Free => is_free = true,
             }
@@ -314,6 +318,7 @@ impl Reservation {
                         device.display()
                     ));
                 }
+                None if layout.tolerates_foreign_holder => {}
                 None if holder != member.own_key && !member.is_peer_key(holder) => {
                     return Err(describe_failure(&ReservationError::Foreign { device, holder }));
                 }
@@ -363,6 +368,10 @@ impl Reservation {
     fn member(&self) -> Option<Member> {
         Member::new(&self.context.cluster_facts().cluster, &self.context.place.node)
     }
+}
+
+fn describe_foreign_holder(key: impl std::fmt::Display) -> String {
+    format!("{RESERVATION_PREVENTED}the key {key} of another cluster or program holds the reservation")
 }
 
 fn describe_failure(error: &ReservationError) -> String {

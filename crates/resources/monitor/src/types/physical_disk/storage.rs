@@ -195,6 +195,8 @@ impl Storage {
             (None, Err(why)) => return Err(Outcome::failed(Failure::Arguments, why)),
         };
         let users = self.context.cluster_facts().cluster.disk_users.clone();
-        Ok(Layout::inspect(&volumes, &self.group, users.as_deref()))
+        let mut layout = Layout::inspect(&volumes, &self.group, users.as_deref());
+        layout.tolerates_foreign_holder &= self.volume_group.is_none();
+        Ok(layout)
     }
 }
