@@ -26,6 +26,7 @@ pub(crate) enum DiskResource {
     RegistersWithoutWithdrawal,
     /// It releases the reservation although a former owner may still write.
     AlwaysReleases,
+    /// Every preemption of another node fails, and it mounts the disk anyway.
     MountsAfterFailedPreemption,
 }
 
@@ -87,6 +88,11 @@ impl San {
         if let Some(view) = view.filter(|view| view.version >= known.version) {
             *known = view;
         }
+    }
+
+    fn ignores_holder(&self, node: usize) -> bool {
+        self.behavior == DiskResource::MountsAfterFailedPreemption
+            && self.holder.is_some_and(|holder| holder != node)
     }
 
     fn can_write(&self, node: usize) -> bool {
@@ -203,11 +209,9 @@ impl World {
                 self.san().keys.insert(node);
                 if is_mounted { Step::Idle } else { Step::Preempt }
             }
+            (Step::Preempt, _) if self.san().ignores_holder(node) => Step::Mount,
             (Step::Preempt, _) if !is_faulty && self.san().keys.contains(&node) => {
                 (self.san().keys, self.san().holder) = ([node].into(), Some(node));
-                Step::Mount
-            }
-            (Step::Preempt, _) if self.san().behavior == DiskResource::MountsAfterFailedPreemption => {
                 Step::Mount
             }
             (Step::Preempt, _) => return self.end_start(node, Some("the preemption failed")),
@@ -320,7 +324,7 @@ fn reserved_disk_rejects_every_former_owner() {
 #[ignore = "cargo xtask test --full"]
 fn faulty_disk_resources_are_detected() {
     use DiskResource::{AlwaysReleases, MountsAfterFailedPreemption, RegistersWithoutWithdrawal};
-    for behavior in [RegistersWithoutWithdrawal, AlwaysReleases, MountsAfterFailedPreemption] {
+    for behavior in [MountsAfterFailedPreemption, RegistersWithoutWithdrawal, AlwaysReleases] {
         let is_detected =
             |seed: &u64| run(*seed, behavior).violations.iter().any(|text| text.contains("former owner"));
         let seed = (0..100).find(is_detected).unwrap_or_else(|| panic!("{behavior:?} was not detected"));
