@@ -191,7 +191,7 @@ fn check_reservation_of_fence_scsi(n1: Node<'_>, san: &San) {
     ));
     n1.ok("group online data");
     n1.until("an alarm", |status| has_alarm(status, DiskNotReserved::ENTRY.id, "another cluster or program"));
-    n1.wait_for_event(&DiskNotReserved::ENTRY);
+    n1.wait_for_event(DiskNotReserved::ENTRY);
     write_synced(n1, "/srv/data/foreign");
     n1.ok("group offline data");
     assert_eq!(registered(n1, 0), "77");
