@@ -118,6 +118,9 @@ fn chaos(rest: &[&str]) -> Result<(), Failure> {
 /// Builds the benchmarks and the optimised program that they measure, and runs them.
 fn bench(rest: &[&str]) -> Result<(), Failure> {
     needs::for_bench(rest).ensure()?;
+    if rest.contains(&"reservation") {
+        cargo::run(&["build", "--release", "--package", "lab"])?;
+    }
     cargo::run_optimised("bench", rest)
 }
 

@@ -70,10 +70,15 @@ impl<'lab> Cluster<'lab> {
         let (unit, units) = (self.unit(member), Init::UNITS);
         let packaged = fs::read(source_path("packaging").join(unit)).context(format!("read {unit}"))?;
         self.write_file(member, &format!("{units}/{unit}"), &packaged)?;
-        // Lab hosts have no journal.
-        let log =
-            format!("[Service]\nStandardOutput=append:{SHARED_DIR}/{member}.log\nStandardError=inherit\n");
-        self.write_file(member, &format!("{units}/{unit}.d/lab.conf"), log.as_bytes())?;
+        if !self.host(member).has_own_kernel() {
+            // Such hosts have no journal.
+            let log = format!(
+                "[Service]\nStandardOutput=append:{SHARED_DIR}/{member}.log\nStandardError=inherit\n"
+            );
+            self.write_file(member, &format!("{units}/{unit}.d/lab.conf"), log.as_bytes())?;
+        } else if self.workload.storage != Some(Storage::Drbd) {
+            lab::hide_shared_storage(self.host(member))?;
+        }
         let [first, second] = Network::ALL.map(|network| network.ipv4(member.0));
         let mut config =
             format!("node = '{member}'\nlisten = '{first}:7400'\nnetworks = ['{first}', '{second}']\n");
@@ -250,13 +255,14 @@ impl<'lab> Cluster<'lab> {
     /// Copies the log of each member, and the status and resource logs of each node that responds, to `dir`.
     pub(crate) fn save_logs(&self, dir: &Path) {
         for member in MEMBERS {
-            let log = self.shell(CLIENT_HOST, &format!("cat {SHARED_DIR}/{member}.log"));
+            let log = match self.host(member).console_log() {
+                Some(console) => Ok(console),
+                None => self.shell(CLIENT_HOST, &format!("cat {SHARED_DIR}/{member}.log")),
+            };
             let status = self.steadfast(member, "status --json");
             let resources =
                 self.shell(member, "find /run/steadfast -type f -path '*/log/*' -exec tail -vn +1 {} +");
-            let console = self.host(member).console_log().map(|text| ("console.log", Ok(text)));
-            let files = [("log", log), ("status.json", status), ("resources.log", resources)];
-            for (suffix, text) in files.into_iter().chain(console) {
+            for (suffix, text) in [("log", log), ("status.json", status), ("resources.log", resources)] {
                 let path = dir.join(format!("{member}.{suffix}"));
                 if let Err(error) = fs::write(&path, text.unwrap_or_else(|error| error.to_string())) {
                     eprintln!("chaos: could not write {}: {error}", path.display());

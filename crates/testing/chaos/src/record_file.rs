@@ -85,7 +85,7 @@ impl Service for RecordFile {
         }
         let program = std::env::current_exe().unwrap_or_default();
         text + &format!(
-            "\n[[group.resource]]\nname = 'records'\ntype = 'process'\ndepends_on = ['disk']\n\
+            "\n[[group.resource]]\nname = 'records'\ntype = 'process'\n\
              command = [{program:?}, '--serve-records', '/srv/data']\n"
         )
     }
