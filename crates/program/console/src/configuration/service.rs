@@ -64,7 +64,7 @@ macro_rules! example_files {
 /// The `pgsql` agent's list of nodes. The form derives the group's `possible_owners` from it.
 const NODE_LIST_KEY: &str = "parameters.node_list";
 
-static SERVICES: [Service; 8] = [
+static SERVICES: [Service; 9] = [
     Service {
         name: "process",
         title: "Program",
@@ -137,6 +137,17 @@ static SERVICES: [Service; 8] = [
         resource: ("db", "redis"),
         settings: &[],
         files: example_files!("redis"),
+    },
+    Service {
+        name: "shared-disk",
+        title: "File system on a shared disk",
+        summary: "A file system on a reserved disk, and a virtual IP.",
+        resource: ("data", "disk"),
+        settings: &[
+            Setting::text("device", "The disk, with the same path on every node."),
+            Setting::text("mount_point", "The directory on which it is mounted."),
+        ],
+        files: example_files!("shared-disk"),
     },
     Service {
         name: "drbd",
