@@ -217,7 +217,8 @@ fn drbd_stale_replica_is_promoted_only_with_consent_and_split_brain_is_reported(
     let alarm =
         wait_for_alarm(second, &["has a split brain", &format!("discard the changes of {}", first.name())]);
     let remedy: Vec<&str> = alarm.split_once("has a split brain").unwrap().1.split('`').collect();
-    first.sh(remedy[1]);
+    // As in an interactive shell: `disconnect` fails if the connection is already `StandAlone`.
+    first.sh(&format!("set +e; {}", remedy[1]));
     second.sh(remedy[3]);
     wait_until_green(second);
     move_primary(first);
