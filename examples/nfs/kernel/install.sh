@@ -29,6 +29,8 @@ cat > /etc/nfs.conf.d/cluster.conf <<END
 # In seconds. No file can be opened or locked during the grace period after a failover. Both default to 90.
 lease-time = 20
 grace-time = 40
+# With Linux 6.1, an NFS 4.0 client can lose its open files in the second of two failovers.
+vers4.0 = n
 
 [statd]
 state-directory-path = /var/lib/nfs/statd

@@ -251,5 +251,5 @@ fn file_share_keeps_writes_and_locks_through_moves_and_a_power_failure() {
 #[ignore = "cargo xtask test --full"]
 fn kernel_server_keeps_writes_and_locks_through_moves_and_a_power_failure() {
     let cluster = own_kernels!(4 of 5);
-    FileServer::start(&cluster, "kernel", "/", &["4.2", "4.1", "4.0", "3"]).check_failovers();
+    FileServer::start(&cluster, "kernel", "/", &["4.2", "4.1", "3"]).check_failovers();
 }
