@@ -3,12 +3,15 @@
 //! Members run the packaged units under a real systemd.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
 use std::path::Path;
+use std::time::Duration;
 
 use lab::{Host, Init, Lab, Network};
 
 use crate::data_disk::DataDisk;
 use crate::error::{Context as _, Error};
+use crate::record_store::successful_body;
 use crate::status::Status;
 use crate::storage::Storage;
 use crate::topology::{CLIENT_HOST, HostId, MEMBERS, Topology};
@@ -217,11 +220,25 @@ impl<'lab> Cluster<'lab> {
 
     /// `None` if the node does not respond.
     pub(crate) fn status(&self, node: HostId) -> Result<Option<Status>, Error> {
-        let output = self.run(node, STATUS_TIMEOUT, "exec steadfast status --json").ok();
+        let output = if self.host(node).has_own_kernel() {
+            self.request_status(node)
+        } else {
+            self.run(node, STATUS_TIMEOUT, "exec steadfast status --json").ok()
+        };
         output
             .map(|json| serde_json::from_str(&json))
             .transpose()
             .context(format!("parse the status of {node}"))
+    }
+
+    /// Asks the daemon directly, because a process for each poll would starve a host with its own kernel.
+    fn request_status(&self, node: HostId) -> Option<String> {
+        let timeout = Duration::from_secs(STATUS_TIMEOUT.into());
+        let mut socket = self.host(node).connect_unix("/run/steadfast/steadfast.sock", timeout).ok()?;
+        socket.write_all(b"GET /v1/status HTTP/1.1\r\nhost: steadfast\r\nconnection: close\r\n\r\n").ok()?;
+        let mut response = String::new();
+        socket.read_to_string(&mut response).ok()?;
+        successful_body(&response).map(str::to_owned)
     }
 
     /// Runs `steadfast ARGS`, in the syntax of the shell, and returns its standard output.

@@ -130,7 +130,7 @@ impl StoreProxy {
 }
 
 /// The body of a complete response with status 200.
-fn successful_body(response: &str) -> Option<&str> {
+pub(crate) fn successful_body(response: &str) -> Option<&str> {
     let (head, body) = response.split_once("\r\n\r\n")?;
     let length = format!("content-length: {}", body.len());
     let is_complete = head.lines().any(|line| line.eq_ignore_ascii_case(&length));

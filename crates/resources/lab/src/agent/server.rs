@@ -20,9 +20,6 @@ use super::{SERVER, carrier};
 /// The exit code for a program that cannot be started, as in a shell.
 const EXIT_NOT_STARTED: u8 = 127;
 
-/// Tests poll through these connections. Without a delay, their requests would take most of the CPU time of the guest.
-const RELAY_DELAY: std::time::Duration = std::time::Duration::from_millis(700);
-
 /// Returns only if the server cannot go on.
 pub(super) fn serve() -> io::Result<u8> {
     thread::spawn(carrier::follow);
@@ -54,7 +51,6 @@ fn handle(mut stream: TcpStream) -> io::Result<()> {
 }
 
 fn relay(mut stream: TcpStream, mut socket: UnixStream) -> io::Result<()> {
-    thread::sleep(RELAY_DELAY);
     let (mut from, mut to) = (stream.try_clone()?, socket.try_clone()?);
     thread::spawn(move || {
         let _ = io::copy(&mut from, &mut to);

@@ -39,10 +39,16 @@ pub(crate) struct ClientCertificate<'a> {
 /// The read timeout of a poll. The caller polls again after it.
 const POLL_READ_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
+/// Without a delay, polls would take most of the CPU time of a host with its own kernel.
+const OWN_KERNEL_POLL_DELAY: std::time::Duration = std::time::Duration::from_millis(700);
+
 impl Node<'_> {
     /// Sends a GET request over the local socket, and returns the body if the status is 200. Polling uses this instead
     /// of the CLI, because a process for each poll would use more CPU time than the daemons.
     pub(crate) fn try_get(self, path: &str) -> Option<String> {
+        if self.host().has_own_kernel() {
+            std::thread::sleep(OWN_KERNEL_POLL_DELAY);
+        }
         let stream = self.host().connect_unix(SOCKET, POLL_READ_TIMEOUT).ok()?;
         let response = exchange_with_timeout(stream, &request("GET", path, "", "")).ok()??;
         (response.status == 200).then_some(response.body)
