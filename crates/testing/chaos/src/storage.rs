@@ -26,10 +26,12 @@ impl Storage {
             cluster.shell(node, &script).map(drop).context(format!("run `{script}` on {node}"))
         };
         if self == Self::Drbd {
-            // Replication has a network of its own, as docs/drbd.md recommends.
+            // Replication has a network of its own, so that carrier loss on the first leaves a current replica.
+            // The disk is small, because a replaced node copies all of it.
             let install = format!(
                 "echo softdog > /etc/modules-load.d/softdog.conf; modprobe softdog
-                 sed -i s/10.99.0./10.99.1./ data.res; sh install.sh {LOCAL_DISK}"
+                 sed -i 's/usage-count .*/usage-count no;/' /etc/drbd.d/global_common.conf
+                 sed -i 's/10.99.0./10.99.1./; s/c-min-rate/size 32M; &/' data.res; sh install.sh {LOCAL_DISK}"
             );
             nodes.iter().try_for_each(|&node| run(node, cluster.workload, &install))?;
             return run(MEMBERS[0], cluster.workload, "sh format.sh");
