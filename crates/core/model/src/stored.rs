@@ -27,6 +27,7 @@
 mod backup;
 mod bundle;
 mod command;
+mod command_properties;
 mod component;
 mod config_version;
 mod event;

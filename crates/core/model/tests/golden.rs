@@ -88,6 +88,7 @@ fn is_struct<T>() -> bool {
         "RolloutChange",
         "Content",
         "DeltaPart",
+        "ImageRecord",
     ]
     .iter()
     .any(|e| name.ends_with(e))

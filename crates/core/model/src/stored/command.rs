@@ -1,7 +1,5 @@
 //! Writes to the cluster database: the commands that are proposed, replicated and applied.
 
-mod properties;
-
 use super::{
     ClusterRecord, CredentialKind, NodeIntent, NodeMeans, ProtocolRange, ReadinessRecord, Role,
     RolloutChange, RolloutControl, RolloutPurpose, SignedBaseline, SoftwareVersion, TypeProblem, VotePlace,

@@ -1,7 +1,6 @@
 //! The protocol version and the verb of each command.
 
-use super::Command;
-use crate::stored::Role;
+use super::{Command, Role};
 
 impl Command {
     /// The first protocol version that supports the command. A cluster on an older version rejects it before it is
