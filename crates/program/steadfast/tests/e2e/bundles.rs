@@ -1,6 +1,6 @@
 //! Bundles: an accepted bundle is installed on all nodes, and a rejected bundle changes none.
 
-// needs-packages-full: rpm
+// needs-packages: rpm
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::components::shelf::{LIBRARY, SHELF, Shelf, findings_on, not_ready, set_up_validated, sh};
