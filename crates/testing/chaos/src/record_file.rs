@@ -69,8 +69,8 @@ pub(crate) struct RecordFile {
 impl Service for RecordFile {
     fn write(&self, address: Ipv4Addr, id: u64) -> io::Result<Instance> {
         let (instance, _) = request(address, &format!("{PATH}?put={id}"))?;
-        // A container does not know its node. The neighbour cache has the host that replied.
-        let node = replying_host(&fs::read_to_string("/proc/thread-self/net/arp")?, address);
+        // A container does not know its node. The neighbour cache of the client's host has the one that replied.
+        let node = replying_host(&fs::read_to_string("/proc/1/net/arp")?, address);
         let instance = node.and_then(|node| Instance::parse(&format!("n{node}/{instance}")));
         instance.ok_or_else(|| io::Error::other(format!("no member has {address}")))
     }
