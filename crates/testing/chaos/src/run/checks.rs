@@ -27,6 +27,9 @@ const STABLE_TIMEOUT: Duration = Duration::from_secs(50);
 /// The time after an action by which an outage that it causes is visible: the lease and the client's threshold.
 const EFFECT_DELAY: Duration = Duration::from_secs(4);
 
+/// A node's own kernel is a process of this machine, and replies to ARP only when it is scheduled.
+const OWN_KERNEL_REPLY_DELAY: Duration = Duration::from_millis(250);
+
 #[derive(Deserialize)]
 struct Credential {
     name: String,
@@ -176,7 +179,7 @@ impl Run<'_> {
                 now: run.timeline.now(),
                 before: &before.instance,
                 writes: &run.client.writes_since(lost_at),
-                address_outage: run.referee.since(referee_time).longest_outage(),
+                address_outage: run.address_outage_since(referee_time),
                 has_partial_fault: run.active.values().any(Condition::is_partial_fault),
             };
             Ok(forecast::check(&forecast, &seen)?)
@@ -184,6 +187,13 @@ impl Run<'_> {
         self.timeline.print("  the forecast was right");
         self.confirmed_forecasts += 1;
         Ok(())
+    }
+
+    /// The longest time without an ARP reply, unless scheduling explains it.
+    fn address_outage_since(&self, referee_time: Duration) -> Duration {
+        let outage = self.referee.since(referee_time).longest_outage();
+        let is_scheduling = self.cluster.host(MEMBERS[0]).has_own_kernel() && outage < OWN_KERNEL_REPLY_DELAY;
+        if is_scheduling { Duration::ZERO } else { outage }
     }
 
     fn read_forecast(&self, member: HostId) -> Option<Loss> {
