@@ -1,8 +1,8 @@
 //! The chaos test: a seeded sequence of faults and administrator actions against real daemons under systemd.
 //!
 //! `schedule` generates the steps and `oracle` decides what is a failure; both are pure. `run` executes the
-//! steps on a `cluster`, which it drives through the command line only, so that released programs can be tested
-//! too. docs/chaos.md is the manual.
+//! steps on a `cluster`, which it drives through the command line and `GET /v1/status`, so that released programs
+//! can be tested too. docs/chaos.md is the manual.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the timeline is the program's output")]
 
 mod client;
