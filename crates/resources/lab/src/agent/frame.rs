@@ -60,8 +60,10 @@ mod tests {
 
     #[test]
     fn unknown_oversized_and_truncated_frames_are_errors() {
-        for bytes in [&[99, 0, 0, 0, 0][..], &[0, 255, 255, 255, 255], &[0, 0, 0, 0, 2, 1], &[0]] {
-            assert!(read(&mut &bytes[..]).is_err(), "{bytes:?}");
+        let mut oversized = Vec::new();
+        write(&mut oversized, Kind::Stdin, &vec![0; PAYLOAD_MAX + 1]).unwrap();
+        for bytes in [&[99, 0, 0, 0, 0][..], &oversized, &[0, 0, 0, 0, 2, 1], &[0]] {
+            assert!(read(&mut &bytes[..]).is_err(), "a frame of {} bytes", bytes.len());
         }
     }
 }
