@@ -20,6 +20,8 @@ pub(crate) struct OldNode {
     pub(crate) old_name: String,
     pub(crate) name: String,
     pub(crate) availability: NodeAvailability,
+    /// The position in the status section, which determines the numbers of anonymous clone instances.
+    pub(crate) status_position: usize,
     pub(crate) attributes: BTreeMap<String, String>,
     /// The primitives that are not stopped here, each with whether it is primary.
     pub(crate) resources: BTreeMap<String, (State, bool)>,
@@ -277,8 +279,9 @@ impl OldNode {
     /// The highest promotion score that the agents of these primitives have reported.
     pub(crate) fn promotion_score(&self, ids: &[String]) -> Option<i32> {
         let is_score = |name: &str| {
-            name.strip_prefix("master-")
-                .is_some_and(|rest| ids.iter().any(|id| id == without_instance_number(rest)))
+            let Some(of) = name.strip_prefix("master-") else { return false };
+            ids.iter()
+                .any(|id| id == of || id == without_instance_number(of) || without_instance_number(id) == of)
         };
         let scores = self.attributes.iter().filter(|(name, _)| is_score(name));
         scores.filter_map(|(_, value)| value.replace("INFINITY", "1000000").parse().ok()).max()

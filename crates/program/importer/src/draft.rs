@@ -42,7 +42,7 @@ fn toml_key(name: &str) -> String {
 }
 
 /// A value or a header, which is commented out if validation rejects it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Fragment {
     text: String,
     origin: Origin,
@@ -63,7 +63,7 @@ struct Entry {
 }
 
 /// A section with its subsections.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Section {
     header: Fragment,
     entries: Vec<Entry>,

@@ -2,6 +2,7 @@
 
 mod attributes;
 mod balance;
+mod blocked;
 mod cib;
 mod cluster;
 mod cycles;
@@ -13,6 +14,7 @@ mod load_balancer_probes;
 mod location;
 mod order;
 mod primitive;
+mod promotion;
 mod relations;
 mod resources;
 mod rules;
@@ -49,6 +51,7 @@ struct Node {
     section: Section,
 }
 
+#[derive(Default)]
 struct Group {
     name: String,
     section: Section,
@@ -58,13 +61,29 @@ struct Group {
     /// `clone-max`, which may exceed the number of nodes.
     instances_max: Option<usize>,
     has_primaries: bool,
+    /// Whether the primary stays where it is, regardless of the scores.
+    keeps_primary: bool,
+    /// The scores of the rules for the primary.
+    primary_scores: Vec<(rules::Alternative, i64)>,
+    /// The groups that the primary followed. In the new file, they follow the primary.
+    primary_follows: Vec<usize>,
+    /// The index of the node on which Pacemaker places the first of `primary_follows`.
+    primary_node: Option<usize>,
     is_interleaved: bool,
+    /// `interleave` of each clone that starts after this clone, with the order constraint.
+    later_clones: Vec<(bool, Origin)>,
+    /// Whether the group is one instance of a unique clone.
+    is_split: bool,
+    /// Whether the cluster neither starts nor stops the group.
+    is_unmanaged: bool,
     /// The number of failures after which Pacemaker bans the group from a node.
     failures_max: i64,
     /// The scores by node index. In an opt-in cluster, a node without a score is not a possible owner.
     scores: BTreeMap<usize, i64>,
     /// The scores of the rules that are evaluated at run time, except those for the primary.
     attribute_scores: Vec<(rules::Alternative, i64)>,
+    /// The indexes of the nodes with a negative score on which stickiness keeps the group running.
+    tolerated_nodes: BTreeSet<usize>,
     /// The indexes of the nodes that win a tie.
     home_nodes: Vec<usize>,
     stickiness: i64,
@@ -94,9 +113,12 @@ struct Group {
 }
 
 struct Translation<'c> {
+    root: &'c Element,
     configuration: &'c Element,
     /// The transient node attributes in the status.
     transient_attributes: Vec<&'c Element>,
+    /// The status, once the resources have been translated.
+    state: Option<OldState>,
     cib: Cib<'c>,
     report: &'c mut Report,
     properties: Pairs<'c>,
@@ -145,15 +167,14 @@ pub(crate) fn translate(root: &Element, report: &mut Report) -> Result<(Draft, E
     translation.add_properties();
     configuration.grandchildren("resources").for_each(|resource| translation.add_resource(resource));
     translation.add_other_sections(configuration);
-    // The translation of an order depends on the colocations.
-    let mut constraints: Vec<_> = configuration.grandchildren("constraints").collect();
-    constraints.sort_by_key(|constraint| constraint.name == "rsc_order");
-    constraints.into_iter().for_each(|constraint| translation.add_constraint(constraint));
+    translation.state = translation.old_state();
+    translation.add_constraints(configuration);
     translation.add_containers();
     translation.add_health_rules();
     translation.add_node_attributes();
     let extras =
-        Extras { fence_files: translation.add_fencing(configuration), state: translation.old_state(root) };
+        Extras { fence_files: translation.add_fencing(configuration), state: translation.state.clone() };
+    translation.add_avoided_preferences();
     extras.state.iter().for_each(|state| translation.add_home_nodes(configuration, state));
     Ok((translation.into_draft(), extras))
 }
@@ -173,8 +194,10 @@ impl<'c> Translation<'c> {
         };
         let sets = root.grandchildren("status").flat_map(|node| node.grandchildren("transient_attributes"));
         Self {
+            root,
             configuration,
             transient_attributes: sets.flat_map(|set| &set.children).collect(),
+            state: None,
             properties,
             resource_defaults: defaults("rsc_defaults"),
             operation_defaults: defaults("op_defaults"),
@@ -210,12 +233,37 @@ impl<'c> Translation<'c> {
             "rsc_order" => !order::is_optional(constraint),
             // A negative score bans a node, and in an opt-in cluster any other score admits one.
             "rsc_location" => {
-                self.properties.flag("symmetric-cluster") == Some(false)
+                self.is_opt_in()
                     || scores.iter().any(|score| score.is_none_or(|score| score < 0))
                     || scores.is_empty()
             }
             _ => !are_finite,
         }
+    }
+
+    /// Whether a resource runs only on the nodes that a location constraint admits.
+    fn is_opt_in(&self) -> bool {
+        self.properties.flag("symmetric-cluster") == Some(false)
+    }
+
+    /// The translation of a colocation depends on the locations, and that of an order on both.
+    fn add_constraints(&mut self, configuration: &'c Element) {
+        let (locations, mut others): (Vec<_>, Vec<_>) = configuration
+            .grandchildren("constraints")
+            .partition(|constraint| constraint.name == "rsc_location");
+        self.omit_banned_members(&locations);
+        locations.into_iter().for_each(|constraint| self.add_constraint(constraint));
+        self.tolerate_current_nodes();
+        self.omit_blocked_members(&others);
+        others.sort_by_key(|constraint| constraint.name == "rsc_order");
+        others.into_iter().for_each(|constraint| self.add_constraint(constraint));
+    }
+
+    /// The indexes of the nodes on which a group runs in the recorded state.
+    fn current_nodes(&self, group: &Group) -> Vec<usize> {
+        let nodes = self.state.iter().flat_map(|state| &state.nodes);
+        let running = nodes.filter(|old| group.members.iter().any(|id| old.resources.contains_key(id)));
+        running.filter_map(|old| self.nodes.iter().position(|node| node.name == old.name)).collect()
     }
 
     fn add_constraint(&mut self, constraint: &'c Element) {
@@ -262,6 +310,7 @@ impl<'c> Translation<'c> {
                 .report
                 .differs(origin, "fence devices are not placed or ordered: every node can use them"),
             [] => self.report.no_equivalent(origin, format!("`{id}` is referenced but was not imported")),
+            [index] if self.groups[*index].has_omitted(id) => {}
             [index] if self.groups[*index].members.iter().skip(1).any(|member| member == id) => {
                 self.report.differs(
                     origin,
@@ -278,11 +327,13 @@ impl<'c> Translation<'c> {
 
     fn into_draft(mut self) -> Draft {
         implied::add_stickiness_of_followers(&mut self.groups);
+        self.add_interleaving();
+        self.add_promotion_policies();
         cycles::add_colocations(&mut self.groups, self.report);
         cycles::add_optional_orders(&mut self.groups, self.report);
         implied::expand_colocation_chains(&mut self.groups);
         implied::lower_yielding_groups(&mut self.groups, self.report);
-        let is_opt_in = self.properties.flag("symmetric-cluster") == Some(false);
+        let is_opt_in = self.is_opt_in();
         implied::forbid_unrunnable_groups(&mut self.groups, &self.nodes, is_opt_in, self.report);
         let groups: Vec<Section> =
             self.groups.into_iter().map(|group| group.into_section(&self.nodes, is_opt_in)).collect();
@@ -321,9 +372,15 @@ impl Group {
     }
 
     /// Pacemaker runs nothing on a node whose scores add up to less than zero.
+    fn is_possible_owner(&self, node: usize, is_opt_in: bool) -> bool {
+        self.scores.get(&node).map_or(!is_opt_in, |score| *score >= 0) || self.tolerated_nodes.contains(&node)
+    }
+
     fn possible_nodes<'n>(&self, nodes: &'n [Node], is_opt_in: bool) -> Vec<&'n Node> {
-        let is_possible = |index: &usize| self.scores.get(index).map_or(!is_opt_in, |score| *score >= 0);
-        (0..nodes.len()).filter(is_possible).map(|index| &nodes[index]).collect()
+        (0..nodes.len())
+            .filter(|node| self.is_possible_owner(*node, is_opt_in))
+            .map(|node| &nodes[node])
+            .collect()
     }
 
     /// Whether the member with this ID was stopped. For any other ID, whether any member of the group was stopped.
@@ -334,10 +391,15 @@ impl Group {
 
     fn into_section(mut self, nodes: &[Node], is_opt_in: bool) -> Section {
         let origin = self.section.origin();
-        if self.stickiness < INFINITY {
+        let fails_back = if self.has_primaries && !self.is_split {
+            !self.keeps_primary
+        } else {
+            self.stickiness < INFINITY
+        };
+        if fails_back {
             self.section.set_text("failback", "immediate");
         }
-        if self.stickiness % INFINITY != 0 {
+        if self.stickiness % INFINITY != 0 || fails_back && self.stickiness == INFINITY {
             self.section.set("stickiness", self.stickiness);
         }
         for node in &self.home_nodes {
@@ -354,7 +416,9 @@ impl Group {
         } else if is_opt_in || possible.len() < nodes.len() {
             self.section.set("possible_owners", quoted_list(&possible));
         }
-        for (index, score) in self.scores.iter().filter(|(_, score)| **score > 0) {
+        for (index, score) in
+            self.scores.iter().filter(|(node, score)| **score > 0 || self.tolerated_nodes.contains(node))
+        {
             self.section.insert("scores", &nodes[*index].name, score.min(&INFINITY), &origin);
         }
         for (target, (score, origin)) in &self.near {

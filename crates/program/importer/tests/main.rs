@@ -2,12 +2,14 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod bad_input;
+mod blocked;
 mod cib;
 mod fence_devices;
 mod keepalived;
 mod losses;
 mod other_syntaxes;
 mod placement;
+mod promotion;
 mod same_behaviour;
 
 use importer::{Import, Verdict};

@@ -101,8 +101,11 @@ fn cloned_address_is_imported_once_and_container_is_followed() {
 
 #[test]
 fn order_of_clones_with_different_interleave_is_reported() {
-    let text = "primitive a Dummy\nprimitive b Dummy\nclone c a\nclone d b meta interleave=true\norder o Mandatory: c d";
-    assert_finding(&imported(text), 5, Verdict::Differs, "`interleave`");
+    let import = imported(
+        "primitive a Dummy\nprimitive b Dummy\nclone c a\nclone d b meta interleave=true\norder o Mandatory: c d\n\
+         primitive e Dummy\nclone f e\norder p Mandatory: c f\n",
+    );
+    assert_finding(&import, 5, Verdict::Differs, "`interleave`");
 }
 
 #[test]

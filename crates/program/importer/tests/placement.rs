@@ -4,7 +4,7 @@ use crate::{assert_group, imported, remarks, two_nodes};
 use importer::Import;
 
 /// Imports a CIB whose nodes `n1` and `n2` are online. `states` is the content of their `<node_state>` elements.
-fn live_cluster(configuration: &str, states: [&str; 2]) -> Import {
+pub(crate) fn live_cluster(configuration: &str, states: [&str; 2]) -> Import {
     let state = |(name, content)| {
         format!("<node_state uname='{name}' in_ccm='true' crmd='online' join='member'>{content}</node_state>")
     };
@@ -16,16 +16,16 @@ fn live_cluster(configuration: &str, states: [&str; 2]) -> Import {
     ))
 }
 
-fn primitive(id: &str, content: &str) -> String {
+pub(crate) fn primitive(id: &str, content: &str) -> String {
     format!("<primitive id='{id}' class='ocf' provider='heartbeat' type='Dummy'>{content}</primitive>\n")
 }
 
-fn meta(name: &str, value: &str) -> String {
+pub(crate) fn meta(name: &str, value: &str) -> String {
     format!("<meta_attributes><nvpair name='{name}' value='{value}'/></meta_attributes>")
 }
 
 /// The history of resources that were started, each followed by the `later` operations.
-fn started(ids: &[&str], later: &str) -> String {
+pub(crate) fn started(ids: &[&str], later: &str) -> String {
     let history = |id| {
         format!(
             "<lrm_resource id='{id}'><lrm_rsc_op operation='start' call-id='1' rc-code='0'/>{later}</lrm_resource>"
@@ -34,7 +34,7 @@ fn started(ids: &[&str], later: &str) -> String {
     format!("<lrm><lrm_resources>{}</lrm_resources></lrm>", ids.iter().map(history).collect::<String>())
 }
 
-fn transient(name: &str, value: i64) -> String {
+pub(crate) fn transient(name: &str, value: i64) -> String {
     format!(
         "<transient_attributes><instance_attributes><nvpair name='{name}' value='{value}'/></instance_attributes>\
          </transient_attributes>"
@@ -42,10 +42,10 @@ fn transient(name: &str, value: i64) -> String {
 }
 
 /// The planned placement as `ID@NODE`, with `*` for a primary.
-fn planned(import: &Import) -> String {
+pub(crate) fn planned(import: &Import) -> String {
     let (state, spec) = (import.state.as_ref().unwrap(), import.spec.as_ref().unwrap());
     let mut places = Vec::new();
-    for (id, nodes) in state.planned_placement(spec, planner::Now::at(5_000_000, 0)) {
+    for (id, nodes) in state.planned_placement(spec, planner::Now::at(1_800_000_000_000, 0)) {
         places.extend(
             nodes
                 .iter()
@@ -192,4 +192,97 @@ fn designated_controller_and_shutdown_lock_are_reported() {
         two_nodes("primitive a Dummy\nlocation l a rule 5: #is_dc eq true\nproperty shutdown-lock=true");
     assert!(remarks(&import, "l").iter().any(|text| text.contains("built-in attribute")));
     assert!(remarks(&import, "shutdown-lock")[0].contains("maintenance on"));
+}
+
+fn cpu(amount: u32) -> String {
+    format!("<utilization><nvpair name='cpu' value='{amount}'/></utilization>")
+}
+
+#[test]
+fn ties_follow_the_placement_strategy() {
+    let resources = ["a", "b"].map(|id| primitive(id, &cpu(1))).concat();
+    for (strategy, expected) in
+        [("minimal", "a@n1 b@n1"), ("utilization", "a@n1 b@n2"), ("balanced", "a@n2 b@n2")]
+    {
+        let import = imported(&format!(
+            "<cib have-quorum='1'><configuration><crm_config><cluster_property_set>\
+             <nvpair name='placement-strategy' value='{strategy}'/></cluster_property_set></crm_config>\
+             <nodes><node id='1' uname='n1'>{}</node><node id='2' uname='n2'>{}</node></nodes>\
+             <resources>{resources}</resources></configuration><status>\
+             <node_state uname='n1' in_ccm='true' crmd='online' join='member'/>\
+             <node_state uname='n2' in_ccm='true' crmd='online' join='member'/></status></cib>",
+            cpu(3),
+            cpu(7)
+        ));
+        assert_eq!(planned(&import), expected, "{strategy}");
+    }
+}
+
+#[test]
+fn stopped_unmanaged_resource_is_no_load() {
+    let resources = primitive("a", &meta("is-managed", "false")) + &primitive("b", "");
+    assert_eq!(planned(&live_cluster(&format!("<resources>{resources}</resources>"), ["", ""])), "b@n1");
+}
+
+#[test]
+fn group_starts_where_its_sticky_follower_runs() {
+    let configuration = format!(
+        "<resources>{}{}</resources><constraints><rsc_colocation id='c' rsc='b' with-rsc='a' score='INFINITY'/></constraints>",
+        primitive("a", ""),
+        primitive("b", &meta("resource-stickiness", "20"))
+    );
+    assert_eq!(planned(&live_cluster(&configuration, ["", &started(&["b"], "")])), "a@n2 b@n2");
+}
+
+#[test]
+fn avoided_group_leaves_the_preferred_node_to_the_other() {
+    let statements = "primitive a Dummy\nprimitive b Dummy\nlocation l b 80: n1\ncolocation c -inf: b a";
+    assert_group(&two_nodes(statements), "a", &["scores = { n2 = 80 }"]);
+    let sticky = two_nodes(&format!("{statements}\nrsc_defaults resource-stickiness=200"));
+    assert!(!sticky.file.contains("n2 = 80"), "{}", sticky.file);
+}
+
+#[test]
+fn anti_colocation_of_sequential_sets_relates_only_their_ends() {
+    let configuration = format!(
+        "<resources>{}</resources><constraints><rsc_colocation id='x' score='-INFINITY'>\
+         <resource_set><resource_ref id='a'/><resource_ref id='b'/></resource_set>\
+         <resource_set><resource_ref id='c'/></resource_set></rsc_colocation></constraints>",
+        ["a", "b", "c"].map(|id| primitive(id, "")).concat()
+    );
+    let import = live_cluster(&configuration, ["", ""]);
+    assert_group(&import, "a", &["never_with = ['c']"]);
+    assert_group(&import, "b", &["never_with = ['a']"]);
+}
+
+#[test]
+fn stickiness_outweighs_a_negative_score_only_on_the_current_node() {
+    let configuration = format!(
+        "<resources>{}</resources><constraints><rsc_location id='l' rsc='a' node='n1' score='-15'/></constraints>",
+        primitive("a", &meta("resource-stickiness", "60"))
+    );
+    let import = live_cluster(&configuration, [&started(&["a"], ""), ""]);
+    assert_eq!(planned(&import), "a@n1");
+    assert_group(&import, "a", &["scores = { n1 = -15 }"]);
+    assert_group(&live_cluster(&configuration, ["", ""]), "a", &["possible_owners = ['n2']"]);
+}
+
+#[test]
+fn later_clone_decides_about_interleaving() {
+    let interleaves = |earlier: &str, later: &str| {
+        let import = two_nodes(&format!(
+            "primitive a Dummy\nprimitive b Dummy\nclone ca a meta {earlier}\nclone cb b meta {later}\norder o Mandatory: ca cb"
+        ));
+        import.spec.unwrap().group(&"ca".parse().unwrap()).unwrap().policy.clones.unwrap().interleave
+    };
+    assert!(interleaves("interleave=false", "interleave=true"));
+    assert!(!interleaves("interleave=true", "interleave=false"));
+    assert!(!interleaves("interleave=true clone-min=2", "interleave=true"));
+}
+
+#[test]
+fn start_failure_policy_applies_to_a_resource_without_a_monitor() {
+    let start = "primitive a Dummy op start interval=0 on-fail=stop";
+    assert_group(&two_nodes(start), "a", &["on_fail = 'stop'"]);
+    assert!(!two_nodes(&format!("{start} op monitor interval=5")).file.contains("on_fail"));
 }

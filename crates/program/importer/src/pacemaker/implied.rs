@@ -1,7 +1,7 @@
 //! Implicit effects of Pacemaker constraints, which the cluster configuration must state explicitly.
 
 use super::cib::add_scores;
-use super::{Group, Node};
+use super::{Group, Node, Translation};
 use crate::draft::quoted;
 use crate::report::Report;
 use std::collections::BTreeSet;
@@ -45,6 +45,47 @@ pub(super) fn add_stickiness_of_followers(groups: &mut [Group]) {
     }
 }
 
+impl Translation<'_> {
+    /// Pacemaker subtracts the scores of a resource from those of the resource that it must avoid, so that the latter
+    /// leaves it its preferred node. Fixed scores express that only if the former is not sticky.
+    pub(super) fn add_avoided_preferences(&mut self) {
+        let is_opt_in = self.is_opt_in();
+        let dependents = self.groups.iter().filter(|group| group.has_fixed_influence());
+        let influences: Vec<_> = dependents
+            .flat_map(|group| {
+                group.yields_to.iter().map(|other| (*other, group.name.clone(), group.scores.clone()))
+            })
+            .collect();
+        for (index, dependent, scores) in influences {
+            let group = &mut self.groups[index];
+            let possible = (0..self.nodes.len()).filter(|node| group.is_possible_owner(*node, is_opt_in));
+            let theirs: Vec<_> =
+                possible.map(|node| (node, scores.get(&node).map_or(0, |score| *score.max(&0)))).collect();
+            let best = theirs.iter().map(|(_, score)| *score).max().unwrap_or(0);
+            // A negative score would ban a node, so the other nodes are raised instead.
+            for (node, score) in theirs.into_iter().filter(|(_, score)| *score < best) {
+                if group.clones.is_none() {
+                    let sum = group.scores.entry(node).or_default();
+                    *sum = add_scores(*sum, best - score);
+                    let text =
+                        format!("the scores are raised on the nodes that `{dependent}` does not prefer");
+                    self.report.differs(&group.section.origin(), text);
+                }
+            }
+        }
+    }
+}
+
+impl Group {
+    /// Whether the influence of this group on the groups that it avoids is independent of where it runs.
+    /// A stickiness of 1 for each member only breaks ties.
+    pub(super) fn has_fixed_influence(&self) -> bool {
+        (0..=self.members.len() as i64).contains(&self.stickiness)
+            && self.clones.is_none()
+            && !self.is_forbidden
+    }
+}
+
 /// If only one node remains for two anti-colocated resources, Pacemaker gives it to the `with-rsc`. Steadfast decides
 /// by priority, so the priority of the other group is lowered.
 pub(super) fn lower_yielding_groups(groups: &mut [Group], report: &mut Report) {
@@ -85,11 +126,20 @@ pub(super) fn forbid_unrunnable_groups(
             groups[*other].instances_min > groups[*other].possible_nodes(nodes, is_opt_in).len()
         };
         let mut possible = group.possible_nodes(nodes, is_opt_in);
-        for (followed, ..) in group.follows.iter().filter(|_| !group.uses.is_empty()) {
+        let has_owners = !possible.is_empty() && !group.is_forbidden;
+        // A group that a primary followed did not depend on the clone.
+        for (followed, ..) in
+            group.follows.iter().filter(|(other, ..)| !groups[*other].primary_follows.contains(&index))
+        {
             let theirs = groups[*followed].possible_nodes(nodes, is_opt_in);
             possible.retain(|node| theirs.iter().any(|other| other.name == node.name));
         }
-        let why = if !group.uses.is_empty() && !possible.iter().any(has_capacity) {
+        let why = if has_owners
+            && possible.is_empty()
+            && !group.follows.iter().any(|(other, ..)| groups[*other].is_unmanaged)
+        {
+            "the group had no possible owner in common with the groups that it runs with"
+        } else if !group.uses.is_empty() && !possible.iter().any(has_capacity) {
             "no node had enough capacity for the group"
         } else if group.waits_for.iter().any(lacks_instances) {
             "the group waited for more instances than can run"

@@ -53,6 +53,13 @@ impl<'c> Translation<'c> {
         for (group, role) in groups {
             for (of_rule, preference) in &all {
                 let role = of_rule.unwrap_or(role);
+                if self.groups[group].is_split {
+                    // A preference for the primary places the instances that can be promoted.
+                    if !is_promoted(role) || self.groups[group].has_primaries {
+                        self.apply_preference(group, "", preference, &origin);
+                    }
+                    continue;
+                }
                 self.apply_preference(group, role, preference, &origin);
                 // Pacemaker adds the score of an instance's node to its promotion score. The planner does not.
                 let has_role = is_promoted(role) || is_unpromoted(role);
@@ -64,6 +71,34 @@ impl<'c> Translation<'c> {
         Ok(())
     }
 
+    /// A negative score prevents a start, but stickiness can outweigh it for a group that is already on the node.
+    pub(super) fn tolerate_current_nodes(&mut self) {
+        for index in 0..self.groups.len() {
+            for node in self.current_nodes(&self.groups[index]) {
+                let group = &mut self.groups[index];
+                if group
+                    .scores
+                    .get(&node)
+                    .is_some_and(|score| *score < 0 && add_scores(*score, group.stickiness) >= 0)
+                {
+                    group.tolerated_nodes.insert(node);
+                    let text = format!(
+                        "stickiness outweighs the negative score of {}, so the node remains a possible owner; the \
+                         group can now also start there as a last resort",
+                        self.nodes[node].name
+                    );
+                    self.report.differs(&group.section.origin(), text);
+                }
+            }
+        }
+    }
+
+    /// Adds a score for the primary of a clone on one node.
+    pub(super) fn add_primary_score(&mut self, clone: usize, node: usize, score: i64, origin: &Origin) {
+        let any_of = vec![Alternative::of_attribute("#uname", &self.nodes[node].old_name)];
+        self.apply_preference(clone, "Promoted", &Preference { any_of, score }, origin);
+    }
+
     /// Returns the groups of a constraint, each with the role that the constraint applies to.
     fn located_groups(&mut self, constraint: &'c Element) -> Result<BTreeSet<(usize, &'c str)>, String> {
         let (origin, role) = (constraint.origin(), constraint.text("role"));
@@ -72,10 +107,12 @@ impl<'c> Translation<'c> {
             let set = self.cib.resolve(set)?;
             ids.extend(set.children.iter().map(|child| (child.text("id"), set.get("role").unwrap_or(role))));
         }
-        let mut groups: BTreeSet<_> = ids
-            .into_iter()
-            .flat_map(|(id, role)| self.groups_of(id, &origin).into_iter().map(move |group| (group, role)))
-            .collect();
+        let mut groups = BTreeSet::new();
+        for (id, role) in ids {
+            for member in self.members(id, role, &origin) {
+                groups.extend((!self.skips_constraint(member, &origin)).then_some((member.group, role)));
+            }
+        }
         if let Some(text) = constraint.get("rsc-pattern") {
             let pattern = regex_lite::Regex::new(text.trim_start_matches('!'))
                 .map_err(|_| "the pattern is not a valid regular expression")?;
@@ -156,7 +193,7 @@ impl<'c> Translation<'c> {
         }
         if (1 - INFINITY..0).contains(score) && !is_primary {
             let how = if is_static {
-                "a node with a negative total score is not a possible owner, regardless of stickiness"
+                "a node with a negative total score is not a possible owner, unless stickiness keeps the group there now"
             } else {
                 "a negative score only makes a node the last choice"
             };
@@ -178,7 +215,8 @@ impl<'c> Translation<'c> {
         for alternative in if is_static { &by_name } else { any_of } {
             self.needs_uname |= alternative.node.iter().any(|(attribute, _)| attribute == "#uname");
             self.tested_attributes.extend(alternative.node.iter().map(|(attribute, _)| attribute.clone()));
-            group.attribute_scores.extend((!is_primary).then(|| (alternative.clone(), *score)));
+            let scores = if is_primary { &mut group.primary_scores } else { &mut group.attribute_scores };
+            scores.push((alternative.clone(), *score));
             match rule_section(alternative, is_primary, *score, origin) {
                 Some(rule) => group.rules.push(rule),
                 None => self
@@ -189,7 +227,12 @@ impl<'c> Translation<'c> {
     }
 }
 
-fn rule_section(alternative: &Alternative, is_primary: bool, score: i64, origin: &Origin) -> Option<Section> {
+pub(super) fn rule_section(
+    alternative: &Alternative,
+    is_primary: bool,
+    score: i64,
+    origin: &Origin,
+) -> Option<Section> {
     let (mut rule, mut seen) = (Section::new("[[group.rule]]", origin), BTreeSet::new());
     for (attribute, condition) in &alternative.node {
         let implies_set = |(other, test): &(String, String)| {

@@ -35,6 +35,16 @@ fn is_start(action: &str) -> bool {
     ["", "start", "promote"].contains(&action)
 }
 
+/// Whether `then` runs only while `first` does.
+pub(super) fn is_start_requirement(constraint: &Element) -> bool {
+    let action = constraint.text("first-action");
+    is_start(action)
+        && ["", "start"].contains(&constraint.get("then-action").unwrap_or(action))
+        && is_symmetrical(constraint)
+        && !is_optional(constraint)
+        && !constraint.text("kind").eq_ignore_ascii_case("serialize")
+}
+
 /// Returns the `first` and `then` of each asymmetrical order, and whether it orders starts.
 pub(super) fn one_way_orders(configuration: &Element) -> BTreeSet<(&str, &str, bool)> {
     let orders =
@@ -74,10 +84,33 @@ impl<'c> Translation<'c> {
         if parse_flag(constraint.text("require-all")) == Some(false) {
             // One instance of the first clone, on any node, is sufficient.
             for first in &sets[0].members {
-                self.groups[first.group].clones.iter_mut().for_each(|clones| clones.set("interleave", false));
+                let later = self.groups[first.group].later_clones.iter_mut();
+                later
+                    .filter(|(_, order)| *order == origin)
+                    .for_each(|(is_interleaved, _)| *is_interleaved = false);
             }
         }
         Ok(())
+    }
+
+    /// In Pacemaker the later clone of an order decides about interleaving, and in Steadfast the earlier one.
+    pub(super) fn add_interleaving(&mut self) {
+        for group in &mut self.groups {
+            let Some(clones) = &mut group.clones else { continue };
+            let wanted: BTreeSet<bool> =
+                group.later_clones.iter().map(|(is_interleaved, _)| *is_interleaved).collect();
+            let is_interleaved =
+                if wanted.len() == 1 { wanted.contains(&true) } else { group.is_interleaved };
+            if is_interleaved {
+                clones.set("interleave", true);
+            }
+            for (_, origin) in group.later_clones.iter().filter(|(wanted, _)| *wanted != is_interleaved) {
+                self.report.differs(
+                    origin,
+                    "`interleave` of the earlier clone applies, not that of the later clone",
+                );
+            }
+        }
     }
 
     fn order_sets(&mut self, earlier: &Set<'c>, later: &Set<'c>, strength: Strength, origin: &Origin) {
@@ -117,8 +150,24 @@ impl<'c> Translation<'c> {
                 return self.report.no_equivalent(origin, text);
             }
         };
+        if self.skips_constraint(then, origin) {
+            return;
+        }
         if first.group == then.group {
             return self.order_within_group(first, then, origin);
+        }
+        // An asymmetrical order does not stop a running resource, and one of stops does not prevent a start.
+        if strength.is_mandatory
+            && !strength.is_symmetrical
+            && self.cannot_run(first.group, first.id)
+            && (!is_start(then.qualifier) || self.stays_running(then.group))
+        {
+            let text = format!(
+                "the order is optional now, because `start_after` would stop `{}` while `{}` cannot run",
+                then.id, first.id
+            );
+            self.report.no_equivalent(origin, text);
+            return self.order_starts(first, then, false, origin);
         }
         if strength.is_mandatory && !strength.is_symmetrical && !self.has_both_directions(first, then) {
             self.report
@@ -161,19 +210,23 @@ impl<'c> Translation<'c> {
         let [is_after_promotion, is_promotion] = [first, then].map(|member| {
             ["promote", "demote"].contains(&member.qualifier) && self.groups[member.group].has_primaries
         });
+        if is_promotion && is_mandatory && self.cannot_run(first.group, first.id) {
+            self.groups[then.group].forbid(true, "the promotion waited for a resource that cannot run");
+        }
         if is_promotion {
             self.report.no_equivalent(
                 origin,
                 "a promotion cannot wait for another group; only the starts are ordered",
             );
         }
-        let [earlier, later] = [first, then].map(|member| &self.groups[member.group]);
-        if earlier.clones.is_some()
-            && later.clones.is_some()
-            && earlier.is_interleaved != later.is_interleaved
+        if is_mandatory
+            && !is_promotion
+            && [first, then].iter().all(|member| self.groups[member.group].clones.is_some())
         {
-            self.report
-                .differs(origin, "`interleave` of the earlier clone applies, not that of the later clone");
+            // With `clone-min`, the number of instances counts, wherever they run.
+            let is_interleaved =
+                self.groups[then.group].is_interleaved && self.groups[first.group].instances_min == 0;
+            self.groups[first.group].later_clones.push((is_interleaved, origin.clone()));
         }
         if is_promotion || !is_mandatory {
             let target = self.target_name(first, false);

@@ -230,7 +230,13 @@ impl<'c> Translation<'c> {
             section,
         );
         let interval = values("monitor", "interval").next().unwrap_or("0");
-        let on_fail = values("monitor", "on-fail").next().or_else(|| default("on-fail", "monitor", interval));
+        // Without a monitor, only a start can fail.
+        let of_start =
+            values("start", "on-fail").find(|action| interval == "0" && ["stop", "block"].contains(action));
+        let on_fail = values("monitor", "on-fail")
+            .next()
+            .or(of_start)
+            .or_else(|| default("on-fail", "monitor", interval));
         self.ignored_failures.extend((on_fail == Some("ignore")).then_some(primitive.id));
         match values("monitor", "interval").filter_map(parse_duration_ms).filter(|ms| *ms > 0).min() {
             Some(ms) => {

@@ -26,7 +26,7 @@ pub(super) struct Set<'c> {
 }
 
 impl<'c> Translation<'c> {
-    fn members(&mut self, id: &'c str, qualifier: &'c str, origin: &Origin) -> Vec<Member<'c>> {
+    pub(super) fn members(&mut self, id: &'c str, qualifier: &'c str, origin: &Origin) -> Vec<Member<'c>> {
         self.groups_of(id, origin).into_iter().map(|group| Member { group, id, qualifier }).collect()
     }
 
@@ -111,7 +111,7 @@ impl<'c> Translation<'c> {
             }
         }
         for pair in sets.windows(2) {
-            let count = |set: &Set<'_>| if set.is_sequential && score > 0 { 1 } else { MEMBERS_MAX };
+            let count = |set: &Set<'_>| if set.is_sequential { 1 } else { MEMBERS_MAX };
             for member in pair[0].members.iter().take(count(&pair[0])) {
                 pair[1]
                     .members
@@ -125,12 +125,12 @@ impl<'c> Translation<'c> {
     }
 
     fn colocate(&mut self, member: Member<'c>, with: Member<'c>, score: i64, origin: &Origin) {
+        if score == 0 || (member.group == with.group && score > 0) || self.skips_constraint(member, origin) {
+            return;
+        }
         let has_role = |end: Member<'_>, role: fn(&str) -> bool| {
             role(end.qualifier) && self.groups[end.group].has_primaries
         };
-        if score == 0 || (member.group == with.group && score > 0) {
-            return;
-        }
         if has_role(member, is_unpromoted) {
             return self.report.no_equivalent(
                 origin,
@@ -158,7 +158,7 @@ impl<'c> Translation<'c> {
     }
 
     fn colocate_primary(&mut self, member: Member<'c>, with: Member<'c>, score: i64, origin: &Origin) {
-        if score == INFINITY && self.groups[with.group].is_forbidden {
+        if score == INFINITY && self.cannot_run(with.group, with.id) {
             self.groups[member.group].forbid(true, "the group that its primary followed was stopped");
         }
         if self.groups[with.group].clones.is_some() {
@@ -167,10 +167,42 @@ impl<'c> Translation<'c> {
                 "a primary cannot follow another clone; put both resources into one group",
             );
         }
+        if score == INFINITY && self.cannot_run(member.group, member.id) {
+            let text = format!(
+                "`{}` would have to follow the primary of `{}`, which cannot run",
+                with.id, member.id
+            );
+            return self.report.no_equivalent(origin, text);
+        }
+        if score == INFINITY {
+            self.groups[member.group].primary_follows.push(with.group);
+        } else if let Some(node) = self.usual_node(with.group) {
+            let text = format!(
+                "the score applies to {}, which `{}` prefers, even while it runs elsewhere",
+                self.nodes[node].name, with.id
+            );
+            self.report.differs(origin, text);
+            self.add_primary_score(member.group, node, score.max(1 - INFINITY), origin);
+            if score > -INFINITY {
+                return;
+            }
+        }
         let text =
             format!("the constraint is reversed: `{}` follows the primary of `{}`", with.id, member.id);
         self.report.differs(origin, text);
         self.colocate(with, member, score, origin);
+    }
+
+    /// The node to which a group always returns, because its score there outweighs the others and the stickiness.
+    fn usual_node(&self, index: usize) -> Option<usize> {
+        let group = &self.groups[index];
+        let possible = (0..self.nodes.len()).filter(|node| group.is_possible_owner(*node, self.is_opt_in()));
+        let mut ranked: Vec<_> =
+            possible.map(|node| (group.scores.get(&node).copied().unwrap_or(0), node)).collect();
+        ranked.sort_unstable();
+        let (best, node) =
+            ranked.pop().filter(|_| !group.is_forbidden && group.attribute_scores.is_empty())?;
+        ranked.last().is_none_or(|(second, _)| best > add_scores(*second, group.stickiness)).then_some(node)
     }
 
     /// A stopped member is omitted from its group. The groups that depended on it must not start as a result.

@@ -7,7 +7,6 @@ use crate::draft::{Section, quoted_list};
 use crate::secrets::redact_secret;
 use crate::words::valid_name;
 use crate::xml::Element;
-use std::collections::BTreeMap;
 
 /// Meta attributes that are either translated or have no effect in Steadfast.
 const KNOWN_META: &str = "resource-stickiness priority target-role is-managed maintenance migration-threshold \
@@ -117,29 +116,11 @@ impl<'c> Translation<'c> {
             section: Section::named("[[group]]", &name, &origin),
             name,
             members: primitives.iter().map(Primitive::instance_name).collect(),
-            clones: None,
-            instances_max: None,
-            has_primaries: false,
-            is_interleaved: false,
             failures_max: thresholds.min().unwrap_or(INFINITY),
-            scores: BTreeMap::new(),
-            attribute_scores: Vec::new(),
-            home_nodes: Vec::new(),
-            stickiness: 0,
-            near: BTreeMap::new(),
-            rules: Vec::new(),
             priority: primitives.iter().filter_map(|member| member.meta.score("priority")).max().unwrap_or(0),
-            follows: Vec::new(),
-            prefers_after: Vec::new(),
-            waits_for_any: Vec::new(),
             has_only_addresses: primitives.iter().all(Primitive::is_address),
             ignores_health: first.meta.flag("allow-unhealthy-nodes") == Some(true),
-            yields_to: Vec::new(),
-            is_forbidden: false,
-            stopped_members: Vec::new(),
-            instances_min: 0,
-            waits_for: Vec::new(),
-            uses: BTreeMap::new(),
+            ..Group::default()
         };
         if let Some(description) = top.get("description") {
             group
@@ -147,7 +128,7 @@ impl<'c> Translation<'c> {
                 .set_text("description", redact_secret("description", description, &origin, self.report));
         }
         match first.instance {
-            Some(_) => drop(group.uses.insert(valid_name(top.text("id")), 1)),
+            Some(instance) => instance.configure(&mut group, top),
             None => self.add_instances(&mut group, top, primitives),
         }
         self.add_policies(&mut group, primitives, &first.meta);
@@ -223,6 +204,7 @@ impl<'c> Translation<'c> {
                 || primitive.meta.flag("maintenance") == Some(true)
         };
         let are_all_unmanaged = primitives.iter().all(is_unmanaged);
+        group.is_unmanaged = are_all_unmanaged || self.properties.flag("maintenance-mode") == Some(true);
         if are_all_unmanaged {
             group.section.set("unmanaged", true);
         }
@@ -248,15 +230,10 @@ impl<'c> Translation<'c> {
             if index > 0 && primitive.meta.flag("critical") == Some(false) {
                 section.set("optional", true);
             }
-            section.is_disabled = first_stopped.is_some_and(|first| (1..=index).contains(&first));
-            if section.is_disabled {
-                group.stopped_members.push(primitive.id.to_owned());
-                self.report.lost(
-                    &section.origin(),
-                    "the resource was stopped while its group ran, so it is commented out in the new file",
-                );
-            }
             group.section.children.push(section);
+        }
+        if let Some(first @ 1..) = first_stopped {
+            group.omit_members(first, "the resource was stopped while its group ran", self.report);
         }
     }
 }
@@ -273,10 +250,8 @@ fn add_clones(group: &mut Group, meta: &Pairs<'_>, is_master: bool) {
         clones.set("min", min);
         group.instances_min = usize::try_from(min).unwrap_or_default();
     }
-    for (old, key) in [("interleave", "interleave"), ("ordered", "one_by_one")] {
-        if meta.flag(old) == Some(true) {
-            clones.set(key, true);
-        }
+    if meta.flag("ordered") == Some(true) {
+        clones.set("one_by_one", true);
     }
     group.is_interleaved = meta.flag("interleave") == Some(true);
     group.clones = Some(clones);

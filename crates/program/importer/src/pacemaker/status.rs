@@ -7,16 +7,21 @@ use crate::xml::Element;
 use planner::{NodeAvailability, State};
 use std::collections::{BTreeMap, BTreeSet};
 
-impl<'c> Translation<'c> {
+impl Translation<'_> {
     /// Reads the state of the old cluster; `None` if the CIB has no status.
-    pub(super) fn old_state(&self, root: &'c Element) -> Option<OldState> {
+    pub(super) fn old_state(&self) -> Option<OldState> {
+        let members = self.groups.iter().flat_map(|group| &group.members);
+        self.read_status(&members.map(String::as_str).filter(|id| id.contains(':')).collect())
+    }
+
+    /// Like [`Self::old_state`], but keeps the instance numbers of the IDs in `numbered`.
+    pub(super) fn read_status(&self, numbered: &BTreeSet<&str>) -> Option<OldState> {
+        let root = self.root;
         root.grandchildren("status").next()?;
         let has_quorum = parse_flag(root.text("have-quorum")) == Some(true);
         let without_quorum = self.properties.get("no-quorum-policy").unwrap_or("stop");
         let unix_ms =
             root.text("execution-date").parse::<u32>().ok().map(|seconds| u64::from(seconds) * 1000);
-        let members = self.groups.iter().flat_map(|group| &group.members);
-        let numbered: BTreeSet<&str> = members.map(String::as_str).filter(|id| id.contains(':')).collect();
         let node = |node: &Node| {
             let matches_node = |entry: &&Element| {
                 entry.get("id") == node.attributes.get("#id").map(String::as_str)
@@ -25,9 +30,11 @@ impl<'c> Translation<'c> {
             let mut old = old_node(
                 node,
                 root.grandchildren("status").find(matches_node).unwrap_or(&Element::default()),
-                &numbered,
+                numbered,
                 |id, operation| self.is_failure_void(id, operation, unix_ms),
             );
+            old.status_position =
+                root.grandchildren("status").position(|entry| matches_node(&entry)).unwrap_or(usize::MAX);
             self.clear_expired_failures(&mut old, unix_ms);
             // With `ignore`, assume that the advice in the report was followed and a tiebreaker exists.
             if !has_quorum && without_quorum != "ignore" && old.availability != NodeAvailability::Down {
@@ -118,6 +125,7 @@ fn old_node(
         old_name: node.old_name.clone(),
         name: node.name.clone(),
         availability,
+        status_position: 0,
         attributes,
         resources: BTreeMap::new(),
         failures: BTreeMap::new(),
