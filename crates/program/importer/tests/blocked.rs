@@ -21,7 +21,8 @@ fn members_before_a_blocked_member_keep_running() {
     for constraints in [
         "<rsc_colocation id='x' rsc='b' with-rsc='off' score='INFINITY'/>",
         "<rsc_order id='x' first='off' then='b'/>",
-        "<rsc_location id='x' rsc='b' node='n1' score='-INFINITY'/><rsc_location id='y' rsc='b' node='n2' score='-INFINITY'/>",
+        "<rsc_location id='x' rsc='b' node='n1' score='-INFINITY'/>\
+         <rsc_location id='y' rsc='b' node='n2' score='-INFINITY'/>",
     ] {
         let import = group_with(constraints, "");
         assert_eq!(planned(&import), "a@n1", "{constraints}");
@@ -51,7 +52,8 @@ fn group_without_a_common_owner_does_not_start() {
 #[test]
 fn promotion_after_a_stopped_resource_is_banned() {
     let import = two_nodes(
-        "primitive a Dummy meta target-role=Stopped\nprimitive db Stateful\nms m db\norder o Mandatory: a:start m:promote",
+        "primitive a Dummy meta target-role=Stopped\nprimitive db Stateful\nms m db\n\
+         order o Mandatory: a:start m:promote",
     );
     assert_group(&import, "m", &["primary = true", "then = 'never'"]);
 }

@@ -219,6 +219,13 @@ fn ties_follow_the_placement_strategy() {
 }
 
 #[test]
+fn instances_of_a_split_clone_without_stickiness_are_spread() {
+    let settings = meta("clone-node-max", "2") + &meta("resource-stickiness", "0");
+    let resources = format!("<resources><clone id='c'>{settings}{}</clone></resources>", primitive("a", ""));
+    assert_eq!(planned(&live_cluster(&resources, [&started(&["a:0", "a:1"], ""), ""])), "a@n1 a@n2");
+}
+
+#[test]
 fn stopped_unmanaged_resource_is_no_load() {
     let resources = primitive("a", &meta("is-managed", "false")) + &primitive("b", "");
     assert_eq!(planned(&live_cluster(&format!("<resources>{resources}</resources>"), ["", ""])), "b@n1");
@@ -227,7 +234,8 @@ fn stopped_unmanaged_resource_is_no_load() {
 #[test]
 fn group_starts_where_its_sticky_follower_runs() {
     let configuration = format!(
-        "<resources>{}{}</resources><constraints><rsc_colocation id='c' rsc='b' with-rsc='a' score='INFINITY'/></constraints>",
+        "<resources>{}{}</resources>\
+         <constraints><rsc_colocation id='c' rsc='b' with-rsc='a' score='INFINITY'/></constraints>",
         primitive("a", ""),
         primitive("b", &meta("resource-stickiness", "20"))
     );
@@ -271,7 +279,8 @@ fn stickiness_outweighs_a_negative_score_only_on_the_current_node() {
 fn later_clone_decides_about_interleaving() {
     let interleaves = |earlier: &str, later: &str| {
         let import = two_nodes(&format!(
-            "primitive a Dummy\nprimitive b Dummy\nclone ca a meta {earlier}\nclone cb b meta {later}\norder o Mandatory: ca cb"
+            "primitive a Dummy\nprimitive b Dummy\nclone ca a meta {earlier}\nclone cb b meta {later}\n\
+             order o Mandatory: ca cb"
         ));
         import.spec.unwrap().group(&"ca".parse().unwrap()).unwrap().policy.clones.unwrap().interleave
     };

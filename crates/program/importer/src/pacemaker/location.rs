@@ -192,12 +192,7 @@ impl<'c> Translation<'c> {
             self.report.differs(origin, "the constraint applies to all instances, including the primary");
         }
         if (1 - INFINITY..0).contains(score) && !is_primary {
-            let how = if is_static {
-                "a node with a negative total score is not a possible owner, unless stickiness keeps the group there now"
-            } else {
-                "a negative score only makes a node the last choice"
-            };
-            self.report.differs(origin, how);
+            self.report.differs(origin, negative_score_remark(is_static));
         }
         // In an opt-in cluster, a rule also admits the nodes that currently satisfy it.
         for (node, _) in nodes.clone().filter(|_| !is_primary && (is_static || *score >= 0)) {
@@ -224,6 +219,14 @@ impl<'c> Translation<'c> {
                     .no_equivalent(origin, "a rule allows only one condition per attribute and kind of time"),
             }
         }
+    }
+}
+
+fn negative_score_remark(is_static: bool) -> &'static str {
+    if is_static {
+        "a node with a negative total score is not a possible owner, unless stickiness keeps the group there now"
+    } else {
+        "a negative score only makes a node the last choice"
     }
 }
 

@@ -79,6 +79,12 @@ fn set_timeouts(
     }
 }
 
+fn has_ignored_settings(operation: &Element) -> bool {
+    !operation.children.is_empty()
+        || (operation.text("name") != "monitor"
+            && !["", "restart", "fence"].contains(&operation.text("on-fail")))
+}
+
 impl<'c> Translation<'c> {
     /// Translates a primitive. Returns `None`, and adds a finding, if it does not become a resource.
     pub(super) fn translate_primitive(
@@ -250,11 +256,7 @@ impl<'c> Translation<'c> {
             }
         }
         self.set_on_fail(primitive, on_fail, section);
-        let has_more = |op: &&Element| {
-            !op.children.is_empty()
-                || (op.text("name") != "monitor" && !["", "restart", "fence"].contains(&op.text("on-fail")))
-        };
-        if all.iter().any(has_more) {
+        if all.iter().copied().any(has_ignored_settings) {
             self.report.differs(
                 &origin,
                 "per-operation settings are ignored, except timeout, interval and a monitor's on-fail",
