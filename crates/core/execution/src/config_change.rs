@@ -86,7 +86,7 @@ fn all_dependencies<'g>(group: &'g GroupSpec, resource: &'g ResourceSpec) -> Vec
     let (mut found, mut seen, mut pending) = (Vec::new(), BTreeSet::new(), vec![resource]);
     while let Some(current) = pending.pop() {
         let named = current.depends_on.iter().flat_map(|any| any.names());
-        for name in named.chain(group.implied_order(current).disks).filter(|name| seen.insert(*name)) {
+        for name in named.chain(group.implied_order(current).required).filter(|name| seen.insert(*name)) {
             found.extend(find_resource(Some(group), name));
             pending.extend(find_resource(Some(group), name));
         }

@@ -74,7 +74,7 @@ fn find_stopped_dependency(
     stopped: &Stopped,
 ) -> Option<ResourceName> {
     let named = resource.depends_on.iter().map(|any| any.names().iter().collect::<Vec<_>>());
-    let implied = group.implied_order(resource).disks.into_iter().map(|disk| vec![disk]);
+    let implied = group.implied_order(resource).required.into_iter().map(|disk| vec![disk]);
     let broken = named
         .chain(implied)
         .find(|any| !any.is_empty() && any.iter().all(|name| stopped.contains_key(*name)));

@@ -129,7 +129,7 @@ fn set_implicit_dependencies(local: &mut LocalGroup, spec: &GroupSpec) {
         if let Some(resource) = local.resources.get_mut(&item.name) {
             let implied = spec.implied_order(item);
             resource.implicit_dependencies =
-                implied.disks.into_iter().chain(implied.addresses).cloned().collect();
+                implied.required.into_iter().chain(implied.ordered).cloned().collect();
         }
     }
 }

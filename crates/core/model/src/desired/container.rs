@@ -211,7 +211,7 @@ impl ResourceSpec {
         items.iter().filter_map(|item| item.parse().ok())
     }
 
-    fn mounted_directory(&self) -> Option<&Path> {
+    pub(super) fn mounted_directory(&self) -> Option<&Path> {
         let key = match self.kind.as_str() {
             "physical-disk" => "mount_point",
             "ocf:heartbeat:Filesystem" => "directory",
@@ -225,15 +225,6 @@ impl ResourceSpec {
 }
 
 impl GroupSpec {
-    /// Whether `path` is on a file system that the group mounts before `resource` starts.
-    #[must_use]
-    pub fn mounts_before(&self, resource: &ResourceSpec, path: &Path) -> bool {
-        self.resources.iter().any(|disk| {
-            disk.mounted_directory().is_some_and(|mount_point| path.starts_with(mount_point))
-                && self.may_depend_on(resource, &disk.name)
-        })
-    }
-
     /// Whether a container must stay on its node: it has a writable volume that is not on a file system that the group
     /// mounts before the container starts.
     pub(super) fn has_local_volume(&self, container: &ResourceSpec) -> bool {

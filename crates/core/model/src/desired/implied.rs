@@ -68,22 +68,22 @@ impl ResourceSpec {
     }
 }
 
-/// The disks and addresses that start before a resource although its `depends_on` does not list them.
+/// The resources that start before a resource although its `depends_on` does not list them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ImpliedOrder<'a> {
-    /// Hard dependencies: the resource stops before these and is restarted after them. For a load balancer
-    /// probe they include the services, so that it is closed while one of them restarts.
-    pub disks: Vec<&'a ResourceName>,
-    /// Ordering only: the resource starts after these and stops before them. Restoring an address does not restart the
-    /// resource.
-    pub addresses: Vec<&'a ResourceName>,
+    /// Hard dependencies, such as disks: the resource stops before these and is restarted after them. For a load
+    /// balancer probe they include the services, so that it is closed while one of them restarts.
+    pub required: Vec<&'a ResourceName>,
+    /// Ordering only, as for addresses: the resource starts after these and stops before them. Restoring an address
+    /// does not restart the resource.
+    pub ordered: Vec<&'a ResourceName>,
 }
 
 impl ImpliedOrder<'_> {
     /// Whether there are no implied dependencies.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.disks.is_empty() && self.addresses.is_empty()
+        self.required.is_empty() && self.ordered.is_empty()
     }
 }
 
@@ -99,13 +99,22 @@ impl GroupSpec {
             match dependency.layer() {
                 // The group serves clients without an optional resource, so its probe must stay open.
                 _ if resource.layer() == Layer::Probe && dependency.policy.optional => {
-                    implied.addresses.push(&dependency.name);
+                    implied.ordered.push(&dependency.name);
                 }
-                Layer::Volume | Layer::FileSystem | Layer::Service => implied.disks.push(&dependency.name),
-                Layer::Address | Layer::Probe => implied.addresses.push(&dependency.name),
+                Layer::Volume | Layer::FileSystem | Layer::Service => implied.required.push(&dependency.name),
+                Layer::Address | Layer::Probe => implied.ordered.push(&dependency.name),
             }
         }
         implied
+    }
+
+    /// Whether `path` is on a file system that the group mounts before `resource` starts.
+    #[must_use]
+    pub fn mounts_before(&self, resource: &ResourceSpec, path: &std::path::Path) -> bool {
+        self.resources.iter().any(|disk| {
+            disk.mounted_directory().is_some_and(|mount_point| path.starts_with(mount_point))
+                && self.may_depend_on(resource, &disk.name)
+        })
     }
 
     /// The candidates for a resource's implied dependencies, including those that would create a cycle.
@@ -160,7 +169,7 @@ mod tests {
         let order = group.implied_order(spec);
         let words =
             |names: &[&ResourceName]| names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(" ");
-        format!("{} | {}", words(&order.disks), words(&order.addresses))
+        format!("{} | {}", words(&order.required), words(&order.ordered))
     }
 
     #[test]

@@ -130,7 +130,7 @@ impl<'a> Group<'a> {
             any_of.names().iter().filter_map(|name| index_by_name.get(name).copied()).collect()
         };
         let of_resource = |spec: &ResourceSpec| {
-            let disks = self.implied_order(spec).disks;
+            let disks = self.implied_order(spec).required;
             let implied = disks.iter().filter_map(|name| Some(vec![index_by_name.get(name).copied()?]));
             spec.depends_on.iter().map(resolve).chain(implied).collect()
         };
@@ -152,7 +152,7 @@ impl<'a> Group<'a> {
 
     /// The addresses after which a resource starts, and before which it is stopped, if both happen at the same time.
     pub(crate) fn addresses_before(&self, resource: ResourceIx) -> Vec<ResourceIx> {
-        let names = self.implied_order(self.resource(resource)).addresses;
+        let names = self.implied_order(self.resource(resource)).ordered;
         self.resources().filter(|(_, spec)| names.contains(&&spec.name)).map(|(ix, _)| ix).collect()
     }
 
