@@ -44,6 +44,7 @@ mod reservations;
 mod role_recovery;
 mod routed;
 mod service;
+mod standby_services;
 mod strays;
 #[cfg(test)]
 mod tests;
@@ -240,6 +241,8 @@ pub struct Runner {
     groups: BTreeMap<GroupName, LocalGroup>,
     calls: BTreeMap<u64, (ResourceId, Verb)>,
     last_call_id: u64,
+    /// The earliest time for the next check of a service that runs on another node.
+    next_service_check: Moment,
     report_number: u64,
     leaving: bool,
     /// Whether this node has the gates and the watchdog that the database records for it.
@@ -301,6 +304,7 @@ impl Runner {
             groups: BTreeMap::new(),
             calls: BTreeMap::new(),
             last_call_id: 0,
+            next_service_check: Moment::default(),
             report_number: 1,
             leaving: false,
             protection_matches_record: true,
@@ -369,6 +373,7 @@ impl Runner {
         self.retry_terminations(clock);
         self.recheck_obstacles(clock);
         self.check_standby_resources(clock);
+        self.check_standby_services(clock);
         self.retry_newcomers(clock);
         self.retry_releases(clock);
         self.update_records(clock);

@@ -5,7 +5,7 @@
 //! current plan brings online, can be lost; groups that are down anyway are not counted.
 
 use crate::hypothesis::Hypothesis;
-use crate::impact::{Baseline, Impact};
+use crate::impact::{Baseline, Impact, TakeoverDoubt};
 use crate::networks;
 use crate::view::{GroupView, InstanceView, NodeAvailability, State, Takeover, View};
 use crate::{Outcome, PlaceReport, Plan, plan};
@@ -89,10 +89,17 @@ fn evaluate_scenario(
     let impacts = baseline.simulate(together)?.impacts;
     let lost = |(group, impact): (GroupName, Impact)| match impact {
         Impact::Down { reason } => Some(AffectedGroup { group, reason }),
-        Impact::Takeover { to, is_retry: true, .. } => Some(AffectedGroup {
-            group,
-            reason: format!("the group would be retried on {to}, where it has failed repeatedly"),
-        }),
+        Impact::Takeover { to, doubt, .. } => {
+            let reason = match doubt? {
+                TakeoverDoubt::FailedRepeatedly(_) => {
+                    format!("the group would be retried on {to}, where it has failed repeatedly")
+                }
+                TakeoverDoubt::NotReady(why) => {
+                    format!("the group would be tried on {to}, which is not ready: {why}")
+                }
+            };
+            Some(AffectedGroup { group, reason })
+        }
         _ => None,
     };
     let down: Vec<AffectedGroup> = impacts.into_iter().filter_map(lost).collect();

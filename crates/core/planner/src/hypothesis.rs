@@ -116,7 +116,7 @@ impl Hypothesis {
                 Ok(())
             }
             Self::Type(kind, node) => fail_resource_type(spec, view, kind, node),
-            Self::Network(name) => fail_network(view, name),
+            Self::Network(name) => fail_network(spec, view, name),
             Self::Domain(name) => fail_domain(spec, view, name),
         }
     }
@@ -142,7 +142,7 @@ fn is_network_identifier(text: &str) -> bool {
     (1..=64).contains(&text.len()) && text.chars().all(is_plain)
 }
 
-fn fail_network(view: &mut View, text: &str) -> Result<(), UnknownSubjectError> {
+fn fail_network(spec: &ClusterSpec, view: &mut View, text: &str) -> Result<(), UnknownSubjectError> {
     let Some(name) = networks::resolve_network(view, text).map(str::to_owned) else {
         let names: Vec<&str> = networks::network_names(view).into_iter().collect();
         let hint = match names.as_slice() {
@@ -154,6 +154,7 @@ fn fail_network(view: &mut View, text: &str) -> Result<(), UnknownSubjectError> 
         };
         return Err(UnknownSubjectError::Network(text.to_owned(), hint));
     };
+    networks::fail_interface_checks(spec, view, &name);
     apply_disconnection(view, |view| networks::remove_network(view, &name));
     Ok(())
 }

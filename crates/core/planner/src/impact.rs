@@ -5,10 +5,10 @@
 use crate::foresight::view_after_plan;
 use crate::hypothesis::Hypothesis;
 use crate::placement::is_available;
-use crate::view::View;
+use crate::view::{Degree, NotReady, View};
 use crate::{Action, GroupReport, Outcome, Plan, plan, problem};
 use model::desired::{ClusterSpec, GroupSpec};
-use model::{GroupName, NodeName};
+use model::{GroupName, NodeName, ResourceName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The effect of a failure on a group that would otherwise provide its service.
@@ -22,8 +22,8 @@ pub enum Impact {
         to: NodeName,
         /// Milliseconds from the failure until the takeover may begin.
         after_ms: u64,
-        /// The group has exceeded its failure limit on that node, so the attempt is likely to fail.
-        is_retry: bool,
+        /// The reason why the attempt is likely to fail, if there is one.
+        doubt: Option<TakeoverDoubt>,
     },
     /// The group is stopped, and started again on the same node.
     Interrupted {
@@ -35,6 +35,15 @@ pub enum Impact {
         /// The planner's reason.
         reason: String,
     },
+}
+
+/// Why a takeover cannot be relied on. The node is chosen only because no better one remains.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TakeoverDoubt {
+    /// The group has exceeded its failure limit on the node. This resource failed there last.
+    FailedRepeatedly(ResourceName),
+    /// The node is not ready for the group, for this reason.
+    NotReady(String),
 }
 
 /// The cluster after a failure.
@@ -104,8 +113,8 @@ impl<'a> Baseline<'a> {
             Some(match before.contains(node) {
                 true => Impact::Interrupted { after_ms },
                 false => {
-                    let is_retry = is_retry(self.spec, &view, &report.group, node);
-                    Impact::Takeover { to: (*node).clone(), after_ms, is_retry }
+                    let doubt = find_doubt(self.spec, &view, group, node);
+                    Impact::Takeover { to: (*node).clone(), after_ms, doubt }
                 }
             })
         };
@@ -153,16 +162,26 @@ fn start_delays_ms(plan: &Plan, now_ms: u64) -> BTreeMap<(&GroupName, &NodeName)
     changes
 }
 
+/// The reason to doubt that a group starts on a node. An instance that already runs there removes all doubt.
+fn find_doubt(spec: &ClusterSpec, view: &View, group: &GroupSpec, node: &NodeName) -> Option<TakeoverDoubt> {
+    let known = view.groups.get(&group.name)?;
+    if known.copies.iter().any(|instance| instance.node == *node && instance.is_running(group)) {
+        return None;
+    }
+    let is_required = |entry: &&NotReady| {
+        let mut required = group.resources.iter().filter(|resource| !resource.policy.optional);
+        entry.degree == Degree::NotReady && required.any(|resource| entry.applies_to(&group.name, resource))
+    };
+    let member = view.nodes.iter().find(|member| member.name == *node)?;
+    if let Some(entry) = member.not_ready.iter().find(is_required) {
+        return Some(TakeoverDoubt::NotReady(entry.reason.clone()));
+    }
+    let failure = known.failures.iter().rfind(|failure| failure.node == *node)?;
+    is_retry(spec, view, &group.name, node).then(|| TakeoverDoubt::FailedRepeatedly(failure.resource.clone()))
+}
+
 /// Whether a node is chosen only because its retry delay has passed.
 fn is_retry(spec: &ClusterSpec, view: &View, group: &GroupName, node: &NodeName) -> bool {
-    let Some(known) = view.groups.get(group) else { return false };
-    let is_running =
-        |instance: &crate::InstanceView| spec.group(group).is_some_and(|spec| instance.is_running(spec));
-    if !known.failures.iter().any(|failure| failure.node == *node)
-        || known.copies.iter().any(|instance| instance.node == *node && is_running(instance))
-    {
-        return false;
-    }
     let problem = problem::build_problem(spec, view);
     let group = problem.groups.values().find(|candidate| candidate.name() == group);
     let node = problem.nodes.iter().find(|(_, candidate)| candidate.name == node);

@@ -8,7 +8,7 @@
 //! is reported but causes no move, because the address would be just as unreachable on another node.
 
 use crate::view::{NodeAvailability, NodeView, View};
-use model::desired::{ClusterSpec, Value};
+use model::desired::{BuiltinCheck, CheckSpec, ClusterSpec, Value};
 use model::{GroupName, Network, NodeName, ResourceName};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -35,6 +35,16 @@ pub(crate) fn remove_network(view: &mut View, name: &str) {
     view.witness.remove(name);
     if !alone {
         isolate_minorities(view);
+    }
+}
+
+/// Fails the checks of the interfaces on a network, as the loss of its switch does.
+pub(crate) fn fail_interface_checks(spec: &ClusterSpec, view: &mut View, name: &str) {
+    for node in &mut view.nodes {
+        let Some(interface) = node.interfaces.get(name) else { continue };
+        let tests_interface = Some(BuiltinCheck::Interface(interface.clone()));
+        let failed = spec.checks.iter().filter(|it| it.builtin == tests_interface && it.runs_on(&node.name));
+        node.attributes.extend(failed.map(|check| (check.name.to_string(), CheckSpec::FAILED.to_owned())));
     }
 }
 
@@ -101,7 +111,7 @@ pub(crate) fn describe_remaining_connectivity(view: &View, name: &str) -> String
     }
 }
 
-/// The virtual IPs whose subnet contains a node's address on the named network.
+/// The virtual IPs on the named network: their subnet contains a node's address on it, or they name its interface.
 pub(crate) fn virtual_ips_on<'s>(
     spec: &'s ClusterSpec,
     view: &View,
@@ -115,7 +125,9 @@ pub(crate) fn virtual_ips_on<'s>(
     let address = |(group, resource): (&'s GroupName, &'s model::desired::ResourceSpec)| {
         let Some(Value::Text(text)) = resource.parameters.get("address") else { return None };
         let network: Network = text.parse().ok()?;
-        let is_on_network = nodes.iter().any(|node| network_contains(network, *node));
+        let is_on_interface = matches!(resource.parameters.get("interface"), Some(Value::Text(interface))
+            if view.nodes.iter().any(|node| node.interfaces.get(name) == Some(interface)));
+        let is_on_network = is_on_interface || nodes.iter().any(|node| network_contains(network, *node));
         (resource.kind.as_str() == "ip-address" && is_on_network).then_some((
             group,
             &resource.name,

@@ -22,7 +22,7 @@ mod readiness;
 mod search;
 mod single;
 
-pub(crate) use constraints::{Exclusion, is_available};
+pub(crate) use constraints::{Exclusion, is_available, static_exclusion};
 pub(crate) use criteria::Criterion;
 pub(crate) use readiness::mark_none_ready as mark_readiness;
 

@@ -92,6 +92,9 @@ pub struct NodeView {
     /// if no network information is available.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub networks: BTreeMap<String, IpAddr>,
+    /// The node's interface on each network, by network name, where it is known.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub interfaces: BTreeMap<String, String>,
 }
 
 impl NodeView {
@@ -105,6 +108,7 @@ impl NodeView {
             attributes: BTreeMap::new(),
             pending_checks: Vec::new(),
             networks: BTreeMap::new(),
+            interfaces: BTreeMap::new(),
         }
     }
 }

@@ -166,6 +166,25 @@ fn losing_one_of_two_networks_moves_nothing() {
 }
 
 #[test]
+fn network_loss_affects_checks_and_addresses_that_name_its_interface() {
+    let lines = ["n1", "n2", "n3"]
+        .map(|node| format!("node {node} interface 1 eth0\nnode {node} interface 2 eth1\n"));
+    let text = format!("{NETWORKS}node n3 network 2 10.99.0.3\n{}", lines.concat());
+    let text = text.replace("100/24\"", "100/32\"\ninterface = \"eth0\"");
+    let rule = "[[group.rule]]\nnode = { link = \"failed\" }\nthen = \"never\"";
+    let text = text.replace("[\"n3\"]", &format!("[\"n3\"]\n{rule}"));
+    let text = text.replace("--- view", "[[check]]\nname = \"link\"\ninterface = \"eth1\"\n--- view");
+    let first = loss_of(&text, "network:1=down").unwrap();
+    assert_eq!((group_names(&first.down), group_names(&first.unreachable)), (vec![], vec!["web"]));
+    let second = loss_of(&text, "network:2=down").unwrap();
+    assert_eq!((group_names(&second.down), group_names(&second.unreachable)), (vec!["data"], vec![]));
+    assert!(
+        second.down[0].reason.contains("n3 is excluded by rule 1 of the group (link = failed)"),
+        "{second:?}"
+    );
+}
+
+#[test]
 fn losing_only_network_stops_all_groups() {
     let text = NETWORKS.replace("node n1 network 2 10.99.0.1\nnode n2 network 2 10.99.0.2\n", "");
     let loss = loss_of(&text, "network:1=down").unwrap();

@@ -278,10 +278,10 @@ impl<'c> Translation<'c> {
             "rsc_location" => self.add_location(constraint),
             "rsc_colocation" => self.add_colocation(constraint),
             "rsc_order" => self.add_order(constraint),
-            "rsc_ticket" => Err(
-                "tickets are not supported; a cluster covers one site, and moves between sites are manual"
-                    .to_owned(),
-            ),
+            "rsc_ticket" => {
+                Err("tickets are not supported; run one cluster across two sites with a witness instead"
+                    .to_owned())
+            }
             other => Err(format!("unknown constraint type <{other}>")),
         };
         match added {

@@ -46,6 +46,7 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "status reports", running::reporting::run);
     tasks::keep_running(node, "lease gate", running::gates::maintain_gates);
     tasks::keep_running(node, "container images", running::images::watch_images);
+    tasks::keep_running(node, "interfaces", running::interfaces::watch_interfaces);
     tasks::keep_running(node, "watchdog", running::watchdog::maintain_watchdog);
     tasks::keep_running(node, "sleep prevention", running::sleep_inhibitor::inhibit_sleep);
     tasks::keep_running(node, "address lifetimes", running::lifetimes::apply_extensions);

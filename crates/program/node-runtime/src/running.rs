@@ -10,7 +10,8 @@
 //! * `alarms`: settings that cannot protect their resources.
 //! * `units`: the cgroups in which systemd services are gated.
 //! * `gates`: the lease gate of this node. `keeper`: the process that holds it while no daemon is running.
-//! * `images`: the container images on this node.
+//! * `images`: the container images on this node. `interfaces`: the interfaces of its cluster addresses.
+//! * `probe_ports`: load balancer probes whose port is in use on a standby.
 //! * `replication`: the view and the messages of replicated groups.
 //! * `reporting`: resource reports to the leader.
 //! * `reservations`: the requests of disk resources, and the tiebreaker's disk.
@@ -33,6 +34,7 @@ pub(crate) mod dampening;
 pub(crate) mod disks;
 pub mod gates;
 pub mod images;
+pub mod interfaces;
 mod keeper;
 pub mod lifetimes;
 pub mod link_watch;
@@ -40,6 +42,7 @@ mod lost_instances;
 pub mod notes;
 pub mod notify;
 pub mod orders;
+pub(crate) mod probe_ports;
 mod replication;
 pub mod reporting;
 mod reservations;
@@ -89,6 +92,7 @@ pub struct LocalResources {
     pub(crate) fence_target: FenceTarget,
     pub(crate) dampened: dampening::DampenedAttributes,
     pub(crate) transitions: crate::hooks::transitions::TransitionSignals,
+    busy_probe_ports: probe_ports::BusyProbePorts,
     known_instances: Mutex<lost_instances::KnownInstances>,
     /// Limits the concurrent writes about this node.
     write_permits: Semaphore,
@@ -142,6 +146,7 @@ impl LocalResources {
             fence_target: FenceTarget::default(),
             dampened: dampening::DampenedAttributes::default(),
             transitions: crate::hooks::transitions::TransitionSignals::default(),
+            busy_probe_ports: probe_ports::BusyProbePorts::default(),
             known_instances: Mutex::default(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
         }

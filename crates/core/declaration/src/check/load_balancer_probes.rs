@@ -10,17 +10,33 @@ use model::NodeName;
 use model::desired::{GroupSpec, POSTGRESQL, ResourceSpec, Value};
 use resource_api::ResourceId;
 
+/// The default of `net.ipv4.ip_local_port_range`.
+const EPHEMERAL_PORTS: std::ops::RangeInclusive<u16> = 32_768..=60_999;
+
 pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
     let is_probe = |resource: &&LocatedResource| {
         resource.spec.as_ref().is_some_and(ResourceSpec::is_load_balancer_probe)
     };
     for group in groups {
         for probe in group.resources.iter().filter(is_probe) {
+            warn_if_port_is_ephemeral(probe, findings);
             match probe.parameters.iter().find(|(name, _)| name == "replica_of") {
                 Some((_, database)) => check_replica_probe(groups, group, probe, database, findings),
                 None => warn_if_open_on_replicas(group, probe, findings),
             }
         }
+    }
+}
+
+fn warn_if_port_is_ephemeral(probe: &LocatedResource, findings: &mut Findings<'_>) {
+    let port = probe.spec.as_ref().and_then(ResourceSpec::probe_port);
+    if let Some(port) = port.filter(|port| EPHEMERAL_PORTS.contains(port)) {
+        let message = format!(
+            "{} uses port {port}, which the kernel may give to an outgoing connection; choose a `port` below {}",
+            probe.label(),
+            EPHEMERAL_PORTS.start()
+        );
+        findings.warning(&probe.span, message);
     }
 }
 
@@ -158,8 +174,9 @@ mod tests {
     }
 
     #[test]
-    fn probe_in_a_group_with_replicas_or_without_a_gate_causes_a_warning() {
+    fn probe_with_replicas_or_an_ephemeral_port_or_without_a_gate_causes_a_warning() {
         let warning = |groups: &str| parse_groups(groups).unwrap().warnings.remove(0).message;
+        assert!(warning(&probe_group("a", "", "port = 40000")).contains("outgoing connection"));
         assert!(warning(&format!("{DATABASE}{PROBE}port = 81")).contains("[\"db:primary\"]"));
         assert!(
             warning(&probe_group("a", "", "port = 81\nexclusive = \"none\"")).contains("two nodes at once")

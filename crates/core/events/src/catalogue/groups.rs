@@ -25,8 +25,9 @@ catalogue! {
     } => "Group {group} is down: {reason}."
     cause: "The group should run, and has not run for more than 12 seconds. No node can start it, its start is slow, \
             or it stopped while in maintenance mode.",
-    remedy: "`steadfast explain GROUP` shows the obstacle on each node. If the group should not run, use `steadfast \
-             group offline GROUP`. The alarm clears when the group runs.";
+    remedy: "`steadfast explain GROUP` shows the obstacle on each node, and `steadfast events --id 20605` why a check \
+             fails. If the group should not run, use `steadfast group offline GROUP`. The alarm clears when the group \
+             runs.";
 
     20951 GroupDegraded "GROUP_DEGRADED" Warning {
         /// the group
@@ -264,8 +265,8 @@ catalogue! {
             node.",
     remedy: "`steadfast explain GROUP` shows how long a takeover waits. If the service does not write to that storage, \
              set `exclusive = \"gate\"` on its resource in the cluster configuration, or unmount the storage. A \
-             watchdog protects every service. A group needs neither if it has reserved all shared disks that it can \
-             write to.";
+             watchdog or a fence device protects every service. A group needs none of these if it has reserved all \
+             shared disks that it can write to.";
 
     20940 GateUnsafeForStorage "GATE_UNSAFE_FOR_STORAGE" Critical {
         /// the group

@@ -173,4 +173,15 @@ catalogue! {
             never pulled during a start, because a failover must not depend on a registry.",
     remedy: "Run the command in the message; the node is ready again within seconds. To update a container, load the \
              new image under a new tag on all nodes, and then change `image` in the cluster configuration.";
+
+    20840 ProbePortInUse "PROBE_PORT_IN_USE" Error {
+        /// the load balancer probe, as GROUP/RESOURCE
+        resource: String,
+        /// the program that uses the port
+        problem: String,
+    } => "The port of the load balancer probe {resource} is not available on this node: {problem}."
+    cause: "Another program listens on the port. A load balancer may take it for the probe and send clients to this \
+            node, and the node cannot take over the group.",
+    remedy: "Stop that program, or change `port` in the cluster configuration and in the load balancer. `ss -ltnp` lists \
+             the listening programs.";
 }

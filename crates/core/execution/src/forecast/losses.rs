@@ -5,7 +5,7 @@ use model::desired::GroupSpec;
 use model::stored::ClusterState;
 use model::{GroupName, HumanDuration, NodeName};
 use planner::hypothesis::Hypothesis;
-use planner::impact::{Baseline, Impact};
+use planner::impact::{Baseline, Impact, TakeoverDoubt};
 use planner::{NodeAvailability, View};
 use std::collections::BTreeMap;
 
@@ -29,7 +29,8 @@ pub struct NodeLoss {
     pub node: NodeName,
     /// The effect on the group.
     pub outcome: LossOutcome,
-    /// Whether the group is not expected to recover: it stays down, or moves to a node on which it keeps failing.
+    /// Whether the group is not expected to recover: it stays down, or moves to a node that is not ready for it or
+    /// on which it keeps failing.
     pub is_fatal: bool,
     /// The node that takes over.
     pub successor: Option<NodeName>,
@@ -107,14 +108,13 @@ impl Scenario<'_> {
                     &format!("the group stops, and restarts {}", when(after_ms)),
                 )
             },
-            Impact::Takeover { to, after_ms, is_retry } => {
-                let doubt = if is_retry { ", but the group has failed on that node repeatedly" } else { "" };
-                let text = format!("{to} takes over {}{doubt}", when(after_ms));
+            Impact::Takeover { to, after_ms, doubt } => {
+                let (objection, remedy) = doubt.map(|doubt| describe_doubt(group, &to, &doubt)).unzip();
+                let text = format!("{to} takes over {}{}", when(after_ms), objection.unwrap_or_default());
                 NodeLoss {
-                    is_fatal: is_retry,
+                    is_fatal: remedy.is_some(),
                     after_ms: (!is_fenced).then_some(after_ms),
-                    remedy: is_retry
-                        .then(|| format!("a repair on {to}, then `steadfast resource clear GROUP/RESOURCE`")),
+                    remedy,
                     successor: Some(to),
                     ..self.new_loss(LossOutcome::Takeover, &text)
                 }
@@ -192,6 +192,19 @@ impl Scenario<'_> {
             reason: format!("if {} is lost, {text}", self.node),
             next_command: None,
             remedy: None,
+        }
+    }
+}
+
+/// Returns a clause to append to the description of a takeover, and the remedy.
+fn describe_doubt(group: &GroupSpec, to: &NodeName, doubt: &TakeoverDoubt) -> (String, String) {
+    match doubt {
+        TakeoverDoubt::FailedRepeatedly(resource) => (
+            ", but the group has failed on that node repeatedly".to_owned(),
+            format!("removing the cause on {to}, then `steadfast resource clear {}/{resource}`", group.name),
+        ),
+        TakeoverDoubt::NotReady(why) => {
+            (format!(", but is not ready for the group: {why}"), format!("removing the cause on {to}"))
         }
     }
 }

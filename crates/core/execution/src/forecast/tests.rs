@@ -159,7 +159,24 @@ fn drained_or_failing_standby_gives_no_protection() {
     cluster.expect(ProtectionState::Unprotected, "n2 is being drained");
     cluster.view.nodes[1].standing = NodeAvailability::Up;
     cluster.fail_starts_on("n2");
-    cluster.expect(ProtectionState::Unprotected, "but the group has failed on that node repeatedly");
+    let loss =
+        cluster.expect(ProtectionState::Unprotected, "but the group has failed on that node repeatedly");
+    assert_eq!(loss.remedy.unwrap(), "removing the cause on n2, then `steadfast resource clear web/r`");
+}
+
+#[test]
+fn standby_that_is_not_ready_gives_no_protection_although_it_would_be_tried() {
+    let mut cluster = Cluster::new(2, &[address()]).with_witness();
+    cluster.view.nodes[1].not_ready.push(planner::NotReady {
+        kind: "ip-address".parse().unwrap(),
+        resource: Some("web/r".to_owned()),
+        reason: "libc is older".to_owned(),
+        degree: planner::Degree::NotReady,
+    });
+    let loss = cluster.expect(ProtectionState::Unprotected, "but is not ready for the group: libc is older");
+    assert_eq!(loss.successor, Some(name("n2")));
+    cluster.view.nodes[1].not_ready[0].degree = planner::Degree::Lowered;
+    cluster.expect(ProtectionState::Protected, "n2 takes over");
 }
 
 #[test]

@@ -125,6 +125,7 @@ impl Inputs<'_> {
                 .chain(occupied.iter().cloned())
                 .collect(),
             networks: observed.network_addresses(*id, record),
+            interfaces: network_interfaces(record),
             attributes: stored_attributes(state, record)
                 .chain(attributes.remove(record.name.as_str()).unwrap_or_default())
                 .collect(),
@@ -233,6 +234,15 @@ impl Inputs<'_> {
         let voter = voters.first().filter(|_| voters.len() == 1 && self.state.nodes.len() == 2)?;
         self.state.nodes.get(voter).map(|record| record.name.clone())
     }
+}
+
+/// The interfaces of a member by network number.
+fn network_interfaces(record: &NodeRecord) -> BTreeMap<String, String> {
+    let interfaces = record.endpoints.iter().map(|endpoint| record.means.interfaces.get(&endpoint.0.ip()));
+    interfaces
+        .zip(1..)
+        .filter_map(|(name, number): (_, u32)| Some((number.to_string(), name?.clone())))
+        .collect()
 }
 
 /// Adds the checks that run on the node and have not set their attribute yet.

@@ -26,6 +26,12 @@ impl Runner {
         let is_incomplete = any(|resource| !resource.state.is_serving() && !resource.spec.policy.optional);
         (is_open && !is_incomplete).then_some(true)
     }
+
+    /// Whether no resource of a group may be running here. The group need not be configured any more.
+    #[must_use]
+    pub fn is_stopped(&self, group: &GroupName) -> bool {
+        self.groups.get(group).is_none_or(|local| local.resources.values().all(|it| !it.state.may_run()))
+    }
 }
 
 /// The state of a running node on which a group is not active, given the attributes that were set at run time. Returns

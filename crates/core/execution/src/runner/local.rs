@@ -99,7 +99,7 @@ pub(super) struct LocalResource {
     pub(super) stray_address: Option<IpAddr>,
     /// The interfaces that were down when this address was last validated on a standby.
     pub(super) links_down: Vec<String>,
-    /// When this disk or load balancer probe is next validated on a standby.
+    /// When this disk, service or load balancer probe is next validated on a standby.
     pub(super) next_standby_check: Moment,
     /// The last delay after which an obstacle that cannot be verified became unconfirmed.
     pub(super) obstacle_backoff: Option<Duration>,

@@ -8,6 +8,7 @@
 //! * The addresses of groups on other nodes are validated whenever an interface goes down or comes up here, so that
 //!   this node is not chosen, or forecast, as a successor that cannot start them.
 //! * The disks and load balancer probes of groups on other nodes are validated periodically, for the same reason.
+//!   So are their services (`standby_services`).
 //! * The check is repeated until the obstacle is gone. The leader learns of both from the text of the report.
 //! * A check is conclusive only while all resources of the group that the resource may need are running. Since they may
 //!   be stopped in the meantime, the obstacle of such a resource becomes *unconfirmed* after a delay. The resource is
@@ -114,11 +115,17 @@ impl Runner {
         outcome: &Outcome,
     ) {
         let is_standby = self.groups.get(group).is_some_and(|local| local.is_checked_on_standby(name));
+        let is_generic = outcome.verdict == Verdict::Failed { failure: Failure::Generic };
+        let lacks_files = may_be_external(outcome) && !is_generic && self.is_standby_service(group, name);
         let Ok(resource) = self.resource_mut(group, name) else { return };
         let Some(failure) = resource.pending_failure.take() else {
-            let is_link_down = outcome.verdict == Verdict::Failed { failure: Failure::Generic };
+            if lacks_files && resource.obstacle.is_none() {
+                let cause = ObstacleCause::unconfirmed(&super::calls::outcome_text(outcome));
+                return resource.set_obstacle(clock, cause, Verb::Validate, Some(clock.boot));
+            }
+            // A generic failure of an address is a link that is down.
             let is_unusable =
-                (is_link_down && resource.is_idle_address()) || (is_standby && may_be_external(outcome));
+                (is_generic && resource.is_idle_address()) || (is_standby && may_be_external(outcome));
             if is_unusable && resource.obstacle.is_none() {
                 return self.record_obstacle(clock, group, name, Verb::Validate, outcome);
             }
@@ -207,7 +214,7 @@ impl Runner {
         outcome: &Outcome,
     ) {
         let is_independent = self.groups.get(group).is_some_and(|local| {
-            local.possible_dependencies(name).next().is_none() || local.is_independent_disk(name)
+            local.possible_dependencies(name).next().is_none() || local.is_validation_conclusive(name)
         });
         let Ok(resource) = self.resource_mut(group, name) else { return };
         let delay = resource
@@ -215,14 +222,7 @@ impl Runner {
             .map_or(UNCONFIRMED_DELAY_BOUNDS.0, |delay| (delay * 2).min(UNCONFIRMED_DELAY_BOUNDS.1));
         resource.obstacle_backoff = Some(delay);
         let cause = ObstacleCause::confirmed(&super::calls::outcome_text(outcome));
-        resource.text = cause.text().to_owned();
-        resource.obstacle = Some(Obstacle {
-            cause,
-            detected_by,
-            since: clock.boot,
-            next_check: clock.boot.plus(RECHECK_INTERVAL_BOUNDS.0),
-            unconfirmed_from: (!is_independent).then(|| clock.boot.plus(delay)),
-        });
+        resource.set_obstacle(clock, cause, detected_by, (!is_independent).then(|| clock.boot.plus(delay)));
     }
 
     /// Clears or updates an obstacle from the result of a repeated check, and schedules the next check.
@@ -342,6 +342,19 @@ impl LocalResource {
         self.is_address() && self.state == State::Offline && self.call.is_none()
     }
 
+    fn set_obstacle(
+        &mut self,
+        clock: Clock,
+        cause: ObstacleCause,
+        detected_by: Verb,
+        unconfirmed_from: Option<Moment>,
+    ) {
+        cause.text().clone_into(&mut self.text);
+        let next_check = clock.boot.plus(RECHECK_INTERVAL_BOUNDS.0);
+        self.obstacle =
+            Some(Obstacle { cause, detected_by, since: clock.boot, next_check, unconfirmed_from });
+    }
+
     /// Clears the obstacle and the related state, because the resource is running or its parameters have changed.
     pub(super) fn clear_obstacle(&mut self) {
         self.obstacle = None;
@@ -351,15 +364,19 @@ impl LocalResource {
 }
 
 impl LocalGroup {
+    /// Whether the group depends on no other group.
+    pub(super) fn is_unlinked(&self) -> bool {
+        self.spec.as_ref().is_some_and(|spec| {
+            let policy = &spec.policy;
+            policy.runs_with.is_empty() && policy.start_after.is_empty() && policy.prefer_after.is_empty()
+        })
+    }
+
     /// Whether the resource is a disk whose device no other resource or group may provide, so that it must exist even
     /// while the group runs elsewhere.
     fn is_independent_disk(&self, name: &ResourceName) -> bool {
         let is_other_storage = |other: &LocalResource| other.spec.is_disk() && !other.is_block_device();
-        let is_unlinked = self.spec.as_ref().is_some_and(|spec| {
-            let policy = &spec.policy;
-            policy.runs_with.is_empty() && policy.start_after.is_empty() && policy.prefer_after.is_empty()
-        });
-        is_unlinked
+        self.is_unlinked()
             && !self.resources.values().any(is_other_storage)
             && self
                 .resources
@@ -367,13 +384,16 @@ impl LocalGroup {
                 .is_some_and(|disk| disk.is_block_device() && disk.spec.depends_on.is_empty())
     }
 
-    /// Whether the resource is idle, and of a kind whose validation is conclusive while the group runs elsewhere.
+    /// Whether the validation of the resource is conclusive while the group runs elsewhere.
+    fn is_validation_conclusive(&self, name: &ResourceName) -> bool {
+        self.is_independent_disk(name)
+            || self.resources.get(name).is_some_and(|resource| resource.spec.is_load_balancer_probe())
+    }
+
+    /// Whether the resource is idle, and its validation is conclusive.
     fn is_checked_on_standby(&self, name: &ResourceName) -> bool {
-        self.resources.get(name).is_some_and(|resource| {
-            resource.state == State::Offline
-                && resource.call.is_none()
-                && (resource.spec.is_load_balancer_probe() || self.is_independent_disk(name))
-        })
+        let is_idle = |resource: &LocalResource| resource.state == State::Offline && resource.call.is_none();
+        self.resources.get(name).is_some_and(is_idle) && self.is_validation_conclusive(name)
     }
 
     /// The resources that this one may need: the rest of the group, except for its own direct and indirect dependents.

@@ -26,7 +26,7 @@ impl Command {
             } => 3,
             Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => 3,
             Self::IfUnchanged { command, .. } if command.since_version() > 2 => command.since_version(),
-            Self::ReportMeans { means, .. } if !means.images.is_empty() => 3,
+            Self::ReportMeans { means, .. } if !means.images.is_empty() || !means.interfaces.is_empty() => 3,
             Self::ReportMeans { means, .. } if !means.socket_units.is_empty() => 3,
             Self::OwnAll { .. }
             | Self::IfUnchanged { .. }

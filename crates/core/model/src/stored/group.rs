@@ -193,6 +193,9 @@ pub struct NodeMeans {
     /// The images of the containers that the node may run, by name. Since protocol 3.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub images: BTreeMap<String, super::ImageRecord>,
+    /// The interface of each cluster address, if the configuration has named an interface. Since protocol 3.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub interfaces: BTreeMap<std::net::IpAddr, String>,
     /// `sbd` runs on the node, so `fence_sbd` can fence it. Since protocol 2.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sbd: bool,

@@ -113,6 +113,7 @@ impl Samples for NodeMeans {
             units: None,
             socket_units: [].into(),
             images: [].into(),
+            interfaces: [].into(),
         };
         let storage = StorageReach::samples().remove(1);
         let nftables = Self { gate: Some(GateKind::Nftables), ..Self::default() };
@@ -126,6 +127,7 @@ impl Samples for NodeMeans {
                 images: [("localhost/shop:1".to_owned(), ImageRecord::Missing)].into(),
                 ..Self::default()
             },
+            Self { interfaces: [([10, 0, 0, 1].into(), "eth0".to_owned())].into(), ..Self::default() },
         ]
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn is_available(availability: NodeAvailability) -> bool {
 }
 
 /// The constraint that excludes a node regardless of the placement of other groups.
-pub(super) fn static_exclusion(
+pub(crate) fn static_exclusion(
     problem: &Problem<'_>,
     ix: GroupIx,
     node: NodeIx,

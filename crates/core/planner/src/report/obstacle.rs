@@ -5,6 +5,8 @@ use crate::ids::{GroupIx, NodeIx};
 use crate::placement::Exclusion;
 use crate::problem::{ConfigExclusion, Problem};
 use crate::view::NodeAvailability;
+use model::desired::CheckSpec;
+use std::collections::BTreeMap;
 
 /// Describes an exclusion for display next to the node's name, with the remedy if there is one.
 pub(super) fn describe_for_node(
@@ -19,9 +21,7 @@ pub(super) fn describe_for_node(
             format!("drained because a resource of `{}` failed on this node", problem.groups[*by].name())
         }
         Exclusion::Config(ConfigExclusion::NotPossibleOwner) => "not a possible owner".to_owned(),
-        Exclusion::Config(ConfigExclusion::Rule(rule)) => {
-            format!("excluded by rule {} of the group", rule + 1)
-        }
+        Exclusion::Config(ConfigExclusion::Rule(rule)) => describe_rule(problem, ix, node, *rule),
         Exclusion::PendingCheck => describe_pending_check(problem, ix, node),
         Exclusion::DataElsewhere => format!("the group's data is on {}", data_node_name(problem, ix)),
         Exclusion::NotReady(..) => describe_not_ready(problem, ix, node, exclusion),
@@ -58,7 +58,7 @@ pub(super) fn describe_exclusion(
         }
         Exclusion::Config(ConfigExclusion::NotPossibleOwner) => format!("{name} is not a possible owner"),
         Exclusion::Config(ConfigExclusion::Rule(rule)) => {
-            format!("{name} is excluded by rule {} of the group", rule + 1)
+            format!("{name} is {}", describe_rule(problem, ix, node, *rule))
         }
         Exclusion::PendingCheck => format!("{name} is {}", describe_pending_check(problem, ix, node)),
         Exclusion::DataElsewhere => {
@@ -93,6 +93,39 @@ pub(super) fn with_remedy(
         Exclusion::RestartLimit(limit) => format!("{sentence} ({})", describe_retry(problem, ix, limit)),
         _ => sentence,
     }
+}
+
+/// Names a rule, with the node's values of the attributes that it tests.
+fn describe_rule(problem: &Problem<'_>, ix: GroupIx, node: NodeIx, rule: usize) -> String {
+    let describe = |(name, value): (&str, Option<&str>)| match value {
+        Some(value) => format!("{name} = {value}"),
+        None => format!("{name} is not set"),
+    };
+    let values: Vec<String> = tested_attributes(problem, ix, node, rule).map(describe).collect();
+    let values = if values.is_empty() { String::new() } else { format!(" ({})", values.join(", ")) };
+    format!("excluded by rule {} of the group{values}", rule + 1)
+}
+
+/// Whether the configuration excludes the node even while all of its checks pass.
+pub(super) fn is_permanent(problem: &Problem<'_>, ix: GroupIx, node: NodeIx, exclusion: &Exclusion) -> bool {
+    match exclusion {
+        Exclusion::Config(ConfigExclusion::Rule(rule)) => {
+            tested_attributes(problem, ix, node, *rule).all(|(_, value)| value != Some(CheckSpec::FAILED))
+        }
+        Exclusion::Config(ConfigExclusion::NotPossibleOwner) => true,
+        _ => false,
+    }
+}
+
+fn tested_attributes<'p>(
+    problem: &'p Problem<'_>,
+    ix: GroupIx,
+    node: NodeIx,
+    rule: usize,
+) -> impl Iterator<Item = (&'p str, Option<&'p str>)> {
+    let names = problem.groups[ix].spec.policy.rules.get(rule).into_iter().flat_map(|rule| rule.node.keys());
+    let attributes: &'p BTreeMap<&'p str, &'p str> = &problem.nodes[node].attributes;
+    names.map(move |name| (name.as_str(), attributes.get(name.as_str()).copied()))
 }
 
 fn describe_not_ready(problem: &Problem<'_>, ix: GroupIx, node: NodeIx, exclusion: &Exclusion) -> String {

@@ -8,10 +8,12 @@ use super::formatting::{
 use super::{Outcome, obstacle, steps};
 use crate::ids::{GroupIx, NodeIx};
 use crate::ordering::Continuity;
-use crate::placement::{Criterion, Exclusion, Placement, PlacementReason, Verdict};
+use crate::placement::{Criterion, Exclusion, Placement, PlacementReason, Verdict, static_exclusion};
 use crate::plan::Action;
 use crate::problem::{FreezeReason, GroupTarget, Instance, Problem, restart_limit_reached};
 use crate::view::State;
+use model::desired::Failback;
+use std::cmp::Reverse;
 
 /// The stable, machine-readable code of a verdict.
 pub(super) fn verdict_code(verdict: &Verdict) -> String {
@@ -166,7 +168,7 @@ fn describe_unplaced(problem: &Problem<'_>, placement: &Placement, ix: GroupIx) 
 
 fn describe_exclusions(problem: &Problem<'_>, placement: &Placement, ix: GroupIx) -> String {
     let barred = placement.choices[ix].verdicts.iter().filter_map(|(node, verdict)| match verdict {
-        Verdict::Excluded(exclusion) if !matches!(exclusion, Exclusion::Config(_)) => {
+        Verdict::Excluded(exclusion) if !obstacle::is_permanent(problem, ix, *node, exclusion) => {
             Some((*node, exclusion))
         }
         _ => None,
@@ -225,7 +227,9 @@ fn describe_placed(
     let sentence = match (outcome, decision.vacated_node()) {
         (Outcome::Stays, _) => {
             let nodes: Vec<NodeIx> = places.iter().map(|at| at.node).collect();
-            format!("online on {}; no change needed", format_node_list(problem, &nodes))
+            let remark = describe_held_failback(problem, ix, &nodes);
+            let remark = remark.as_deref().unwrap_or("no change needed");
+            format!("online on {}; {remark}", format_node_list(problem, &nodes))
         }
         (Outcome::Recovers, _) => describe_recovery(&decision, continuity),
         (Outcome::Moves, Some(from)) => decision.explain_move(from),
@@ -240,6 +244,22 @@ fn describe_placed(
         primaries if primaries < desired => format!("{sentence}; {}", describe_missing_primary(problem, ix)),
         _ => sentence,
     }
+}
+
+/// A clause about a move request that keeps a group from failing back, if there is one.
+fn describe_held_failback(problem: &Problem<'_>, ix: GroupIx, nodes: &[NodeIx]) -> Option<String> {
+    let group = &problem.groups[ix];
+    let fails_back = group.spec.failback != Failback::Never && group.clones.is_none();
+    let here = group.move_target.filter(|target| fails_back && nodes == [*target])?;
+    let score = |node: &NodeIx| problem.configured_score(group, *node);
+    let eligible =
+        problem.nodes.indices().filter(|node| static_exclusion(problem, ix, *node, false).is_none());
+    let best = eligible.min_by_key(|node| Reverse(score(node))).filter(|best| score(best) > score(&here))?;
+    Some(format!(
+        "{} has a higher score, but a move request applies until `steadfast group move {} --cancel`",
+        problem.nodes[best].name,
+        group.name()
+    ))
 }
 
 /// A clause about a newly added resource that cannot run on the node, if there is one.

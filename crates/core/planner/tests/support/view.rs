@@ -6,6 +6,7 @@
 //! node n2 down                           or paused, draining, maintenance, joining, isolated
 //! node n2 attribute ssd=yes
 //! node n2 network 1 10.0.0.2             the node's address on a network
+//! node n2 interface 1 eth0               the node's interface on a network
 //! node n2 not ready: TYPE why            all resources of a type
 //! node n2 not ready: TYPE web/ip why     one resource
 //! node n2 not ready: TYPE foreign: why   differs from the baseline; with `lowered:`, other nodes are preferred
@@ -78,6 +79,9 @@ fn parse_node_line(view: &mut View, name: &str, rest: &[&str], line: &str) -> Op
         }
         ["network", name, address] => {
             node.networks.insert((*name).to_owned(), address.parse().ok()?);
+        }
+        ["interface", network, name] => {
+            node.interfaces.insert((*network).to_owned(), (*name).to_owned());
         }
         ["not", "ready:", kind, why @ ..] => {
             let _ = line;

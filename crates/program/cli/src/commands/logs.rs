@@ -21,8 +21,8 @@ const REJECTIONS_MAX: u32 = 3;
 
 /// Show the output of a group's resources on all nodes
 ///
-/// Programs (the types process, postgresql, web-site and file-share), OCF agents and systemd units have a log. The
-/// lines are ordered by node and resource, with the group's current owners last. The command requires the operator
+/// Programs (the types process, container, postgresql, web-site and file-share), OCF agents and systemd units have a
+/// log. The lines are ordered by node and resource, with the group's current owners last. The command requires the operator
 /// role, and works without quorum.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

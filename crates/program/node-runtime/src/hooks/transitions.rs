@@ -47,6 +47,8 @@ pub(crate) async fn run(node: Arc<Node>) {
     let mut changes = node.running.changes.subscribe();
     let mut entered = read_states(&node);
     let mut running: BTreeMap<GroupName, JoinHandle<()>> = BTreeMap::new();
+    // The groups that are active here, for their hooks after a removal from the configuration.
+    let mut active: BTreeMap<GroupName, GroupSpec> = BTreeMap::new();
     loop {
         let (state, is_leaving) = (node.state(), node.is_leaving.load(Ordering::Relaxed));
         let groups: Vec<_> =
@@ -62,6 +64,18 @@ pub(crate) async fn run(node: Arc<Node>) {
                 let task = run_hooks(node.clone(), (*group).clone(), current);
                 running.insert(group.name.clone(), tokio::spawn(task));
             }
+        }
+        let is_configured = |name: &GroupName| state.cluster.is_none() || state.spec.group(name).is_some();
+        active.retain(|name, _| !is_configured(name));
+        let is_active = |group: &&&GroupSpec| entered.get(&group.name) == Some(&HookState::Active);
+        active.extend(groups.iter().filter(is_active).map(|group| (group.name.clone(), (*group).clone())));
+        let has_ended = |name: &GroupName, _: &mut GroupSpec| {
+            !is_configured(name)
+                && !running.contains_key(name)
+                && with_runner(&node, |runner| runner.is_stopped(name)) == Some(true)
+        };
+        for (name, group) in active.extract_if(.., has_ended).collect::<Vec<_>>() {
+            running.insert(name, tokio::spawn(run_hooks(node.clone(), group, HookState::Standby)));
         }
         if entered != before {
             write_states(&node, &entered);

@@ -40,6 +40,8 @@ pub struct Gates {
     storage: Option<StorageReach>,
     /// The container images on this node, which are reported with the capabilities. `None` until the first lookup.
     images: Option<BTreeMap<String, ImageRecord>>,
+    /// The interface of each cluster address, which is reported in the same way.
+    interfaces: Option<BTreeMap<IpAddr, String>>,
 }
 
 impl Gates {
@@ -57,11 +59,16 @@ impl Gates {
             tickles,
             storage: None,
             images: None,
+            interfaces: None,
         }
     }
 
     pub(super) fn set_images(&mut self, images: BTreeMap<String, ImageRecord>) {
         self.images = Some(images);
+    }
+
+    pub(super) fn set_interfaces(&mut self, interfaces: BTreeMap<IpAddr, String>) {
+        self.interfaces = Some(interfaces);
     }
 
     /// The kernel lifetimes of the virtual IPs.
@@ -138,6 +145,7 @@ impl Gates {
             watchdog: None, // filled in by the caller from the `watchdog` module
             storage: self.storage.clone(),
             images: self.images.clone().unwrap_or_default(),
+            interfaces: self.interfaces.clone().unwrap_or_default(),
             units: units.map(|units| units.covered.clone()),
             socket_units: units.map(|units| units.socket_activated.clone()).unwrap_or_default(),
         }
@@ -400,6 +408,9 @@ pub(super) async fn report_capabilities(node: &Arc<Node>) -> bool {
     let Some(member) = state.nodes.get(&id) else { return false };
     if node.running.lock().gates.images.is_none() {
         means.images.clone_from(&member.means.images);
+    }
+    if node.running.lock().gates.interfaces.is_none() || !state.supports_protocol(3) {
+        means.interfaces.clone_from(&member.means.interfaces);
     }
     super::with_runner(node, |runner| runner.set_protection_matches_record(!member.means.overstates(&means)));
     if member.means == means {

@@ -90,6 +90,9 @@ pub(super) async fn call_with_notifications(
     if clone_agent_type(&node.state(), id).is_none() || ocf_action(announced).is_none() {
         let outcome = node.monitors.call(id, verb, within, arguments).await;
         super::disks::log_unreserved_start(node, id, verb, &outcome);
+        if verb == Verb::Validate {
+            super::probe_ports::log_validation(node, id, &outcome);
+        }
         return outcome;
     }
     let began = Instant::now();

@@ -4,7 +4,7 @@ use super::groups::ClusterGroups;
 use crate::leading::concerns;
 use crate::node::obstacle::Obstacle;
 use crate::node::{Node, quorum::Quorum};
-use api::{Alarm, ResourceState};
+use api::{Alarm, GroupStatus, ResourceState};
 use model::stored::{ClusterState, NodeRecord, RolloutState};
 use model::{GroupName, NodeId};
 use node_data::disk_space;
@@ -32,16 +32,7 @@ pub(crate) fn collect_alarms(
     alarms.extend(known.groups.iter().flat_map(crate::running::disks::unreserved_disk_alarms));
     crate::leading::reachability::merge_alarms(&mut alarms, &known.alarms);
     for group in known.groups.iter().filter(|group| group.state.is_failed_or_partial()) {
-        let about = known.failed_on.get(&group.name).or(group.owners.first()).cloned();
-        let about = about.or_else(|| last_failed_node(state, &group.name));
-        let about = about.unwrap_or_else(|| node.name().to_string());
-        let failed = group.resources.iter().filter(|resource| resource.state == ResourceState::Failed);
-        let causes = failed.filter_map(|res| Some(format!("; {}: {}", res.name, res.reason.as_ref()?)));
-        let causes: String = causes.collect();
-        let condition =
-            if group.state == api::GroupState::Failed { "has failed" } else { "is only partly online" };
-        let text = format!("group {} {condition}: {}{causes}", group.name, group.reason);
-        alarms.push(Alarm { event: events::GroupFailed::ENTRY.id, node: about, text });
+        alarms.push(failed_group_alarm(node, state, group, known.failed_on.get(&group.name)));
     }
     for record in state.nodes.values() {
         alarms.extend(unusable_type_alarms(record));
@@ -54,11 +45,32 @@ pub(crate) fn collect_alarms(
     alarms
 }
 
-/// The node of a group's most recent failure.
-fn last_failed_node(state: &ClusterState, group: &str) -> Option<String> {
-    let record = state.groups.get(&GroupName::new(group).ok()?)?;
-    let failure = record.failures.iter().max_by_key(|failure| failure.at)?;
-    execution::overview::node_name(state, failure.node).map(|name| name.to_string())
+/// The alarm for a group that has failed or is only partly online. `failed_on` reports a failed resource.
+fn failed_group_alarm(
+    node: &Node,
+    state: &ClusterState,
+    group: &GroupStatus,
+    failed_on: Option<&String>,
+) -> Alarm {
+    let record = GroupName::new(&group.name).ok().and_then(|name| state.groups.get(&name));
+    let last_failure = record.and_then(|record| record.failures.iter().max_by_key(|failure| failure.at));
+    let about = failed_on.or(group.owners.first()).cloned();
+    let about =
+        about.or_else(|| Some(execution::overview::node_name(state, last_failure?.node)?.to_string()));
+    let failed = group.resources.iter().filter(|resource| resource.state == ResourceState::Failed);
+    let causes = failed.filter_map(|res| Some(format!("; {}: {}", res.name, res.reason.as_ref()?)));
+    let mut causes: String = causes.collect();
+    // Once the group has stopped everywhere, no resource reports the cause any more.
+    if let Some(failure) = last_failure.filter(|it| causes.is_empty() && !group.reason.contains(&it.reason)) {
+        causes = format!("; last failure of {}: {}", failure.resource, failure.reason);
+    }
+    let condition =
+        if group.state == api::GroupState::Failed { "has failed" } else { "is only partly online" };
+    Alarm {
+        event: events::GroupFailed::ENTRY.id,
+        node: about.unwrap_or_else(|| node.name().to_string()),
+        text: format!("group {} {condition}: {}{causes}", group.name, group.reason),
+    }
 }
 
 /// The alarms about this node.

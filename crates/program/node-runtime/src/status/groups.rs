@@ -60,7 +60,14 @@ pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
         alarms.extend(super::alarms::slow_witness_alarm(&here));
         alarms.extend(crate::leading::reachability::reachability_alarms(&here));
         let forecast = forecast::current_forecast(&here).unwrap_or_default();
-        let (groups, failed_on): (Vec<_>, Vec<_>) = group_statuses(&here, &forecast).into_iter().unzip();
+        let (state, reports) = (here.state(), current_reports(&here));
+        for report in live_reports(&here, &state, &reports) {
+            alarms.extend(crate::running::probe_ports::busy_port_alarms(&state, report));
+        }
+        let statuses = map_groups(&here, &state, &reports, |known, spec, record| {
+            (known.group_status(spec, record, forecast.get(&spec.name)), known.failed_node(spec, record))
+        });
+        let (groups, failed_on): (Vec<_>, Vec<_>) = statuses.into_iter().unzip();
         let failed_on = groups.iter().zip(failed_on);
         let failed_on = failed_on.filter_map(|(group, node)| Some((group.name.clone(), node?))).collect();
         alarms.extend(forecast_alarms(&here, &forecast, &groups));
@@ -94,18 +101,12 @@ fn map_groups<R>(
     show: impl Fn(&GroupInputs<'_>, &GroupSpec, &GroupRecord) -> R,
 ) -> Vec<R> {
     let plan = node.leading.plan();
-    let down = view::node_availabilities(node, state)
-        .filter(|(.., availability)| *availability == NodeAvailability::Down);
-    let down: BTreeSet<NodeId> = down.map(|(id, ..)| id).collect();
     let steps = plan.iter().flat_map(|plan| &plan.steps);
     let known = GroupInputs {
         node,
         state,
         plan: plan.as_deref(),
-        reports: reports
-            .iter()
-            .filter(|report| state.nodes.contains_key(&report.node) && !down.contains(&report.node))
-            .collect(),
+        reports: live_reports(node, state, reports),
         planned: plan
             .iter()
             .flat_map(|plan| &plan.report.groups)
@@ -118,15 +119,22 @@ fn map_groups<R>(
     state.spec.groups.iter().map(|spec| show(&known, spec, record(spec))).collect()
 }
 
-/// The status of each group, and a node on which one of its resources has failed.
-fn group_statuses(node: &Node, forecast: &Forecast) -> Vec<(GroupStatus, Option<String>)> {
+/// The reports that this node has received as the leader, and its own.
+fn current_reports(node: &Node) -> Reports {
     let (mut reports, _) = node.leading.reports();
     if let Some(report) = node.running.report(0) {
         reports.merge(report);
     }
-    map_groups(node, &node.state(), &reports, |known, spec, record| {
-        (known.group_status(spec, record, forecast.get(&spec.name)), known.failed_node(spec, record))
-    })
+    reports
+}
+
+/// The reports of the members that are not down.
+fn live_reports<'r>(node: &Node, state: &ClusterState, reports: &'r Reports) -> Vec<&'r Report> {
+    let down = view::node_availabilities(node, state)
+        .filter(|(.., availability)| *availability == NodeAvailability::Down);
+    let down: BTreeSet<NodeId> = down.map(|(id, ..)| id).collect();
+    let is_live = |report: &&Report| state.nodes.contains_key(&report.node) && !down.contains(&report.node);
+    reports.iter().filter(is_live).collect()
 }
 
 /// The alarms from the forecast. A group that has failed, or waits for a confirmation, has a more specific one already.

@@ -214,15 +214,26 @@ fn drbd_stale_replica_is_promoted_only_with_consent_and_split_brain_is_reported(
     write_synced(second, "only-on-second");
     second.sh("drbdadm adjust data");
     first.host().start().unwrap();
-    let alarm =
-        wait_for_alarm(second, &["has a split brain", &format!("discard the changes of {}", first.name())]);
+    wait_for_split_brain(second, first);
+
+    // The guide's steps for keeping the data of the former primary.
+    second.sh("systemctl stop steadfast");
+    wait_for_alarm(first, &["no instance is promoted"]);
+    first.ok(&format!("group promote data --on {} --accept-data-loss --no-wait", first.name()));
+    wait_until_serving(first);
+    second.sh("systemctl start steadfast");
+    let alarm = wait_for_split_brain(first, second);
     let remedy: Vec<&str> = alarm.split_once("has a split brain").unwrap().1.split('`').collect();
     // As in an interactive shell: `disconnect` fails if the connection is already `StandAlone`.
-    first.sh(&format!("set +e; {}", remedy[1]));
-    second.sh(remedy[3]);
-    wait_until_green(second);
-    move_primary(first);
-    assert_files(first, &["only-on-first", "only-on-second"]);
+    second.sh(&format!("set +e; {}", remedy[1]));
+    first.sh(remedy[3]);
+    wait_until_green(first);
+    move_primary(second);
+    assert_files(second, &["given-up", "only-on-first"]);
+}
+
+fn wait_for_split_brain(primary: Node<'_>, replica: Node<'_>) -> String {
+    wait_for_alarm(primary, &["has a split brain", &format!("discard the changes of {}", replica.name())])
 }
 
 #[test]

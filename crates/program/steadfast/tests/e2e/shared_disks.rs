@@ -206,6 +206,13 @@ fn check_unready_standby(n1: Node<'_>, n2: Node<'_>, san: &San) {
     n2.sh("rm /etc/multipath/conf.d/key.conf");
     wait_until_protected(n1);
 
+    n2.sh("mkdir -p /srv/data; mount -t tmpfs none /srv/data");
+    wait_until_not_ready(n1, "is mounted at /srv/data");
+    n2.sh("umount /srv/data; mount -o ro,noload /dev/mapper/shop-data /mnt");
+    wait_until_not_ready(n1, "is already mounted at /mnt");
+    n2.sh("umount /mnt");
+    wait_until_protected(n1);
+
     let paths =
         Network::ALL.map(|network| n2.sh(&format!("basename $(readlink -e {})", san.path(0, network))));
     let set_state = |state: &str| {

@@ -28,10 +28,32 @@ fn booted_node_gets_no_group_before_its_check_has_a_result() {
     n1.start();
     eventually("n1 to wait for its check", || n2.ok("explain web").contains("first result of check `ready`"));
     n1.write_file("/run/result", "down");
-    eventually("n1 to be excluded", || n2.ok("explain web").contains("rule 1"));
+    eventually("n1 to be excluded", || n2.ok("explain web").contains("rule 1 of the group (ready = failed)"));
     assert_eq!(n2.status().groups[0].generation, generation, "the group has not moved");
     n1.write_file("/run/result", "ok");
     wait_until_group_on(n2, "web", "n1");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn check_predicts_the_outage_of_a_group_that_tracks_the_interface_of_a_network() {
+    let cluster = formed!(3);
+    let n1 = cluster.node(1);
+    let check = "[[group.rule]]\nnode = { link = 'failed' }\nthen = 'never'\n[[check]]\nname = 'link'\ninterface = 'eth1'\n";
+    n1.apply(&format!("{WEB}{APP}{check}")).ok();
+    wait_until_group_on(n1, "web", "n1");
+    let is_excluded = |reason: &str| {
+        ["n1", "n2"].iter().all(|node| {
+            reason.contains(&format!("{node} is excluded by rule 1 of the group (link = failed)"))
+        })
+    };
+    eventually("the prediction", || is_excluded(&n1.run("check --json").stdout));
+    for node in cluster.nodes() {
+        cluster.lab().link_down(node.host(), lab::Network::Second).unwrap();
+    }
+    n1.until("the outage", |status| {
+        status.groups[0].owner.is_none() && is_excluded(&status.groups[0].reason)
+    });
 }
 
 #[track_caller]
@@ -79,6 +101,8 @@ fn hooks_follow_a_process_check_and_failback_waits() {
     n1.stop();
     wait_for_states(n1, "standby active fault standby active shutdown");
     wait_for_states(n2, "standby active standby active");
+    n2.apply("[cluster]\nname = 'shop'\n").ok();
+    wait_for_states(n2, "standby active standby active standby");
 }
 
 #[test]

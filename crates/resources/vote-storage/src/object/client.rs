@@ -149,7 +149,7 @@ fn describe_connection_error(error: &(dyn Error + 'static)) -> (String, String) 
     (format!("no response from the store ({})", texts.join(": ")), remedy.to_owned())
 }
 
-/// Opens a TCP connection to the store, directly or through an HTTP proxy (`CONNECT_TIMEOUT`).
+/// Opens a TCP connection to the store, directly or through an HTTP proxy (`CONNECT`).
 #[derive(Clone)]
 struct TcpConnector {
     http: HttpConnector<Resolver>,

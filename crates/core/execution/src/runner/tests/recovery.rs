@@ -119,6 +119,34 @@ fn standby_reports_missing_disk_unless_another_resource_may_provide_it() {
 }
 
 #[test]
+fn standby_reports_missing_program_as_unconfirmed_unless_a_disk_may_provide_it() {
+    let standby = |kinds: &[(&str, &str)]| {
+        let mut node = TestNode::new();
+        node.apply_ownership(1, &spec(kinds), None);
+        node.finish_call(&Outcome::not_running());
+        node.finish_call(&Outcome::not_running());
+        node.advance_ms(1_000);
+        node.heartbeat(1);
+        assert_eq!(node.calls.len(), 0, "the first check is delayed");
+        node.advance_ms(5_000);
+        node.heartbeat(1);
+        node
+    };
+    assert_eq!(standby(&[("disk", "ocf:heartbeat:Filesystem"), ("app", "process")]).calls.len(), 0);
+
+    let mut node = standby(&[("d", "dummy"), ("app", "systemd:app")]);
+    assert_eq!(node.finish_call(&Outcome::failed(Failure::Generic, "no connection")), "validate app");
+    assert_eq!(text(&node, "app"), "", "the check was inconclusive");
+    let missing = Outcome::failed(Failure::NotInstalled, "no unit");
+    for (outcome, is_reported) in [(&missing, true), (&missing, true), (&Outcome::done(), false)] {
+        node.advance_ms(20_000);
+        node.heartbeat(1);
+        assert_eq!(node.finish_call(outcome), "validate app");
+        assert_eq!(text(&node, "app").starts_with("could not run here: "), is_reported);
+    }
+}
+
+#[test]
 fn failed_start_with_successful_validation_is_failure() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);

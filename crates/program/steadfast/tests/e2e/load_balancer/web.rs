@@ -7,6 +7,7 @@ use super::{
 use crate::e2e::cluster::{Cluster, Node, PORT, eventually, wait_for};
 use crate::e2e::failover::{online_on, wait_until_group_on};
 use api::ProtectionState;
+use events::ProbePortInUse;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -211,14 +212,20 @@ fn probe_opens_last_closes_first_and_reports_port_conflicts() {
     n1.ok("group move web --to n1");
     assert_eq!(n3.sh("cat /tmp/observed"), "stop closed\nstart closed\nstop closed\n");
 
-    let squatters = [(n2, "0.0.0.0:9200"), (n3, "[fd99::3]:9200")]
-        .map(|(node, address)| node.within(|| TcpListener::bind(address).unwrap()));
+    let first_squatter = n2.within(|| TcpListener::bind("0.0.0.0:9200").unwrap());
+    let status = n3.until("an alarm", |status| !status.alarms.is_empty());
+    let alarms: Vec<_> = status.alarms.iter().map(|alarm| (alarm.event, alarm.node.as_str())).collect();
+    assert_eq!(alarms, [(ProbePortInUse::ENTRY.id, "n2")], "n3 can still take over");
+    n2.wait_for_event(ProbePortInUse::ENTRY);
+    let squatters = [first_squatter, n3.within(|| TcpListener::bind("[fd99::3]:9200").unwrap())];
     n1.until("both standbys to be reported", |status| {
         status.alarms.iter().any(|alarm| alarm.text.contains("is already listening on"))
             && status.groups[0].protection.as_ref().is_some_and(|it| it.state == ProtectionState::Unprotected)
     });
     drop(squatters);
     wait_until_protected(n1);
+    n1.until("no alarms", |status| status.alarms.is_empty());
+    assert_eq!(n2.events_with_id(ProbePortInUse::ENTRY.id).len(), 1);
 
     let _squatter = n1.within(|| TcpListener::bind("0.0.0.0:9300").unwrap());
     n1.apply(&file.replace("9200", "9300")).refused(&["is already listening on 0.0.0.0:9300"]);
@@ -226,6 +233,28 @@ fn probe_opens_last_closes_first_and_reports_port_conflicts() {
     let [moved, _] = probe_addresses(n1, 9301);
     eventually("the new port to respond", || fetch_from_balancer(&cluster, moved, "/").is_some());
     assert_refused(&cluster, n1, PROBE_PORT);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn standby_without_its_frontend_link_or_its_site_is_not_a_successor() {
+    let cluster = hosts!(5);
+    let [n1, n2, n3, ..] = cluster.all::<5>();
+    form_behind_balancer(&cluster, |node| _ = node.start());
+    start_site_on_n3(&cluster, &split_example().0);
+    cluster.lab().link_down(n1.host(), lab::Network::First).unwrap();
+    n2.sh("mv /srv/site /srv/moved");
+    n3.until("the forecast to name the document root", |status| {
+        let forecast =
+            status.groups[0].protection.as_ref().filter(|it| it.state == ProtectionState::Unprotected);
+        forecast.is_some_and(|it| {
+            it.losses.iter().any(|loss| loss.reason.contains("/srv/site is not a directory"))
+        })
+    });
+    n2.sh("mv /srv/moved /srv/site");
+    wait_until_protected(n3);
+    n3.host().kill().unwrap();
+    wait_until_served_by(&cluster, n2);
 }
 
 #[test]

@@ -1,0 +1,95 @@
+//! Validates the services of groups on other nodes, so that the forecast does not count on a standby that lacks a
+//! program, a systemd unit or a document root.
+//!
+//! Something that the cluster does not know of may provide those files when the group starts. The resulting obstacle is
+//! therefore unconfirmed from the beginning: the node is still tried if no other one is ready.
+
+use super::local::{LocalGroup, LocalResource};
+use super::{Clock, Runner};
+use model::desired::{GroupSpec, ResourceSpec};
+use model::{GroupName, Moment, ResourceName};
+use planner::State;
+use std::time::Duration;
+
+/// The delay before the first check of a service. A new group is placed during this time.
+const FIRST_CHECK_DELAY: Duration = Duration::from_secs(3);
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The minimum time between the checks of any two services. A check may start a process, so this limits the CPU usage
+/// of a node with many groups, whose checks are less frequent.
+const CHECK_SPACING: Duration = Duration::from_millis(500);
+
+impl Runner {
+    /// Validates the service whose check is most overdue.
+    pub(super) fn check_standby_services(&mut self, clock: Clock) {
+        if clock.boot < self.next_service_check {
+            return;
+        }
+        self.next_service_check = clock.boot.plus(CHECK_SPACING);
+        let has_storage = self.has_storage();
+        let mut most_overdue: Option<(Moment, &GroupName, &ResourceName)> = None;
+        for (group, local) in &mut self.groups {
+            if self.held.contains_key(group) || !local.is_self_contained(has_storage) {
+                continue;
+            }
+            for (name, resource) in local.resources.iter_mut().filter(|(_, it)| it.is_idle_service()) {
+                if resource.next_standby_check == Moment::default() {
+                    resource.next_standby_check = clock.boot.plus(FIRST_CHECK_DELAY);
+                }
+                let due = resource.next_standby_check;
+                let is_first = most_overdue.is_none_or(|(earliest, ..)| due < earliest);
+                // An obstacle has its own schedule.
+                if due <= clock.boot && is_first && resource.obstacle.is_none() {
+                    most_overdue = Some((due, group, name));
+                }
+            }
+        }
+        let Some((group, name)) = most_overdue.map(|(_, group, name)| (group.clone(), name.clone())) else {
+            return;
+        };
+        if let Ok(resource) = self.resource_mut(&group, &name) {
+            resource.next_standby_check = clock.boot.plus(CHECK_INTERVAL);
+        }
+        self.call_monitor(&group, &name, resource_api::Verb::Validate);
+    }
+
+    /// Whether a validation that has just ended was one of [`Self::check_standby_services`].
+    pub(super) fn is_standby_service(&self, group: &GroupName, name: &ResourceName) -> bool {
+        self.groups.get(group).is_some_and(|local| {
+            local.resources.get(name).is_some_and(LocalResource::is_idle_service)
+                && local.is_self_contained(self.has_storage())
+        })
+    }
+
+    fn has_storage(&self) -> bool {
+        self.spec.groups.iter().any(provides_storage)
+    }
+}
+
+fn provides_storage(group: &GroupSpec) -> bool {
+    group.resources.iter().any(|resource| resource.storage_access().is_some())
+}
+
+fn is_service(resource: &ResourceSpec) -> bool {
+    let kind = resource.kind.as_str();
+    matches!(kind, "process" | "web-site") || kind.starts_with("systemd:")
+}
+
+impl LocalGroup {
+    /// Whether the files of the group's services cannot be on a disk that the cluster mounts.
+    fn is_self_contained(&self, has_cluster_storage: bool) -> bool {
+        self.spec
+            .as_ref()
+            .is_some_and(|spec| !has_cluster_storage || self.is_unlinked() && !provides_storage(spec))
+    }
+}
+
+impl LocalResource {
+    fn is_idle_service(&self) -> bool {
+        self.state == State::Offline
+            && self.call.is_none()
+            && !self.spec.policy.optional
+            && is_service(&self.spec)
+    }
+}
