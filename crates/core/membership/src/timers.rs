@@ -39,6 +39,9 @@ const CONTEST_MIN: Duration = Duration::from_millis(100);
 /// The minimum of [`Timers::leader_wait`]. It covers a restart of the database engine and an election on slow disks.
 const LEADER_WAIT_MIN: Duration = Duration::from_millis(1_200);
 
+/// The number of sparse heartbeats that must fit into [`Timers::silence`].
+const SPARSE_HEARTBEATS_MIN: u32 = 7;
+
 /// How long members may use different profiles after a change. A witness learns the profile within five seconds.
 pub const TRANSITION_PERIOD: Duration = Duration::from_secs(10);
 
@@ -100,6 +103,13 @@ impl Timers {
         }
     }
 
+    /// Whether the followers of a quiescent cluster may omit every second heartbeat to each other. Enough must remain
+    /// within [`Self::silence`] that lost datagrams do not mark a node down.
+    #[must_use]
+    pub fn allows_sparse_heartbeats(&self) -> bool {
+        self.silence >= self.heartbeat * 2 * SPARSE_HEARTBEATS_MIN
+    }
+
     /// Checks that the timers are consistent.
     ///
     /// # Errors
@@ -129,6 +139,14 @@ impl Timers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_dedicated_needs_every_heartbeat() {
+        for profile in Profile::ALL {
+            let is_sparse = Timers::for_profile(profile).allows_sparse_heartbeats();
+            assert_eq!(is_sparse, profile != Profile::Dedicated, "{profile}");
+        }
+    }
 
     #[test]
     fn every_profile_is_consistent() {

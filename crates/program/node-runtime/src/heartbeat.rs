@@ -43,7 +43,8 @@ pub async fn run(node: Arc<Node>) {
     let mut last_tick = clock::moment();
     let (timer, mut expects_round) = (HeartbeatTimer::new(), false);
     loop {
-        let membership::timers::Timers { heartbeat: interval, silence, .. } = node.heartbeat_timers();
+        let timers @ membership::timers::Timers { heartbeat: interval, silence, .. } =
+            node.heartbeat_timers();
         node.peers(|peers| peers.set_silence(silence));
         // A follower's heartbeats follow the leader's rounds, so that one wake-up and one datagram serve both.
         let wait = if expects_round { interval * 3 / 2 } else { interval };
@@ -64,13 +65,16 @@ pub async fn run(node: Arc<Node>) {
         let has_keepalive = engine.as_ref().is_some_and(NodeEngine::can_carry_lease_request);
         let sequence = node.heartbeats.sequence.fetch_add(1, Ordering::Relaxed);
         // A grant arrives after the next round. An idle node without groups need not repeat its request before that.
-        let can_skip =
-            has_keepalive && sequence.is_multiple_of(2) && idle::is_idle() && node.running.owns_nothing();
+        let is_sparse_tick = has_keepalive && sequence.is_multiple_of(2) && idle::is_idle();
+        let can_skip = is_sparse_tick && node.running.owns_nothing();
         let request =
             if can_skip { None } else { crate::leases::renewal::on_heartbeat(&node, has_keepalive) };
         let keepalives = engine.map(|engine| engine.keepalive_tick(request)).unwrap_or_default();
         expects_round = keepalives.expects_round;
-        send_heartbeats(&node, &keepalives.messages, |_| true);
+        // Only the leader acts on a lost node, and it gets a keepalive with every heartbeat.
+        let is_for_leader_only = is_sparse_tick && timers.allows_sparse_heartbeats();
+        let has_message = |id| keepalives.messages.iter().any(|(to, _)| *to == id);
+        send_heartbeats(&node, &keepalives.messages, |id| !is_for_leader_only || has_message(id));
         let (changes, are_all_up) = node.peers(|peers| (peers.tick(now), peers.are_all_up()));
         if idle::set_idle(keepalives.is_quiescent && are_all_up) {
             node.leading.wake();
