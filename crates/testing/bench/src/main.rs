@@ -25,6 +25,7 @@ mod monitor;
 mod problem;
 mod report;
 mod sample;
+mod steal;
 mod writer;
 
 use args::{Args, FigureGroup};

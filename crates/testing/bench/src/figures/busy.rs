@@ -7,6 +7,7 @@ use crate::hosts::{Hosts, MEMBERS};
 use crate::load::{Kind, Load, ten_syncs};
 use crate::problem::BenchError;
 use crate::report::{Figure, Report, Target, in_ms};
+use crate::steal;
 use std::time::{Duration, Instant};
 
 /// Target for forming a three-node cluster, in milliseconds.
@@ -82,7 +83,7 @@ async fn observe(
             .map(|(_, text, logs)| (0..logs).map(|index| hosts.count_in_log(index, text)).sum::<usize>())
     };
     let (before, referee) = (count_all(), hosts.referee()?);
-    tokio::time::sleep(watched).await;
+    let pauses = steal::watch_pauses(watched).await;
     let (after, verdict) = (count_all(), referee.end());
     // The load would make the status requests time out.
     drop(load);
@@ -94,6 +95,10 @@ async fn observe(
     }
     let outage = Figure::time(format!("  {profile}: time without a reply"), outage(&verdict));
     report.add(outage.against(Target::AtMost(0.0)).note(within));
+    let count = u32::try_from(pauses.len()).unwrap_or(u32::MAX).into();
+    let figure = Figure::number(format!("  {profile}: pauses by the hypervisor"), count, "");
+    let longest = pauses.iter().max().map(|ms| format!("; the longest took {ms} ms"));
+    report.add(figure.note(format!("of {} ms or more{}", steal::PAUSE_MS, longest.unwrap_or_default())));
     for alarm in hosts.poll_statuses().await.iter().flatten().flat_map(|status| &status.alarms) {
         if alarm.event == REQUIREMENT_UNMET {
             report.print_line(&format!("  {}: {}", alarm.node, alarm.text));

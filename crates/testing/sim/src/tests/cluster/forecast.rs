@@ -129,6 +129,9 @@ async fn stabilize(world: &Shared, wakeups: &mut UnboundedReceiver<()>, change: 
         machine.disk.heal();
         machine.monitor.resources.iter_mut().for_each(|unit| unit.unkillable = false);
     }
+    // The forecast assumes that the network meets the requirements of the profile: a round trip of 2 ms for `dedicated`.
+    let is_dedicated = world.lock().spec.profile == model::desired::Profile::Dedicated;
+    world.lock().net.has_jitter = !is_dedicated;
     run_for(world, wakeups, SETTLING_US).await;
     let changes = 1 + world.lock().rng.index(2);
     for _ in 0..changes {

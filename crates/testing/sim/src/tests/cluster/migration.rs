@@ -178,7 +178,9 @@ fn migrated_guest_stays_exclusive_and_recovers_in_all_seeds() {
 fn early_release_by_migration_target_is_detected() {
     let is_detected =
         |seed| run(seed, Guest::TargetReleasesEarly).violations.iter().any(|found| found.starts_with("S1"));
-    assert!((0..400).any(is_detected));
+    // The seed that detected it most recently is tried first.
+    let seed = std::iter::once(0).chain(0..400).find(|seed| is_detected(*seed));
+    println!("detected in seed {}", seed.expect("a seed detects the early release"));
 }
 
 #[test]

@@ -85,11 +85,17 @@ pub(crate) struct Network {
     blocked: BTreeSet<(Protocol, usize, usize)>,
     /// `cut[network][from][to]` is set if messages in that direction are dropped.
     pub(crate) cut: Vec<Vec<Vec<bool>>>,
+    /// Whether a tenth of the messages take up to 30 ms, also without a fault.
+    pub(crate) has_jitter: bool,
 }
 
 impl Network {
     pub(crate) fn new(nodes: usize) -> Self {
-        Self { blocked: BTreeSet::new(), cut: vec![vec![vec![false; nodes]; nodes]; NETWORKS] }
+        Self {
+            blocked: BTreeSet::new(),
+            cut: vec![vec![vec![false; nodes]; nodes]; NETWORKS],
+            has_jitter: true,
+        }
     }
 
     pub(crate) fn heal(&mut self) {
@@ -162,7 +168,7 @@ impl World {
         Some(match self.rng.within(0, 1_000) {
             0..15 if is_faulty => self.rng.within(1_000, 2_000_000),
             15..45 if is_faulty => self.rng.within(200_000, 400_000),
-            45..150 => self.rng.within(500, 30_000),
+            45..150 if self.net.has_jitter => self.rng.within(500, 30_000),
             _ => self.rng.within(50, 1_000),
         })
     }
