@@ -32,7 +32,8 @@ impl Layout {
     /// witness whose data has not been migrated, which would otherwise start as a member of no cluster.
     pub(crate) fn of(config: &Path) -> Self {
         let is_witness = std::path::absolute(config).is_ok_and(|path| path == Path::new(WITNESS.config));
-        let is_unmigrated = || is_unmigrated_witness(Path::new(NODE.data_dir), Path::new(WITNESS.data_dir));
+        let is_unmigrated =
+            || is_unmigrated_witness(config, Path::new(NODE.data_dir), Path::new(WITNESS.data_dir));
         if is_witness && !is_unmigrated() { WITNESS } else { NODE }
     }
 
@@ -44,12 +45,16 @@ impl Layout {
     }
 }
 
-/// Whether `old_dir` has the data of a witness, and `new_dir` does not exist. The packaged unit always creates `new_dir`.
-fn is_unmigrated_witness(old_dir: &Path, new_dir: &Path) -> bool {
+/// Whether a witness has its data in `old_dir` or in a directory that `config` names, and `new_dir` does not exist. The
+/// packaged unit always creates `new_dir`.
+fn is_unmigrated_witness(config: &Path, old_dir: &Path, new_dir: &Path) -> bool {
     let has_files = || std::fs::read_dir(old_dir).is_ok_and(|mut entries| entries.next().is_some());
-    matches!(new_dir.try_exists(), Ok(false))
-        && has_files()
-        && !NODE_FILES.iter().any(|name| old_dir.join(name).exists())
+    let has_old_data = || has_files() && !NODE_FILES.iter().any(|name| old_dir.join(name).exists());
+    let names_data_dir = || {
+        let text = std::fs::read_to_string(config).unwrap_or_default();
+        text.parse::<toml::Table>().is_ok_and(|table| table.contains_key("data_dir"))
+    };
+    matches!(new_dir.try_exists(), Ok(false)) && (has_old_data() || names_data_dir())
 }
 
 #[cfg(test)]
@@ -60,13 +65,17 @@ mod tests {
     fn witness_data_in_the_old_directory_is_recognized() {
         let root = tempfile::tempdir().unwrap();
         let (old, new) = (root.path().join("old"), root.path().join("new"));
+        let config = root.path().join("witness.toml");
         std::fs::create_dir(&old).unwrap();
-        assert!(!is_unmigrated_witness(&old, &new), "an empty directory has no data");
+        assert!(!is_unmigrated_witness(&config, &old, &new), "an empty directory has no data");
         std::fs::create_dir(old.join("cluster")).unwrap();
-        assert!(is_unmigrated_witness(&old, &new));
-        assert!(!is_unmigrated_witness(&old, root.path()), "the new directory takes precedence");
+        assert!(is_unmigrated_witness(&config, &old, &new));
+        assert!(!is_unmigrated_witness(&config, &old, root.path()), "the new directory takes precedence");
         std::fs::write(old.join("events.redb"), "").unwrap();
-        assert!(!is_unmigrated_witness(&old, &new), "the directory belongs to a node");
+        assert!(!is_unmigrated_witness(&config, &old, &new), "the directory belongs to a node");
+        std::fs::write(&config, "data_dir = '/srv/witness'").unwrap();
+        assert!(is_unmigrated_witness(&config, &old, &new), "the socket of version 0.2.0 must stay");
+        assert!(!is_unmigrated_witness(&config, &old, root.path()), "the packaged unit has run");
     }
 
     #[test]
