@@ -101,6 +101,7 @@ pub fn decide_next(
     // A node that an administrator has drained still votes, and `irreplaceable_groups` accounts for its absence.
     let undrained =
         |(id, member): (&NodeId, &RolloutMember)| (*id, RolloutMember { drained: false, ..member.clone() });
+    let resume_advice = advise_resume(members);
     let members: BTreeMap<NodeId, RolloutMember> = members.iter().map(undrained).collect();
     let general = rollout::decide_next(rollout, &members, now);
     let Some((turn, member)) = rollout.turn.as_ref().and_then(|turn| Some((turn, members.get(&turn.node)?)))
@@ -108,6 +109,7 @@ pub fn decide_next(
         return match general {
             RolloutDecision::Begin(node) => begin_obstacle(node, &members, facts)
                 .map_or(RolloutDecision::Begin(node), RolloutDecision::Wait),
+            RolloutDecision::Wait(why) => RolloutDecision::Wait(resume_advice.unwrap_or_default() + &why),
             other => other,
         };
     };
@@ -132,6 +134,13 @@ pub fn decide_next(
         },
         (_, general) => general,
     }
+}
+
+/// The beginning of a message, if a group can leave its node only after a drained or paused node has been resumed.
+fn advise_resume(members: &BTreeMap<NodeId, RolloutMember>) -> Option<String> {
+    let name = &members.values().find(|member| member.up && member.drained)?.name;
+    let is_stranded = members.values().any(|member| !member.irreplaceable_groups.is_empty());
+    is_stranded.then(|| format!("{name} is out of service; run `steadfast node resume {name}`. Until then, "))
 }
 
 fn fail(turn: &RolloutTurn, reason: String) -> RolloutDecision {

@@ -3,9 +3,10 @@
 //!
 //! Each node reads its turn from the rollout record and performs the work itself. This module makes only the
 //! decisions that need a view of all nodes. Nodes are updated one at a time, and only while no other node is
-//! unavailable: a rollout must never take a second node out of service.
+//! unavailable: a rollout must not take a second node out of service. The exception is the repair of a node that serves
+//! nothing, for a group that is down.
 
-use model::stored::{RolloutFailure, RolloutRecord, RolloutStage, RolloutState, RolloutTurn};
+use model::stored::{RolloutFailure, RolloutPurpose, RolloutRecord, RolloutStage, RolloutState, RolloutTurn};
 use model::{NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,6 +16,10 @@ const READY_REPORT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Time allowed from the start of the soak stage until the trial group runs on the node.
 const TRIAL_START_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// Time allowed from the start of the soak stage until an obstacle of the trial group is gone. A node checks an obstacle
+/// again after 10 s at most.
+const TRIAL_OBSTACLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The state of a cluster member that is relevant to a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -31,8 +36,12 @@ pub struct RolloutMember {
     pub not_ready: Vec<String>,
     /// The groups on this node for which no other node is ready.
     pub irreplaceable_groups: Vec<String>,
+    /// Whether the node owns no group, and is not ready for a group that no node owns.
+    pub blocks_recovery: bool,
     /// The trial group that is being started on the node to test it.
     pub trial_group: Option<String>,
+    /// Why the trial group cannot be started on the node, although that was attempted.
+    pub trial_obstacle: Option<String>,
     /// Whether the node's latest component report refers to the rollout's target baseline.
     pub reports_target: bool,
     /// Descriptions of the failures on the node since its soak stage began.
@@ -80,10 +89,21 @@ pub fn decide_next(
             return RolloutDecision::Wait("the rollout has ended".to_owned());
         }
     }
+    choose_next_node(rollout, members)
+}
+
+fn choose_next_node(rollout: &RolloutRecord, members: &BTreeMap<NodeId, RolloutMember>) -> RolloutDecision {
     let remaining = rollout.order.iter().filter(|id| !rollout.done.contains(id));
     let remaining: Vec<(NodeId, &RolloutMember)> =
         remaining.filter_map(|id| Some((*id, members.get(id)?))).collect();
     let Some((_, member)) = remaining.first().copied() else { return RolloutDecision::Finish };
+    // Waiting for another node would only prolong the outage.
+    if rollout.purpose == RolloutPurpose::Repair
+        && let Some((id, _)) =
+            remaining.iter().find(|(_, candidate)| candidate.up && candidate.blocks_recovery)
+    {
+        return RolloutDecision::Begin(*id);
+    }
     if !member.up {
         return RolloutDecision::Wait(format!("{} is next but is down", member.name));
     }
@@ -132,9 +152,19 @@ fn decide_turn(
             "{name} is not responding; the rollout resumes when the node is back"
         ));
     }
-    if turn.stage != RolloutStage::Soaking {
-        return RolloutDecision::NodeWorking;
+    match turn.stage {
+        RolloutStage::Soaking => decide_soak(rollout, turn, member, now),
+        _ => RolloutDecision::NodeWorking,
     }
+}
+
+fn decide_soak(
+    rollout: &RolloutRecord,
+    turn: &RolloutTurn,
+    member: &RolloutMember,
+    now: Timestamp,
+) -> RolloutDecision {
+    let name = &member.name;
     let fails = |reason: String| {
         RolloutDecision::Failed(turn.node, RolloutFailure { stage: RolloutStage::Soaking, reason })
     };
@@ -149,6 +179,10 @@ fn decide_turn(
             return fails(format!("the node is still not ready ({reason})"));
         }
         return RolloutDecision::Wait(format!("{name} is not ready yet ({reason})"));
+    }
+    if let Some(obstacle) = &member.trial_obstacle {
+        let is_final = elapsed > TRIAL_OBSTACLE_TIMEOUT;
+        return if is_final { fails(obstacle.clone()) } else { RolloutDecision::Wait(obstacle.clone()) };
     }
     if let Some(group) = &member.trial_group {
         if elapsed > TRIAL_START_TIMEOUT {

@@ -27,12 +27,13 @@ pub fn decide(dir: &GuardDir, changes: &[Change], root: &Path, now: Timestamp) -
     if changes.is_empty() {
         return GuardDecision::default();
     }
-    decide_offers(dir, now, |baseline| offers::from_changes(baseline, changes, root))
+    decide_offers(dir, root, now, |baseline| offers::from_changes(baseline, changes, root))
 }
 
 /// Like [`decide`], for the offers that `find_offers` returns together with the errors that occurred.
 pub(crate) fn decide_offers(
     dir: &GuardDir,
+    root: &Path,
     now: Timestamp,
     find_offers: impl FnOnce(&Baseline) -> (Vec<Offer>, Vec<String>),
 ) -> GuardDecision {
@@ -45,7 +46,10 @@ pub(crate) fn decide_offers(
             return decision;
         }
     };
-    let (offers, problems) = find_offers(&policy.baseline);
+    let (mut offers, problems) = find_offers(&policy.baseline);
+    for offer in &mut offers {
+        offers::correct_installed_version(&policy.baseline, offer, root);
+    }
     let permits = dir.permits();
     let refused = guard::refusals(&policy.baseline, &offers, &[], now);
     for refusal in refused {

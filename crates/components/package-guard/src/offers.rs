@@ -134,6 +134,36 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
     (offers, problems)
 }
 
+/// Takes the validated version as installed if rpm lists an older one, but the validated files are in place.
+///
+/// A repair without the package file leaves that state, and the reinstallation of the listed version would undo it.
+pub(crate) fn correct_installed_version(baseline: &Baseline, offer: &mut Offer, root: &Path) {
+    if offer.package.scheme != PackageScheme::Rpm || offer.installed.is_none() {
+        return;
+    }
+    let is_newer = |package: &&PackageVersion| {
+        package.name == offer.package.name
+            && baselines::compare::compare_packages(&offer.package, package) == Some(Ordering::Greater)
+    };
+    let files = baseline.components.iter();
+    let files: Vec<_> =
+        files.filter_map(|(path, it)| Some((path, it, it.package.as_ref().filter(is_newer)?))).collect();
+    let Some((.., validated)) = files.first() else { return };
+    if files.iter().all(|(path, component, _)| has_content(root, path, &component.content)) {
+        offer.installed = Some(validated.version.clone());
+    }
+}
+
+fn has_content(root: &Path, path: &AbsolutePath, content: &Content) -> bool {
+    let path = root.join(path.as_path().strip_prefix("/").unwrap_or(path.as_path()));
+    match content {
+        Content::Link(target) => std::fs::read_link(path).is_ok_and(|found| found == Path::new(target)),
+        Content::Blake3(hash) => {
+            std::fs::read(path).is_ok_and(|bytes| *blake3::hash(&bytes).as_bytes() == hash.0)
+        }
+    }
+}
+
 /// Returns the latest of the versions of a package that rpm has installed side by side.
 pub(crate) fn latest_version(installed: impl IntoIterator<Item = PackageVersion>) -> Option<String> {
     let later = |latest: PackageVersion, other: PackageVersion| {

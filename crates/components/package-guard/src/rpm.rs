@@ -32,7 +32,9 @@ pub fn decide(
     root: &Path,
     now: Timestamp,
 ) -> GuardDecision {
-    decision::decide_offers(dir, now, |baseline| refusable_offers(baseline, transaction, plugin, root, now))
+    decision::decide_offers(dir, root, now, |baseline| {
+        refusable_offers(baseline, transaction, plugin, root, now)
+    })
 }
 
 /// Returns the offers that may be refused, and the errors that occurred.

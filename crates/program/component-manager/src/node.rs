@@ -66,6 +66,8 @@ pub trait Placement {
     fn is_leaving(&self, node: NodeId) -> bool;
     /// The groups whose resources are all in service on a node.
     fn serving_groups(&self, state: &ClusterState, node: NodeId) -> BTreeSet<GroupName>;
+    /// Whether a node reports an external cause, such as a missing program, that keeps it from running a group.
+    fn has_obstacle(&self, node: NodeId, group: &GroupName) -> bool;
     /// The first of these groups that would move to a node if the move were requested.
     fn first_movable(&self, state: &ClusterState, groups: &[&GroupName], to: &NodeName) -> Option<GroupName>;
     /// For each of these nodes, the groups on it that no other ready node could take over.

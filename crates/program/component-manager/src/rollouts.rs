@@ -32,6 +32,7 @@ mod replaced_files;
 mod retention;
 mod rpm;
 mod stale_processes;
+mod trial;
 mod turn;
 
 pub use begin::{begin, node_progress};

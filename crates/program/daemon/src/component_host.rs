@@ -146,6 +146,12 @@ impl Placement for ComponentHost {
         state.spec.groups.iter().filter(serves).map(|group| group.name.clone()).collect()
     }
 
+    fn has_obstacle(&self, node: NodeId, group: &GroupName) -> bool {
+        let (reports, _) = self.0.leading.reports();
+        let copy = reports.latest(node).and_then(|report| report.groups.get(group));
+        copy.is_some_and(|copy| copy.resources.values().any(|resource| resource.cause().is_some()))
+    }
+
     fn first_movable(&self, state: &ClusterState, groups: &[&GroupName], to: &NodeName) -> Option<GroupName> {
         if groups.is_empty() {
             return None;

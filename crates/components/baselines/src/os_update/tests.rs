@@ -347,3 +347,12 @@ fn moved_group_must_run_for_some_seconds_without_a_failure_on_its_new_node() {
         assert_eq!(check(failure, drain_s, 25), (false, false));
     }
 }
+
+#[test]
+fn group_without_a_successor_leads_to_the_advice_to_resume_the_drained_node() {
+    let mut scene = Scene::new(None);
+    scene.rollout.done.insert(N1);
+    scene.members.get_mut(&N1).unwrap().drained = true;
+    scene.members.get_mut(&N2).unwrap().irreplaceable_groups = vec!["web".to_owned()];
+    scene.assert_waits(0, "n1 is out of service; run `steadfast node resume n1`");
+}

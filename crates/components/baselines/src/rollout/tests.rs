@@ -3,7 +3,6 @@
 use super::*;
 use crate::samples::at;
 use model::RolloutId;
-use model::stored::RolloutPurpose;
 use std::collections::BTreeSet;
 
 fn rollout() -> RolloutRecord {
@@ -62,6 +61,24 @@ fn assert_waits(
         RolloutDecision::Wait(reason) => assert!(reason.contains(expected), "{reason}"),
         other => panic!("expected to wait because `{expected}`, got {other:?}"),
     }
+}
+
+#[test]
+fn repair_that_can_end_an_outage_does_not_wait_for_a_lost_node() {
+    let mut members = members_with(3, |member| member.up = false);
+    members.get_mut(&NodeId(2)).unwrap().blocks_recovery = true;
+    assert_eq!(decide_next(&rollout(), &members, at(0)), RolloutDecision::Begin(NodeId(2)));
+    let rollback = RolloutRecord { purpose: RolloutPurpose::Rollback, ..rollout() };
+    assert_waits(&rollback, &members, 0, "n3 is next but is down");
+}
+
+#[test]
+fn soak_fails_if_the_trial_group_stays_blocked() {
+    let reason = "group db cannot start on n3";
+    let members = members_with(3, |member| member.trial_obstacle = Some(reason.to_owned()));
+    assert_waits(&soaking(0), &members, 12_000, reason);
+    let failure = RolloutFailure { stage: RolloutStage::Soaking, reason: reason.to_owned() };
+    assert_eq!(decide_next(&soaking(0), &members, at(16_000)), RolloutDecision::Failed(NodeId(3), failure));
 }
 
 #[test]

@@ -193,8 +193,8 @@ pub enum Rejection {
     },
     /// Another rollout is in progress.
     #[error(
-        "rollout {id} ({purpose}), started by {by}, is in progress, and only one rollout can run at a time; \
-         see `steadfast rollout status`"
+        "rollout {id} ({purpose}), started by {by}, has not ended, and only one rollout can run at a time; \
+         see `steadfast rollout status`, or end it with `steadfast rollout abort`"
     )]
     RolloutUnderWay {
         /// The id of the rollout in progress.

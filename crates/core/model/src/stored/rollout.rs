@@ -86,7 +86,7 @@ pub struct RolloutTurn {
     /// The groups that depend on replaced files. The node counts as verified once one of them has started on it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub tries: BTreeSet<GroupName>,
-    /// The failure that caused the node to roll back, if any.
+    /// The failure that caused the node to roll back. In an OS update, the latest failure of the soak stage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<RolloutFailure>,
 }

@@ -9,7 +9,7 @@ use super::{Accepted, CommandContext, CommandResult, components, desired_state};
 use events::{OsUpdateBaselineNotRaised, RolloutControlled, RolloutNodeFailed};
 use model::stored::{
     ClusterState, NodeIntent, Rejection, RolloutFailure, RolloutRecord, RolloutStage, RolloutState,
-    SignedBaseline,
+    RolloutTurn, SignedBaseline,
 };
 use model::{NodeId, Timestamp};
 use std::sync::Arc;
@@ -57,8 +57,11 @@ pub(super) fn fail_stage(
     let name = node_label(state, node);
     let rollout = active_update(state)?;
     let stage = failure.stage;
-    expect_turn(rollout, node, stage)?;
     let reason: String = failure.reason.chars().take(REASON_CHARS_MAX).collect();
+    let turn = expect_turn(rollout, node, stage)?;
+    if stage == RolloutStage::Soaking {
+        turn.failed = Some(RolloutFailure { stage, reason: reason.clone() });
+    }
     let event = RolloutNodeFailed {
         rollout: rollout.id.0,
         node: name,
@@ -106,22 +109,32 @@ pub(super) fn complete_abort(rollout: &mut RolloutRecord, ctx: &CommandContext) 
     Some(mark_aborted(rollout, ctx, by))
 }
 
-/// Ends the update. An unverified node stays drained.
+/// The intent that keeps groups off the node of an interrupted turn, with a clause that explains it.
+fn intent_after_abort(turn: &RolloutTurn, current: NodeIntent) -> Option<(NodeIntent, &'static str)> {
+    if is_unverified(turn.stage) {
+        return Some((NodeIntent::Draining, "stays drained because its update is incomplete"));
+    }
+    // The node keeps the groups that do run there.
+    (turn.failed.is_some() && current == NodeIntent::Active)
+        .then_some((NodeIntent::Paused, "is paused because it has failed its test"))
+}
+
+/// Ends the update. A node that is unverified, or has failed its test, receives no groups.
 fn end_aborted(state: &mut ClusterState, ctx: &CommandContext, by: String) -> CommandResult {
-    let turn = active_update(state)?.turn.clone().filter(|turn| is_unverified(turn.stage));
-    let name = turn.and_then(|turn| Some(state.nodes.get(&turn.node)?.name.clone()));
-    let drained = name.as_ref().map(|name| desired_state::set_intent(state, ctx, name, NodeIntent::Draining));
-    let drained = drained.transpose()?;
+    let held = active_update(state)?.turn.clone().and_then(|turn| {
+        let member = state.nodes.get(&turn.node)?;
+        Some((member.name.clone(), intent_after_abort(&turn, member.intent)?))
+    });
+    let changed =
+        held.as_ref().map(|(name, (intent, _))| desired_state::set_intent(state, ctx, name, *intent));
+    let changed = changed.transpose()?;
     let rollout = active_update(state)?;
     rollout.turn = None;
-    rollout.remarks.extend(name.map(|name| {
-        format!(
-            "{name} stays drained because its update is incomplete; when it is repaired, \
-             run `steadfast node resume {name}`"
-        )
+    rollout.remarks.extend(held.map(|(name, (_, why))| {
+        format!("{name} {why}; when it is repaired, run `steadfast node resume {name}`")
     }));
     let mut accepted = mark_aborted(rollout, ctx, by);
-    accepted.notices.extend(drained.into_iter().flat_map(|drained| drained.notices));
+    accepted.notices.extend(changed.into_iter().flat_map(|changed| changed.notices));
     Ok(accepted)
 }
 

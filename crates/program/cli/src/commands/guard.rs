@@ -176,17 +176,20 @@ fn dpkg_status(status: &GuardStatus, expected: &str) -> String {
 }
 
 fn check(dir: &GuardDir, files: &[PathBuf], context: &mut Context<'_>) -> Result<Exit, CliError> {
-    load_policy(dir)?;
-    for file in files {
-        if !file.is_file() {
-            return Err(CliError::new(format!("{} is not a file", file.display())));
-        }
+    if let Some(file) = files.iter().find(|file| !file.is_file()) {
+        return Err(CliError::new(format!("{} is not a file", file.display())));
     }
+    load_policy(dir)?;
     let change =
         |file: &PathBuf| Change { name: None, installed: None, version: None, file: Some(file.clone()) };
     let changes: Vec<Change> = files.iter().map(change).collect();
     let decision = decision::decide(dir, &changes, Path::new("/"), now());
     context.out.message_block(&decision.text());
+    if decision.refused.is_empty() && !decision.problems.is_empty() {
+        return Err(
+            CliError::new("not all packages could be checked").because("the guard would let them pass")
+        );
+    }
     if decision.refused.is_empty() {
         context.out.message("No package would be blocked.");
         return Ok(Exit::Done);
@@ -229,6 +232,13 @@ fn allow(
         GuardNote { at: now, installer: "steadfast".to_owned(), what: GuardDeed::Allowed(permit.clone()) };
     dir.write_note(&note).map_err(failed)?;
     context.out.message(&format!("{package} may be installed on this node until {}.", permit.until));
+    let is_named = |file: &model::stored::Component| file.package.as_ref().is_some_and(|it| it.name == name);
+    if !policy.baseline.components.values().any(is_named) && !policy.baseline.floors.contains_key(name) {
+        context.out.message(&format!(
+            "warning: the baseline has no package `{name}`, so this has an effect only if that package replaces a file \
+             of the baseline; to name a version, write NAME=VERSION"
+        ));
+    }
     format.print_if_json(&permit, context.out)?;
     if system::installed_shield(Path::new("/")).is_some() {
         context

@@ -4,13 +4,14 @@
 //! It keeps no state, so a new leader reaches the same decision.
 
 use super::lead_os_update;
+use super::trial::{cancel_trial_moves, move_trial_group, select_trial, trial_obstacle};
 use crate::Node;
 use baselines::rollout::{self, RolloutDecision, RolloutMember};
 use model::stored::{
-    Actor, ClusterState, Command, GroupChange, GroupRecord, NodeIntent, NodeRecord, ReadinessDegree,
-    RolloutChange, RolloutRecord, RolloutStage, RolloutState, RolloutTurn,
+    Actor, ClusterState, Command, GroupRecord, NodeIntent, NodeRecord, ReadinessDegree, RolloutChange,
+    RolloutRecord, RolloutStage, RolloutState, RolloutTurn,
 };
-use model::{GroupName, NodeId, TypeName};
+use model::{GroupName, NodeId};
 use node_data::clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,7 +35,9 @@ pub async fn lead(node: Node) {
                 continue;
             }
             RolloutDecision::Wait(why) => {
-                node.rollouts.set_lead(Some(why));
+                // A failed rollout shows its own reason, and that text would outlast a resume.
+                let has_failed = matches!(rollout.state, RolloutState::Failed { .. });
+                node.rollouts.set_lead((!has_failed).then_some(why));
                 move_trial_group(&node, &state, &rollout).await;
                 continue;
             }
@@ -45,7 +48,10 @@ pub async fn lead(node: Node) {
                 tries: BTreeSet::new(),
                 remarks: BTreeSet::new(),
             },
-            RolloutDecision::Failed(node, failure) => RolloutChange::Fail { node, failure },
+            RolloutDecision::Failed(id, failure) => {
+                cancel_trial_moves(&node, &state, &rollout).await;
+                RolloutChange::Fail { node: id, failure }
+            }
             RolloutDecision::Postpone(node) => RolloutChange::Postpone { node },
             RolloutDecision::Finish if rollout.os_update().is_some() => {
                 lead_os_update::finish(&node, &rollout).await
@@ -91,6 +97,7 @@ fn member_states(
             drained: record.intent != NodeIntent::Active || node.is_leaving(*id),
             maintenance: record.readiness.maintenance,
             not_ready: not_ready_reasons(record),
+            blocks_recovery: blocks_recovery(state, *id, record),
             reports_target: record.readiness.generation == generation,
             irreplaceable_groups: irreplaceable.remove(id).unwrap_or_default(),
             ..RolloutMember::default()
@@ -101,10 +108,22 @@ fn member_states(
         {
             member.failures = failures_since(state, turn);
             member.trial_group = trial.as_ref().map(|trial| trial.group.to_string());
+            member.trial_obstacle = trial.is_none().then(|| trial_obstacle(node, state, rollout)).flatten();
         }
         (*id, member)
     };
     state.nodes.iter().map(member).collect()
+}
+
+/// Whether a node owns no group, and is not ready for a group that no node owns.
+fn blocks_recovery(state: &ClusterState, id: NodeId, record: &NodeRecord) -> bool {
+    let is_owned = |path: &str| {
+        let group = path.split_once('/').and_then(|(group, _)| GroupName::new(group).ok());
+        group.and_then(|group| state.groups.get(&group)).is_some_and(|group| !group.copies.is_empty())
+    };
+    let mut verdicts = record.readiness.resources.iter();
+    state.groups.values().all(|group| !group.copies.contains_key(&id))
+        && verdicts.any(|(path, verdict)| verdict.degree > ReadinessDegree::Lowered && !is_owned(path))
 }
 
 fn not_ready_reasons(record: &NodeRecord) -> Vec<String> {
@@ -125,84 +144,4 @@ fn failures_since(state: &ClusterState, turn: &RolloutTurn) -> Vec<String> {
             .collect::<Vec<_>>()
     };
     state.groups.iter().filter(|(name, _)| turn.tries.contains(*name)).flat_map(of_group).collect()
-}
-
-/// A group that is started on a node to verify that node.
-struct Trial {
-    group: GroupName,
-    /// Whether the group is on another node whose turn comes later, and must leave that node anyway.
-    needs_move: bool,
-}
-
-/// Selects the group that verifies the node whose turn it is: the first group that can run there and has a resource
-/// type that no group in service there has.
-///
-/// A running group is eligible only if it must leave its node anyway, because that node's turn is still to come. No
-/// group is moved solely for verification.
-fn select_trial(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> Option<Trial> {
-    let turn = rollout.turn.as_ref().filter(|turn| turn.stage == RolloutStage::Soaking)?;
-    if matches!(rollout.state, RolloutState::Failed { .. }) {
-        return None;
-    }
-    let here = &state.nodes.get(&turn.node)?.name;
-    let serving = node.serving_groups(state, turn.node);
-    let kinds = |group: &GroupName| -> BTreeSet<&TypeName> {
-        state
-            .spec
-            .group(group)
-            .into_iter()
-            .flat_map(|spec| &spec.resources)
-            .map(|resource| &resource.kind)
-            .collect()
-    };
-    let proven: BTreeSet<&TypeName> =
-        turn.tries.iter().filter(|group| serving.contains(*group)).flat_map(kinds).collect();
-    let proves_something = |group: &&GroupName| {
-        let record = state.groups.get(*group);
-        let is_desired_online =
-            !state.is_wanted_offline(group) && record.is_none_or(|record| !record.maintenance);
-        is_desired_online
-            && !serving.contains(*group)
-            && kinds(group).iter().any(|kind| !proven.contains(kind))
-    };
-    let moves = |group: &GroupName| {
-        let copies = state.groups.get(group).map(|record| &record.copies);
-        let owners: Vec<NodeId> = copies.into_iter().flat_map(|copies| copies.keys().copied()).collect();
-        let comes_later = |owner: &NodeId| rollout.order.contains(owner) && !rollout.done.contains(owner);
-        match owners.as_slice() {
-            // The group starts without a move, or is already starting.
-            [] => Some(false),
-            [owner] if *owner == turn.node => Some(false),
-            [owner] if comes_later(owner) && may_move_for_trial(state, rollout, group) => Some(true),
-            _ => None,
-        }
-    };
-    let candidates: Vec<&GroupName> =
-        turn.tries.iter().filter(proves_something).filter(|group| moves(group).is_some()).collect();
-    let group = node.first_movable(state, &candidates, here)?;
-    let moves = moves(&group)?;
-    Some(Trial { group, needs_move: moves })
-}
-
-/// A requested move would separate a group from data on a local disk. In an OS update, a clone is verified by the
-/// instance that returns to the node.
-fn may_move_for_trial(state: &ClusterState, rollout: &RolloutRecord, group: &GroupName) -> bool {
-    state.spec.group(group).is_some_and(|spec| {
-        spec.local_database().is_none() && (spec.policy.clones.is_none() || rollout.os_update().is_none())
-    })
-}
-
-/// Requests a move of the trial group to the node whose turn it is, unless the group is there or already has that move.
-async fn move_trial_group(node: &Node, state: &ClusterState, rollout: &RolloutRecord) {
-    let Some(turn) = rollout.turn.as_ref().filter(|turn| turn.stage == RolloutStage::Soaking) else { return };
-    let Some(trial) = select_trial(node, state, rollout).filter(|trial| trial.needs_move) else { return };
-    let is_requested = state.groups.get(&trial.group).is_some_and(|record| record.asked == Some(turn.node));
-    let Some(to) = state.nodes.get(&turn.node).map(|record| record.name.clone()).filter(|_| !is_requested)
-    else {
-        return;
-    };
-    let command = Command::SetGroup { group: trial.group, change: GroupChange::Move(Some(to)) };
-    if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
-        tracing::warn!(%problem, "could not request the move of the trial group");
-    }
 }

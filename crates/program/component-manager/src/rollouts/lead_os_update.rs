@@ -20,9 +20,8 @@ pub(super) fn cluster_facts(node: &Node, state: &ClusterState, rollout: &Rollout
     if needs_plan {
         (facts.unsettled, facts.failed_group) = node.unsettled_and_failed(state);
     }
-    let mut witnesses = state.witnesses.iter().filter(|(_, record)| record.place.is_none());
     facts.down_witness =
-        witnesses.find(|(id, _)| !node.is_up(**id)).map(|(_, record)| record.name.to_string());
+        state.witnesses.iter().find(|(id, _)| !node.is_up(**id)).map(|(_, record)| record.name.to_string());
     let is_maintenance = state.maintenance || state.spec.maintenance;
     let drain = rollout.turn.as_ref().filter(|turn| turn.stage == RolloutStage::Draining);
     for (name, record) in &state.groups {

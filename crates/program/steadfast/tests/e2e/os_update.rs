@@ -252,9 +252,15 @@ fn last_working_node_is_not_updated_and_abort_completes_the_current_node() {
     witness.start_witness();
     wait_for_failure(&nodes, &["n2, soaking", "db/data failed on the node"]);
     wait_until_group_on(n1, "db", "n1");
+    resume(&nodes);
+    wait_for_failure(&nodes, &["n2, soaking"]);
+    wait_until_group_on(n1, "db", "n1");
     n1.ok("rollout abort");
+    assert!(n1.ok("rollout status").contains("n2 is paused because it has failed its test"));
 
     n1.ok("resource clear db/data");
+    n1.until("an alarm", |status| status.alarms.iter().any(|alarm| alarm.text.contains("n2 is paused")));
+    n1.ok("node resume n2");
     start("--node n1");
     wait_for_failure(&nodes, &["n1, draining", "group db failed on another node"]);
     wait_until_group_on(n1, "db", "n1");
@@ -273,4 +279,53 @@ fn last_working_node_is_not_updated_and_abort_completes_the_current_node() {
     n2.sh("test -e /steadfast/end");
     assert_eq!((runs(n1), rebooted, status.remarks), (0, vec!["n2".to_owned()], Vec::new()));
     cluster.wait_until_settled(&nodes);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn os_update_waits_for_a_file_share_witness() {
+    let cluster = hosts!(2);
+    let nodes @ [n1, _] = cluster.all();
+    let Some(()) = cluster.form_under_systemd(&nodes) else { return };
+    nodes.into_iter().for_each(|node| install_command(node, ""));
+    n1.sh("mkdir /srv/shared/vote");
+    n1.ok("quorum set dir:/srv/shared/vote");
+    let wait_for_votes = |count| {
+        nodes.map(|node| node.until("the votes", |it| it.quorum.votes == 3 && it.quorum.present == count))
+    };
+    wait_for_votes(3);
+    n1.sh("mv /srv/shared/vote /srv/shared/away");
+    wait_for_votes(2);
+    n1.ok(&format!("cluster update-os --no-wait --soak 1s --reboot always -- {COMMAND}"));
+    reboot_until(&nodes, |status| {
+        status.at.as_ref().is_some_and(|at| at.contains("witness") && at.contains("is down"))
+    });
+    assert_eq!(nodes.map(runs), [0, 0]);
+    n1.sh("mv /srv/shared/away /srv/shared/vote");
+    assert_eq!(reboot_until(&nodes, has_finished).1.len(), 2, "both nodes were rebooted");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn update_that_removes_a_program_fails_until_the_group_has_started_on_the_node() {
+    let cluster = hosts!(3);
+    let nodes @ [n1, n2] = [cluster.node(1), cluster.node(2)];
+    let Some(()) = cluster.form_under_systemd(&nodes) else { return };
+    crate::e2e::witness::add_witness(&cluster);
+    for node in nodes {
+        node.sh("cp /bin/sh /steadfast/shell");
+    }
+    n1.apply(&FRAGILE.replace("/bin/sh", "/steadfast/shell")).ok();
+    wait_until_group_on(n1, "db", "n1");
+    install_command(n1, "");
+    install_command(n2, "rm /steadfast/shell");
+    n1.ok(&format!("cluster update-os --no-wait --soak 1s -- {COMMAND}"));
+    wait_for_failure(&nodes, &["n2, "]);
+    resume(&nodes);
+    wait_for_failure(&nodes, &["n2, "]);
+    assert_eq!(runs(n1), 0);
+    n2.sh("cp /bin/sh /steadfast/shell");
+    resume(&nodes);
+    reboot_until(&nodes, has_finished);
+    assert_eq!(nodes.map(runs), [1, 1]);
 }

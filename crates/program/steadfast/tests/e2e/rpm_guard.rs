@@ -7,6 +7,7 @@ mod systems;
 
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::components::shelf::{findings_on, not_ready};
+use crate::e2e::failover::wait_until_group_on;
 use systems::{
     LIBRARY, PACKAGES, assert_library, assert_refused, assert_succeeds, set_up, wait_for_baseline,
 };
@@ -65,6 +66,7 @@ fn rpm_refuses_older_packages_and_files_and_installs_all_others() {
     n1.run(&format!("guard check {PACKAGES}/repository/libvendor-3.0.rpm")).refused(&[OLDER]);
     n1.run(&format!("guard check {PACKAGES}/intruder-1.0.rpm")).refused(&[&older_file("intruder")]);
     n1.ok(&format!("guard check {PACKAGES}/repository/libvendor-5.0.rpm"));
+    n1.run(&format!("guard check {PACKAGES}/libvendor.so.3")).refused(&["not all packages could be checked"]);
     for command in [
         "rpm -U repository/libvendor-5.0.rpm repository/other-2.0.rpm",
         "rpm -U --oldpackage repository/libvendor-4.0.rpm repository/other-1.0.rpm",
@@ -181,7 +183,29 @@ fn downgrade_that_bypasses_the_guard_is_detected_and_repaired() {
         // The repair prints the command that corrects the rpm database, and the guard allows it.
         let status = n1.ok("rollout status");
         assert!(status.contains("`dnf install libvendor-4.0-1`"), "{status}");
+        // Until then, the version that rpm lists must not replace the repaired files.
+        assert_refused(n1, "dnf -y reinstall libvendor", OLDER);
         assert_succeeds(n1, "dnf -y install libvendor-4.0-1; rpm --verify libvendor");
         eventually("n1 to be ready", || findings_on(n1, "n1").is_empty() && not_ready(n1, "n1").is_empty());
     }
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn broken_standby_is_repaired_while_the_owner_is_down() {
+    let Some(cluster) = set_up(test_name!(), 3) else { return };
+    let [n1, n2, n3] = cluster.all();
+    n1.ok("group offline idle");
+    let warning = n2.run("guard allow libvendor-3.0-1 --reason typo");
+    assert!((warning.stdout + &warning.stderr).contains("the baseline has no package `libvendor-3.0-1`"));
+    for node in [n2, n3] {
+        assert_succeeds(node, &format!("{DOWNGRADE} --noplugins"));
+        eventually("the node to be not ready", || !not_ready(n1, node.name()).is_empty());
+    }
+    n1.host().kill().unwrap();
+    // These hosts have no watchdog.
+    eventually("the loss of n1 to be confirmed", || n2.run("node confirm-down n1").code == Some(0));
+    n2.ok("repair --node n2 --soak 1s");
+    assert_library(n2, 4);
+    wait_until_group_on(n2, "data", "n2");
 }

@@ -170,7 +170,7 @@ impl Turn {
         if command::requests_reboot(update, status) {
             facts.package_manager = Some("zypper reported that a reboot is required".to_owned());
         }
-        let down = self.state.members().find(|(id, member)| member.place.is_none() && !self.node.is_up(*id));
+        let down = self.state.members().find(|(id, _)| !self.node.is_up(*id));
         facts.down_member = down.map(|(_, member)| member.name.to_string());
         facts.has_other_node = self.state.nodes.keys().any(|id| *id != self.id && self.node.is_up(*id));
         let postponed = match reboot::decide(update.reboot, facts) {
