@@ -25,6 +25,7 @@ use fencing::Device;
 use model::stored::{Actor, ClusterState, Command, FencingChange, NodeRecord};
 use model::{AbsolutePath, Incarnation, NodeId, NodeName};
 use node_data::clock;
+use node_data::idle::{IDLE_POLL_INTERVAL, next_poll_or};
 use power::{AfterFence, PoweredOff};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,10 +42,13 @@ pub async fn run(node: Arc<Node>) {
         fencer: Fencer::default(),
         operations: JoinSet::new(),
         powered_off: BTreeMap::new(),
+        has_cause: false,
     };
     loop {
+        // A failed stop leaves the cluster idle. The fencer would take each slow poll for a stall, and never act.
+        let idle_interval = if driver.has_cause { POLL_INTERVAL } else { IDLE_POLL_INTERVAL };
         tokio::select! {
-            () = clock::next_poll(POLL_INTERVAL) => {}
+            () = next_poll_or(POLL_INTERVAL, idle_interval) => {}
             Some(finished) = driver.operations.join_next() => match finished {
                 Ok((id, outcome, powered_off)) => {
                     driver.powered_off.extend(powered_off.map(|powered_off| (id, powered_off)));
@@ -65,13 +69,16 @@ struct FencingDriver {
     operations: JoinSet<(NodeId, Outcome, Option<PoweredOff>)>,
     /// The nodes that are powered off and not yet powered on again.
     powered_off: BTreeMap<NodeId, PoweredOff>,
+    /// Whether a node needed fencing at the last poll.
+    has_cause: bool,
 }
 
 impl FencingDriver {
     fn poll(&mut self) {
         let Some(me) = self.node.id() else { return };
-        let state = self.node.state();
-        for (id, effect) in self.fencer.poll(clock::moment(), me, &fence_targets(&self.node, &state)) {
+        let targets = fence_targets(&self.node, &self.node.state());
+        self.has_cause = targets.values().any(|target| target.cause.is_some());
+        for (id, effect) in self.fencer.poll(clock::moment(), me, &targets) {
             self.apply_effect(id, effect);
         }
         if self.node.leading.fences.set_obstacles(self.fencer.obstacles()) {

@@ -168,6 +168,8 @@ fn group_stops_after_its_dependent_on_another_node_when_all_daemons_shut_down() 
     eventually("both services to be ready", || {
         read_log(db_node) == "db ready\n" && read_log(app_node) == "app ready\n"
     });
+    // A start that is still in progress would be cancelled, without a graceful stop.
+    wait_until_group_on(db_node, "app", app_node.name());
     nodes.iter().for_each(|node| node.daemon().terminate().unwrap());
     wait_for_exit(&nodes);
     let stopped_at_ns = |node: Node<'_>| {
