@@ -1,7 +1,7 @@
 //! Executes a schedule, and feeds the oracles while it waits.
 //!
 //! `actions` carries out the steps, `checks` waits for the required reaction. Nothing here repairs the cluster:
-//! the end of a condition removes its cause and nothing else.
+//! the end of a condition removes its cause and nothing else. The exception is a node that has paused itself.
 
 mod actions;
 mod checks;
@@ -67,6 +67,8 @@ struct Run<'a> {
     database_writes: BTreeSet<String>,
     database_write_attempts: u32,
     confirmed_forecasts: u32,
+    /// For each node, the output of the query for its pauses when it was last resumed.
+    resumed_pauses: BTreeMap<HostId, String>,
 }
 
 /// Forms the cluster and runs `steps`. `last_step` is the number of the step that was begun last.
@@ -126,6 +128,7 @@ impl<'a> Run<'a> {
             database_writes: BTreeSet::new(),
             database_write_attempts: 0,
             confirmed_forecasts: 0,
+            resumed_pauses: BTreeMap::new(),
         })
     }
 
@@ -168,6 +171,7 @@ impl<'a> Run<'a> {
             if self.timeline.now() >= self.statuses_polled + STATUS_INTERVAL {
                 self.poll_statuses()?;
                 self.retry_undo()?;
+                self.resume_after_watchdog_resets();
             }
         }
     }

@@ -15,6 +15,9 @@ use crate::oracle::writes::may_erase;
 use crate::schedule::{Action, Role, Step};
 use crate::topology::{HostId, MEMBERS};
 
+/// The ID of the event that a node logs when it pauses itself.
+const PAUSED_AFTER_RESETS: &str = "20916";
+
 /// A full disk stops the database only when a write needs a new block.
 const WRITES_ON_FULL_DISK: usize = 20;
 
@@ -298,6 +301,26 @@ impl Run<'_> {
     fn set_maintenance(&self, scope: Scope, switch: &str) -> Result<String, CommandError> {
         let group = if scope == Scope::Group { self.cluster.workload.leading_group() } else { "" };
         self.administer(&format!("maintenance {switch} {group}"))
+    }
+
+    /// Resumes a node that has paused itself after repeated watchdog resets, as the manual tells the administrator to.
+    /// Each pause needs a new event, so a node that is paused for any other reason still fails the recovery check.
+    pub(super) fn resume_after_watchdog_resets(&mut self) {
+        for &node in self.cluster.topology.nodes() {
+            let mut members = self.statuses.get(&node).into_iter().flat_map(|status| &status.nodes);
+            if !members.any(|member| member.name == node.to_string() && member.state == "paused") {
+                continue;
+            }
+            let query = format!("events --id {PAUSED_AFTER_RESETS} --json");
+            let Ok(pauses) = self.cluster.steadfast(node, &query) else { continue };
+            let is_new =
+                pauses.contains(PAUSED_AFTER_RESETS) && self.resumed_pauses.get(&node) != Some(&pauses);
+            if is_new && self.administer(&format!("node resume {node} --no-wait")).is_ok() {
+                self.timeline
+                    .print(format_args!("  {node} was paused after two watchdog resets, and is resumed"));
+                self.resumed_pauses.insert(node, pauses);
+            }
+        }
     }
 
     fn administer(&self, args: &str) -> Result<String, CommandError> {
