@@ -29,7 +29,8 @@ impl Storage {
             // Replication has a network of its own, so that carrier loss on the first leaves a current replica.
             // The disk is small, because a replaced node copies all of it.
             let install = format!(
-                "echo softdog > /etc/modules-load.d/softdog.conf; modprobe softdog
+                "mkdir -p /etc/modprobe.d; echo options softdog nowayout=0 > /etc/modprobe.d/softdog.conf
+                 echo softdog > /etc/modules-load.d/softdog.conf; modprobe softdog
                  sed -i 's/usage-count .*/usage-count no;/' /etc/drbd.d/global_common.conf
                  sed -i 's/10.99.0./10.99.1./; s/c-min-rate/size 32M; &/' data.res; sh install.sh {LOCAL_DISK}"
             );

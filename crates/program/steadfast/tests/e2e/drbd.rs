@@ -32,6 +32,8 @@ fn start_example(cluster: &Cluster) -> [Node<'_>; 2] {
         node.configure(
             &(node.default_config() + "watchdog = \"/dev/watchdog1\"\nwatchdog_timeout = \"15s\"\n"),
         );
+        // The default of user-mode Linux would reset a node whose daemon is stopped.
+        node.sh("mkdir -p /etc/modprobe.d; echo options softdog nowayout=0 >/etc/modprobe.d/softdog.conf");
         node.sh(&format!(
             "mkdir -p /etc/modules-load.d; echo softdog >/etc/modules-load.d/softdog.conf; modprobe softdog
              sed -i 's/usage-count .*/usage-count no;/' /etc/drbd.d/global_common.conf
