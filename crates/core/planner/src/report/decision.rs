@@ -71,8 +71,15 @@ impl Decision<'_> {
         }
     }
 
-    /// Explains why these nodes were chosen, using the criterion on which the runner-up lost.
+    /// Explains why these nodes were chosen, and warns if the group is only tried there.
     pub(super) fn explain_choice(&self, to: &[NodeIx]) -> String {
+        let is_tried = self.problem.groups[self.ix].none_ready && !self.new_nodes().is_empty();
+        let warning = if is_tried { "; no node is ready for it, so the start may fail" } else { "" };
+        self.explain_criterion(to) + warning
+    }
+
+    /// Names the criterion on which the runner-up lost.
+    fn explain_criterion(&self, to: &[NodeIx]) -> String {
         let choice = &self.placement.choices[self.ix];
         let lost = choice.verdicts.iter().filter_map(|(_, verdict)| match verdict {
             Verdict::Outranked(criterion) => Some(*criterion),
