@@ -109,7 +109,9 @@ pub fn decide_next(
         return match general {
             RolloutDecision::Begin(node) => begin_obstacle(node, &members, facts)
                 .map_or(RolloutDecision::Begin(node), RolloutDecision::Wait),
-            RolloutDecision::Wait(why) => RolloutDecision::Wait(resume_advice.unwrap_or_default() + &why),
+            RolloutDecision::Wait(why) if rollout.state == RolloutState::Running => {
+                RolloutDecision::Wait(resume_advice.unwrap_or_default() + &why)
+            }
             other => other,
         };
     };

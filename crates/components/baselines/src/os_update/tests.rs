@@ -355,4 +355,7 @@ fn group_without_a_successor_leads_to_the_advice_to_resume_the_drained_node() {
     scene.members.get_mut(&N1).unwrap().drained = true;
     scene.members.get_mut(&N2).unwrap().irreplaceable_groups = vec!["web".to_owned()];
     scene.assert_waits(0, "n1 is out of service; run `steadfast node resume n1`");
+    scene.rollout.state = RolloutState::Paused { by: "root on n1".to_owned() };
+    let decision = decide_next(&scene.rollout, &update(&["update"]), &scene.members, &scene.facts, second(0));
+    assert_eq!(decision, RolloutDecision::Wait("the rollout was paused by root on n1".to_owned()));
 }

@@ -186,9 +186,9 @@ fn check(dir: &GuardDir, files: &[PathBuf], context: &mut Context<'_>) -> Result
     let decision = decision::decide(dir, &changes, Path::new("/"), now());
     context.out.message_block(&decision.text());
     if decision.refused.is_empty() && !decision.problems.is_empty() {
-        return Err(
-            CliError::new("not all packages could be checked").because("the guard would let them pass")
-        );
+        return Err(CliError::new("not all packages could be checked")
+            .because("the guard does not block a package that it cannot read")
+            .next("fetch the files that are named above again, and repeat this command"));
     }
     if decision.refused.is_empty() {
         context.out.message("No package would be blocked.");
