@@ -327,3 +327,28 @@ fn instance_on(
             .collect(),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn promotion_score_of_a_numbered_instance_is_its_own_or_that_of_its_primitive() {
+        let score = |attribute: &str, id: &str| {
+            let node = OldNode {
+                old_name: "n1".to_owned(),
+                name: "n1".to_owned(),
+                availability: NodeAvailability::Up,
+                status_position: 0,
+                attributes: [(attribute.to_owned(), "5".to_owned())].into(),
+                resources: BTreeMap::new(),
+                failures: BTreeMap::new(),
+            };
+            node.promotion_score(&[id.to_owned()])
+        };
+        for (attribute, id) in [("master-db:0", "db"), ("master-db:0", "db:0"), ("master-db", "db:0")] {
+            assert_eq!(score(attribute, id), Some(5), "{attribute} for {id}");
+        }
+        assert_eq!(score("master-db:1", "db:0"), None);
+    }
+}
