@@ -197,12 +197,18 @@ fn merge_floors(current: &Baseline, bundle: &Bundle) -> Result<BTreeMap<String, 
     let parsed = |floor: &Floor| Version::parse(compare::version_scheme(floor.scheme), &floor.version).ok();
     let mut floors = current.floors.clone();
     for (package, floor) in &bundle.floors {
+        // Versions of different schemes cannot be compared, and a bundle without the package can only guess its scheme.
+        let bundled = bundle.packages.iter().map(|archive| (&archive.package.name, archive.package.scheme));
+        let validated = current.components.values().filter_map(|file| file.package.as_ref());
+        let mut known = bundled.chain(validated.map(|validated| (&validated.name, validated.scheme)));
+        let scheme = known.find(|(name, _)| *name == package).map_or(floor.scheme, |(_, scheme)| scheme);
+        let floor = Floor { scheme, ..floor.clone() };
         let is_raised = floors.get(package).is_none_or(|existing| {
-            let order = parsed(floor).and_then(|floor| floor.compare(&parsed(existing)?));
+            let order = parsed(&floor).and_then(|floor| floor.compare(&parsed(existing)?));
             order == Some(Ordering::Greater)
         });
         if is_raised {
-            floors.insert(package.clone(), floor.clone());
+            floors.insert(package.clone(), floor);
         }
     }
     for package in bundle.packages.iter().map(|archive| archive.package.package_version()) {

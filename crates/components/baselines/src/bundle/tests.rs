@@ -176,6 +176,20 @@ fn package_below_floor_is_refused() {
 }
 
 #[test]
+fn floor_takes_the_version_scheme_of_the_validated_package() {
+    let floor = |version: &str, scheme| Floor { version: version.to_owned(), scheme, reason: String::new() };
+    let mut current = current_baseline();
+    let packages = current.components.values_mut().filter_map(|file| file.package.as_mut());
+    packages.for_each(|package| package.scheme = PackageScheme::Rpm);
+    current.floors.insert("helper".to_owned(), floor("3.0-1", PackageScheme::Rpm));
+    let floors = ["helper", "unknown"].map(|name| (name.to_owned(), floor("4.0-1", PackageScheme::Dpkg)));
+    let bundle = Bundle { floors: floors.into(), ..bundle("floors", "1") };
+    let next = next_baseline(&current, &bundle, &Contents::default(), provenance()).unwrap();
+    assert_eq!(next.floors["helper"], floor("4.0-1", PackageScheme::Rpm));
+    assert_eq!(next.floors["unknown"], floor("4.0-1", PackageScheme::Dpkg));
+}
+
+#[test]
 fn downgrade_is_refused_unless_listed_in_lowers() {
     let (mut bundle, contents) = with_package("3.0-1", &[(LIBRARY, file(3))]);
     let text = refusal(&current_baseline(), &bundle, &contents);
