@@ -59,16 +59,23 @@ fn count_failures(nodes: [Node<'_>; 2]) -> usize {
     nodes.iter().map(|node| node.events_with_id(1069).len()).sum()
 }
 
-/// Fails if a program runs outside the agent's cgroup, and prints its path. The host's own programs are ignored.
-const CGROUP_CHECK: &str = "for p in /proc/[0-9]*; do exe=$(readlink $p/exe) || continue; case $exe in */steadfast*|*/sleep|\
-    */env|*/dash|*/readlink) continue;; esac; grep -q 'life+it' $p/cgroup || echo \"$exe runs outside its cgroup\" >&2; \
-    grep -q 'life+it' $p/cgroup; done";
+/// Records the processes that exist before the agent starts, such as the xinetd that an earlier case prepared.
+const LIST_PROCESSES: &str = "ls -d /proc/[0-9]* > /run/processes-before";
+
+/// Fails if a new process runs outside the agent's cgroup, and prints its program. The host's own programs are ignored.
+const CGROUP_CHECK: &str = r#"for p in /proc/[0-9]*; do
+    grep -qx $p /run/processes-before && continue
+    exe=$(readlink $p/exe) || continue
+    case $exe in */steadfast*|*/sleep|*/env|*/dash|*/readlink) continue;; esac
+    grep -q 'life+it' $p/cgroup || { echo "$exe runs outside its cgroup" >&2; exit 1; }
+done"#;
 
 fn run_lifecycle(row: &AgentCase, nodes: [Node<'_>; 2]) -> Result<(), String> {
     let [n1, n2] = nodes;
     for node in nodes {
         run_script(node, row.prepare)?;
     }
+    run_script(n1, LIST_PROCESSES)?;
     let applied = n1.apply(&cluster_config(row));
     if applied.code != Some(0) {
         return Err(applied.stderr);
