@@ -33,8 +33,7 @@ pub(crate) fn build(format: &str, args: &[&str]) -> Result<(), Failure> {
 fn build_package(format: &str, architecture: &str, binaries: &Path, into: &Path) -> Result<(), Failure> {
     let mut build = script("build");
     if architecture != ARCH {
-        cargo::run(&["build", "--package", "steadfast"])?;
-        build.env("PACKAGE_GENERATOR", cargo::target_dir().join("debug/steadfast"));
+        ensure_packages(&["qemu-user"])?;
     }
     cargo::pass_through(build.env("PACKAGE_ARCHITECTURE", architecture).arg(format).arg(binaries).arg(into))
 }
@@ -72,7 +71,8 @@ pub(crate) fn test_arm64() -> Result<(), Failure> {
     let built =
         std::fs::read_dir(&into).map_err(|error| format!("cannot read {}: {error}", into.display()))?;
     cargo::pass_through(script("lint").args(built.flatten().map(|entry| entry.path())))?;
-    let test = ["test", "--config", BUILD_CONFIG, "--package", "steadfast", "--test", "all"];
+    // `--workspace` selects the same features as the test tiers, so their build is reused.
+    let test = ["test", "--config", BUILD_CONFIG, "--workspace", "--test", "all"];
     let filter = ["--", "--ignored", "mixed_architectures"];
     cargo::run_with(
         &[&test[..], &filter[..]].concat(),
