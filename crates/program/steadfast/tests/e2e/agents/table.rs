@@ -240,7 +240,7 @@ pub(super) const AGENTS: [AgentCase; 32] = [
         "vsftpd",
         "/usr/sbin/vsftpd",
         "printf 'listen=YES\\nlisten_port=2123\\nbackground=YES\\nsecure_chroot_dir=/srv\\n' >/srv/vsftpd.conf",
-        "conffile = \"/srv/vsftpd.conf\"",
+        "binpath = \"vsftpd\"\nconffile = \"/srv/vsftpd.conf\"",
         "pkill -KILL vsftpd",
     ),
 ];
