@@ -28,10 +28,12 @@ pub(crate) struct Observation<'a> {
     pub(crate) has_partial_fault: bool,
 }
 
-/// The forecast for `group` if `member` is lost; `None` if the program has no forecast in its status.
+/// The forecast for `group` if `member` is lost; `None` if the status has no forecast. That includes a group that runs
+/// only in part, although the client may be served.
 pub(crate) fn from_status(group: &GroupStatus, member: HostId) -> Option<Loss> {
     let node = member.to_string();
-    let listed = group.protection.as_ref()?.losses.iter().find(|loss| loss.node == node).cloned();
+    let protection = group.protection.as_ref().filter(|protection| protection.state != "inactive")?;
+    let listed = protection.losses.iter().find(|loss| loss.node == node).cloned();
     Some(listed.unwrap_or(Loss { node, outcome: Outcome::Continues, successor: None, after_ms: None }))
 }
 
@@ -161,6 +163,14 @@ mod tests {
     fn green_status_promises_a_failover() {
         assert_eq!(check_green(&forecast(Outcome::Takeover, Some("n3"))), Ok(()));
         assert!(check_green(&forecast(Outcome::Down, None)).is_err());
+    }
+
+    #[test]
+    fn inactive_group_has_no_forecast() {
+        let mut group = Status::healthy("n1").groups.remove(0);
+        let protection = group.protection.as_mut().unwrap();
+        (protection.state, protection.losses) = ("inactive".to_owned(), Vec::new());
+        assert_eq!(from_status(&group, HostId(3)), None);
     }
 
     #[test]

@@ -199,12 +199,13 @@ impl Run<'_> {
     fn read_forecast(&self, member: HostId) -> Option<Loss> {
         let (leader, status) = self.leader()?;
         let group = status.group(self.cluster.workload.group)?;
-        forecast::from_status(group, member).or_else(|| {
-            // Exit code 3 means that the plan has steps.
-            let command = format!("plan --json --if node:{member}=down || [ $? = 3 ]");
-            let plan: serde_json::Value =
-                serde_json::from_str(&self.cluster.steadfast(leader, &command).ok()?).ok()?;
-            Some(forecast::from_plan(group, member, plan["placement"][&group.name]["node"].as_str()))
-        })
+        if group.protection.is_some() {
+            return forecast::from_status(group, member);
+        }
+        // Exit code 3 means that the plan has steps.
+        let command = format!("plan --json --if node:{member}=down || [ $? = 3 ]");
+        let plan: serde_json::Value =
+            serde_json::from_str(&self.cluster.steadfast(leader, &command).ok()?).ok()?;
+        Some(forecast::from_plan(group, member, plan["placement"][&group.name]["node"].as_str()))
     }
 }
