@@ -1,23 +1,31 @@
-//! Keeps campaigns from disturbing each other when election timeouts are close to the network and disk latency.
+//! Refuses pre-votes that would delay an election, or elect a leader that the other nodes cannot use.
 //!
 //! * **Split votes.** Two voters whose timers expire within one round trip would grant each other's pre-vote, and both
 //!   become candidates. The second election would come too late for a short lease. Of two simultaneous pre-votes, only
 //!   the one with the longer log, or else from the lower node ID, is therefore granted.
 //! * **Slow disks.** A new leader sends its first heartbeat several fsyncs after it was elected. If they take longer
 //!   than an election timeout, every leader would be deposed before that. A slow vote therefore defers pre-votes.
+//! * **Unreachable candidates.** A voter that the leader cannot reach campaigns continuously, so it would win the race
+//!   when the leader is lost. If a firewall blocks its inbound connections, no other node could then renew its lease. Its
+//!   pre-votes are therefore refused until the other voters have had their turn.
 //!
 //! Only pre-votes are refused, and only for a limited time, so safety is not affected.
 
 use super::settings::EngineSettings;
 use super::types::{LogId, Types};
+use model::NodeId;
 use openraft::Instant;
 use openraft::alias::InstantOf;
 use openraft::async_runtime::AsyncRuntime;
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The reason for which a node refuses to request or grant a pre-vote.
 pub(crate) const CAMPAIGN_IN_PROGRESS_REASON: &str = "another campaign is in progress";
+
+/// The reason for which a node refuses the pre-vote of a candidate that the previous leader could not reach.
+pub(crate) const UNREACHABLE_CANDIDATE_REASON: &str = "the leader could not reach the candidate";
 
 /// Pre-votes that are less than this far apart are simultaneous: a TLS handshake and a round trip on a local network.
 const COLLISION_WINDOW: Duration = Duration::from_millis(5);
@@ -29,16 +37,32 @@ const DEFERRAL_FACTOR: u32 = 4;
 /// The maximum deferral, so that one stall of a disk does not delay the next election for long.
 const DEFERRAL_MAX: Duration = Duration::from_secs(1);
 
+/// A candidate counts as unreachable after this many consecutive pre-votes during which the leader kept its quorum. One
+/// such pre-vote is normal: it is that of the loser of an election.
+const UNREACHABLE_PRE_VOTES_MIN: u32 = 2;
+
+/// How long an unreachable candidate waits after the leader's last quorum, in maximum election timeouts. Other voters
+/// campaign within two, and the known time of the quorum may be two heartbeats old. Pre-votes that are further apart
+/// than this are not consecutive.
+const UNREACHABLE_DEFERRAL_TIMEOUTS: u32 = 4;
+
 /// This node's record of recent campaigns, with its clock.
 pub(crate) struct CampaignTracker<R: AsyncRuntime> {
     base: InstantOf<Types<R>>,
     history: Mutex<CampaignHistory<Option<LogId>>>,
+    unreachable_deferral: Duration,
+    candidates: Mutex<BTreeMap<NodeId, Candidate>>,
 }
 
 impl<R: AsyncRuntime> CampaignTracker<R> {
     pub(crate) fn new(settings: &EngineSettings) -> Self {
         let history = Mutex::new(CampaignHistory::new(settings.election_min));
-        Self { base: <InstantOf<Types<R>> as Instant>::now(), history }
+        Self {
+            base: <InstantOf<Types<R>> as Instant>::now(),
+            history,
+            unreachable_deferral: settings.election_max * UNREACHABLE_DEFERRAL_TIMEOUTS,
+            candidates: Mutex::default(),
+        }
     }
 
     /// Returns the time since the engine started.
@@ -54,6 +78,15 @@ impl<R: AsyncRuntime> CampaignTracker<R> {
     /// Returns whether this node may grant a pre-vote, and records the grant if so.
     pub(crate) fn admit_peer_pre_vote(&self, last_entry: Option<LogId>, has_lower_id: bool) -> bool {
         self.lock().admit_peer(self.now(), last_entry, has_lower_id)
+    }
+
+    /// Records a pre-vote request, and returns whether its sender must wait because the leader could not reach it.
+    /// `quorum_age` is the time since the last quorum of this node's leader.
+    pub(crate) fn defers_candidate(&self, candidate: NodeId, quorum_age: Option<Duration>) -> bool {
+        let now = self.now();
+        let quorum_at = quorum_age.and_then(|age| now.checked_sub(age));
+        let mut candidates = self.candidates.lock().unwrap_or_else(PoisonError::into_inner);
+        candidates.entry(candidate).or_default().record_request(now, quorum_at, self.unreachable_deferral)
     }
 
     /// Records that a vote that was requested at `began` has now been granted, by or to this node.
@@ -109,6 +142,32 @@ impl<L: PartialOrd + Copy> CampaignHistory<L> {
     }
 }
 
+/// The pre-vote requests of one peer.
+#[derive(Debug, Default)]
+struct Candidate {
+    requested_at: Option<Duration>,
+    /// The number of consecutive requests after which the leader still had a quorum.
+    needless_requests: u32,
+    deferred_until: Duration,
+}
+
+impl Candidate {
+    /// Returns whether the request must be refused. The refusals end at most `deferral` after the leader's last quorum.
+    fn record_request(&mut self, now: Duration, quorum_at: Option<Duration>, deferral: Duration) -> bool {
+        match self.requested_at.replace(now).zip(quorum_at) {
+            Some((previous, _)) if now > previous + deferral => self.needless_requests = 0,
+            Some((previous, quorum_at)) if quorum_at > previous => {
+                self.needless_requests = self.needless_requests.saturating_add(1);
+                if self.needless_requests >= UNREACHABLE_PRE_VOTES_MIN {
+                    self.deferred_until = quorum_at + deferral;
+                }
+            }
+            _ => self.needless_requests = 0,
+        }
+        now < self.deferred_until
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -134,6 +193,27 @@ mod tests {
         assert!(!voter.admit_own(ms(101), 5), "the other node is about to become a candidate");
         assert!(voter.admit_own(ms(116), 5));
         assert!(voter.admit_peer(ms(121), 5, false));
+    }
+
+    /// Returns which requests are refused, if the leader has a quorum during `leads`. All times are in milliseconds.
+    fn refusals<const N: usize>(requests: [u64; N], leads: std::ops::Range<u64>) -> [bool; N] {
+        let mut candidate = Candidate::default();
+        requests.map(|at| {
+            let quorum_at = (at >= leads.start).then(|| ms(at.min(leads.end)));
+            candidate.record_request(ms(at), quorum_at, ms(1_200))
+        })
+    }
+
+    #[test]
+    fn unreachable_candidate_waits_for_a_limited_time_after_the_last_quorum() {
+        let refused = refusals([100, 400, 700, 1_000, 1_300, 1_900, 2_200], 0..800);
+        assert_eq!(refused, [false, false, true, true, true, true, false]);
+    }
+
+    #[test]
+    fn loser_of_an_election_does_not_wait_in_the_next_one() {
+        assert_eq!(refusals([100, 400, 1_100, 1_400], 450..600), [false; 4]);
+        assert_eq!(refusals([100, 5_000, 9_000, 9_300], 0..8_500), [false; 4]);
     }
 
     #[test]

@@ -195,6 +195,12 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
         });
     }
 
+    /// Returns the time since the last quorum of the leader from which this node heard most recently.
+    pub(crate) fn leader_quorum_age(&self) -> Option<Duration> {
+        let contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(contact.as_ref()?.quorum_at?.elapsed())
+    }
+
     /// Returns, on a follower of `leader`, the time since the leader's last message and the age of its quorum.
     pub(crate) fn ages_as_follower(&self, leader: Option<NodeId>) -> (Option<Duration>, Option<Duration>) {
         let contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,7 +1,7 @@
 //! Handles requests from peers: validates each one, passes it to openraft, and adds lease evidence to the response.
 
 use super::acknowledged::LOST_ENTRIES_REASON;
-use super::campaigns::CAMPAIGN_IN_PROGRESS_REASON;
+use super::campaigns::{CAMPAIGN_IN_PROGRESS_REASON, UNREACHABLE_CANDIDATE_REASON};
 use super::handle::Engine;
 use super::message::{PeerReply, PeerRequest, PeerResponse, RefusedMessage, decode, encode};
 use super::quorum::ELECTIONS_DEFERRED_REASON;
@@ -54,9 +54,6 @@ impl<R: AsyncRuntime> Engine<R> {
                 reply.map(PeerReply::Append)
             }
             PeerRequest::Vote(request) => self.handle_vote(request).await,
-            PeerRequest::PreVote(_) if self.has_keepalive_lease() => {
-                Ok(PeerReply::Stopped("the current leader is alive".to_owned()))
-            }
             PeerRequest::PreVote(request) => self.handle_pre_vote(from, request).await,
             PeerRequest::Transfer(request) => {
                 self.end_quiescence();
@@ -136,11 +133,20 @@ impl<R: AsyncRuntime> Engine<R> {
         request: VoteRequest<Types<R>>,
     ) -> Result<PeerReply<R>, RaftError<Types<R>>> {
         let (quorum, last_entry) = (&self.0.peers.quorum, request.last_log_id);
+        // A witness campaigns too late to be a better candidate.
+        let is_witness = self.0.fetched.is_some();
+        let is_deferred = !is_witness && quorum.campaigns.defers_candidate(from, quorum.leader_quorum_age());
+        if self.has_keepalive_lease() {
+            return Ok(PeerReply::Stopped("the current leader is alive".to_owned()));
+        }
         if quorum.defers_elections() {
             return Ok(PeerReply::Stopped(ELECTIONS_DEFERRED_REASON.to_owned()));
         }
         // A pre-vote changes no state, so a granted one can still be refused here.
         let response = self.0.raft.pre_vote(request).await?;
+        if response.vote_granted && is_deferred {
+            return Ok(PeerReply::Stopped(UNREACHABLE_CANDIDATE_REASON.to_owned()));
+        }
         if response.vote_granted && !quorum.campaigns.admit_peer_pre_vote(last_entry, from < self.0.node) {
             return Ok(PeerReply::Stopped(CAMPAIGN_IN_PROGRESS_REASON.to_owned()));
         }

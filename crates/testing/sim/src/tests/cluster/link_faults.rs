@@ -1,4 +1,4 @@
-//! Checks liveness under a single permanent link fault, in one direction or of one protocol, without other faults.
+//! Checks liveness under a single permanent link fault, in one direction or of one protocol.
 
 use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::Protocol;
@@ -33,7 +33,7 @@ enum LinkFault {
     Inbound(Protocol, Role),
 }
 
-/// Three nodes, with `web` on a follower.
+/// A cluster with `web` on a follower.
 struct Cluster {
     world: Shared,
     wakeups: UnboundedReceiver<()>,
@@ -43,8 +43,12 @@ struct Cluster {
 
 impl Cluster {
     async fn start(seed: u64, mutation: Mutation) -> Self {
+        Self::start_with_size(3, seed, mutation).await
+    }
+
+    async fn start_with_size(nodes: usize, seed: u64, mutation: Mutation) -> Self {
         let kind = Parameters {
-            nodes: 3,
+            nodes,
             profile: Profile::Default,
             assumes_stall_max: false,
             has_watchdog: false,
@@ -60,7 +64,7 @@ impl Cluster {
         cluster.run(3 * SECOND_US).await;
         let leader = cluster.world.lock().leader(0).expect("a healthy cluster has a leader");
         let step = 1 + usize::from(seed % 2 == 1);
-        cluster.nodes = [leader, (leader + step) % 3, (leader + 2 * step) % 3];
+        cluster.nodes = [leader, (leader + step) % nodes, (leader + 2 * step) % nodes];
         let change = GroupChange::Move(Some(cluster.name(Role::Owner)));
         cluster.submit(Command::SetGroup { group: "web".parse().unwrap(), change });
         cluster.run(4 * SECOND_US).await;
@@ -207,6 +211,19 @@ fn owner_with_inbound_tcp_blocked_keeps_serving_and_can_be_drained() {
         assert!(cluster.run(6 * SECOND_US).await < 5 * SECOND_US);
         assert_ne!(cluster.serving_node(), Some(owner));
     });
+}
+
+#[test]
+fn standby_with_inbound_tcp_blocked_does_not_succeed_a_lost_leader() {
+    for seed in 0..4 {
+        simulate(seed, async {
+            let mut cluster = Cluster::start_with_size(5, seed, Mutation::None).await;
+            cluster.inject(LinkFault::Inbound(Protocol::Requests, Role::Standby));
+            assert_eq!(cluster.run(5 * SECOND_US).await, 0, "seed {seed}");
+            cluster.world.lock().cut_power(cluster.node(Role::Leader));
+            assert_eq!(cluster.run(5 * SECOND_US).await, 0, "seed {seed}: the owner lost its lease");
+        });
+    }
 }
 
 /// Checks every fault on the links of one node: the group is online again within 5 s and stays online, the leader
