@@ -109,7 +109,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Peers<R> {
 
     async fn new_client(&mut self, target: NodeId, _node: &()) -> Link<R> {
         let Self { transport, quorum, hooks, logs, audience, places } = self.clone();
-        Link { target, transport, quorum, hooks, logs, audience, places, last_heartbeat: None }
+        Link { target, transport, quorum, hooks, logs, audience, places }
     }
 }
 
@@ -127,24 +127,9 @@ pub(crate) struct Link<R: AsyncRuntime> {
     audience: SealingPolicy<R>,
     /// Computes the responses of a passive tiebreaker.
     places: Arc<PlaceVoter<R>>,
-    /// The contents of the previous request, if it was a heartbeat that the peer acknowledged.
-    last_heartbeat: Option<HeartbeatContents>,
 }
 
-/// The contents of a heartbeat: the term, the previous log ID, and the leader's last committed log ID.
-type HeartbeatContents = (u64, Option<LogId>, Option<LogId>);
-
 impl<R: AsyncRuntime> Link<R> {
-    /// Returns whether to omit this heartbeat. Every second heartbeat to a learner is omitted if it has nothing new.
-    /// Most members of a large cluster are learners, which neither count toward a quorum nor campaign.
-    fn should_skip_heartbeat(&mut self, request: &AppendEntriesRequest<Types<R>>) -> bool {
-        let previous = self.last_heartbeat.take();
-        request.entries.is_empty()
-            && previous == Some(heartbeat_contents(request))
-            && !self.quorum.is_voter(self.target)
-            && !self.quorum.keepalives.is_quiescent_leader()
-    }
-
     /// Records the peer's acknowledgement, or detects that it lacks an entry that it acknowledged in this term before
     /// the request was sent. No other leader can have truncated the entry in the meantime, so the peer has lost it.
     fn track_peer_position(
@@ -224,10 +209,6 @@ impl<R: AsyncRuntime> Link<R> {
     }
 }
 
-fn heartbeat_contents<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>) -> HeartbeatContents {
-    (request.vote.leader_id.term, request.prev_log_id, request.leader_commit)
-}
-
 pub(super) fn network_error<R: AsyncRuntime>(reason: impl ToString) -> RPCError<Types<R>> {
     RPCError::Network(NetworkError::from_string(reason))
 }
@@ -248,16 +229,14 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         if let Some(place) = self.places.storage_location(self.target) {
             return self.places.handle_append((self.target, &place), &request, option.hard_ttl()).await;
         }
-        if self.should_skip_heartbeat(&request) {
-            return Ok(AppendEntriesResponse::Success);
-        }
-        let heartbeat = request.entries.is_empty().then(|| heartbeat_contents(&request));
-        if !request.entries.is_empty() && self.audience.must_seal_for(self.target) {
+        // Every success must come from the peer: that of a learner counts toward a lease as soon as it is promoted.
+        let is_heartbeat = request.entries.is_empty();
+        if !is_heartbeat && self.audience.must_seal_for(self.target) {
             self.audience.sealing.seal_entries(&mut request.entries).map_err(network_error)?;
         }
         let (term, before) = (request.vote.leader_id.term, request.prev_log_id);
         let acknowledged = self.logs.acknowledged.peer_last_entry(self.target, term);
-        let offer = heartbeat.and_then(|_| self.quorum.keepalives.offer_key(term, self.target));
+        let offer = is_heartbeat.then(|| self.quorum.keepalives.offer_key(term, self.target)).flatten();
         let (message, sent) =
             encode_append(request, self.quorum.age_as_leader(), offer.map(|offer| offer.key))?;
         let timeout =
@@ -268,7 +247,6 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
             self.quorum.keepalives.record_acceptance(&offer);
         }
         self.track_peer_position(term, before, acknowledged, sent, &reply);
-        self.last_heartbeat = heartbeat.filter(|_| matches!(reply, AppendEntriesResponse::Success));
         match reply {
             AppendEntriesResponse::Success if message.shortened => {
                 Ok(AppendEntriesResponse::PartialSuccess(sent))

@@ -78,15 +78,6 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
         let _ = self.metrics.set(metrics);
     }
 
-    /// Returns whether `member` is a voter. During joint consensus, membership in either set counts.
-    pub(crate) fn is_voter(&self, member: NodeId) -> bool {
-        let metrics = self.metrics.get();
-        // Until openraft has started, no member is known to be a learner.
-        metrics.is_none_or(|metrics| {
-            metrics.borrow_watched().membership_config.voter_ids().any(|id| id == member)
-        })
-    }
-
     /// Returns whether this leader needs the vote of the passive tiebreaker `place`. It does not while the other
     /// responsive voters form a majority without it and entries are being committed.
     pub(crate) fn needs_tiebreaker(&self, place: NodeId) -> bool {

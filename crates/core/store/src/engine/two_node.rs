@@ -18,7 +18,6 @@ impl<R: AsyncRuntime> Engine<R> {
         let mut others = state.nodes.iter().filter(|(id, node)| **id != self.0.node && node.confirmed);
         let (Some((partner, _)), None) = (others.next(), others.next()) else { return None };
         let RaftStatus { voters, peers, .. } = self.raft_status();
-        // A learner receives only every second heartbeat.
         let is_responding = peers.get(partner)?.response_age? <= self.0.settings.election_max * 2;
         (is_responding && voters == BTreeSet::from([self.0.node])).then_some(*partner)
     }

@@ -19,6 +19,27 @@ fn exchanges(simulation: &Simulation, filter: impl Fn(&&Exchange) -> bool) -> Ve
     simulation.lock().history.exchanges.iter().filter(filter).copied().collect()
 }
 
+/// A learner's last acknowledgement counts toward the quorum mark from the moment of its promotion.
+#[test]
+fn learner_is_credited_only_with_messages_that_it_has_acknowledged() {
+    run_situation(|simulation| async move {
+        let leads = leader(&simulation).unwrap();
+        let (me, mut voters) = (leads.raft_status().node, leads.raft_status().voters);
+        let learner = *voters.iter().find(|node| **node != me).unwrap();
+        voters.remove(&learner);
+        leads.change_voters(voters, super::WAIT_TIMEOUT).await.unwrap();
+        for _ in 0..50 {
+            sleep(Duration::from_millis(10)).await;
+            let answered = exchanges(&simulation, |exchange| {
+                exchange.to == learner && exchange.response_arrived.is_some()
+            });
+            let sent = answered.iter().map(|exchange| exchange.sent).max().unwrap();
+            let age = leads.raft_status().peers[&learner].response_age.unwrap();
+            assert!(age >= Duration::from_nanos(now() - sent), "no message was sent {age:?} ago");
+        }
+    });
+}
+
 #[test]
 fn quorum_mark_is_send_time_regardless_of_response_delay() {
     run_situation(|simulation| async move {

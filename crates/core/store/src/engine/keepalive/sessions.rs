@@ -84,11 +84,6 @@ impl<R: AsyncRuntime> Sessions<R> {
         }
     }
 
-    /// Returns whether this node is the leader and has suspended Raft heartbeats.
-    pub(crate) fn is_quiescent_leader(&self) -> bool {
-        self.lock().leading.as_ref().is_some_and(Leading::is_quiescent)
-    }
-
     /// Returns the send time of the latest round of the current term that `peer` has acknowledged.
     pub(crate) fn acknowledged_at(
         &self,
