@@ -33,6 +33,7 @@ enum Mutation {
     MountAfterFailedPreempt,
     ReleaseDespiteFormerOwner,
     ConfirmStopWhileMounted,
+    ForgetFormerOwnerAtAssignment,
 }
 
 #[derive(Clone, Copy)]
@@ -155,8 +156,8 @@ impl Cluster {
         if database.held_by(node) == Some(generation)
             || is_withdrawal && self.has(Mutation::WithdrawAfterRevocation)
         {
-            let revision = database.next_revision();
-            rules::apply_change(&mut database.reservations, revision, (&GROUP, &DISK), generation, &change);
+            let (revision, owner) = (database.next_revision(), (NodeId(node as u64), generation));
+            rules::apply_change(&mut database.reservations, revision, (&GROUP, &DISK), owner, &change);
         }
     }
 
@@ -169,11 +170,10 @@ impl Cluster {
         Some(())
     }
 
-    /// The planner assigns a group only to a node on which it is stopped.
+    /// The node may still have the disk mounted, because the leader may lack its report.
     fn assign(&self, state: &mut State, node: usize) -> Option<()> {
         let is_free = state.database.owner.is_none_or(|owner| !owner.is_held);
-        (is_free && state.generation.0 < self.generations && state.nodes[node].step == Step::Stopped)
-            .then_some(())?;
+        (is_free && state.generation.0 < self.generations).then_some(())?;
         let database = Arc::make_mut(&mut state.database);
         if let Some(lost) = database.owner {
             let is_fence =
@@ -184,7 +184,9 @@ impl Cluster {
         }
         state.generation = state.generation.next();
         database.owner = Some(Ownership { node, generation: state.generation, is_held: true });
-        Self::remove_former(database, |former| former.node.0 == node as u64);
+        if self.has(Mutation::ForgetFormerOwnerAtAssignment) {
+            Self::remove_former(database, |former| former.node.0 == node as u64);
+        }
         Some(())
     }
 
@@ -262,8 +264,8 @@ impl Cluster {
     fn send_finish(&self, state: &mut State, me: usize) -> Option<()> {
         let (step, view) = (&state.nodes[me].step, &state.database);
         let is_early = *step == Step::Register && self.has(Mutation::FinishBeforePreempt);
-        let generation =
-            view.held_by(me).filter(|_| is_early || matches!(step, Step::Mount | Step::Running))?;
+        let is_holder = matches!(step, Step::Mount | Step::Running) && state.holder == Some(me);
+        let generation = view.held_by(me).filter(|_| is_early || is_holder)?;
         let if_version = view.record().filter(|record| record.finished_in != Some(generation))?.version;
         let request =
             (me, generation, ReservationChange::Finish { if_version, disks: ["lun".to_owned()].into() });
@@ -368,7 +370,9 @@ fn replaced_owner_never_writes_after_two_takeovers() {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn every_reservation_rule_is_necessary() {
-    for mutation in [
+    let after_two_takeovers =
+        (Mutation::ForgetFormerOwnerAtAssignment, Cluster { generations: 3, ..TWO_NODES });
+    let after_one_takeover = [
         Mutation::TakeOverWithoutFinish,
         Mutation::FinishBeforePreempt,
         Mutation::RegisterPathWithoutWithdrawal,
@@ -378,8 +382,11 @@ fn every_reservation_rule_is_necessary() {
         Mutation::MountAfterFailedPreempt,
         Mutation::ReleaseDespiteFormerOwner,
         Mutation::ConfirmStopWhileMounted,
-    ] {
-        let checker = Cluster { mutation: Some(mutation), ..TWO_NODES }.checker();
+    ];
+    for (mutation, cluster) in
+        after_one_takeover.map(|mutation| (mutation, TWO_NODES)).into_iter().chain([after_two_takeovers])
+    {
+        let checker = Cluster { mutation: Some(mutation), ..cluster }.checker();
         let checker = checker.finish_when(HasDiscoveries::AnyOf([SAFETY].into())).spawn_bfs().join();
         let path = checker.discovery(SAFETY).unwrap_or_else(|| panic!("{mutation:?} is harmless"));
         println!("{mutation:?}: {:?}", path.into_actions());

@@ -124,10 +124,14 @@ fn former_owner_remains_until_it_is_known_to_have_stopped() {
 }
 
 #[test]
-fn former_owner_that_owns_the_group_again_is_no_longer_one() {
+fn former_owner_that_owns_the_group_again_remains_one_until_it_holds_the_reservation() {
     let mut database = Database::reserved();
     database.revoke();
     assert_eq!(database.own(1), ["GROUP_OWNED"]);
+    database.withdraw(1, 2).unwrap();
+    assert_eq!(database.former_owners(), [1]);
+    let (if_version, disks) = (database.state.revision, ["lun".to_owned()].into());
+    database.change(1, 2, ReservationChange::Finish { if_version, disks }).unwrap();
     assert!(database.former_owners().is_empty());
 }
 

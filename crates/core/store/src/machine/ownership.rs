@@ -33,7 +33,7 @@ pub(super) fn assign_all(
     let mut notices = Vec::new();
     for owner in owners {
         notices.extend(assign(state, ctx, owner).map(events::Draft::from));
-        notices.extend(reservations::follow_assignment(state, &owner.group, owner.node));
+        notices.extend(reservations::preemption_events(state, &owner.group, owner.node));
     }
     Ok(Accepted { notices, ..Accepted::without_event().affects_ownership() })
 }

@@ -6,11 +6,14 @@ use model::stored::{FormerDiskOwner, ReservationChange, Reservations};
 use model::{Generation, GroupName, NodeId, ResourceName, Revision};
 
 /// Applies a change by the node that holds the group in `generation`.
+///
+/// A former owner stops being one only with its `Finish`, which shows that it holds the reservation. A new assignment
+/// shows nothing: the leader may lack the node's report, and the old mount may still exist.
 pub fn apply_change(
     reservations: &mut Reservations,
     revision: Revision,
     (group, resource): (&GroupName, &ResourceName),
-    generation: Generation,
+    (node, generation): (NodeId, Generation),
     change: &ReservationChange,
 ) -> bool {
     match change {
@@ -28,6 +31,10 @@ pub fn apply_change(
             };
             (record.version, record.finished_in) = (revision, Some(generation));
             record.disks.clone_from(disks);
+            let is_own = |former: &FormerDiskOwner| {
+                former.node == node && former.group == *group && former.resource == *resource
+            };
+            remove_former_owners(reservations, revision, is_own);
         }
     }
     reservations.version = revision;

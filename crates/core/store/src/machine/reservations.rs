@@ -39,7 +39,7 @@ pub(super) fn apply_change(
     }
     let revision = state.revision.next();
     let changed =
-        rules::apply_change(&mut state.reservations, revision, (group, resource), generation, change);
+        rules::apply_change(&mut state.reservations, revision, (group, resource), (node, generation), change);
     Ok(Accepted { changed, ..Accepted::unchanged() })
 }
 
@@ -57,12 +57,11 @@ pub(super) fn distrust_records(state: &mut ClusterState) -> bool {
     rules::remove_records(&mut state.reservations, state.revision.next(), |_, _| true)
 }
 
-/// Handles the assignment of a group. If the node was a former owner, its new ownership covers whatever it still runs.
-pub(super) fn follow_assignment(state: &mut ClusterState, group: &GroupName, node: NodeId) -> Vec<Draft> {
-    let is_own = |former: &FormerDiskOwner| former.group == *group && former.node == node;
-    rules::remove_former_owners(&mut state.reservations, state.revision.next(), is_own);
+/// Returns an event for each former owner that the group's new owner has to preempt.
+pub(super) fn preemption_events(state: &ClusterState, group: &GroupName, node: NodeId) -> Vec<Draft> {
     let former = state.reservations.former_owners.iter().filter(|former| former.group == *group);
-    let former: BTreeSet<NodeId> = former.map(|former| former.node).collect();
+    let former: BTreeSet<NodeId> =
+        former.map(|former| former.node).filter(|former| *former != node).collect();
     let event = |former| {
         let (node, former) = (node_name(state, node)?, node_name(state, former)?);
         Some(TakeoverByPreemption { group: group.clone(), node, former }.into())
