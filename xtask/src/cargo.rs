@@ -18,10 +18,15 @@ pub(crate) fn run_with(args: &[&str], variables: &[(&str, &OsStr)]) -> Result<()
     pass_through(command().args(args).envs(variables.iter().copied()))
 }
 
-/// A Cargo command without the variables that describe the `xtask` package. Build scripts such as that of `ring` watch
-/// these variables, so inheriting them would rebuild half of the workspace.
+/// A Cargo command.
 pub(crate) fn command() -> Command {
-    let mut command = Command::new(cargo());
+    build_command(cargo())
+}
+
+/// A command without the variables that describe the `xtask` package, for Cargo or a script that calls it. Build scripts
+/// such as that of `ring` watch these variables, so inheriting them would rebuild half of the workspace.
+pub(crate) fn build_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
     for (name, _) in env::vars_os().filter(|(name, _)| is_package_variable(name)) {
         command.env_remove(name);
     }

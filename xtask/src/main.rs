@@ -130,7 +130,7 @@ fn bench(rest: &[&str]) -> Result<(), Failure> {
 /// Runs tests on other kernels, in QEMU.
 fn kernels(packages: &[&str]) -> Result<(), Failure> {
     let script = cargo::workspace().join("xtask/kernels/run");
-    cargo::pass_through(std::process::Command::new(script).args(packages))
+    cargo::pass_through(cargo::build_command(script).args(packages))
 }
 
 /// The reason why a task failed.
