@@ -41,8 +41,8 @@ fn build_package(format: &str, architecture: &str, binaries: &Path, into: &Path)
 /// Lints both packages, and tests them and the result of `cargo install` on a clean root file system.
 pub(crate) fn test() -> Result<(), Failure> {
     ensure_packages(&["iproute2", "lintian", "mmdebstrap", "rpm", "rpmlint"])?;
-    let [latest, _] = &RELEASES;
-    let dirs = [build_binaries(ARCH)?, latest.find_or_build()?, install_from_git()?];
+    let [latest, second, _] = &RELEASES;
+    let dirs = [build_binaries(ARCH)?, latest.find_or_build()?, second.find_or_build()?, install_from_git()?];
     cargo::pass_through(script("test").args(dirs))
 }
 

@@ -34,6 +34,7 @@ pub(crate) mod node;
 pub(crate) mod notify;
 pub(crate) mod plan;
 pub(crate) mod preview;
+mod protocol_features;
 pub(crate) mod quorum;
 pub(crate) mod repair;
 pub(crate) mod report;

@@ -1,7 +1,7 @@
 //! `steadfast cluster`: operations on all members.
 
 use super::waiting::WaitOptions;
-use super::{Format, cluster_stop, update_os, working_dir};
+use super::{Format, cluster_stop, protocol_features, update_os, working_dir};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -95,6 +95,9 @@ async fn upgrade(
         context.out.json(&upgraded)?;
     } else {
         context.out.message(&format!("{} (revision {})", upgraded.text, upgraded.revision));
+        for line in protocol_features::describe(upgraded.before, upgraded.version) {
+            context.out.message(&line);
+        }
     }
     Ok(Exit::Done)
 }

@@ -1,8 +1,9 @@
 //! `backup` on one cluster, and `restore` onto other machines.
 
-use crate::e2e::cluster::{Node, eventually};
+use crate::e2e::cluster::{Cluster, Node, eventually};
 use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::hooks::read_or_empty;
+use crate::e2e::mixed_versions::Released;
 use crate::e2e::witness::FILE;
 use api::{RestoreResponse, backup_file};
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,7 +11,7 @@ use std::os::unix::fs::PermissionsExt as _;
 const BACKUP_PATH: &str = "/steadfast/shop.backup";
 
 /// Starts the daemon, and restores a backup from its standard input.
-fn restore_on(node: Node<'_>, backup: &str) -> RestoreResponse {
+pub(super) fn restore_on(node: Node<'_>, backup: &str) -> RestoreResponse {
     node.start();
     serde_json::from_str(&node.run_with("restore - --json", backup).ok()).unwrap()
 }
@@ -192,8 +193,21 @@ fn backup_without_quorum_needs_an_option_and_a_large_backup_reaches_new_members(
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn backup_of_a_cluster_with_the_previous_protocol_is_restored() {
-    let Some(released) = crate::e2e::mixed_versions::Released::find(test_name!()) else { return };
+    let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(2);
+    restore_backup_taken_before_upgrade(&cluster, &released, 3);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn backup_of_a_cluster_with_protocol_2_is_restored() {
+    let Some(released) = Released::find_second(test_name!()) else { return };
+    let cluster = hosts!(2);
+    restore_backup_taken_before_upgrade(&cluster, &released, 2);
+}
+
+/// The current program backs up a cluster that `released` formed and that still uses `protocol`.
+fn restore_backup_taken_before_upgrade(cluster: &Cluster, released: &Released, protocol: u32) {
     let [n1, n2] = cluster.all();
     n1.start_program(&released.program);
     n1.ok("init --name shop");
@@ -202,7 +216,7 @@ fn backup_of_a_cluster_with_the_previous_protocol_is_restored() {
     n1.start();
     n1.until("quorum", |status| status.quorum.has);
     let backup = n1.ok("backup -");
-    assert_eq!(backup_file::decode(backup.as_bytes()).unwrap().protocol, 2);
+    assert_eq!(backup_file::decode(backup.as_bytes()).unwrap().protocol, protocol);
     n1.stop();
     restore_on(n2, &backup);
     n2.ok("node confirm-down n1");

@@ -231,7 +231,7 @@ fn logs_of_a_unit_come_from_its_journal() {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn released_node_is_named_in_logs_and_adds_its_events_to_a_report() {
-    let Some(released) = Released::find(test_name!()) else { return };
+    let Some(released) = Released::find_second(test_name!()) else { return };
     let cluster = hosts!(2);
     let [n1, n2] = cluster.all();
     n1.start_program(&released.program);

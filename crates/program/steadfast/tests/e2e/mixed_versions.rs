@@ -24,9 +24,14 @@ pub(crate) struct Released {
 }
 
 impl Released {
-    /// The latest release. Skips the test if `STEADFAST_RELEASED` is not set.
+    /// The latest release, 0.3.0. Skips the test if `STEADFAST_RELEASED` is not set.
     pub(crate) fn find(test: &str) -> Option<Self> {
         Self::from_variable(test, "STEADFAST_RELEASED")
+    }
+
+    /// Version 0.2.0. Skips the test if `STEADFAST_SECOND_RELEASE` is not set.
+    pub(crate) fn find_second(test: &str) -> Option<Self> {
+        Self::from_variable(test, "STEADFAST_SECOND_RELEASE")
     }
 
     /// Version 0.1.0. Skips the test if `STEADFAST_FIRST_RELEASE` is not set.
@@ -215,9 +220,7 @@ fn leader_is_upgraded_first_and_a_released_node_rejoins() {
         upgrade(node);
         written.write_on_all(&cluster, &members);
     }
-    wait_for("all members report their protocol", || {
-        (n1.run("cluster upgrade").code == Some(0)).then_some(())
-    });
+    finish_upgrade(n1);
     written.write_on_all(&cluster, &members);
     assert_downgrade_is_refused(&released, &cluster, n3);
     assert_eq!(referee.end().multiple_owners(), [], "several hosts responded for one address");
@@ -260,7 +263,26 @@ fn each_node_is_upgraded_downgraded_and_upgraded_again_under_load() {
             node.name()
         );
     }
+    finish_upgrade(n1);
+    assert_downgrade_is_refused(&released, &cluster, n3);
     assert_eq!(referee.end().multiple_owners(), [], "several hosts responded for one address");
+}
+
+/// Raises the protocol version as soon as all members have reported theirs, and checks that the group keeps running.
+fn finish_upgrade(node: Node<'_>) {
+    let ownership = || {
+        let mut groups = node.status().groups.into_iter();
+        let web = groups.find(|group| group.name == "web" && group.state.as_str() == "online")?;
+        Some((web.owner, web.generation))
+    };
+    let before = wait_for("the group is online", ownership);
+    let upgraded = wait_for("all members report their protocol", || {
+        Some(node.run("cluster upgrade")).filter(|ran| ran.code == Some(0))
+    });
+    for text in ["the cluster now uses protocol 4", "new in protocol 4:"] {
+        assert!(upgraded.stderr.contains(text), "{}", upgraded.stderr);
+    }
+    assert_eq!(ownership(), Some(before));
 }
 
 /// Waits until both nodes and the witness vote.
@@ -298,16 +320,15 @@ fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_fo
     n1.start();
     wait_for_three_votes([n1, n2]);
 
-    // Downgrade the witness. The released binary must open the data that the current one stored. It reports its status
-    // in its own wording.
+    // Downgrade the witness. The released binary must open the data that the current one stored.
     n3.stop();
     n3.start_witness_program(&released.program);
-    n3.until("the witness is a voter", |status| status.standing.text.contains("votes in"));
+    n3.until("the witness is a voter", |status| status.standing.text.contains("is a voter in"));
     fail_over(n2, n1);
     n2.start();
     wait_for_three_votes([n1, n2]);
     eventually("only the witness is outdated", || {
-        n1.run("cluster upgrade").exited(1).stderr.contains("protocol 2: n3 must be upgraded first")
+        n1.run("cluster upgrade").exited(1).stderr.contains("protocol 3: n3 must be upgraded first")
     });
     fail_over(n1, n2);
     n1.start();
@@ -315,7 +336,7 @@ fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_fo
 
     n3.stop();
     n3.start_witness();
-    eventually("the upgrade is accepted", || n1.run("cluster upgrade").code == Some(0));
+    finish_upgrade(n1);
     fail_over(n2, n1);
 }
 

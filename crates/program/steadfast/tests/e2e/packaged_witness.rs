@@ -104,7 +104,7 @@ fn downgrade_commands() -> &'static str {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn released_witness_is_migrated_at_its_restart_and_then_shares_the_machine_with_a_node() {
-    let Some(released) = Released::find(test_name!()) else { return };
+    let Some(released) = Released::find_second(test_name!()) else { return };
     let old = build_package(Some(RELEASED_COMMIT), &released.program);
     let new = build_package(None, Path::new(PROGRAM));
     let Some(cluster) = prepare(test_name!()) else { return };

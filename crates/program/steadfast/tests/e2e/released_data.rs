@@ -1,10 +1,15 @@
-//! Current daemons start on the data directories of released versions and find all data intact.
+//! Current daemons start on the data directories of released versions and find all data intact, and restore
+//! their backups.
 
 // needs-packages: python3, resource-agents
 
-use crate::e2e::cluster::{Cluster, Node, wait_for};
+use crate::e2e::backups::restore_on;
+use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::wait_until_group_on;
-use crate::released::{NODES, PROTOCOL_1, PROTOCOL_2, PROTOCOL_2_WITH_WITNESS, read_response, unpack};
+use crate::released::{
+    NODES, PROTOCOL_1, PROTOCOL_2, PROTOCOL_2_WITH_WITNESS, PROTOCOL_3, PROTOCOL_3_WITH_WITNESS,
+    read_response, unpack,
+};
 use api::{CredentialInfo, NodeState, Status, TokenInfo, Upgraded};
 use events::ClusterUpgraded;
 use model::stored::{EventRecord, PROTOCOL};
@@ -15,10 +20,15 @@ use std::path::{Path, PathBuf};
 /// The `data_dir` in the released files.
 const RELEASED_DATA_DIR: &str = "/var/lib/steadfast";
 
-/// Installs the released files of node `name` on a host.
-fn install(node: Node<'_>, released: &Path, name: &str) {
+/// Installs the released node configuration of node `name` on a host.
+fn configure(node: Node<'_>, released: &Path, name: &str) {
     let config = fs::read_to_string(released.join(name).join("etc/steadfast.toml")).unwrap();
     node.configure(&config.replace(RELEASED_DATA_DIR, node.data_path("").trim_end_matches('/')));
+}
+
+/// Installs the released files of node `name` on a host.
+fn install(node: Node<'_>, released: &Path, name: &str) {
+    configure(node, released, name);
     for file in files(&released.join(name).join("data")) {
         let relative = file.strip_prefix(released.join(name).join("data")).unwrap();
         node.write_file(&node.data_path(relative.to_str().unwrap()), fs::read(&file).unwrap());
@@ -72,7 +82,7 @@ fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: 
         });
         assert_eq!(stable_fields(&now), stable_fields(&before));
         assert_eq!(now.nodes[2].state, NodeState::Draining);
-        // The released daemons reported the same two reasons in older wording.
+        // Versions before 0.3.0 reported the same two reasons in older wording.
         assert_eq!(
             reason(&now, "batch"),
             "an administrator set the group offline; to start it, run `steadfast group online batch`"
@@ -112,12 +122,85 @@ fn daemons_start_on_data_of_protocol_2() {
     assert_finds_everything(&cluster, PROTOCOL_2, &["ci", "eyes"]);
 }
 
+fn json_of(node: Node<'_>, command: &str) -> Value {
+    serde_json::from_str(&node.ok(&format!("{command} --json"))).unwrap()
+}
+
+/// Whether the process of the group `vault` runs on `node`, with the secret that 0.3.0 stored.
+fn has_secret(node: Node<'_>) -> bool {
+    node.try_sh("grep -qzxs WORD=kept-secret /proc/[0-9]*/environ").code == Some(0)
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn daemons_start_on_data_of_protocol_3_and_keep_it_through_the_upgrade() {
+    let cluster = hosts!(3);
+    assert_finds_everything(&cluster, PROTOCOL_3, &["ci", "eyes"]);
+    let released = unpack(PROTOCOL_3);
+    let versions: Value = read_response(released.path(), "versions.json");
+    let history: Value = read_response(released.path(), "history.json");
+    let assert_has_records = || {
+        for node in cluster.nodes() {
+            assert_eq!(json_of(node, "config history"), versions);
+            let now = json_of(node, "history --since 2026-01-01");
+            for incident in history["incidents"].as_array().unwrap() {
+                assert!(
+                    now["incidents"].as_array().unwrap().contains(incident),
+                    "{incident} is not in {now}"
+                );
+            }
+        }
+        eventually("the process has its secret", || cluster.nodes().any(has_secret));
+    };
+    assert_has_records();
+    let upgraded = wait_for("all members report their protocol", || upgrade(cluster.node(1)));
+    assert_eq!((upgraded.before, upgraded.version), (3, PROTOCOL.max));
+    assert_has_records();
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn backup_of_protocol_3_is_restored_and_its_groups_start() {
+    let cluster = hosts!(1);
+    let [h1] = cluster.all();
+    let released = unpack(PROTOCOL_3);
+    let read = |file| fs::read_to_string(released.path().join(file)).unwrap();
+    configure(h1, released.path(), "h1");
+    let restored = restore_on(h1, &read("backup"));
+    assert_eq!(restored.unconfirmed, ["h1-former-1", "h2", "h3"]);
+    assert_eq!(h1.ok("export"), read("export.toml"));
+    assert_eq!(json_of(h1, "config history"), read_response::<Value>(released.path(), "versions.json"));
+    assert_eq!(h1.status().baseline.generation, Some(1));
+    // The files of this machine need not be those of the machine that took the backup.
+    eventually("the machine is accepted", || {
+        h1.run("baseline capture --node h1 --reason restored").code == Some(0)
+    });
+    for name in &restored.unconfirmed {
+        h1.ok(&format!("node confirm-down {name}"));
+    }
+    wait_until_group_on(h1, "web", "h1");
+    eventually("the process has its secret", || has_secret(h1));
+    assert!(reason(&h1.status(), "batch").contains("an administrator set the group offline"));
+    assert_eq!(upgrade(h1).unwrap().before, PROTOCOL.max, "a restored cluster uses the newest protocol");
+}
+
 #[test]
 #[ignore = "cargo xtask test"]
 fn two_nodes_and_a_witness_on_released_data_are_upgraded_and_fail_over() {
     let cluster = hosts!(3);
+    upgrade_pair_and_fail_over(&cluster, PROTOCOL_3_WITH_WITNESS, 3);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn two_nodes_and_a_witness_on_data_of_protocol_2_are_upgraded_and_fail_over() {
+    let cluster = hosts!(3);
+    upgrade_pair_and_fail_over(&cluster, PROTOCOL_2_WITH_WITNESS, 2);
+}
+
+fn upgrade_pair_and_fail_over(cluster: &Cluster, archive: &[u8], protocol: u32) {
     let nodes @ [h1, h2, h3] = cluster.all();
-    let released = unpack(PROTOCOL_2_WITH_WITNESS);
+    let released = unpack(archive);
     for (node, name) in nodes.iter().zip(NODES) {
         install(*node, released.path(), name);
     }
@@ -125,9 +208,11 @@ fn two_nodes_and_a_witness_on_released_data_are_upgraded_and_fail_over() {
     h2.start();
     h3.start_witness();
     let upgraded = wait_for("all members report their protocol", || upgrade(h1));
-    assert_eq!((upgraded.before, upgraded.version), (2, PROTOCOL.max));
+    assert_eq!((upgraded.before, upgraded.version), (protocol, PROTOCOL.max));
     let now = h1.until("three votes", |status| status.quorum.votes == 3 && status.quorum.present == 3);
     assert_eq!(stable_fields(&now), stable_fields(&read_response(released.path(), "status.json")));
+    // The data of 0.3.0 has a move request that keeps the group on h1.
+    eventually("the group can be moved", || h1.run("group move web --to h2").code == Some(0));
     wait_until_group_on(h1, "web", "h2");
     h2.host().kill().unwrap();
     wait_until_group_on(h1, "web", "h1");

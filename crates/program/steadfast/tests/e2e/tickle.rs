@@ -154,7 +154,7 @@ fn waiting_clients_are_reset_after_daemon_restarts_and_a_return() {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn waiting_clients_are_reset_beside_a_released_daemon() {
-    let Some(released) = Released::find(test_name!()) else { return };
+    let Some(released) = Released::find_second(test_name!()) else { return };
     let cluster = hosts!(4);
     let [n1, n2, n3, client] = cluster.all();
     for node in [n1, n2, n3] {

@@ -4,13 +4,14 @@
 //! These tests open the files without hosts; `e2e::released_data` starts daemons on them.
 #![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
-use api::Status;
+use api::{Status, backup_file};
 use events::Draft;
-use model::stored::{ClusterState, EventRecord, GroupRecord, NodeIntent, Role};
+use model::stored::{Backup, ClusterState, EventRecord, GroupRecord, NodeIntent, Role};
 use model::{GroupName, NodeId, Revision, Timestamp};
 use node_data::plan_record::Bounds;
 use node_data::{DataDir, EventLog, PlanRecord, identity};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -29,6 +30,13 @@ pub(crate) const PROTOCOL_2: &[u8] = include_bytes!("00fff85.tar.xz");
 
 /// Stored by 0.2.0: the nodes `h1` and `h2`, and their witness `h3`.
 pub(crate) const PROTOCOL_2_WITH_WITNESS: &[u8] = include_bytes!("00fff85-witness.tar.xz");
+
+/// The cluster of three nodes, stored by 0.3.0 (commit 77c55b5, protocol 3). It adds a secret, a hook, configuration
+/// versions, an outage history and the file `backup`.
+pub(crate) const PROTOCOL_3: &[u8] = include_bytes!("77c55b5.tar.xz");
+
+/// Stored by 0.3.0: the same configuration on `h1` and `h2`, and their witness `h3`.
+pub(crate) const PROTOCOL_3_WITH_WITNESS: &[u8] = include_bytes!("77c55b5-witness.tar.xz");
 
 /// The node names, in the order of their IDs, starting at 1.
 pub(crate) const NODES: [&str; 3] = ["h1", "h2", "h3"];
@@ -97,7 +105,7 @@ fn assert_matches_status(state: &ClusterState, released: &Path) {
     assert_eq!(generations, status.groups.iter().map(|group| group.generation).collect::<Vec<_>>());
 }
 
-/// Checks the changes that the administrator made in the three-node clusters of both releases.
+/// Checks the changes that the administrator made in the three-node clusters of all releases.
 fn assert_has_common_changes(state: &ClusterState) {
     assert_eq!(state.nodes[&NodeId(3)].intent, NodeIntent::Draining);
     assert!(group_of(state, "batch").wanted_offline && group_of(state, "everywhere").maintenance);
@@ -160,10 +168,41 @@ async fn data_of_protocol_2_is_read_completely() {
     }
 }
 
+/// The state in the backup that 0.3.0 took after its last change, as that release wrote it.
+fn backed_up_state(archive: &[u8]) -> Value {
+    let file = fs::read_to_string(unpack(archive).path().join("backup")).unwrap();
+    let (_header, body) = file.split_once('\n').unwrap();
+    serde_json::from_str::<Value>(body).unwrap()["state"].take()
+}
+
+#[tokio::test]
+async fn data_of_protocol_3_is_read_completely() {
+    let expected = backed_up_state(PROTOCOL_3);
+    for state in open_nodes(PROTOCOL_3, 3).await {
+        assert_eq!(state.version(), 3);
+        assert_has_common_changes(&state);
+        assert_eq!(credentials(&state), [("ci", Role::Administrator), ("eyes", Role::Viewer)]);
+        let backup = Backup::of_state(&state, Timestamp::default(), String::new()).unwrap();
+        assert!(serde_json::to_value(backup.state).unwrap() == expected, "a field was lost or changed");
+    }
+}
+
+#[test]
+fn backups_of_protocol_3_are_read_completely() {
+    for archive in [PROTOCOL_3, PROTOCOL_3_WITH_WITNESS] {
+        let backup = backup_file::decode(&fs::read(unpack(archive).path().join("backup")).unwrap()).unwrap();
+        assert_eq!((backup.software.0.as_str(), backup.protocol), ("0.3.0", 3));
+        let state = serde_json::to_value(backup.state).unwrap();
+        assert!(state == backed_up_state(archive), "a field was lost or changed");
+    }
+}
+
 #[tokio::test]
 async fn data_of_two_nodes_with_a_witness_is_read_completely() {
-    for state in open_nodes(PROTOCOL_2_WITH_WITNESS, 2).await {
-        let witness = &state.witnesses[&NodeId(3)];
-        assert_eq!((state.version(), witness.name.as_str(), witness.confirmed), (2, "h3", true));
+    for (archive, protocol) in [(PROTOCOL_2_WITH_WITNESS, 2), (PROTOCOL_3_WITH_WITNESS, 3)] {
+        for state in open_nodes(archive, 2).await {
+            let witness = &state.witnesses[&NodeId(3)];
+            assert_eq!((state.version(), witness.name.as_str(), witness.confirmed), (protocol, "h3", true));
+        }
     }
 }

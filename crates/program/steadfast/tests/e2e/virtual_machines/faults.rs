@@ -216,7 +216,7 @@ fn guest_stays_down_until_lost_node_of_migration_is_confirmed_down() {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn guest_is_stopped_and_started_until_cluster_is_upgraded() {
-    let Some(released) = Released::find(test_name!()) else { return };
+    let Some(released) = Released::find_second(test_name!()) else { return };
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
