@@ -14,9 +14,10 @@ const LAYERS: [&str; 5] =
     ["crates/core/", "crates/components/", "crates/resources/", "crates/program/", "crates/testing/"];
 
 /// Crates of pure decisions: values in, values out.
-const PURE: [&str; 12] = [
+const PURE: [&str; 13] = [
     "articles",
     "baselines",
+    "continuity",
     "declaration",
     "events",
     "execution",

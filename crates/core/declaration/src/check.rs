@@ -9,6 +9,7 @@ mod claims;
 mod clones;
 mod dependencies;
 mod drbd;
+pub(crate) mod former_names;
 mod instance_names;
 mod links;
 pub(crate) mod load_balancer_probes;
@@ -48,6 +49,7 @@ pub(crate) fn groups(
         }
     }
     instance_names::check(groups, findings);
+    former_names::check(groups, findings);
     let links = links::resolve_links(groups, findings);
     order::check(groups, &links, findings);
     together::check(groups, nodes, &links, findings);

@@ -1,7 +1,7 @@
 //! The differences between two cluster configurations.
 //!
-//! Objects are matched by name, so a renamed group appears as one removal and one addition, which is also
-//! how the cluster treats it. Objects that the new file omits are removed, and the diff states this.
+//! Objects are matched by name. To show renames, compare with the old configuration under the new names, and add them
+//! with [`Diff::with_renames`]. Objects that the new file omits are removed, and the diff states this.
 
 mod compare;
 mod interruptions;
@@ -45,6 +45,8 @@ pub enum ChangeKind {
     Changed,
     /// The new file omits the object.
     Removed,
+    /// The object has a new name. Its only key is `name`.
+    Renamed,
 }
 
 /// An object in the configuration.
@@ -77,6 +79,23 @@ pub struct KeyChange {
 }
 
 impl Diff {
+    /// Lists the renames before all other changes.
+    #[must_use]
+    pub fn with_renames(mut self, renames: &continuity::Renames) -> Self {
+        let renamed = |item, old: &str, new: &str| {
+            let (key, old, new) = ("name".to_owned(), Some(old.to_owned()), Some(new.to_owned()));
+            Change { item, kind: ChangeKind::Renamed, keys: vec![KeyChange { key, old, new }] }
+        };
+        let groups = renames
+            .renamed_groups()
+            .map(|(old, new)| renamed(Item::Group(new.clone()), old.as_str(), new.as_str()));
+        let resources = renames.renamed_resources().map(|(group, old, new)| {
+            renamed(Item::Resource(group.clone(), new.clone()), old.as_str(), new.as_str())
+        });
+        self.changes.splice(..0, groups.chain(resources));
+        self
+    }
+
     /// Returns whether nothing would change, not even a comment.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -35,6 +35,7 @@ mod nesting;
 mod parse;
 mod place;
 mod read;
+mod renames;
 mod spans;
 mod starting;
 mod syntax;
@@ -53,5 +54,6 @@ pub use parse::{
     FAILURES_MAX, GROUPS_MAX, LIBRARIES_MAX, NODES_MAX, Parsed, RESOURCES_MAX, TEXT_BYTES_MAX, TYPES_MAX,
     parse,
 };
+pub use renames::check_renames;
 pub use starting::default_configuration;
 pub use types::{Kind, Parameter, ResourceType, resource_type, types};

@@ -53,6 +53,8 @@ pub struct Parsed {
     pub(crate) cluster_span: Span,
     /// Every reference to a node, in file order.
     pub(crate) mentions: Vec<Located<NodeName>>,
+    /// Every `renamed_from`, with the group and the resource that have the key.
+    pub(crate) former_names: Vec<Located<(GroupName, Option<model::ResourceName>)>>,
     /// Every reference to a secret.
     pub(crate) secrets: Vec<Located<model::SecretName>>,
     /// Every reference to a secret in a webhook.
@@ -149,7 +151,8 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
     check::types(&types, findings);
     check::cluster(cluster.as_ref(), &groups, findings);
     let notify = read::notify(&root, &groups, findings);
-    let mentions = node_references(&nodes, &groups, &check_nodes);
+    let (mentions, former_names) =
+        (node_references(&nodes, &groups, &check_nodes), check::former_names::locate_keys(&groups));
     let agents = groups.iter().flat_map(|group| &group.resources).filter_map(|it| it.agent.clone()).collect();
     let roles = groups.iter().filter_map(LocatedRoles::from_group).collect();
     let synchronous_replicas = read::find_synchronous_replicas(&groups);
@@ -176,6 +179,7 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
         text: text.to_owned(),
         cluster_span: cluster.name.span,
         mentions,
+        former_names,
         secrets: std::mem::take(&mut findings.secrets),
         webhook_secrets: std::mem::take(&mut findings.webhook_secrets),
         agents,

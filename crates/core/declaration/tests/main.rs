@@ -8,6 +8,7 @@ mod hints;
 mod hooks_and_defaults;
 mod imported;
 mod properties;
+mod renames;
 mod secrets_and_webhooks;
 mod stored;
 mod syntax;

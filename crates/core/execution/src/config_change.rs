@@ -2,12 +2,15 @@
 //!
 //! * [`find_candidates`]: the resources that the change restarts.
 //! * [`affected_groups`]: the groups to wait for. `progress`: their state, and when it is final.
+//! * [`follow_edit_in_view`]: the input for plans and forecasts about the change.
 
 mod progress;
 #[cfg(test)]
 mod tests;
+mod view;
 
 pub use progress::{Progress, ProgressQuery, ProgressTracker, Stage};
+pub use view::{describe_moves_to_data, follow_edit_in_view};
 
 use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
 use model::{GroupName, ResourceName};

@@ -440,12 +440,13 @@ impl ExecutorInputs<'_> {
         if self.is_in_progress(step, node) {
             return None;
         }
+        let names = &self.state.runtime_names;
         let order = Order {
             action: step.action,
-            group: step.group.clone(),
-            resource: step.resource.clone(),
+            group: names.runtime_group(&step.group).clone(),
+            resource: step.resource.as_ref().map(|name| names.runtime_resource(&step.group, name).clone()),
             generation,
-            revision: self.state.owned_as_of,
+            revision: self.state.owned_as_of.max(self.state.configured_as_of()),
             reason: step.reason.clone(),
             stays_primary: step.action == Action::Demote && is_promoted_again(plan, step),
         };

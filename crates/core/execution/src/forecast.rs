@@ -31,7 +31,6 @@ use planner::View;
 use planner::foresight::{assume_promotable, fully_settled};
 use planner::impact::Baseline;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use terms::Owners;
 
 /// The forecast for every group of the configuration.
@@ -103,20 +102,26 @@ pub fn forecast(inputs: Inputs<'_>) -> Forecast {
     state.spec.groups.iter().map(of_group).collect()
 }
 
-/// The forecast for a new configuration, once its groups run. `view` is the leader's view before the change.
+/// The forecast for a new configuration, once its groups run. `view` is the leader's view before the change. It is
+/// empty if the database would reject the configuration.
 #[must_use]
 pub fn forecast_after_apply(state: &ClusterState, mut view: View, spec: &ClusterSpec) -> Forecast {
-    let mut next = ClusterState { spec: Arc::new(spec.clone()), longest_profile: None, ..state.clone() };
-    let resources =
-        |spec: &'_ ClusterSpec, name: &GroupName| spec.group(name).map(|group| group.resources.clone());
+    let Ok((mut next, edit)) = continuity::follow_edit(state, spec) else { return Forecast::new() };
+    crate::config_change::follow_edit_in_view(&mut view, &edit, &next);
+    next.longest_profile = None;
+    let resources = |spec: &'_ ClusterSpec, name: &GroupName| {
+        let mut all = spec.group(name)?.resources.clone();
+        all.iter_mut().for_each(|resource| resource.policy.renamed_from = None);
+        Some(all)
+    };
     for (name, record) in &mut next.groups {
-        if resources(&state.spec, name) != resources(spec, name) {
+        if resources(&edit.before, name) != resources(spec, name) {
             // The group's protection will follow the new resources, and its failures will be cleared.
             record.copies.clear();
             let known = view.groups.entry(name.clone()).or_default();
             known.failures.clear();
             // Streaming replicas get in sync, unless the new configuration is asynchronous too.
-            if state.spec.group(name).is_some_and(GroupSpec::is_asynchronous) {
+            if edit.before.group(name).is_some_and(GroupSpec::is_asynchronous) {
                 known.replication.catching_up.clone().iter().for_each(|node| assume_promotable(known, node));
             }
         }

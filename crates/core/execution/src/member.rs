@@ -24,6 +24,10 @@ pub const ORDER_REVISION_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// Returns whether the node has received its first group. It must then request its lease immediately.
 pub fn apply_database(runner: &mut Runner, clock: Clock, me: NodeId, state: &ClusterState) -> bool {
+    if state.revision < runner.revision() {
+        return false;
+    }
+    let state = &*runner.translate_database(state);
     let owned_nothing = runner.owns_nothing();
     runner.set_has_own_storage(state.shared_storage(me).is_none());
     runner.reset_cleared_backoffs(|group, resource| {

@@ -6,7 +6,6 @@
 
 use crate::order::{CopyReport, Reports};
 use crate::overview::node_name;
-use model::desired::ResourceSpec;
 use model::stored::{ClusterState, FormerResource};
 use model::{GroupName, NodeId, ResourceName};
 use planner::{Degree, NotReady, State, Takeover};
@@ -32,8 +31,14 @@ pub fn blocked_resources(
         .flat_map(|group| group.resources.iter().map(move |resource| (&group.name, resource)));
     let waits = resources.filter_map(|(group, resource)| {
         // Within one group, the old resource is stopped before the new one starts.
-        let (.., reason) =
-            held.iter().find(|(holder, former, _)| *holder != group && former.is_duplicate_of(resource))?;
+        let needs = |former: &FormerResource| {
+            continuity::control_the_same(&former.spec, resource)
+                || state
+                    .groups
+                    .get(group)
+                    .is_some_and(|record| continuity::may_replace(record, resource, former))
+        };
+        let (.., reason) = held.iter().find(|(holder, former, _)| *holder != group && needs(former))?;
         Some(NotReady {
             kind: resource.kind.clone(),
             resource: Some(format!("{group}/{}", resource.name)),
@@ -50,7 +55,7 @@ fn held_former_resources<'a>(
     reports: &Reports,
     is_up: impl Fn(NodeId) -> bool,
     takeover: impl Fn(&GroupName, NodeId, &ResourceName) -> Takeover,
-) -> Vec<(&'a GroupName, &'a ResourceSpec, String)> {
+) -> Vec<(&'a GroupName, &'a FormerResource, String)> {
     let mut held = Vec::new();
     for (group, record) in state.groups.iter().filter(|(_, record)| !record.former.is_empty()) {
         for (node, former) in
@@ -75,11 +80,7 @@ fn held_former_resources<'a>(
             let thing =
                 thing.map_or_else(|| format!("`{}`", former.spec.name), |(_, thing)| thing.to_string());
             let node = node_name(state, node).map_or_else(String::new, |name| name.to_string());
-            held.push((
-                group,
-                &former.spec,
-                format!("{thing} is still held by group {group} on {node}, {status}"),
-            ));
+            held.push((group, former, format!("{thing} is still held by group {group} on {node}, {status}")));
         }
     }
     held
@@ -99,9 +100,10 @@ fn is_confirmed_stopped(
     let state_of = |copy: &CopyReport| copy.resources.get(&former.spec.name).map(|resource| resource.state);
     let current = report.groups.get(group).and_then(state_of).unwrap_or(State::Offline);
     let spec = state.spec.group(group);
+    // A resource with earlier parameters is reported as changed, but only once its start has finished.
     let runs_new_config = spec
         .is_some_and(|spec| spec.resources.iter().any(|resource| resource.name == former.spec.name))
-        && matches!(current, State::Online | State::Starting);
+        && current == State::Online;
     current == State::Offline || runs_new_config
 }
 
@@ -183,6 +185,18 @@ mod tests {
         assert_eq!(blocking_reason(7, State::Stopping).as_deref(), Some(reason));
         assert_eq!(blocking_reason(7, State::StopFailed).as_deref(), Some(reason));
         assert_eq!(blocking_reason(7, State::Offline), None);
+    }
+
+    #[test]
+    fn start_in_progress_may_still_use_the_former_parameters() {
+        let mut state = database();
+        let old = r#"{"name": "old", "resources": [{"name": "ip", "type": "dummy", "exclusive": "none"}]}"#;
+        std::sync::Arc::make_mut(&mut state.spec).groups.push(serde_json::from_str(old).unwrap());
+        let is_blocked = |reported| {
+            !blocked_resources(&state, &reports_with(7, reported), |_| true, |_, _, _| Takeover::Now)
+                .is_empty()
+        };
+        assert_eq!([State::Starting, State::Changed, State::Online].map(is_blocked), [true, true, false]);
     }
 
     #[test]

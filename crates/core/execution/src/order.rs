@@ -1,7 +1,10 @@
 //! Orders from the leader to a node, and reports from a node to the leader.
 //!
 //! Both are exchanged between nodes of different versions: a new field needs a default, and no field may be removed.
+//! They contain runtime names, so a rename does not outdate those in flight.
 
+use continuity::NameMap;
+use model::stored::ClusterState;
 use model::{Generation, GroupName, Incarnation, NodeId, ResourceName, Revision, Timestamp};
 use planner::{Action, State};
 use serde::{Deserialize, Serialize};
@@ -51,6 +54,19 @@ pub struct Report {
     pub leaving: bool,
     /// The groups on the node. In an incremental report, an empty entry removes the group.
     pub groups: BTreeMap<GroupName, CopyReport>,
+}
+
+impl Report {
+    fn rename(&mut self, names: &NameMap) {
+        for (group, copy) in self.groups.iter_mut().filter(|(group, _)| names.affects_group(group)) {
+            names.rename_resources(group, &mut copy.resources);
+            copy.added = names.map_resources(group, &copy.added);
+            for failure in &mut copy.failures {
+                failure.resource = names.map_resource(group, &failure.resource);
+            }
+        }
+        names.rename_groups(&mut self.groups);
+    }
 }
 
 /// The state of a group on one node.
@@ -253,6 +269,18 @@ impl Reports {
         }
         report.groups.retain(|_, copy| !copy.is_empty());
         self.0.insert(report.node, Arc::new(report));
+    }
+
+    /// Replaces the runtime names with the names that `state` configures, as all readers of the reports expect.
+    #[must_use]
+    pub fn with_configured_names(mut self, state: &ClusterState) -> Self {
+        let names = NameMap::to_configured(&state.runtime_names);
+        for report in self.0.values_mut().filter(|_| !names.is_empty()) {
+            if report.groups.keys().any(|group| names.affects_group(group)) {
+                Arc::make_mut(report).rename(&names);
+            }
+        }
+        self
     }
 
     /// The latest report of a node.

@@ -64,10 +64,10 @@ pub fn data_node(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -
     former.or_else(|| node_name(state, home)).filter(|_| is_data_local(state, database, home))
 }
 
-/// Whether a database's data is on a local disk of `node`. Its location is unknown, so any shared storage of the node
-/// is assumed to hold it. A container's volumes count as local until the configuration says otherwise.
+/// Whether the data of a group's [local database](GroupSpec::local_database) is on a local disk of `node`. Before
+/// protocol 4, any shared storage of the node is assumed to hold the data of a database other than a container.
 pub(crate) fn is_data_local(state: &ClusterState, database: &ResourceSpec, node: NodeId) -> bool {
-    database.is_container() || state.shared_storage(node).is_none()
+    state.supports_protocol(4) || database.is_container() || state.shared_storage(node).is_none()
 }
 
 /// The setting that allows a group with local data to be taken over.

@@ -81,11 +81,14 @@ pub fn service_unit(kind: &TypeName) -> Option<String> {
     }
 }
 
+/// The runtime names of a group and one of its resources.
+pub type RuntimeId<'n> = (&'n GroupName, &'n ResourceName);
+
 /// Why the gate does not cover a systemd service on its node: the service is socket-activated, or the node has not
 /// reported it as being in its slice.
 #[must_use]
-pub fn unit_gap(means: &NodeMeans, group: &GroupName, spec: &ResourceSpec) -> Option<GateGap> {
-    let path = || format!("{group}/{}", spec.name);
+pub fn unit_gap(means: &NodeMeans, (group, name): RuntimeId<'_>, spec: &ResourceSpec) -> Option<GateGap> {
+    let path = || format!("{group}/{name}");
     let is_covered = || means.units.as_ref().is_some_and(|units| units.contains(&path()));
     match gate_scope(&spec.kind) {
         GateScope::Unit if means.socket_units.contains(&path()) => Some(GateGap::Socket),
@@ -96,9 +99,9 @@ pub fn unit_gap(means: &NodeMeans, group: &GroupName, spec: &ResourceSpec) -> Op
 
 /// [`GateGap::Session`] if the resource [needs a confirmation](needs_confirmation) that its node has not reported.
 #[must_use]
-pub fn session_gap(means: &NodeMeans, group: &GroupName, spec: &ResourceSpec) -> Option<GateGap> {
+pub fn session_gap(means: &NodeMeans, (group, name): RuntimeId<'_>, spec: &ResourceSpec) -> Option<GateGap> {
     let is_confirmed =
-        || means.units.as_ref().is_some_and(|units| units.contains(&format!("{group}/{}", spec.name)));
+        || means.units.as_ref().is_some_and(|units| units.contains(&format!("{group}/{name}")));
     (needs_confirmation(spec) && !is_confirmed()).then_some(GateGap::Session)
 }
 
@@ -238,9 +241,12 @@ pub fn compute_takeover_bound<'s>(
     let is_real = copy.generation.0 > 0;
     let record = state.groups.get(group).filter(|_| is_real);
     let gap = |spec: &ResourceSpec| {
-        let unit = unit_gap(means, group, spec).filter(|gap| is_real || *gap == GateGap::Socket);
+        // The node reports its services under their runtime names.
+        let names = &state.runtime_names;
+        let id = (names.runtime_group(group), names.runtime_resource(group, &spec.name));
+        let unit = unit_gap(means, id, spec).filter(|gap| is_real || *gap == GateGap::Socket);
         let is_unconfirmed = |_: &GateGap| is_real || !confirms_new_servers(state, means);
-        unit.or_else(|| shared_storage.clone()).or(session_gap(means, group, spec).filter(is_unconfirmed))
+        unit.or_else(|| shared_storage.clone()).or(session_gap(means, id, spec).filter(is_unconfirmed))
     };
     let configured = record.and_then(|_| state.spec.group(group));
     let former = record.iter().flat_map(|record| &record.former);

@@ -22,6 +22,7 @@
 //! * `local`: one group on this node. `opening`: opening and closing it under the lease.
 //! * `calls`: calls to monitors and their results. `obstacles`: external causes that keep a resource from running here.
 //! * `reconfiguration`: changes of the configuration. `newcomers`: resources that are new in a running group.
+//! * `names`: the runner knows only runtime names, and translates the effects that go to the database or the event log.
 //! * `notes`: start notes, which record the parameters with which resources were started.
 //! * `records`: this node's instances in the database. `maintenance`: groups that survive a daemon restart.
 //! * `watchdog`: the deadline until which the watchdog may be fed. `virtual_ips`: the state of each address.
@@ -34,6 +35,7 @@ mod local;
 mod maintenance;
 mod migration;
 mod mount_options;
+mod names;
 mod newcomers;
 mod notes;
 mod obstacles;
@@ -238,6 +240,9 @@ pub struct Runner {
     revision: Revision,
     /// The cluster configuration that was applied last.
     spec: Arc<ClusterSpec>,
+    /// The revision from which that configuration applies.
+    configured_as_of: Revision,
+    translator: continuity::Translator,
     groups: BTreeMap<GroupName, LocalGroup>,
     calls: BTreeMap<u64, (ResourceId, Verb)>,
     last_call_id: u64,
@@ -301,6 +306,8 @@ impl Runner {
             is_inheritance_resolved: false,
             revision: Revision(0),
             spec: Arc::default(),
+            configured_as_of: Revision(0),
+            translator: continuity::Translator::default(),
             groups: BTreeMap::new(),
             calls: BTreeMap::new(),
             last_call_id: 0,
@@ -331,6 +338,7 @@ impl Runner {
 
     /// Takes the pending effects. Call it after every other method, and execute the effects in order.
     pub fn take_effects(&mut self) -> Vec<Effect> {
+        self.translate_effects();
         std::mem::take(&mut self.effects)
     }
 
@@ -418,6 +426,11 @@ impl Runner {
         let ownership = GroupGeneration { group: order.group.clone(), generation: order.generation };
         match (order.action, &order.resource) {
             (Action::Probe, Some(name)) => self.probe(&order.group, name)?,
+            // The resource may now control something that another group still holds.
+            (Action::Start, _) if order.revision < self.configured_as_of => {
+                let why = "the start was planned for an earlier configuration";
+                return Err(OrderError::InvalidState(why.to_owned()));
+            }
             (Action::Start, Some(name)) => self.start(clock, &ownership, name)?,
             (Action::Stop, Some(name)) => {
                 self.resource_mut(&order.group, name)?.record_stop_reason(&order.reason);
@@ -441,7 +454,8 @@ impl Runner {
     #[must_use]
     pub fn report(&self, since: u64) -> Report {
         let changed = self.groups.iter().filter(|(_, local)| local.changed_at_report > since);
-        let groups = changed.map(|(name, local)| (name.clone(), local.report())).collect();
+        let mut groups = changed.map(|(name, local)| (name.clone(), local.report())).collect();
+        self.report_unprobed_orphans(&mut groups, since == 0);
         let (node, incarnation, number) = (self.me, self.incarnation, self.report_number);
         let (revision, leaving) = (self.revision, self.leaving);
         Report { node, incarnation, number, since, revision, leaving, groups }
@@ -493,14 +507,6 @@ impl Runner {
             self.stop_and_close(&name);
         }
         self.stop_expired_groups(clock);
-    }
-
-    /// Removes a failure from the reports, because the database now contains it.
-    pub fn on_failure_recorded(&mut self, group: &GroupName, failure: &crate::order::ObservedFailure) {
-        if let Some(local) = self.groups.get_mut(group) {
-            local.failures.retain(|other| other != failure);
-            self.mark_changed(group);
-        }
     }
 
     /// Processes the result of [`Effect::OpenGate`]: starts the waiting resources, or fails them and closes the group.

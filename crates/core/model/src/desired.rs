@@ -7,6 +7,7 @@
 mod container;
 mod device;
 mod exclusive_claims;
+mod former_name;
 mod group;
 mod group_hook;
 mod hooks;
@@ -30,6 +31,7 @@ mod volume_groups;
 pub use container::{CONTAINER, ContainerValueError, ImageName, PublishedPort, Volume};
 pub use device::device_path;
 pub use exclusive_claims::{ExclusiveClaim, normalize_path};
+pub use former_name::FormerName;
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};
 pub use group_hook::{GroupHook, HookState};
 pub use hooks::{BuiltinCheck, Channel, CheckSpec, NotifySpec, WebhookFormat, WebhookSpec};
@@ -112,6 +114,16 @@ impl ClusterSpec {
         self.groups.iter_mut().for_each(|group| group.policy.hooks.clear());
         (self.notify, self.checks) = Default::default();
         self.initial_attributes.clear();
+    }
+
+    /// Removes every `renamed_from`, which affects only the edit that introduces it.
+    #[must_use]
+    pub fn without_former_names(mut self) -> Self {
+        for group in &mut self.groups {
+            group.policy.renamed_from = None;
+            group.resources.iter_mut().for_each(|resource| resource.policy.renamed_from = None);
+        }
+        self
     }
 
     /// Looks up a group by name.

@@ -30,6 +30,7 @@ mod command;
 mod command_properties;
 mod component;
 mod config_version;
+mod continuity;
 mod event;
 mod fencing;
 mod group;
@@ -62,6 +63,7 @@ pub use component::{
     ReadinessVerdict, SignedBaseline, SignerRecord, Subject, SymbolSet, Waiver,
 };
 pub use config_version::{ConfigVersion, DeltaPart};
+pub use continuity::{RemovedData, RuntimeGroup, RuntimeNames};
 pub use event::EventRecord;
 pub use fencing::{BootRecord, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord};
 pub use group::{

@@ -89,6 +89,7 @@ fn is_struct<T>() -> bool {
         "Content",
         "DeltaPart",
         "ImageRecord",
+        "RuntimeNames",
     ]
     .iter()
     .any(|e| name.ends_with(e))
@@ -121,6 +122,7 @@ types! {
     StorageReach ImageRecord
     Backup RestoreRecord
     RestartGrace
+    RuntimeNames RuntimeGroup RemovedData
     ReplicaRecord DataIdentity LogPosition Lineage ReplicaRequest ReplicaChange ReplicationReport ReplicationState
     Reservations ReservationRecord FormerDiskOwner ReservationChange
     GroupChange
@@ -202,6 +204,11 @@ fn replica_commands_and_records_round_trip() {
     assert!(commands.iter().all(|command| command.since_version() == 3));
     check_samples("replica-commands", &commands);
     check_samples("cluster-state-with-replicas", &[samples::replication::cluster_state()]);
+}
+
+#[test]
+fn records_of_edits_round_trip() {
+    check_samples("cluster-state-with-edits", &[samples::continuity::cluster_state()]);
 }
 
 #[test]

@@ -42,6 +42,9 @@ pub struct Cluster {
     /// The reservation records. `None` outside a cluster, and before protocol 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reservations: Option<crate::reservation::ReservationView>,
+    /// Relates the runtime names in this view to the configured names, which messages use.
+    #[serde(default, skip_serializing_if = "model::stored::RuntimeNames::is_empty")]
+    pub names: std::sync::Arc<model::stored::RuntimeNames>,
 }
 
 /// A use of a block device.
@@ -133,6 +136,7 @@ impl Cluster {
             reserves_disks: None,
             disk_users: None,
             reservations: None,
+            names: Default::default(),
             replication: BTreeMap::new(),
         }
     }

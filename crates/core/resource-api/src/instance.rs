@@ -1,13 +1,14 @@
 //! The identity and configuration of a resource, as passed to a monitor.
 
 use model::desired::{ResourceSpec, Value};
+use model::stored::RuntimeNames;
 use model::{GroupName, ResourceName, TypeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// The cluster-wide identifier of a resource.
+/// The cluster-wide identifier of a resource. Monitors know resources by their runtime names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ResourceId {
     /// The group.
@@ -20,6 +21,20 @@ pub struct ResourceId {
 const PARENT_SLICE: &str = "steadfast";
 
 impl ResourceId {
+    /// The runtime names of the resource with these configured names.
+    #[must_use]
+    pub fn to_runtime(&self, names: &RuntimeNames) -> Self {
+        let resource = names.runtime_resource(&self.group, &self.resource).clone();
+        Self { group: names.runtime_group(&self.group).clone(), resource }
+    }
+
+    /// The configured names of the resource with these runtime names, for messages and commands.
+    #[must_use]
+    pub fn to_configured(&self, names: &RuntimeNames) -> Self {
+        let resource = names.configured_resource(&self.group, &self.resource).clone();
+        Self { group: names.configured_group(&self.group).clone(), resource }
+    }
+
     /// A name that is unique on a node and safe as a path component: group and resource names cannot contain a slash or
     /// `+`, or start with a dot.
     #[must_use]

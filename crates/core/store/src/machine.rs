@@ -109,6 +109,9 @@ pub fn apply(state: &mut ClusterState, proposal: &Proposal) -> (Outcome, Vec<Dra
     ) {
         Ok(mut accepted) => {
             members::preserve_protocol_version(state, version);
+            if version < 4 && state.supports_protocol(4) {
+                continuity::adopt_earlier_records(state);
+            }
             if accepted.changed {
                 state.revision = state.revision.next();
                 if accepted.ownership_changed {

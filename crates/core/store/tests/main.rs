@@ -1,6 +1,7 @@
 //! All integration tests of `store`. They share one binary, because each additional binary adds link and load time.
 
 mod copy_records;
+mod edits;
 mod formed;
 mod machine;
 mod migration_model;

@@ -134,7 +134,7 @@ impl Placement for ComponentHost {
     }
 
     fn serving_groups(&self, state: &ClusterState, node: NodeId) -> BTreeSet<GroupName> {
-        let (reports, _) = self.0.leading.reports();
+        let reports = self.0.leading.reports(state);
         let Some(report) = reports.latest(node) else { return BTreeSet::new() };
         let serves = |group: &&GroupSpec| {
             report.groups.get(&group.name).is_some_and(|found| {
@@ -147,7 +147,7 @@ impl Placement for ComponentHost {
     }
 
     fn has_obstacle(&self, node: NodeId, group: &GroupName) -> bool {
-        let (reports, _) = self.0.leading.reports();
+        let reports = self.0.leading.reports(&self.0.state());
         let copy = reports.latest(node).and_then(|report| report.groups.get(group));
         copy.is_some_and(|copy| copy.resources.values().any(|resource| resource.cause().is_some()))
     }
@@ -156,7 +156,7 @@ impl Placement for ComponentHost {
         if groups.is_empty() {
             return None;
         }
-        let (reports, _) = self.0.leading.reports();
+        let reports = self.0.leading.reports(state);
         let (spec, view) = (&state.spec, view::build_view(&self.0, state, &reports));
         let is_movable = |group: &&&GroupName| moves::move_obstacle(spec, &view, group, to).is_none();
         groups.iter().find(is_movable).map(|group| (*group).clone())
@@ -166,7 +166,7 @@ impl Placement for ComponentHost {
         if nodes.is_empty() {
             return BTreeMap::new();
         }
-        let (reports, _) = self.0.leading.reports();
+        let reports = self.0.leading.reports(state);
         let (spec, view) = (moves::only_ready_nodes(&state.spec), view::build_view(&self.0, state, &reports));
         let groups = |id: &NodeId| {
             Some((*id, moves::groups_stranded_by_drain(&spec, &view, &state.nodes.get(id)?.name)))
@@ -175,7 +175,7 @@ impl Placement for ComponentHost {
     }
 
     fn unsettled_and_failed(&self, state: &ClusterState) -> (Option<String>, Option<String>) {
-        let (reports, _) = self.0.leading.reports();
+        let reports = self.0.leading.reports(state);
         let view = view::build_view(&self.0, state, &reports);
         (settled::describe_unsettled(&state.spec, &view), settled::find_failed_group(&state.spec, &view))
     }

@@ -102,7 +102,7 @@ impl Excerpt {
 /// Reads the selected logs of this node.
 pub(crate) async fn read_local_logs(node: &Node, request: LogRequest) -> Result<NodeLogs, Problem> {
     let (state, until) = (node.state(), Instant::now() + READ_TIMEOUT);
-    let sources = select_sources(&state, &request);
+    let (sources, names) = (select_sources(&state, &request), state.runtime_names.clone());
     let limits = Limits {
         lines: request.lines.min(api::LogQuery::LINES_MAX) as usize,
         bytes: RESPONSE_BYTES_MAX / sources.len().max(1),
@@ -114,7 +114,8 @@ pub(crate) async fn read_local_logs(node: &Node, request: LogRequest) -> Result<
         let excerpt = match unit {
             Some(unit) => journal::read_unit(&unit, after, limits, until).await,
             None => {
-                let (path, masker) = (id.log_file(node.monitors.run_dir()), masker.clone());
+                let (path, masker) =
+                    (id.to_runtime(&names).log_file(node.monitors.run_dir()), masker.clone());
                 let excerpt =
                     compute::run_short(move || file::read_log(&path, after.as_ref(), limits, &masker));
                 excerpt.await?.map_err(|error| error.to_string())

@@ -71,8 +71,9 @@ impl Forecaster {
 
 /// The database, and this node's view with the conditions that a failover would meet.
 fn gather_inputs(node: &Node) -> (Arc<ClusterState>, View) {
-    let (reports, _) = node.leading.reports();
+    let (reports, _) = node.leading.runtime_reports();
     let state = node.state();
+    let reports = reports.with_configured_names(&state);
     let mut view = view::build_view(node, &state, &reports);
     let mut findings = node.forecaster.lock_shared().findings.clone();
     findings.extend(node.id().map(|id| (id, probe::own_findings(node))));

@@ -94,8 +94,13 @@ impl LeaderState {
         self.lock().inbox.reports.latest(node).is_some_and(|report| report.leaving)
     }
 
-    /// The resource reports of all nodes, and a version number that increases with every change.
-    pub fn reports(&self) -> (Reports, u64) {
+    /// The resource reports of all nodes, with the names that `state` configures.
+    pub fn reports(&self, state: &ClusterState) -> Reports {
+        self.runtime_reports().0.with_configured_names(state)
+    }
+
+    /// The reports as they were received, with runtime names, and a version number that increases with every change.
+    pub fn runtime_reports(&self) -> (Reports, u64) {
         let inner = self.lock();
         (inner.inbox.reports.clone(), inner.inbox.version)
     }
@@ -208,8 +213,9 @@ impl LeaderLoop {
             self.leader.step_finished(clock::moment(), &key, result);
         }
         // The reports are read first, so that the database is at least as new as they are.
-        let (reports, version) = node.leading.reports();
+        let (reports, version) = node.leading.runtime_reports();
         let state = node.state();
+        let reports = reports.with_configured_names(&state);
         if state.cluster.is_none() || !node.leading.leases.knows_all_owners(node) {
             return;
         }

@@ -134,13 +134,13 @@ impl Leases {
         };
         self.takeover_after(
             node,
-            group,
+            state.runtime_names.runtime_group(group),
             owner,
             takeover_wait::compute_takeover_wait(state, group, owner, copy),
         )
     }
 
-    /// As [`Self::takeover`], for a given bound.
+    /// As [`Self::earliest_takeover`], for a given bound. `group` is the runtime name.
     pub(crate) fn takeover_after(
         &self,
         node: &Node,

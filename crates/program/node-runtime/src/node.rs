@@ -284,6 +284,12 @@ impl Node {
         self.engine().map(|engine| engine.state()).unwrap_or_default()
     }
 
+    /// The database with runtime names, by which the runner, the monitors and the outage history know the groups.
+    #[must_use]
+    pub fn runtime_state(&self) -> Arc<ClusterState> {
+        self.running.runtime_states.translate(self.state())
+    }
+
     /// The leader, as far as this node knows.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {

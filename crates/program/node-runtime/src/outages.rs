@@ -12,8 +12,10 @@ pub(crate) mod saving;
 mod traffic;
 
 use crate::node::Node;
+use continuity::NameMap;
 use execution::Runner;
 use history::{Recorder, Selection, Store, Tracker};
+use model::stored::ClusterState;
 use model::{ClusterId, Timestamp};
 use node_data::{HistoryFile, clock};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -76,7 +78,7 @@ pub(crate) fn track_instances(node: &Node, runner: &Runner) {
     let (tracker, seen) = &mut *lock_ignoring_poison(&node.outages.tracker);
     let since = std::mem::replace(seen, runner.report_number());
     if since != *seen {
-        let (now, state) = (crate::running::now(), node.state());
+        let (now, state) = (crate::running::now(), node.runtime_state());
         runner
             .service_changes(now, since)
             .for_each(|status| tracker.observe_status(now.wall, &state, status));
@@ -115,22 +117,46 @@ async fn with_history<R: Send + 'static>(
 }
 
 /// The history as this node knows it; `None` if this node is not a member of a cluster. It makes no remote request.
-pub async fn query_history(node: &Arc<Node>, selection: Selection) -> Option<api::History> {
-    let state = node.state();
+pub async fn query_history(node: &Arc<Node>, mut selection: Selection) -> Option<api::History> {
+    let (state, names) = state_and_names(node);
+    selection.group = selection.group.map(|group| names.to_inverse().map_group(&group));
     let since_ms = node.outages.no_quorum_since_ms.load(Ordering::Relaxed);
     let no_quorum_since = (since_ms > 0).then(|| Timestamp::from_unix_ms(since_ms));
     with_history(node, move |loaded| {
-        history::build_history(&loaded.store, &state, &selection, clock::wall(), no_quorum_since)
+        let mut found =
+            history::build_history(&loaded.store, &state, &selection, clock::wall(), no_quorum_since);
+        let groups = found.groups.iter_mut().map(|group| &mut group.name);
+        rename_groups(&names, groups.chain(found.incidents.iter_mut().map(|incident| &mut incident.group)));
+        found
     })
     .await
 }
 
 /// The counters of all groups since this daemon started.
 pub async fn group_counters(node: &Arc<Node>) -> Vec<api::GroupCounters> {
+    let (state, names) = state_and_names(node);
+    let counters = with_history(node, move |loaded| {
+        let mut all = loaded.recorder.group_counters(&mut loaded.store, &state, clock::wall());
+        rename_groups(&names, all.iter_mut().map(|counters| &mut counters.group));
+        all
+    });
+    counters.await.unwrap_or_default()
+}
+
+/// The database with runtime names, which the history uses so that it outlasts renames, and the mapping from these to
+/// the configured names.
+fn state_and_names(node: &Node) -> (Arc<ClusterState>, NameMap) {
     let state = node.state();
-    with_history(node, move |loaded| loaded.recorder.group_counters(&mut loaded.store, &state, clock::wall()))
-        .await
-        .unwrap_or_default()
+    let names = NameMap::to_configured(&state.runtime_names);
+    (node.running.runtime_states.translate(state), names)
+}
+
+fn rename_groups<'g>(names: &NameMap, groups: impl Iterator<Item = &'g mut String>) {
+    for text in groups.filter(|_| !names.is_empty()) {
+        if let Ok(group) = text.parse() {
+            *text = names.map_group(&group).into();
+        }
+    }
 }
 
 /// Records, saves and sends the last observations before the daemon exits.

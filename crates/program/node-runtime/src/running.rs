@@ -16,6 +16,7 @@
 //! * `reporting`: resource reports to the leader.
 //! * `reservations`: the requests of disk resources, and the tiebreaker's disk.
 //! * `restarts`: pausing a node after repeated watchdog resets.
+//! * `runtime_state`: the database with the names under which this node runs the groups.
 //! * `lifetimes`: kernel lifetimes of virtual IPs, a second protection behind the gate.
 //! * `link_watch`: network interfaces that are down.
 //! * `storage`: the storage that programs on this node can write to.
@@ -47,6 +48,7 @@ mod replication;
 pub mod reporting;
 mod reservations;
 mod restarts;
+mod runtime_state;
 pub mod shutdown;
 pub mod sleep_inhibitor;
 mod start_notes;
@@ -92,6 +94,7 @@ pub struct LocalResources {
     pub(crate) fence_target: FenceTarget,
     pub(crate) dampened: dampening::DampenedAttributes,
     pub(crate) transitions: crate::hooks::transitions::TransitionSignals,
+    pub(crate) runtime_states: runtime_state::RuntimeStates,
     busy_probe_ports: probe_ports::BusyProbePorts,
     known_instances: Mutex<lost_instances::KnownInstances>,
     /// Limits the concurrent writes about this node.
@@ -146,6 +149,7 @@ impl LocalResources {
             fence_target: FenceTarget::default(),
             dampened: dampening::DampenedAttributes::default(),
             transitions: crate::hooks::transitions::TransitionSignals::default(),
+            runtime_states: runtime_state::RuntimeStates::default(),
             busy_probe_ports: probe_ports::BusyProbePorts::default(),
             known_instances: Mutex::default(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
@@ -161,7 +165,7 @@ impl LocalResources {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// This node's report, with the changes after report number `since`; `None` until this node is a member.
+    /// This node's report, with runtime names and the changes after report number `since`; `None` until this node is a member.
     pub fn report(&self, since: u64) -> Option<Report> {
         self.lock().runner.as_ref().map(|runner| runner.report(since))
     }
@@ -242,7 +246,7 @@ pub fn on_database_applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
         node.monitors.set_secrets(&state.secrets);
         agents::update_monitors(node);
         notes::follow_database(node, state);
-        lost_instances::follow_database(node, state);
+        lost_instances::follow_database(node, &node.runtime_state());
         let settings = lease::build_lease_settings(node);
         let matches_record = gates::protection_matches_record(node, id, state);
         let owns_first_group = with_runner(node, |runner| {
@@ -293,7 +297,7 @@ pub async fn handle_monitor_events(node: Arc<Node>) {
                 with_runner(&node, |runner| runner.on_monitor_event(now(), &id, &outcome));
             }
             Ok(Change::Noted(note)) => notes::broadcast_note(&node, &note),
-            Ok(Change::Replication(id, message)) => replication::handle_message(&node, id, message),
+            Ok(Change::Replication(id, message)) => replication::handle_message(&node, &id, message),
             // A duplicate address is only logged as an event.
             Ok(Change::DuplicateAddress(_)) => {}
             Err(tokio::sync::broadcast::error::RecvError::Lagged(_)) => {}

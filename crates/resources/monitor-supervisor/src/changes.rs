@@ -4,7 +4,7 @@ use super::slot::Slot;
 use super::{Change, failures};
 use monitor_client::EventReceiver;
 use resource_api::ResourceId;
-use resource_api::message::NoticedBy;
+use resource_api::message::{DuplicateAddress, NoticedBy};
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,7 +63,8 @@ impl Slot {
             let _ = self.shared().store_note(note);
         }
         if let Change::DuplicateAddress(found) = &change {
-            (self.shared().raise)(failures::duplicate_address_event(found));
+            let found = DuplicateAddress { id: self.shared().configured_id(&found.id), ..found.clone() };
+            (self.shared().raise)(failures::duplicate_address_event(&found));
         }
         if let Change::Changed { id, outcome, noticed_by, left_out } = &change
             && !outcome.is_success()
@@ -81,7 +82,9 @@ impl Slot {
     fn raise_failure(&self, id: &ResourceId, failure: &DetectedFailure, left_out: u64) {
         let Some(kind) = self.kind_of(id) else { return };
         let occasion = failures::describe_detection(failure.detected_by, left_out);
-        if let Some(event) = failures::failure_event(id, &kind, &occasion, &failure.outcome) {
+        if let Some(event) =
+            failures::failure_event(&self.shared().configured_id(id), &kind, &occasion, &failure.outcome)
+        {
             (self.shared().raise)(event);
         }
     }

@@ -130,11 +130,17 @@ struct Shared {
     /// The agents' notes, kept to be resent after a monitor restarts.
     notes: Mutex<Notes>,
     secrets: secrets::KnownSecrets,
+    /// The runtime names of renamed resources. Events use the configured names.
+    names: Mutex<Arc<model::stored::RuntimeNames>>,
     /// Incremented whenever the availability of types changes.
     availability_changed: watch::Sender<u64>,
 }
 
 impl Shared {
+    fn configured_id(&self, id: &ResourceId) -> ResourceId {
+        id.to_configured(&self.names.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Stores an agent's note. Returns whether it changed anything.
     fn store_note(&self, note: &Note) -> Result<bool, resource_api::notes::NoteLimitError> {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner).apply(note.clone())
@@ -166,6 +172,7 @@ impl Monitors {
             changes: event_sender,
             notes: Mutex::default(),
             secrets: secrets::KnownSecrets::default(),
+            names: Mutex::default(),
             availability_changed: changed,
         });
         let built_in = Slot::new(built_in, None, shared.clone());
@@ -258,6 +265,7 @@ impl Monitors {
 
     /// Sets the cluster status that agents can query.
     pub fn set_cluster(&self, cluster: Cluster) {
+        *self.0.shared.names.lock().unwrap_or_else(PoisonError::into_inner) = cluster.names.clone();
         self.0.built_in.set_cluster(cluster);
     }
 
@@ -286,7 +294,8 @@ impl Monitors {
         let mut outcome = monitor.call(id, verb, remaining, arguments).await;
         self.0.shared.secrets.mask_outcome(&mut outcome);
         if let Some((occasion, kind)) = failures::operation_name(verb).zip(slot.kind_of(id))
-            && let Some(event) = failures::failure_event(id, &kind, occasion, &outcome)
+            && let Some(event) =
+                failures::failure_event(&self.0.shared.configured_id(id), &kind, occasion, &outcome)
         {
             (self.0.shared.raise)(event);
         }

@@ -117,6 +117,11 @@ impl MonitorContext {
         self.facts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The name by which administrators know the group with this runtime name.
+    pub(crate) fn configured_group(&self, group: &GroupName) -> GroupName {
+        self.cluster_facts().cluster.names.configured_group(group).clone()
+    }
+
     pub(crate) fn set_cluster(&self, cluster: Cluster) {
         self.cluster_facts().cluster = cluster;
         self.cluster_changed.send_replace(());

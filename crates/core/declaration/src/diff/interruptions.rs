@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum StopReason {
     Removed,
+    MovedTo(GroupName),
     Changed,
     DependsOn(ResourceName),
     RunsAfter(GroupName),
@@ -17,6 +18,7 @@ impl StopReason {
     fn describe(&self) -> String {
         match self {
             Self::Removed => "is stopped: it was removed from the configuration".to_owned(),
+            Self::MovedTo(group) => format!("is restarted: it moves to group {group}"),
             Self::Changed => "is restarted: its type or parameters change".to_owned(),
             Self::DependsOn(other) => format!("is restarted: it depends on {other}"),
             Self::RunsAfter(group) => format!("is restarted: its group starts after {group}"),
@@ -34,6 +36,7 @@ pub fn interruptions(before: &ClusterSpec, after: &ClusterSpec) -> Vec<String> {
         stopped.insert(&old.name, stopped_in_group(old, after.group(&old.name)));
     }
     stop_dependent_groups(before, after, &mut stopped);
+    explain_moves(before, after, &mut stopped);
     let lines = before.groups.iter().flat_map(|group| {
         let stopped = &stopped[&group.name];
         let all =
@@ -41,6 +44,18 @@ pub fn interruptions(before: &ClusterSpec, after: &ClusterSpec) -> Vec<String> {
         all.map(|(resource, cause)| format!("{}/{} {}", group.name, resource.name, cause.describe()))
     });
     lines.collect()
+}
+
+/// Replaces the reason of each removed resource that another group acquires.
+fn explain_moves(before: &ClusterSpec, after: &ClusterSpec, stopped: &mut BTreeMap<&GroupName, Stopped>) {
+    let moves = continuity::find_moves(before, after);
+    for (group, reasons) in stopped {
+        for (resource, reason) in reasons.iter_mut().filter(|(_, reason)| **reason == StopReason::Removed) {
+            if let Some(target) = moves.get(&(*group, resource)) {
+                *reason = StopReason::MovedTo((*target).clone());
+            }
+        }
+    }
 }
 
 fn stopped_in_group(old: &GroupSpec, new: Option<&GroupSpec>) -> Stopped {

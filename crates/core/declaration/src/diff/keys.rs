@@ -128,7 +128,9 @@ fn policy_keys(policy: &GroupPolicy, keys: &mut Keys) {
         // Listed by `group_keys`.
         failback_delay_ms: _,
         hooks: _,
+        renamed_from,
     } = policy;
+    keys.extend(renamed_from.iter().map(|name| key("renamed_from", quoted(name))));
     keys.extend((*priority != 0).then(|| key("priority", priority.to_string())));
     keys.extend((*stickiness != 0).then(|| key("stickiness", stickiness.to_string())));
     keys.extend(scores.iter().map(|(node, score)| entry("scores", node, score.to_string())));
@@ -224,7 +226,9 @@ fn resource_policy_keys(policy: &ResourcePolicy, keys: &mut Keys) {
         instance_name,
         online_within_ms,
         offline_within_ms,
+        renamed_from,
     } = policy;
+    keys.extend(renamed_from.iter().map(|name| key("renamed_from", quoted(name))));
     keys.extend((*on_fail != OnFail::default()).then(|| key("on_fail", quoted(&on_fail.as_str()))));
     keys.extend(flag("optional", *optional));
     keys.extend(restarts.iter().map(|limit| key("restarts", quoted(limit))));

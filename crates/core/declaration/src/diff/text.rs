@@ -66,6 +66,7 @@ impl fmt::Display for ChangeKind {
             Self::Added => "added",
             Self::Changed => "changed",
             Self::Removed => "removed",
+            Self::Renamed => "renamed",
         })
     }
 }
@@ -75,6 +76,10 @@ fn change_lines(change: &Change) -> Vec<String> {
         ChangeKind::Added => '+',
         ChangeKind::Changed => '~',
         ChangeKind::Removed => '-',
+        ChangeKind::Renamed => {
+            let former = change.keys.iter().filter_map(|key| key.old.as_ref());
+            return former.map(|former| format!("~ {} renamed from {former}", change.item)).collect();
+        }
     };
     let mut lines = vec![format!("{sign} {}", change.item)];
     lines.extend(change.keys.iter().map(|key| key_line(sign, key)));

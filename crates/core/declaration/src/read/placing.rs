@@ -6,12 +6,12 @@ use super::rule::{LocatedRule, read_rules};
 use super::values::CustomName;
 use super::{Section, clones};
 use crate::findings::Findings;
-use crate::place::Located;
+use crate::place::{Located, Span};
 use model::desired::{AnyOf, GroupPolicy, MultipleActivePolicy, SCORE_MAX, Score, SeparationScope, Target};
 use model::{GroupName, NodeName};
 use std::ops::RangeInclusive;
 
-pub(super) const KEYS: [&str; 19] = [
+pub(super) const KEYS: [&str; 20] = [
     "failback_delay",
     "priority",
     "stickiness",
@@ -28,6 +28,7 @@ pub(super) const KEYS: [&str; 19] = [
     "restarts",
     "failovers",
     "found_twice",
+    "renamed_from",
     "clones",
     "hook",
     "resource",
@@ -36,6 +37,7 @@ pub(super) const KEYS: [&str; 19] = [
 /// The policy of a group, with the spans of the keys that later checks report on.
 pub(crate) struct LocatedGroupPolicy {
     pub(crate) value: GroupPolicy,
+    pub(crate) renamed_from: Option<Span>,
     pub(crate) scores: Vec<Located<NodeName>>,
     pub(crate) rules: Vec<LocatedRule>,
     /// The nodes that the hooks name.
@@ -65,6 +67,7 @@ pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'
         hook_nodes,
         value: read_scalar_keys(section, findings),
         rules: read_rules(section, findings),
+        renamed_from: section.get("renamed_from").map(|value| value.span()),
         runs_with: section.names("runs_with", findings),
         never_with: section.names("never_with", findings),
         apart_by: read_apart_by(section, findings),
@@ -116,6 +119,7 @@ fn read_scalar_keys(section: &Section<'_>, findings: &mut Findings<'_>) -> Group
         failovers: section.limit("failovers", findings).map(|at| at.value),
         found_twice: section.one_of("found_twice", &found_twice, findings).unwrap_or_default(),
         failback_delay_ms: section.duration("failback_delay", 100..=86_400_000, findings).map(|at| at.value),
+        renamed_from: section.parsed("renamed_from", findings).map(|at| at.value),
         ..GroupPolicy::default()
     }
 }

@@ -7,7 +7,7 @@ use model::desired::{OnFail, ResourcePolicy};
 use std::ops::RangeInclusive;
 
 /// Keys of every resource besides its name, type and dependencies.
-pub(super) const KEYS: [&str; 11] = [
+pub(super) const KEYS: [&str; 12] = [
     "on_fail",
     "optional",
     "restarts",
@@ -19,6 +19,7 @@ pub(super) const KEYS: [&str; 11] = [
     "offline_within",
     "check_within",
     "instance_name",
+    "renamed_from",
 ];
 
 /// The allowed health check intervals: from 100 ms (below that, a node would do nothing but run checks) to
@@ -41,6 +42,7 @@ pub(crate) struct LocatedResourcePolicy {
     pub(crate) looks_alive: Option<Span>,
     pub(crate) is_alive: Option<Span>,
     pub(crate) instance_name: Option<Span>,
+    pub(crate) renamed_from: Option<Span>,
 }
 
 pub(super) fn read_resource_policy(
@@ -71,6 +73,7 @@ pub(super) fn read_resource_policy(
         instance_name: read_instance_name(section, findings),
         online_within_ms,
         offline_within_ms,
+        renamed_from: section.parsed("renamed_from", findings).map(|at| at.value),
     };
     LocatedResourcePolicy {
         value,
@@ -82,6 +85,7 @@ pub(super) fn read_resource_policy(
         looks_alive: span_of("looks_alive"),
         is_alive: span_of("is_alive"),
         instance_name: span_of("instance_name"),
+        renamed_from: span_of("renamed_from"),
     }
 }
 

@@ -165,6 +165,7 @@ fn group_key(key: &str) -> (Value, &'static str) {
     match key {
         "name" => (string(), "The group's name."),
         "description" => (string(), "A description for administrators."),
+        "renamed_from" => (string(), "The group's name in the previous configuration."),
         "preferred_owners" => (names(), "The preferred nodes, best first."),
         "possible_owners" => (names(), "The only nodes on which the group may run."),
         "anti_affinity" => (names(), "Groups to avoid, unless the group would otherwise stay offline."),
@@ -253,6 +254,7 @@ fn resource_key(key: &str) -> (Value, &'static str) {
         "online_within" => (string(), "The start timeout, such as \"3m\"."),
         "offline_within" => (string(), "The stop timeout, such as \"1m\"."),
         "check_within" => (string(), "The timeout of a health check, such as \"40s\"."),
+        "renamed_from" => (string(), "The previous name of the resource: RESOURCE or GROUP/RESOURCE."),
         "instance_name" => (string(), "The name by which an OCF agent knows the resource."),
         "parameters" => (json!({ "type": "object" }), "The parameters of an OCF agent or plug-in."),
         other => panic!("describe the key `{other}`"),

@@ -10,6 +10,7 @@ use model::stored::{
 use model::{Generation, NodeId, NodeName, Timestamp};
 use planner::{Failure, GroupView, InstanceView, NodeAvailability, NodeView, Now, State};
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 const NOW_MS: u64 = 100_000_000;
 

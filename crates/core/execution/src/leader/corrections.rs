@@ -3,7 +3,8 @@
 //!
 //! Every node tracks the changes, so that the next leader knows them if the current one is lost at that moment.
 
-use model::desired::{ClusterSpec, GroupSpec};
+use continuity::NameMap;
+use model::desired::GroupSpec;
 use model::stored::{ClusterState, GroupRecord};
 use model::{GroupName, Moment, Timestamp};
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub(super) struct Corrections {
     known: Option<Arc<ClusterState>>,
+    /// By runtime name.
     changed: BTreeMap<GroupName, Change>,
 }
 
@@ -38,7 +40,7 @@ impl Corrections {
             return;
         }
         let before = self.known.replace(state.clone());
-        for group in before.iter().flat_map(|before| changed_groups(&before.spec, &state.spec)) {
+        for group in before.iter().flat_map(|before| changed_groups(before, state)) {
             self.changed.insert(group, Change { observed_at: now, at: wall, requested_at: None });
         }
     }
@@ -48,6 +50,7 @@ impl Corrections {
         self.changed.retain(|_, change| now.since(change.observed_at) < CHANGE_RETENTION);
         let mut due = Vec::new();
         for (group, change) in &mut self.changed {
+            let group = state.runtime_names.configured_group(group);
             let is_stale = |record: &GroupRecord| {
                 record.failures.iter().any(|failure| failure.at < change.at)
                     || record.failovers.iter().any(|at| *at < change.at)
@@ -63,8 +66,15 @@ impl Corrections {
     }
 }
 
-/// The groups whose resources or policy differ between the two configurations.
-fn changed_groups(before: &ClusterSpec, after: &ClusterSpec) -> Vec<GroupName> {
+/// The runtime names of the groups whose resources or policy differ in more than names.
+fn changed_groups(before: &ClusterState, after: &ClusterState) -> Vec<GroupName> {
+    if Arc::ptr_eq(&before.spec, &after.spec) {
+        return Vec::new();
+    }
+    let runtime_spec = |state: &ClusterState| {
+        NameMap::to_runtime(&state.runtime_names).rename_spec(&state.spec).without_former_names()
+    };
+    let (before, after) = (runtime_spec(before), runtime_spec(after));
     let has_changed = |group: &&GroupSpec| {
         let previous = before.group(&group.name);
         previous

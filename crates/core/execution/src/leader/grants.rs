@@ -13,7 +13,7 @@ use model::{GroupName, Moment, NodeId, Revision};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Identifies an instance of a group. Each instance of a clone has its own owner and its own takeover wait.
+/// Identifies an instance by the runtime name of its group. Each instance of a clone has its own owner and its own takeover wait.
 type InstanceKey = (GroupName, NodeId);
 
 /// The leader's side of leases.
@@ -103,7 +103,7 @@ impl Grantor {
     }
 
     /// When another node may take over an instance whose bound is `wait`. The clock of one of `peers` must confirm that
-    /// the wait has elapsed.
+    /// the wait has elapsed. `group` is the runtime name.
     #[must_use]
     pub fn earliest_takeover(
         &self,
@@ -138,6 +138,7 @@ impl Grantor {
 
 fn iter_ownerships(state: &ClusterState) -> impl Iterator<Item = (InstanceKey, Ownership)> + '_ {
     state.groups.iter().flat_map(|(group, record)| {
+        let group = state.runtime_names.runtime_group(group);
         record.copies.iter().map(|(node, copy)| {
             let stage = match copy.stage {
                 CopyStage::Held => Stage::Held,

@@ -86,7 +86,7 @@ pub trait Environment {
     /// The current time in the cluster's time zone.
     fn local_time(&self) -> Now;
 
-    /// [`super::grants::Grantor::earliest_takeover`] at the current time.
+    /// [`super::grants::Grantor::earliest_takeover`] at the current time. `group` is the runtime name.
     fn takeover_after(&self, group: &GroupName, owner: NodeId, wait: Wait) -> Takeover;
 
     /// Whether a fence device will be asked to power off this lost node.
@@ -101,7 +101,7 @@ pub trait Environment {
 pub struct Inputs<'a> {
     /// The database. Read it after the reports, so that it is at least as new as they are.
     pub state: &'a ClusterState,
-    /// The nodes' reports.
+    /// The nodes' reports, [with the names](Reports::with_configured_names) of `state`.
     pub reports: &'a Reports,
     /// The members.
     pub observed: &'a Observations,
@@ -194,7 +194,7 @@ impl Inputs<'_> {
         let wait = takeover_wait::compute_takeover_wait(self.state, group, owner, copy);
         let may_withdraw =
             copy.stage == CopyStage::Held && self.state.reservations.records.contains_key(group);
-        match self.environment.takeover_after(group, owner, wait) {
+        match self.environment.takeover_after(self.state.runtime_names.runtime_group(group), owner, wait) {
             // The revocation is newer than `state`, and the owner may have withdrawn its reservation in between.
             Takeover::Now if may_withdraw => Takeover::At(self.environment.clock().wall.unix_ms() + 1),
             takeover => takeover,

@@ -96,24 +96,6 @@ impl Runner {
         Ok(())
     }
 
-    /// A resource of another group that controls the same disk or address, and may still run here with an earlier
-    /// configuration.
-    fn former_holder(&self, group: &GroupName, name: &ResourceName) -> Option<ResourceId> {
-        let desired = &self.groups.get(group)?.resources.get(name)?.spec;
-        let holds = |resource: &LocalResource| {
-            resource.pending_spec.is_some()
-                && resource.state.may_run()
-                && resource.spec.is_duplicate_of(desired)
-        };
-        self.groups.iter().filter(|(other, _)| *other != group).find_map(|(other, local)| {
-            local
-                .resources
-                .iter()
-                .find(|(_, resource)| holds(resource))
-                .map(|(former, _)| resource_id(other, former))
-        })
-    }
-
     pub(super) fn stop(&mut self, group: &GroupName, name: &ResourceName) -> Result<(), OrderError> {
         if self.may_still_receive(group) {
             return Ok(());
@@ -377,7 +359,8 @@ impl Runner {
         if self.handle_obstacle_probe(clock, group, name, outcome) {
             return;
         }
-        if outcome.is_success() && self.former_holder(group, name).is_some() {
+        let was_started = self.resource_mut(group, name).is_ok_and(|resource| resource.has_start_note);
+        if outcome.is_success() && !was_started && self.former_holder(group, name).is_some() {
             // The probe found the disk or address of the former resource, which is about to be stopped.
             self.mark_offline(group, name);
             return;

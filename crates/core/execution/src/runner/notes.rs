@@ -7,9 +7,11 @@
 use super::calls::resource_id;
 use super::local::{LocalGroup, LocalResource};
 use super::{Effect, Runner};
+use crate::order::{CopyReport, ResourceReport};
 use crate::protection::is_gated;
 use model::desired::ResourceSpec;
 use model::{GroupName, ResourceName};
+use planner::State;
 use resource_api::{ResourceId, Verb};
 use std::collections::BTreeMap;
 
@@ -40,6 +42,35 @@ impl Runner {
             pending_spec: Some(Some(spec.clone())),
             ..LocalResource::new(noted)
         }
+    }
+
+    /// Adds the resources that have a start note but are not configured to a report. Until they are probed, they may be
+    /// running, and a report without them would state that they have stopped.
+    pub(super) fn report_unprobed_orphans(
+        &self,
+        groups: &mut BTreeMap<GroupName, CopyReport>,
+        is_full: bool,
+    ) {
+        for id in self.start_notes.keys() {
+            if is_full || groups.contains_key(&id.group) {
+                let unknown = ResourceReport { state: State::Unknown, text: String::new() };
+                groups.entry(id.group.clone()).or_default().resources.insert(id.resource.clone(), unknown);
+            }
+        }
+    }
+
+    /// A resource that controls the same thing as this one, and may still run here with an earlier configuration.
+    pub(super) fn former_holder(&self, group: &GroupName, name: &ResourceName) -> Option<ResourceId> {
+        let desired = &self.groups.get(group)?.resources.get(name)?.spec;
+        let known = self.groups.iter().flat_map(|(other, local)| {
+            let outdated =
+                local.resources.values().filter(|it| it.pending_spec.is_some() && it.state.may_run());
+            outdated.map(move |resource| (other, &resource.spec))
+        });
+        let unprobed = self.start_notes.iter().map(|(id, spec)| (&id.group, spec));
+        let mut others = known.chain(unprobed).filter(|(other, spec)| *other != group || spec.name != *name);
+        let (other, spec) = others.find(|(_, spec)| continuity::control_the_same(spec, desired))?;
+        Some(resource_id(other, &spec.name))
     }
 
     /// Probes the resources that have a start note but are no longer configured. Waits for the first lease, because the

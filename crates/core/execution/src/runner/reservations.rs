@@ -15,17 +15,18 @@ impl Runner {
         id: &ResourceId,
         change: ReservationChange,
     ) -> Option<Command> {
-        let own =
-            state.groups.get(&id.group)?.copies.get(&self.me).filter(|own| own.stage == CopyStage::Held)?;
-        let configured =
-            state.spec.group(&id.group)?.resources.iter().find(|spec| spec.name == id.resource)?;
+        let names = &state.runtime_names;
+        let (group, resource) =
+            (names.configured_group(&id.group), names.configured_resource(&id.group, &id.resource));
+        let own = state.groups.get(group)?.copies.get(&self.me).filter(|own| own.stage == CopyStage::Held)?;
+        let configured = state.spec.group(group)?.resources.iter().find(|spec| spec.name == *resource)?;
         let local = self.groups.get(&id.group)?.resources.get(&id.resource)?;
         // The record would outlast a resource that is about to be replaced, and the replacement may not withdraw it.
         let is_outdated =
             matches!(change, ReservationChange::Finish { .. }) && !local.spec.runs_like(configured);
         (state.supports_protocol(3) && !is_outdated).then(|| Command::ChangeReservation {
-            group: id.group.clone(),
-            resource: id.resource.clone(),
+            group: group.clone(),
+            resource: resource.clone(),
             node: self.me,
             generation: own.generation,
             change,

@@ -94,8 +94,10 @@ impl Runner {
         let goes_on = match verb {
             Verb::Demote => self.stop(group, name).is_ok() && outcome.is_success(),
             _ if is_stopped(outcome) => {
+                // Only the leader knows whether another group still holds what new parameters name.
+                let is_changed = self.resource_mut(group, name).is_ok_and(|it| it.pending_spec.is_some());
                 self.mark_offline(group, name);
-                self.restart_as_primary(clock, group, name)
+                !is_changed && self.restart_as_primary(clock, group, name)
             }
             _ => {
                 self.call_monitor(group, name, Verb::Terminate);

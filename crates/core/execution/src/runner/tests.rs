@@ -1,6 +1,7 @@
 //! Tests of the runner, with a simulated node that executes its effects.
 
 mod maintenance;
+mod names;
 mod notes;
 mod reconfiguration;
 mod recovery;

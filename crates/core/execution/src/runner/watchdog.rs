@@ -105,9 +105,9 @@ impl LocalGroup {
         let needs = |spec: &ResourceSpec| {
             let shared = || (!is_own).then(|| GateGap::Storage(String::new()));
             let gap = |spec: &ResourceSpec| {
-                unit_gap(means, &self.name, spec)
+                unit_gap(means, (&self.name, &spec.name), spec)
                     .or_else(shared)
-                    .or_else(|| session_gap(means, &self.name, spec))
+                    .or_else(|| session_gap(means, (&self.name, &spec.name), spec))
             };
             let demand = Requirement::new(spec, spec.exclusive, gap);
             needs_watchdog(means, demand.exclusive, demand.gate)

@@ -134,6 +134,12 @@ impl Volume {
         Path::new(&self.target)
     }
 
+    /// The path on the node, or the name of the volume.
+    #[must_use]
+    pub fn source(&self) -> &str {
+        &self.source
+    }
+
     /// Whether the container can write to the volume.
     #[must_use]
     pub fn is_writable(&self) -> bool {

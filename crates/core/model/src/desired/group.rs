@@ -143,6 +143,9 @@ pub struct ResourcePolicy {
     /// The stop timeout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offline_within_ms: Option<u64>,
+    /// The name of the resource in the previous configuration. Since protocol 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub renamed_from: Option<super::FormerName>,
 }
 
 /// The action taken when a resource fails.
@@ -186,7 +189,7 @@ impl OnFail {
     }
 }
 
-/// How a resource is prevented from being active on two nodes (design, section 5).
+/// How a resource is prevented from being active on two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Exclusive {

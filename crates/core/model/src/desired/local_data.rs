@@ -73,19 +73,26 @@ impl ResourceSpec {
 }
 
 impl GroupSpec {
-    /// Returns a container with a writable local volume, or a database that has no disk resource in its group and no
-    /// explicit `exclusive` setting. As far as the configuration shows, each node then has its own data.
+    /// Whether the resource is a container with a writable local volume, or a database that has no disk resource in its
+    /// group and no explicit `exclusive` setting. As far as the configuration shows, each node then has its own data.
+    #[must_use]
+    pub fn has_local_data(&self, resource: &ResourceSpec) -> bool {
+        match resource.is_container() {
+            _ if self.policy.clones.is_some() => false,
+            true => self.has_local_volume(resource),
+            false => {
+                resource.policy.default_exclusive
+                    && resource.is_database()
+                    && !self.resources.iter().any(ResourceSpec::is_disk)
+            }
+        }
+    }
+
+    /// Returns a resource that [has local data](Self::has_local_data), preferably a container.
     #[must_use]
     pub fn local_database(&self) -> Option<&ResourceSpec> {
-        if self.policy.clones.is_some() {
-            return None;
-        }
-        let container = self.resources.iter().find(|resource| self.has_local_volume(resource));
-        if container.is_some() || self.resources.iter().any(ResourceSpec::is_disk) {
-            return container;
-        }
-        let mut others = self.resources.iter().filter(|resource| !resource.is_container());
-        others.find(|resource| resource.policy.default_exclusive && resource.is_database())
+        let local = self.resources.iter().filter(|resource| self.has_local_data(resource));
+        local.min_by_key(|resource| !resource.is_container())
     }
 }
 

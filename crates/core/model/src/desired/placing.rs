@@ -35,6 +35,14 @@ impl<T> AnyOf<T> {
             Self::Any(any) => any,
         }
     }
+
+    /// All listed items, to be changed in place.
+    pub fn names_mut(&mut self) -> &mut [T] {
+        match self {
+            Self::One(item) => std::slice::from_mut(item),
+            Self::Any(any) => any,
+        }
+    }
 }
 
 impl<T> From<T> for AnyOf<T> {
@@ -155,6 +163,9 @@ pub struct GroupPolicy {
     /// Commands that run on a node that gains or loses the group. Since protocol 3.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hooks: Vec<super::GroupHook>,
+    /// The name of the group in the previous configuration. Since protocol 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub renamed_from: Option<GroupName>,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

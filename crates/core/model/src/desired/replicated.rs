@@ -55,7 +55,7 @@ impl ResourceSpec {
     }
 
     /// The parameters that can change only with a restart of the resource.
-    pub(super) fn restart_parameters(&self) -> impl Iterator<Item = (&String, &Value)> {
+    pub fn restart_parameters(&self) -> impl Iterator<Item = (&String, &Value)> {
         let is_live = |name: &str| self.kind.as_str() == POSTGRESQL && LIVE_PARAMETERS.contains(&name);
         self.parameters.iter().filter(move |(name, _)| !is_live(name))
     }

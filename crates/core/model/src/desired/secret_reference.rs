@@ -61,6 +61,15 @@ pub enum TextOrSecret {
 }
 
 impl TextOrSecret {
+    /// The string, unless it contains a secret.
+    #[must_use]
+    pub fn as_text(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) => Some(text),
+            Self::Secret(_) => None,
+        }
+    }
+
     /// The string, with the secret's value if it refers to one.
     #[must_use]
     pub fn resolve(&self, secrets: &Secrets) -> String {

@@ -38,7 +38,12 @@ pub struct GroupRecord {
     /// Resources that were removed from the configuration or changed, but may still run on an owner. Since protocol 2.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<FormerResource>,
-    /// The last owner of a database that stores its data on a local disk (since protocol 2), or of a container.
+    /// The added resources that may be [`FormerResource`]s of other groups in another form, each with the revision that
+    /// added it. They wait for the resources that this revision removed. Since protocol 4.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub replacements: BTreeMap<ResourceName, Revision>,
+    /// The node whose local disk holds the data of the group's databases (since protocol 2), or else the last owner of
+    /// its container. It differs from the owner if an edit has brought data from another node into the group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub home: Option<NodeId>,
     /// The instances that keep running while the daemon of their node restarts. Since protocol 3.

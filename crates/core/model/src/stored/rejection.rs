@@ -147,6 +147,14 @@ pub enum Rejection {
         /// The reason.
         why: String,
     },
+    /// A new configuration does not show which data a group is to use. Since protocol 4.
+    #[error("the data of group `{group}` cannot be determined: {why}")]
+    DataConflict {
+        /// The group.
+        group: GroupName,
+        /// The reason, and the ways to resolve it.
+        why: String,
+    },
     /// No common protocol version.
     #[error(
         "node `{node}` supports protocol {theirs}, but this cluster requires {ours}; \

@@ -70,6 +70,12 @@ pub struct ClusterState {
     /// The owners and desired state of each group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<GroupName, GroupRecord>,
+    /// The names under which nodes run the groups and resources that were renamed. Since protocol 4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub runtime_names: Arc<super::RuntimeNames>,
+    /// The data sets that no resource uses, oldest first. Since protocol 4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removed_data: Arc<Vec<super::RemovedData>>,
     /// The highest generation ever assigned to any group.
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_generation: Generation,
@@ -82,7 +88,8 @@ pub struct ClusterState {
     /// The state of the fence devices, by the node that they fence. Since protocol 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fencing: BTreeMap<NodeId, super::FencingRecord>,
-    /// Which replicas of each replicated group are current. A record outlives its group. Since protocol 3.
+    /// Which replicas of each replicated group are current. Since protocol 3. A record of a removed group stays
+    /// here in protocol 3, and moves to `removed_data` from protocol 4 on.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub replicas: BTreeMap<GroupName, super::ReplicaRecord>,
     /// Which disk reservations are a fence. Since protocol 3.

@@ -4,6 +4,7 @@ pub(crate) mod backups;
 mod bundles;
 mod components;
 mod config_versions;
+pub(crate) mod continuity;
 mod fencing;
 mod groups;
 mod guard;
@@ -465,6 +466,8 @@ impl Samples for ClusterState {
             declaration: "[cluster]\nname = \"shop\"\n".into(),
             config_versions: Default::default(),
             groups: groups::group_records(),
+            runtime_names: Default::default(),
+            removed_data: Default::default(),
             last_generation: Generation(9),
             owned_as_of: Revision(41),
             attributes: BTreeMap::from([("db.data_REPL_INFO".to_owned(), "n1".to_owned())]),

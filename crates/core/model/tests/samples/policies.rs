@@ -32,6 +32,7 @@ pub(super) fn group_policy() -> GroupPolicy {
         restarts: limit("3 in 15m"),
         failovers: limit("never"),
         found_twice: MultipleActivePolicy::KeepOwner,
+        renamed_from: None,
         clones: Some(Clones {
             max: Some(3),
             min: 2,
@@ -80,6 +81,7 @@ pub(super) fn resource_policy() -> ResourcePolicy {
         // The samples of protocol 1 must not change.
         check_within_ms: None,
         instance_name: None,
+        renamed_from: None,
         online_within_ms: Some(180_000),
         offline_within_ms: Some(90_000),
     }

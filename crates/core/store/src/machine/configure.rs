@@ -1,6 +1,7 @@
 //! Replaces the cluster configuration.
 
 use super::{Accepted, CommandContext, CommandResult, config_history, needs, ownership};
+use continuity::{Edit, Renames};
 use events::{ConfigurationApplied, GateUnsafeForStorage};
 use model::desired::{ClusterSpec, Exclusive, Profile};
 use model::stored::{ClusterState, FormerResource, Rejection};
@@ -34,9 +35,10 @@ pub(super) fn configure(
         return Ok(Accepted::unchanged());
     }
     super::secrets::require_all(state, new.spec)?;
-    let summary = summarize_changes(&state.spec, new.spec);
-    track_longest_profile(state, new.spec.profile);
-    let before = std::mem::replace(&mut state.spec, Arc::new(new.spec.clone()));
+    let (next, Edit { renames, before }) = continuity::follow_edit(state, new.spec)?;
+    *state = next;
+    let summary = summarize_changes(&before, new.spec, &renames);
+    track_longest_profile(state, before.profile);
     if state.supports_protocol(2) {
         record_former_resources(state, &before);
     }
@@ -82,14 +84,15 @@ fn record_former_resources(state: &mut ClusterState, before: &ClusterSpec) {
 }
 
 /// Records the slowest profile whose leases may still be valid. Takeovers use its delays until those leases expire.
-fn track_longest_profile(state: &mut ClusterState, next: Profile) {
+fn track_longest_profile(state: &mut ClusterState, previous: Profile) {
+    let next = state.spec.profile;
     let length = |profile: &Profile| match profile {
         Profile::Dedicated => 0,
         Profile::Fast => 1,
         Profile::Default => 2,
         Profile::Patient => 3,
     };
-    let known = state.longest_profile.into_iter().chain([state.spec.profile, next]);
+    let known = state.longest_profile.into_iter().chain([previous, next]);
     state.longest_profile = known.max_by_key(length).filter(|longest| *longest != next);
 }
 
@@ -101,9 +104,11 @@ pub(super) fn settle_profile(state: &mut ClusterState, profile: Profile) -> Acce
     Accepted::without_event()
 }
 
-/// Summarizes the differences between two configurations in one line.
-fn summarize_changes(before: &ClusterSpec, after: &ClusterSpec) -> String {
+/// Summarizes the differences between two configurations in one line. `before` has the new names.
+fn summarize_changes(before: &ClusterSpec, after: &ClusterSpec, renames: &Renames) -> String {
     let mut parts = Vec::new();
+    parts.extend(describe_count(renames.renamed_groups().count(), "group", "renamed"));
+    parts.extend(describe_count(renames.renamed_resources().count(), "resource", "renamed"));
     summarize_group_changes(before, after, &mut parts);
     if before.nodes != after.nodes {
         parts.push("node settings changed".to_owned());
@@ -140,10 +145,10 @@ fn summarize_group_changes(before: &ClusterSpec, after: &ClusterSpec, parts: &mu
     let changed =
         new.iter().filter(|(name, group)| old.get(name).is_some_and(|previous| previous != *group)).count();
     for (count, verb) in [(added, "added"), (changed, "changed"), (removed, "removed")] {
-        match count {
-            0 => {}
-            1 => parts.push(format!("1 group {verb}")),
-            _ => parts.push(format!("{count} groups {verb}")),
-        }
+        parts.extend(describe_count(count, "group", verb));
     }
+}
+
+fn describe_count(count: usize, noun: &str, verb: &str) -> Option<String> {
+    (count > 0).then(|| format!("{count} {noun}{} {verb}", if count == 1 { "" } else { "s" }))
 }

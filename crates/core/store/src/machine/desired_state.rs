@@ -2,7 +2,9 @@
 
 use super::{Accepted, CommandContext, CommandResult, migration};
 use events::{FailuresCleared, GroupMoveRequested, GroupWanted, MaintenanceChanged, NodeIntentChanged};
-use model::stored::{ClusterState, FailureRecord, GroupChange, GroupRecord, NodeIntent, Rejection};
+use model::stored::{
+    ClusterState, CopyStage, FailureRecord, GroupChange, GroupRecord, NodeIntent, Rejection,
+};
 use model::{GroupName, NodeId, NodeName, ResourceName};
 
 /// The number of failures that are retained per group. It exceeds any practical failure limit.
@@ -72,6 +74,8 @@ pub(super) fn set_group(
         }
         _ => None,
     };
+    let has_local_data = state.supports_protocol(4)
+        && state.spec.group(group).is_some_and(|spec| spec.local_database().is_some());
     let record = state.groups.entry(group.clone()).or_default();
     let before = record.clone();
     let (group, by) = (group.clone(), ctx.actor_name());
@@ -91,6 +95,10 @@ pub(super) fn set_group(
         }
         GroupChange::Move(name) => {
             record.asked = to;
+            // No assignment follows if the target already owns the group, whose data an edit has brought from elsewhere.
+            let owner =
+                to.filter(|to| record.copies.get(to).is_some_and(|copy| copy.stage == CopyStage::Held));
+            record.home = owner.filter(|_| has_local_data).or(record.home);
             if to.is_some() {
                 migration::clear_failure(record);
             }

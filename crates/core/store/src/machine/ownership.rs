@@ -55,6 +55,14 @@ fn check_owner(state: &ClusterState, new: &NewOwner) -> Result<(), Rejection> {
     if record.is_some_and(|record| record.migration.is_some()) {
         return Err(refused("its live migration has not ended on both nodes".to_owned()));
     }
+    // The assignment may have been planned before an edit gave the group its data.
+    if let Some(home) = record.filter(|record| record.asked != Some(*node)).and_then(|record| record.home)
+        && state.supports_protocol(4)
+        && spec.local_database().is_some()
+        && !continuity::is_same_machine(state, home, *node)
+    {
+        return Err(refused(format!("its data is on node number {home}")));
+    }
     let is_clone = spec.policy.clones.is_some();
     let conflicts = |(owner, copy): &(&NodeId, &CopyRecord)| {
         copy.stage == CopyStage::Held && (!is_clone || *owner == node)

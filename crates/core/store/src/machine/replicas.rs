@@ -97,7 +97,7 @@ pub(super) fn allow_promotion(
 
 /// Marks every record as possibly out of date.
 pub(super) fn distrust_records(state: &mut ClusterState) -> Accepted {
-    state.replicas.values_mut().for_each(record::distrust);
+    let changed = state.replica_records_mut().map(record::distrust).count() > 0;
     let notices = state.replicas.keys().map(|group| ReplicaRecordDistrusted { group: group.clone() }.into());
-    Accepted { notices: notices.collect(), changed: !state.replicas.is_empty(), ..Accepted::unchanged() }
+    Accepted { notices: notices.collect(), changed, ..Accepted::unchanged() }
 }

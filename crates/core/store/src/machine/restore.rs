@@ -29,6 +29,10 @@ pub(super) fn form_from_backup(
         return Err(Rejection::AlreadyFormed);
     }
     *state = backup.state.clone();
+    if node.protocol.min >= 4 && !state.supports_protocol(4) {
+        // The owners show where the data is, and are about to be removed.
+        continuity::adopt_earlier_records(state);
+    }
     let old_nodes = nodes_that_may_run_groups(state);
     reset_old_cluster(state, ctx);
     let record = state.restore.get_or_insert_default();
@@ -72,7 +76,7 @@ fn reset_old_cluster(state: &mut ClusterState, ctx: &CommandContext) {
     for id in state.nodes.keys().copied().collect::<Vec<_>>() {
         members::retire(state, ctx, id);
     }
-    state.replicas.values_mut().for_each(replication::record::reset_after_restore);
+    state.replica_records_mut().for_each(replication::record::reset_after_restore);
     state.groups.values_mut().for_each(reset_group);
     ownership::prune_groups(state);
 }
@@ -85,6 +89,7 @@ fn reset_group(group: &mut GroupRecord) {
     group.failures.clear();
     group.failovers.clear();
     group.former.clear();
+    group.replacements.clear();
     group.restart_grace.clear();
 }
 

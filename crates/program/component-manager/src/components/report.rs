@@ -112,7 +112,14 @@ fn resource_cgroups<'r>(
     resources: impl Iterator<Item = &'r String>,
 ) -> BTreeMap<String, PathBuf> {
     let Some(dir) = node.resources_cgroup() else { return BTreeMap::new() };
-    resources.map(|path| (path.clone(), dir.join(path.replacen('/', "+", 1)))).collect()
+    let names = &node.state().runtime_names;
+    let cgroup = |path: &String| {
+        let (group, resource) = path.split_once('/')?;
+        let (group, resource) = (group.parse().ok()?, resource.parse().ok()?);
+        let name = format!("{}+{}", names.runtime_group(&group), names.runtime_resource(&group, &resource));
+        Some((path.clone(), dir.join(name)))
+    };
+    resources.filter_map(cgroup).collect()
 }
 
 /// Reports the observer's findings. Never returns.

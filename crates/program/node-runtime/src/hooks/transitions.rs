@@ -50,7 +50,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     // The groups that are active here, for their hooks after a removal from the configuration.
     let mut active: BTreeMap<GroupName, GroupSpec> = BTreeMap::new();
     loop {
-        let (state, is_leaving) = (node.state(), node.is_leaving.load(Ordering::Relaxed));
+        let (state, is_leaving) = (node.runtime_state(), node.is_leaving.load(Ordering::Relaxed));
         let groups: Vec<_> =
             state.spec.groups.iter().filter(|group| !group.policy.hooks.is_empty()).collect();
         let before = entered.clone();
@@ -123,15 +123,16 @@ fn current_state(node: &Arc<Node>, group: &GroupSpec, is_leaving: bool) -> Optio
         _ => None,
     };
     let attributes = node.monitors.notes().into_iter().filter_map(own).collect();
-    execution::runner::inactive_state(&node.state().spec, group, node.name(), &attributes)
+    execution::runner::inactive_state(&node.runtime_state().spec, group, node.name(), &attributes)
 }
 
 async fn run_hooks(node: Arc<Node>, group: GroupSpec, state: HookState) {
+    let name = node.state().runtime_names.configured_group(&group.name).clone();
     for hook in &group.policy.hooks {
         if hook.applies(node.name(), state)
-            && let Err(error) = run_hook(&node, &group.name, hook, state).await
+            && let Err(error) = run_hook(&node, &name, hook, state).await
         {
-            let (group, state) = (group.name.clone(), state.as_str().to_owned());
+            let (group, state) = (name.clone(), state.as_str().to_owned());
             node.log.raise(events::GroupHookFailed { group, state, problem: error.to_string() });
         }
     }

@@ -124,7 +124,7 @@ fn fence_targets(node: &Node, state: &ClusterState) -> BTreeMap<NodeId, Target> 
     let with_devices: Vec<_> = state.nodes.iter().filter(|(id, _)| state.has_fence_device(**id)).collect();
     let leads =
         !with_devices.is_empty() && planning::is_leader(node) && node.leading.leases.knows_all_owners(node);
-    let known = leads.then(|| (view::current_observations(node, state), node.leading.reports().0));
+    let known = leads.then(|| (view::current_observations(node, state), node.leading.reports(state)));
     let target = |id: NodeId, record: &NodeRecord| Target {
         devices: state.spec.fence_devices(&record.name).to_vec(),
         recorded: record.incarnation,
@@ -178,8 +178,10 @@ async fn run_operation(
 /// Whether fencing the node would help. Plans on another thread, so that a large cluster does not delay heartbeats.
 async fn check_purpose(node: Arc<Node>, id: NodeId, cause: Cause) -> bool {
     let checked = scheduling::run_at_low_real_time(move || {
-        let (reports, _) = node.leading.reports();
-        has_purpose(&node.state(), id, &cause, |state| view::build_view(&node, state, &reports))
+        let (reports, _) = node.leading.runtime_reports();
+        let state = node.state();
+        let reports = reports.with_configured_names(&state);
+        has_purpose(&state, id, &cause, |state| view::build_view(&node, state, &reports))
     });
     checked.await.unwrap_or(false)
 }

@@ -119,7 +119,8 @@ impl Observer {
     }
 
     async fn run_recorder(&mut self, node: &Arc<Node>) {
-        let (now, state, timers, quorum) = (clock::wall(), node.state(), node.timers(), node.quorum());
+        let (now, state, timers, quorum) =
+            (clock::wall(), node.runtime_state(), node.timers(), node.quorum());
         // A leader that is cut off may see the other nodes go down before it steps down.
         let (leader, has_quorum) = (quorum.leader, quorum.leader.is_some() && quorum.is_reachable());
         let (Some(left_resources), Some(_)) = (node.outages.left_resources.get().copied(), &state.cluster)
@@ -165,7 +166,7 @@ impl Observer {
 }
 
 async fn sample_packets(node: &Arc<Node>) -> Option<(Vec<IpAddr>, u64)> {
-    let state = node.state();
+    let state = node.runtime_state();
     with_history(node, move |loaded| {
         let addresses = loaded.recorder.served_addresses(&state);
         let count = traffic::received_packets(&addresses);

@@ -66,7 +66,7 @@ pub fn node_availabilities<'s>(
     node: &Node,
     state: &'s ClusterState,
 ) -> impl Iterator<Item = (NodeId, &'s NodeRecord, NodeAvailability)> {
-    let (observed, (reports, _)) = (current_observations(node, state), node.leading.reports());
+    let (observed, reports) = (current_observations(node, state), node.leading.reports(state));
     state
         .nodes
         .iter()
@@ -82,5 +82,5 @@ pub fn node_availability(
     record: &NodeRecord,
 ) -> NodeAvailability {
     let observed = Observations { has_quorum, ..current_observations(node, state) };
-    observed.node_availability(state, &node.leading.reports().0, id, record)
+    observed.node_availability(state, &node.leading.runtime_reports().0, id, record)
 }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Sends the current view to the monitors. Called when the database changes, or a node comes up or goes down.
 pub fn update_monitors(node: &Node) {
-    let state = node.state();
+    let (names, state) = (node.state().runtime_names.clone(), node.runtime_state());
     let mut nodes: Vec<ClusterNode> = state
         .nodes
         .iter()
@@ -41,6 +41,7 @@ pub fn update_monitors(node: &Node) {
         disk_users: super::disks::collect_disk_users(&state),
         reservations: node.id().and_then(|me| execution::reservations::build_view(&state, me)),
         replication: super::replication::collect_views(node, &state),
+        names,
     });
 }
 

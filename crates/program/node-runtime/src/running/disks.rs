@@ -26,7 +26,8 @@ pub(super) fn log_unreserved_start(node: &Node, id: &ResourceId, verb: Verb, out
         && outcome.is_success()
         && let Some((_, problem)) = outcome.text.split_once(RESERVATION_PREVENTED)
     {
-        node.log.raise(events::DiskNotReserved { resource: id.to_string(), problem: problem.to_owned() });
+        let resource = id.to_configured(&node.state().runtime_names).to_string();
+        node.log.raise(events::DiskNotReserved { resource, problem: problem.to_owned() });
     }
 }
 

@@ -308,7 +308,7 @@ pub async fn maintain_gates(node: Arc<Node>) {
         }
         storage.rescan(&node).await;
         let services = super::with_runner(&node, |runner| runner.services_online());
-        let spec = node.state().spec.clone();
+        let spec = node.runtime_state().spec.clone();
         if let Some(units) = &mut node.running.lock().gates.units {
             units.scan(services.unwrap_or_default());
             units.scan_agents(&spec);

@@ -152,7 +152,7 @@ pub(super) fn follow_database(node: &Node, state: &ClusterState) {
 fn record_ban(node: &Arc<Node>, id: &ResourceId, target: &str, on: bool) {
     let state = node.state();
     let Some(target) = state.nodes.iter().find(|(_, member)| member.name.as_str() == target) else { return };
-    let (group, resource, target) = (id.group.clone(), id.resource.clone(), *target.0);
+    let (ResourceId { group, resource }, target) = (id.to_configured(&state.runtime_names), *target.0);
     let command = match on {
         true => Command::RecordFailure {
             group,

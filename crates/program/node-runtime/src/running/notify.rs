@@ -87,7 +87,7 @@ pub(super) async fn call_with_notifications(
     let recovery = arguments.remove(RECOVERY_ARGUMENT).is_some();
     // To the other instances, a forced stop is a stop.
     let announced = if verb == Verb::Terminate { Verb::Offline } else { verb };
-    if clone_agent_type(&node.state(), id).is_none() || ocf_action(announced).is_none() {
+    if clone_agent_type(&node.runtime_state(), id).is_none() || ocf_action(announced).is_none() {
         let outcome = node.monitors.call(id, verb, within, arguments).await;
         super::disks::log_unreserved_start(node, id, verb, &outcome);
         if verb == Verb::Validate {
@@ -97,7 +97,7 @@ pub(super) async fn call_with_notifications(
     }
     let began = Instant::now();
     let mut notice =
-        CloneNotification::new(id.clone(), node.name().clone(), announced, node.state().revision);
+        CloneNotification::new(id.clone(), node.name().clone(), announced, node.runtime_state().revision);
     notice.recovery = recovery;
     match verb {
         Verb::Online => notes::fetch_missing_notes(node).await,
@@ -113,10 +113,10 @@ pub(super) async fn call_with_notifications(
     if !recovery {
         within = within.saturating_sub(began.elapsed());
     }
-    arguments.extend(notify_arguments(node, &node.state(), &notice));
+    arguments.extend(notify_arguments(node, &node.runtime_state(), &notice));
     let outcome = node.monitors.call(id, verb, within, arguments).await;
     if outcome.is_success() {
-        let notice = CloneNotification { done: true, revision: node.state().revision, ..notice };
+        let notice = CloneNotification { done: true, revision: node.runtime_state().revision, ..notice };
         let node = node.clone();
         tokio::spawn(async move { notify_all(&node, &notice, NOTIFY_TIMEOUT).await });
     }
@@ -131,17 +131,17 @@ async fn notify_all(node: &Arc<Node>, notice: &CloneNotification, timeout: Durat
 /// Notifies all instances before this one is promoted. If a node that is listed as active responds that its instance is
 /// not running, this instance is notified again without it: `pgsqlms` waits for an attribute of every listed node.
 async fn notify_before_promotion(node: &Arc<Node>, notice: &mut CloneNotification, timeout: Duration) {
-    let listed = nodes_by_role(node, &node.state(), notice);
+    let listed = nodes_by_role(node, &node.runtime_state(), notice);
     (notice.inactive, _) =
         tokio::join!(notify_others(node, notice, timeout), notify_here(node, notice, timeout));
-    if nodes_by_role(node, &node.state(), notice) != listed {
+    if nodes_by_role(node, &node.runtime_state(), notice) != listed {
         notify_here(node, notice, timeout).await;
     }
 }
 
 /// Notifies the instances on the other nodes that are up. Returns the nodes that respond that theirs is not running.
 async fn notify_others(node: &Arc<Node>, notice: &CloneNotification, timeout: Duration) -> Vec<NodeName> {
-    let Some(kind) = clone_agent_type(&node.state(), &notice.id) else { return Vec::new() };
+    let Some(kind) = clone_agent_type(&node.runtime_state(), &notice.id) else { return Vec::new() };
     let description = node.monitors.describe(&kind).await;
     if !description.is_ok_and(|description| description.verbs.contains_key(&Verb::Notify)) {
         return Vec::new();
@@ -180,7 +180,7 @@ async fn notify_node(
 /// Notifies the instance on this node if it is running or being recovered. Returns whether it is.
 pub async fn notify_here(node: &Arc<Node>, notice: &CloneNotification, timeout: Duration) -> bool {
     let id = &notice.id;
-    let state = node.state();
+    let state = node.runtime_state();
     let Some(kind) = clone_agent_type(&state, id) else { return false };
     lost_instances::lock_known(node).record(notice);
     // A starting instance is notified of a promotion once it runs, because agents wait for all instances' attributes.

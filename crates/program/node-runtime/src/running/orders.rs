@@ -73,7 +73,7 @@ pub async fn execute_orders(node: &Arc<Node>, orders: &[&Order]) -> Vec<OrderRes
 /// database may be outdated, and a start that cannot be attempted leaves a resource that can neither start nor stop.
 fn unusable_type_error(node: &Node, order: &Order) -> Option<RejectedOrderError> {
     let resource = order.resource.as_ref().filter(|_| order.action == planner::Action::Start)?;
-    let state = node.state();
+    let state = node.runtime_state();
     let group = state.spec.group(&order.group)?;
     let kind = &group.resources.iter().find(|spec| spec.name == *resource)?.kind;
     state.spec.library(kind)?;

@@ -18,6 +18,7 @@ pub(super) struct BusyProbePorts(Mutex<BTreeSet<ResourceId>>);
 /// Logs an event when the validation of a probe begins to fail.
 pub(super) fn log_validation(node: &Node, id: &ResourceId, outcome: &Outcome) {
     let state = node.state();
+    let id = &id.to_configured(&state.runtime_names);
     let mut resources = state.spec.group(&id.group).into_iter().flat_map(|group| &group.resources);
     if !resources.any(|resource| resource.name == id.resource && resource.is_load_balancer_probe()) {
         return;

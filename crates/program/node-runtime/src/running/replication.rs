@@ -59,23 +59,25 @@ fn build_view(node: &Node, state: &ClusterState, spec: &GroupSpec) -> Option<Rep
 }
 
 /// Handles a message from the instance on this node.
-pub(super) fn handle_message(node: &Arc<Node>, id: ResourceId, message: ReplicationMessage) {
+pub(super) fn handle_message(node: &Arc<Node>, id: &ResourceId, message: ReplicationMessage) {
     match message {
         ReplicationMessage::Report(report) => {
-            with_runner(node, |runner| runner.set_replication_report(&id, report));
+            with_runner(node, |runner| runner.set_replication_report(id, report));
         }
-        ReplicationMessage::Request(request) => propose_request(node, id.group, request),
-        ReplicationMessage::Reservation(change) => super::reservations::propose_change(node, &id, change),
+        ReplicationMessage::Request(request) => propose_request(node, &id.group, request),
+        ReplicationMessage::Reservation(change) => super::reservations::propose_change(node, id, change),
         ReplicationMessage::DataKept { path, reason } => {
-            node.log.raise(events::ReplicaDataKept { group: id.group, path, reason });
+            let group = node.state().runtime_names.configured_group(&id.group).clone();
+            node.log.raise(events::ReplicaDataKept { group, path, reason });
         }
     }
 }
 
 /// The instance repeats a request that has no effect, so a failure needs no handling.
-fn propose_request(node: &Arc<Node>, group: GroupName, request: ReplicaRequest) {
+fn propose_request(node: &Arc<Node>, group: &GroupName, request: ReplicaRequest) {
     let Some(id) = node.id() else { return };
     let state = node.state();
+    let group = state.runtime_names.configured_group(group).clone();
     let Some(instance) = state.groups.get(&group).and_then(|known| known.copies.get(&id)) else { return };
     let command = Command::ChangeReplicas { group, node: id, generation: instance.generation, request };
     let node = node.clone();

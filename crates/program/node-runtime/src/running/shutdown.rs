@@ -109,12 +109,18 @@ async fn move_or_stop_groups(node: &Arc<Node>) -> LeftRunning {
     match leave_running(node, &exempt).await {
         Ok(running) => {
             let grace_s = RestartGrace::PERIOD.as_secs();
-            node.log.raise(events::GroupsLeftRunning { groups: join_names(&running), grace_s });
+            node.log.raise(events::GroupsLeftRunning {
+                groups: join_names(&with_configured_names(node, &running)),
+                grace_s,
+            });
             LeftRunning::GroupsInMaintenance
         }
         Err(error) => {
             let reason = error.to_string();
-            node.log.raise(events::GroupsNotLeftRunning { groups: join_names(&exempt), reason });
+            node.log.raise(events::GroupsNotLeftRunning {
+                groups: join_names(&with_configured_names(node, &exempt)),
+                reason,
+            });
             stop_all_except(node, &Ownerships::new()).await;
             LeftRunning::Nothing
         }
@@ -143,6 +149,12 @@ async fn leave_running(node: &Arc<Node>, copies: &Ownerships) -> Result<Ownershi
     Ok(running)
 }
 
+fn with_configured_names(node: &Node, ownerships: &Ownerships) -> Ownerships {
+    let mut renamed = ownerships.clone();
+    continuity::NameMap::to_configured(&node.state().runtime_names).rename_groups(&mut renamed);
+    renamed
+}
+
 /// Writes the grace period, and waits until the runner has applied it.
 async fn record_grace(node: &Arc<Node>, copies: &Ownerships) -> Result<(), WriteError> {
     let (id, incarnation) = (node.member_id()?, node.incarnation());
@@ -152,8 +164,8 @@ async fn record_grace(node: &Arc<Node>, copies: &Ownerships) -> Result<(), Write
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let command =
-        Command::BeginRestartGrace { node: id, incarnation, copies: copies.clone().into_iter().collect() };
+    let copies = with_configured_names(node, copies).into_iter().collect();
+    let command = Command::BeginRestartGrace { node: id, incarnation, copies };
     let written = node.write(Actor::Node(node.name().clone()), command).await;
     let revision = written?.revision;
     wait_until(node, GRACE_REQUEST_TIMEOUT, || node.running.has_applied(revision)).await;
@@ -175,7 +187,7 @@ async fn stop_all_except(node: &Arc<Node>, exempt: &Ownerships) {
     wait_for_stops(node, || STOP_TIMEOUT, || is_empty_except(node, exempt)).await;
     // A group that is still recorded here could not start elsewhere without a takeover.
     let is_released = || {
-        let held = node.id().map(|id| node.state().held_instances(id)).unwrap_or_default();
+        let held = node.id().map(|id| node.runtime_state().held_instances(id)).unwrap_or_default();
         held.keys().all(|group| exempt.contains_key(group)) || !node.quorum().is_reachable()
     };
     wait_until(node, RELEASE_TIMEOUT, is_released).await;

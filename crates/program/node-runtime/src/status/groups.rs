@@ -60,7 +60,8 @@ pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
         alarms.extend(super::alarms::slow_witness_alarm(&here));
         alarms.extend(crate::leading::reachability::reachability_alarms(&here));
         let forecast = forecast::current_forecast(&here).unwrap_or_default();
-        let (state, reports) = (here.state(), current_reports(&here));
+        let state = here.state();
+        let reports = current_reports(&here, &state);
         for report in live_reports(&here, &state, &reports) {
             alarms.extend(crate::running::probe_ports::busy_port_alarms(&state, report));
         }
@@ -120,12 +121,12 @@ fn map_groups<R>(
 }
 
 /// The reports that this node has received as the leader, and its own.
-fn current_reports(node: &Node) -> Reports {
-    let (mut reports, _) = node.leading.reports();
+fn current_reports(node: &Node, state: &ClusterState) -> Reports {
+    let (mut reports, _) = node.leading.runtime_reports();
     if let Some(report) = node.running.report(0) {
         reports.merge(report);
     }
-    reports
+    reports.with_configured_names(state)
 }
 
 /// The reports of the members that are not down.

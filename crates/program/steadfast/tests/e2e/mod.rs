@@ -29,6 +29,7 @@ mod dedicated;
 mod demo;
 mod doctor;
 mod drbd;
+mod edits;
 mod even_split;
 mod events_everywhere;
 mod evict;

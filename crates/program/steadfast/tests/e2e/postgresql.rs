@@ -4,6 +4,7 @@
 mod bad_data;
 mod failover;
 mod os_update;
+mod renames;
 mod restored_cluster;
 mod settings;
 mod shutdown;

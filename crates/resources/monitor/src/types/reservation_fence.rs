@@ -209,7 +209,7 @@ impl Shared {
                 return Err(format!(
                     "the cluster has not allowed this node to register with the disk, because the node has no quorum \
                      or no longer owns group {}; see `steadfast status`",
-                    self.id.group
+                    self.context.configured_group(&self.id.group)
                 ));
             }
             if now >= next_request {

@@ -22,13 +22,13 @@ use super::params;
 use crate::kind::{Future, MonitorContext, Resource, ResourceType, TypeFamily};
 use bus::Bus;
 use model::TypeName;
-use permission::StartPermission;
+use permission::{InstalledSlice, StartPermission};
 use resource_api::message::TypeAvailability;
 use resource_api::{Failure, Instance, Outcome, TypeDescription};
 use service::Service;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Maximum number of units to list. A machine with all of Debian's services has fewer.
 const LIST_MAX: usize = 2_000;
@@ -47,20 +47,25 @@ pub(super) struct Systemd {
     bus: Arc<Bus>,
     /// A directory that exists if systemd is PID 1; see sd_booted(3).
     booted: PathBuf,
+    /// By unit name.
+    installed_slices: Mutex<BTreeMap<String, InstalledSlice>>,
 }
 
 impl Systemd {
     pub(super) fn for_this_machine() -> Self {
-        Self { bus: Arc::new(Bus::new("/run/systemd/private".into())), booted: "/run/systemd/system".into() }
+        let bus = Arc::new(Bus::new("/run/systemd/private".into()));
+        Self { bus, booted: "/run/systemd/system".into(), installed_slices: Mutex::default() }
     }
 }
 
 impl TypeFamily for Systemd {
     fn find(&self, kind: &TypeName) -> Option<Arc<dyn ResourceType>> {
         let named = unit::full_name(kind.as_str().strip_prefix("systemd:")?).ok()?;
-        self.booted
-            .is_dir()
-            .then(|| Arc::new(Unit { name: named, bus: self.bus.clone() }) as Arc<dyn ResourceType>)
+        self.booted.is_dir().then(|| {
+            let mut slices = self.installed_slices.lock().unwrap_or_else(PoisonError::into_inner);
+            let installed_slice = slices.entry(named.clone()).or_default().clone();
+            Arc::new(Unit { name: named, bus: self.bus.clone(), installed_slice }) as Arc<dyn ResourceType>
+        })
     }
 
     fn explain_missing(&self, kind: &TypeName) -> String {
@@ -92,6 +97,7 @@ impl TypeFamily for Systemd {
 struct Unit {
     name: String,
     bus: Arc<Bus>,
+    installed_slice: InstalledSlice,
 }
 
 impl ResourceType for Unit {
@@ -107,8 +113,14 @@ impl ResourceType for Unit {
                 format!("`{name}` is not allowed: a unit has no parameters; configure it in its unit file");
             return Err(Outcome::failed(Failure::NotConfigured, why));
         }
-        let permission =
-            instance.reserved.then(|| StartPermission::new(&self.name, &instance.id, &context.place.run_dir));
+        let permission = instance.reserved.then(|| {
+            StartPermission::new(
+                &self.name,
+                &instance.id,
+                &context.place.run_dir,
+                self.installed_slice.clone(),
+            )
+        });
         Ok(Arc::new(Service::new(self.name.clone(), self.bus.clone(), permission)))
     }
 }
@@ -120,7 +132,11 @@ mod tests {
     #[test]
     fn units_are_unavailable_with_reason_without_systemd() {
         let nowhere = PathBuf::from("/nonexistent/systemd");
-        let systemd = Systemd { bus: Arc::new(Bus::new(nowhere.clone())), booted: nowhere };
+        let systemd = Systemd {
+            bus: Arc::new(Bus::new(nowhere.clone())),
+            booted: nowhere,
+            installed_slices: Mutex::default(),
+        };
         let kind = |name: &str| name.parse::<TypeName>().unwrap();
         assert!(systemd.find(&kind("systemd:nginx")).is_none());
         let why = systemd.explain_missing(&kind("systemd:nginx"));

@@ -58,3 +58,23 @@ fn removed_resource_is_found_and_stopped_by_next_incarnation() {
     assert_eq!(node.finish_call(&Outcome::done()), "offline d");
     assert!(node.notes.is_empty());
 }
+
+#[test]
+fn removed_resource_is_reported_as_unknown_until_it_is_probed() {
+    let mut node = TestNode::restarted();
+    node.runner.load_start_notes(notes(&spec(&[("d", "dummy")])));
+    node.apply_ownership(2, &ClusterSpec::default(), Some(1));
+    assert_eq!(node.state("d"), State::Unknown, "the leader would give its address to another group");
+}
+
+#[test]
+fn new_resource_does_not_adopt_or_start_what_a_removed_one_still_runs() {
+    let mut node = TestNode::restarted();
+    node.runner.load_start_notes(notes(&spec(&[("old", "systemd:nginx")])));
+    node.apply_ownership(2, &spec(&[("new", "systemd:nginx.service")]), Some(1));
+    assert_eq!(node.finish_call(&Outcome::running()), "probe new");
+    assert_eq!(node.state("new"), State::Offline);
+    node.heartbeat(2);
+    let refused = node.order(Action::Start, Some("new"), 1).unwrap_err().to_string();
+    assert!(refused.starts_with("web/old was removed"), "{refused}");
+}

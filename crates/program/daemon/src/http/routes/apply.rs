@@ -41,6 +41,7 @@ pub async fn apply(
     if against.iter().any(|found| found.severity == Severity::Error) {
         return Err(reject_invalid(&node, &actor, &request, &against).into());
     }
+    let (next, before) = compared.edited.map_err(|rejection| node_runtime::problems::rejected(&rejection))?;
     let expected = request.if_revision.map(Revision);
     let writes = changed && !request.dry_run;
     if let Some(expected) = expected.filter(|expected| has_revision_moved(&state, *expected, writes)) {
@@ -48,7 +49,7 @@ pub async fn apply(
         return Err(node_runtime::problems::rejected(&moved).into());
     }
     let validated = match changed && !request.skip_validation {
-        true => validation::validate_change(&node, &state, &spec, &request.text).await?,
+        true => validation::validate_change(&node, &next, &before, &request.text).await?,
         false => Vec::new(),
     };
     if validated.iter().any(|found| found.severity == Severity::Error) {
@@ -118,6 +119,8 @@ struct Comparison {
     /// The desired state, reduced to the protocol version that all members support.
     spec: ClusterSpec,
     changed: bool,
+    /// The database after the change, and the previous configuration under the new names.
+    edited: Result<(ClusterState, Arc<ClusterSpec>), Rejection>,
     /// The diagnostics from validation against this cluster and its agents.
     cluster_diagnostics: Vec<declaration::Diagnostic>,
     warnings: Vec<declaration::Diagnostic>,
@@ -135,27 +138,22 @@ impl Comparison {
         text: &str,
         view: planner::View,
     ) -> Self {
-        let members: Vec<_> = state.nodes.values().map(|record| record.name.clone()).collect();
-        let mut against = declaration::check_against(&parsed, cluster, &members);
-        against.extend(declaration::check_agents(&parsed, agents));
-        against.extend(declaration::check_protocol(&parsed, state.version()));
-        against.extend(declaration::check_secrets(&parsed, &state.secrets));
-        against.extend(declaration::check_placeholders(&parsed));
-        let daemon_ports = state.nodes.values().flat_map(|record| {
-            record.endpoints.iter().map(move |endpoint| (&record.name, endpoint.0.port()))
-        });
-        against.extend(declaration::check_probe_ports(&parsed, &daemon_ports.collect::<Vec<_>>()));
-        against.extend(declaration::check_initial_attributes(&parsed, &state.spec, &members));
+        let against = check_against_cluster(state, cluster, agents, &parsed);
         let changed = text != current_text(state);
         let requested_spec = parsed.spec.for_protocol(state.version());
         // An unchanged text is not written again, even if this version interprets it differently.
         let spec = if changed { &requested_spec } else { &*state.spec };
-        let diff = declaration::diff(&state.spec, spec, changed).lines();
-        let mut interrupts = declaration::interruptions(&state.spec, spec);
-        // Each line begins with `GROUP/RESOURCE`.
-        interrupts.retain(|line| {
-            line.split_once('/').is_none_or(|(group, _)| !validation::is_stopped_on_request(state, group))
-        });
+        let edited = continuity::follow_edit(state, spec);
+        let (mut diff, mut interrupts) = (Vec::new(), Vec::new());
+        if let Ok((next, edit)) = &edited {
+            diff = declaration::diff(&edit.before, spec, changed).with_renames(&edit.renames).lines();
+            interrupts = declaration::interruptions(&edit.before, spec);
+            // Each line begins with `GROUP/RESOURCE`.
+            interrupts.retain(|line| {
+                line.split_once('/').is_none_or(|(group, _)| !validation::is_stopped_on_request(next, group))
+            });
+            interrupts.extend(execution::config_change::describe_moves_to_data(next));
+        }
         let is_valid = against.iter().all(|found| found.severity != Severity::Error);
         let forecast = if is_valid { forecast::after_apply(state, view, spec) } else { Default::default() };
         let (given, warnings) = (parsed.cluster, parsed.warnings);
@@ -163,6 +161,7 @@ impl Comparison {
             cluster: given,
             spec: requested_spec,
             changed,
+            edited: edited.map(|(next, edit)| (next, edit.before)),
             cluster_diagnostics: against,
             warnings,
             diff,
@@ -170,6 +169,28 @@ impl Comparison {
             forecast,
         }
     }
+}
+
+fn check_against_cluster(
+    state: &ClusterState,
+    cluster: &ClusterName,
+    agents: &TypeDescriptions,
+    parsed: &declaration::Parsed,
+) -> Vec<declaration::Diagnostic> {
+    let members: Vec<_> = state.nodes.values().map(|record| record.name.clone()).collect();
+    let mut against = declaration::check_against(parsed, cluster, &members);
+    against.extend(declaration::check_agents(parsed, agents));
+    against.extend(declaration::check_protocol(parsed, state.version()));
+    against.extend(declaration::check_renames(parsed, &state.spec, state.version()));
+    against.extend(declaration::check_secrets(parsed, &state.secrets));
+    against.extend(declaration::check_placeholders(parsed));
+    let daemon_ports = state
+        .nodes
+        .values()
+        .flat_map(|record| record.endpoints.iter().map(move |endpoint| (&record.name, endpoint.0.port())));
+    against.extend(declaration::check_probe_ports(parsed, &daemon_ports.collect::<Vec<_>>()));
+    against.extend(declaration::check_initial_attributes(parsed, &state.spec, &members));
+    against
 }
 
 /// Returns the text that `export` prints: the last applied configuration, or the initial one of a new cluster.

@@ -115,8 +115,9 @@ async fn build_query(node: &Node, version: &ConfigVersion) -> Result<(ProgressQu
             let text = number.and_then(|number| state.config_text(number)).unwrap_or_default();
             declaration::parse(&text).map(|parsed| parsed.spec).unwrap_or_default()
         };
-        let after = spec_of(Some(number));
-        (affected_groups(&spec_of(number.checked_sub(1)), &after), after)
+        let (before, after) = (spec_of(number.checked_sub(1)), spec_of(Some(number)));
+        let renames = state.supports_protocol(4).then(|| continuity::Renames::find(&before, &after));
+        (affected_groups(&renames.unwrap_or_default().name_map().rename_spec(&before), &after), after)
     })
     .await?;
     let earliest = Timestamp::from_unix_ms(clock::wall().unix_ms().saturating_sub(FAILURE_AGE_MAX_MS));
@@ -161,8 +162,9 @@ pub(super) async fn handle_progress_query(
 
 /// Plans again, because the leader's latest plan may be older than the change or the reports.
 async fn evaluate_locally(node: &Node, query: ProgressQuery) -> Result<Vec<Progress>, Problem> {
-    let (reports, _) = node.leading.reports();
+    let (reports, _) = node.leading.runtime_reports();
     let state = node.state();
+    let reports = reports.with_configured_names(&state);
     let view = planning::view::build_view(node, &state, &reports);
     compute::run_short(move || {
         query.evaluate(&state, &reports, &view, &planning::plan_blocking(&state, &view))

@@ -99,11 +99,14 @@ pub(super) async fn handle_forwarded(
 
 fn execute_locally(node: &Arc<Node>, request: &ResourceRequest) -> Result<(), Problem> {
     let ResourceRequest { id, verb, by } = request;
+    let runtime_id = &id.to_runtime(&node.state().runtime_names);
     let done = node_runtime::running::with_runner(node, |runner| match verb {
-        ResourceVerb::Fail => {
-            runner.fail_on_demand(node_runtime::running::now(), id, format!("failure injected by {by}"))
-        }
-        ResourceVerb::Restart => runner.restart(id),
+        ResourceVerb::Fail => runner.fail_on_demand(
+            node_runtime::running::now(),
+            runtime_id,
+            format!("failure injected by {by}"),
+        ),
+        ResourceVerb::Restart => runner.restart(runtime_id),
         ResourceVerb::Clear => Ok(()),
     });
     let refused = |why: String| Problem::new(ProblemKind::Conflict, why).next("steadfast status");

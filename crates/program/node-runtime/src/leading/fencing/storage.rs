@@ -57,7 +57,9 @@ async fn wait_for_expired_ownerships(
         for (group, record) in &state.groups {
             let Some(copy) = record.copies.get(&id) else { continue };
             let wait = gate_wait(&state, group, id, copy)?;
-            have_expired &= node.leading.leases.takeover_after(node, group, id, wait) == Takeover::Now;
+            have_expired &=
+                node.leading.leases.takeover_after(node, state.runtime_names.runtime_group(group), id, wait)
+                    == Takeover::Now;
             copies.push((group.clone(), copy.generation));
         }
         if have_expired {

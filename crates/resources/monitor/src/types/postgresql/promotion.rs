@@ -124,7 +124,7 @@ impl Supervised {
             token = Some(self.channel.send_request(view.record.version, change));
             self.channel.wait_for_view(START_POLL_INTERVAL).await;
         }
-        let group = &self.spec.id.group;
+        let group = self.context.configured_group(&self.spec.id.group);
         Err(failed(format!(
             "the cluster database did not accept the promotion; see `steadfast explain {group}`"
         )))

@@ -9,6 +9,7 @@ use resource_api::unit_note::UnitNote;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The directory of the condition files.
 const PERMISSION_DIR: &str = "/run/steadfast/permitted-units";
@@ -19,19 +20,29 @@ pub(super) const DROP_IN: &str = "90-steadfast.conf";
 /// The directory for an administrator's unit files. Used if it is in systemd's search path.
 const DEFAULT_UNIT_DIR: &str = "/etc/systemd/system";
 
+/// The slice in the drop-in that this monitor last wrote for a unit. While a unit moves to another group, two resources
+/// with different slices manage it.
+pub(super) type InstalledSlice = Arc<tokio::sync::Mutex<Option<String>>>;
+
 /// The start permission of one unit.
 #[derive(Debug, Clone)]
 pub(super) struct StartPermission {
     unit: String,
     /// The slice in which the lease gate covers it.
-    slice: String,
+    pub(super) slice: String,
+    pub(super) installed_slice: InstalledSlice,
     /// The file of its [`UnitNote`].
     note: PathBuf,
 }
 
 impl StartPermission {
-    pub(super) fn new(unit: &str, id: &ResourceId, run_dir: &Path) -> Self {
-        Self { unit: unit.to_owned(), slice: id.slice_name(), note: UnitNote::path(run_dir, id) }
+    pub(super) fn new(unit: &str, id: &ResourceId, run_dir: &Path, installed_slice: InstalledSlice) -> Self {
+        Self {
+            unit: unit.to_owned(),
+            slice: id.slice_name(),
+            installed_slice,
+            note: UnitNote::path(run_dir, id),
+        }
     }
 
     /// Records for the daemon why a service is not in its slice, if so. `cgroup` is empty if it does not run.

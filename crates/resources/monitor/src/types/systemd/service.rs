@@ -72,11 +72,18 @@ impl Service {
     }
 
     /// Installs the drop-in that lets only the cluster start the unit. If that fails, the unit is managed without it.
-    async fn require_permission(&self) -> Result<(), UnitError> {
+    /// If another resource has replaced it since, it is installed again only for a start.
+    async fn require_permission(&self, verb: Verb) -> Result<(), UnitError> {
         let Some(permission) = &self.permission else { return Ok(()) };
-        if self.is_required.load(Ordering::Relaxed) {
+        let mut installed = permission.installed_slice.lock().await;
+        let is_usable =
+            installed.as_ref().is_some_and(|slice| *slice == permission.slice || verb != Verb::Online);
+        if self.is_required.load(Ordering::Relaxed) && is_usable {
             return Ok(());
         }
+        // If this attempt does not finish, it is unknown whose drop-in systemd has loaded.
+        self.is_required.store(false, Ordering::Relaxed);
+        *installed = Some(permission.slice.clone());
         let mut watch = self.watch_unit().await?;
         // A running unit keeps running, and must remain startable by its own `Restart=`.
         let granted = if self.wait_until_settled(&mut watch).await?.is_running() {
@@ -200,7 +207,7 @@ impl Service {
 
     async fn run_verb(&self, verb: Verb) -> Result<Outcome, UnitError> {
         if matches!(verb, Verb::Validate | Verb::Probe | Verb::Online) {
-            self.require_permission().await?;
+            self.require_permission(verb).await?;
         }
         match verb {
             Verb::Validate => self.validate().await,
@@ -508,6 +515,12 @@ impl Resource for Service {
     fn forget(self: Arc<Self>) -> Future<()> {
         Box::pin(async move {
             let Some(permission) = &self.permission else { return };
+            let mut installed = permission.installed_slice.lock().await;
+            if installed.as_ref().is_some_and(|slice| *slice != permission.slice) {
+                // The drop-in belongs to the resource that manages the unit now.
+                return permission.remove_note();
+            }
+            *installed = None;
             let Ok(connection) = self.bus.connect().await else { return };
             let dirs = connection.unit_dirs().await.unwrap_or_default();
             if permission.remove_drop_in(&dirs)

@@ -223,7 +223,8 @@ impl World {
             reach: daemon.leading.reachability.verdicts(),
         };
         let environment = &NodeEnvironment { world: self, node };
-        query(&Inputs { state: &daemon.state, reports: &daemon.leading.inbox.reports, observed, environment })
+        let reports = &daemon.leading.inbox.reports.clone().with_configured_names(&daemon.state);
+        query(&Inputs { state: &daemon.state, reports, observed, environment })
     }
 
     /// Returns whether this node is the leader, has a majority, and knows all ownerships.

@@ -36,7 +36,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(12);
 /// The maximum number of concurrent validations on a node. Each may run an agent.
 const CONCURRENT_VALIDATIONS_MAX: usize = 4;
 
-/// New configurations of resources, sent to a node that may run them.
+/// New configurations of resources, by their runtime names, sent to a node that may run them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::http) struct ValidationRequest {
     resources: Vec<(ResourceId, ResourceSpec)>,
@@ -54,14 +54,15 @@ pub(in crate::http) enum Validation {
     Unknown(String),
 }
 
-/// Returns an error or warning for each changed resource that a node that runs it does not accept.
+/// Returns an error or warning for each changed resource that a node that runs it does not accept. `state` is the
+/// database after the change, and `before` the previous configuration under the new names.
 pub(super) async fn validate_change(
     node: &Arc<Node>,
-    state: &Arc<ClusterState>,
-    spec: &ClusterSpec,
+    state: &ClusterState,
+    before: &Arc<ClusterSpec>,
     text: &str,
 ) -> Result<Vec<Diagnostic>, Problem> {
-    let (before, after) = (state.spec.clone(), spec.clone());
+    let (before, after) = (before.clone(), state.spec.clone());
     let candidates = run_off_thread(move || find_candidates(&before, &after)).await?;
     let mut by_owner: BTreeMap<NodeId, Vec<&Candidate>> = BTreeMap::new();
     let mut findings = Vec::new();
@@ -75,7 +76,7 @@ pub(super) async fn validate_change(
             by_owner.entry(*owner).or_default().push(candidate);
         }
     }
-    let requests = by_owner.iter().map(|(owner, candidates)| validate_on(node, *owner, candidates));
+    let requests = by_owner.iter().map(|(owner, candidates)| validate_on(node, state, *owner, candidates));
     findings.extend(futures::future::join_all(requests).await.into_iter().flatten());
     if findings.is_empty() {
         return Ok(Vec::new());
@@ -99,9 +100,16 @@ fn stopped_warning(candidate: &Candidate, is_cluster_stopped: bool) -> ResourceF
     ResourceFinding { id, severity: Severity::Warning, message }
 }
 
-async fn validate_on(node: &Node, owner: NodeId, candidates: &[&Candidate]) -> Vec<ResourceFinding> {
-    let resources =
-        candidates.iter().map(|candidate| (candidate.id.clone(), candidate.spec.clone())).collect();
+async fn validate_on(
+    node: &Node,
+    state: &ClusterState,
+    owner: NodeId,
+    candidates: &[&Candidate],
+) -> Vec<ResourceFinding> {
+    let resources = candidates
+        .iter()
+        .map(|candidate| (candidate.id.to_runtime(&state.runtime_names), candidate.spec.clone()))
+        .collect();
     let request = ValidationRequest { resources };
     let results = match node.id() == Some(owner) {
         true => Ok(validate_locally(node, request).await),
@@ -180,7 +188,7 @@ async fn validate_resource(
         Verdict::Done | Verdict::Running { .. } | Verdict::NotRunning => return Validation::Accepted,
     }
     // Some agents fail every validation while their service runs, for example because its port is in use.
-    let state = node.state();
+    let state = node.runtime_state();
     let resources = state.spec.group(&id.group).map_or(&[][..], |group| &group.resources[..]);
     let current = resources.iter().find(|current| current.name == id.resource && current.kind == spec.kind);
     let is_agent = spec.kind.as_str().starts_with("ocf:") || state.spec.library(&spec.kind).is_some();

@@ -264,7 +264,7 @@ pub(super) async fn review_page(visitor: &Visitor, draft: &Draft) -> Page {
     let (inputs, frame) = (leader_inputs(&visitor.node).await, visitor.frame());
     let Draft { is_reapplied, after_apply, .. } = *draft;
     let page = move || {
-        let (effects, encoded) = (file_effects(inputs, &text), URL_SAFE_NO_PAD.encode(&text));
+        let (effects, encoded) = (file_effects(&state, inputs, &text), URL_SAFE_NO_PAD.encode(&text));
         review::page(
             &frame,
             &Review { before, after: text, encoded, response, effects, is_reapplied, can_wait, after_apply },
@@ -274,9 +274,15 @@ pub(super) async fn review_page(visitor: &Visitor, draft: &Draft) -> Page {
 }
 
 /// Returns the planned effects of a valid new configuration, including the stop of the groups that it removes.
-fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &str) -> Vec<GroupEffect> {
+fn file_effects(
+    state: &ClusterState,
+    PlanInputs { mut view, .. }: PlanInputs,
+    text: &str,
+) -> Vec<GroupEffect> {
     let Ok(parsed) = declaration::parse(text) else { return Vec::new() };
-    let after = parsed.spec;
+    let Ok((next, edit)) = continuity::follow_edit(state, &parsed.spec) else { return Vec::new() };
+    execution::config_change::follow_edit_in_view(&mut view, &edit, &next);
+    let (before, after) = (edit.before, parsed.spec);
     for group in &after.groups {
         for new in &group.resources {
             let old = find_resource(&before, group.name.as_str(), new.name.as_str());

@@ -1,0 +1,76 @@
+//! A rename changes nothing on a node, and no two objects share a runtime name.
+
+use crate::support::Database;
+use continuity::Translator;
+use model::stored::ClusterState;
+use std::collections::{BTreeMap, BTreeSet};
+
+fn runtime_state(database: &Database) -> ClusterState {
+    Translator::default().runtime_state(&database.0).into_owned()
+}
+
+fn runtime_paths(database: &Database) -> Vec<String> {
+    let spec = runtime_state(database).spec;
+    let resources = spec.groups.iter().flat_map(|group| group.resources.iter().map(move |it| (group, it)));
+    resources.map(|(group, resource)| format!("{}/{}", group.name, resource.name)).collect()
+}
+
+#[test]
+fn nodes_see_no_difference_after_renames() {
+    let mut database = Database::new("a: x=ip:1 y=app:1; b: x=ip:2");
+    let before = database.run_on("a", 1).run_on("b", 2).0.clone();
+    for text in ["c: v=ip:1 y=app:1; b: x=ip:2", "b<c: y<v=ip:1 v<y=app:1; c<b: x=ip:2"] {
+        let after = runtime_state(database.edit(text));
+        assert_eq!((&after.spec, &after.groups), (&before.spec, &before.groups), "{text}");
+    }
+}
+
+#[test]
+fn reused_name_gets_another_runtime_name_and_restored_group_its_old_one() {
+    let mut database = Database::new("a: x=ip:1");
+    database.edit("b: y=ip:1").edit("b: y=ip:1 x=ip:3; a: x=ip:2");
+    assert_eq!(runtime_paths(&database), ["a/x", "a/x-new", "a-new/x"]);
+    assert_eq!(runtime_paths(database.edit("").edit("b: y=ip:1")), ["a/x"]);
+    assert_eq!(runtime_paths(database.edit("a: x=ip:1")), ["a/x"]);
+}
+
+/// Random edits with few names, so that names are swapped and reused all the time.
+#[test]
+fn running_groups_keep_distinct_runtime_names_through_random_edits() {
+    for seed in 1..=300_u64 {
+        let mut random = seed;
+        let mut below = |bound: u64| {
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (random >> 33) % bound
+        };
+        let mut database = Database::new("");
+        for _ in 0..20 {
+            let mut groups = Vec::new();
+            for group in 0..4 {
+                let key = if below(4) == 0 { format!("<g{}", below(4)) } else { String::new() };
+                let resources =
+                    [0, 2].map(|first| format!("r{}=ip:{}", first + below(2), below(5) + 10 * first));
+                groups.extend((below(3) > 0).then(|| format!("g{group}{key}: {}", resources.join(" "))));
+            }
+            let owned = |state: &ClusterState| -> BTreeMap<_, _> {
+                let owned = state.groups.iter().filter(|(_, record)| !record.copies.is_empty());
+                owned.map(|(name, record)| (name.clone(), record.copies.clone())).collect()
+            };
+            let before = owned(&runtime_state(&database));
+            database.edit(&groups.join(";"));
+            assert_eq!(owned(&runtime_state(&database)), before, "seed {seed}");
+            let paths = runtime_paths(&database);
+            assert_eq!(BTreeSet::from_iter(&paths).len(), 2 * groups.len(), "seed {seed}");
+            let names = database.0.runtime_names.clone();
+            for group in database.0.spec.clone().groups.iter().map(|group| &group.name) {
+                assert_eq!(names.configured_group(names.runtime_group(group)), group, "seed {seed}");
+                if below(2) == 0 {
+                    database.run_on(group.as_str(), 1);
+                }
+            }
+            if below(2) == 0 {
+                database.finish_stops();
+            }
+        }
+    }
+}

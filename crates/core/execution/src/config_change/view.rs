@@ -1,0 +1,53 @@
+//! Adapts the planner's view to an edit that has not been stored yet.
+
+use crate::overview::{data_node, node_name};
+use continuity::{Edit, NameMap};
+use model::GroupName;
+use model::stored::{ClusterState, CopyStage};
+use planner::{GroupView, View};
+
+/// Gives the groups in `view` the names, data locations and move requests that they have in `next`. `edit` and `next`
+/// are the results of [`continuity::follow_edit`].
+pub fn follow_edit_in_view(view: &mut View, edit: &Edit, next: &ClusterState) {
+    let names = edit.renames.name_map();
+    view.groups.iter_mut().for_each(|(group, known)| rename_resources(known, group, names));
+    names.rename_groups(&mut view.groups);
+    names.rename_groups(&mut view.conditions.takeover_waits_ms);
+    view.failback_due = view.failback_due.iter().map(|group| names.map_group(group)).collect();
+    let problems = view.nodes.iter_mut().flat_map(|node| &mut node.not_ready);
+    problems.filter_map(|problem| problem.resource.as_mut()).for_each(|path| *path = names.map_path(path));
+    for group in &next.spec.groups {
+        let Some(record) = next.groups.get(&group.name) else { continue };
+        let known = view.groups.entry(group.name.clone()).or_default();
+        known.data_on = data_node(next, group, record);
+        known.asked.take_if(|_| record.asked.is_none());
+    }
+}
+
+/// One line for each resource that is interrupted because its group has acquired data on another node.
+#[must_use]
+pub fn describe_moves_to_data(next: &ClusterState) -> Vec<String> {
+    let moves = next.spec.groups.iter().filter_map(|group| {
+        let record = next.groups.get(&group.name).filter(|record| record.asked.is_none())?;
+        let (owner, copy) = record.copies.iter().find(|(_, copy)| copy.stage == CopyStage::Held)?;
+        let home =
+            data_node(next, group, record).filter(|home| node_name(next, *owner).as_ref() != Some(home))?;
+        let running =
+            group.resources.iter().filter(|spec| copy.needs.iter().any(|need| need.resource == spec.name));
+        Some(running.map(move |spec| {
+            format!(
+                "{}/{} is restarted: its group moves to {home}, which has the data",
+                group.name, spec.name
+            )
+        }))
+    });
+    moves.flatten().collect()
+}
+
+fn rename_resources(known: &mut GroupView, group: &GroupName, names: &NameMap) {
+    known.copies.iter_mut().for_each(|instance| names.rename_resources(group, &mut instance.resources));
+    known.added.values_mut().for_each(|added| *added = names.map_resources(group, added));
+    for failure in &mut known.failures {
+        failure.resource = names.map_resource(group, &failure.resource);
+    }
+}
