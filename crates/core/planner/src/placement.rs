@@ -13,6 +13,7 @@
 //! has been executed produces no steps.
 
 mod clones;
+mod colocation;
 mod constraints;
 mod criteria;
 mod order;
@@ -134,7 +135,7 @@ fn run_pass(
     is_first: bool,
     focus: Option<GroupIx>,
 ) -> (IndexVec<GroupIx, Choice>, BTreeMap<GroupIx, (NodeIx, Exclusion)>) {
-    let mut pass = PlacementPass::new(problem, current, is_first, focus);
+    let mut pass = PlacementPass::new(problem, order, current, is_first, focus);
     for group in order {
         place_group(&mut pass, *group);
         if pass.choice(*group).reason == PlacementReason::NoEligibleNode {

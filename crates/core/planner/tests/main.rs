@@ -7,6 +7,7 @@ mod seed_range;
 
 mod brute_force;
 mod cases;
+mod chains;
 mod foresight;
 mod golden;
 mod migration;

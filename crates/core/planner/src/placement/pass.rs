@@ -13,6 +13,8 @@ pub(super) struct PlacementPass<'p> {
     pub(super) problem: &'p Problem<'p>,
     /// The group for which every node is evaluated.
     pub(super) focus: Option<GroupIx>,
+    /// The position of each group in the placement order.
+    positions: IndexVec<GroupIx, usize>,
     current: &'p IndexVec<GroupIx, Vec<ChosenNode>>,
     /// `current` is the observed state, not the result of an earlier pass.
     is_observed: bool,
@@ -37,6 +39,7 @@ pub(super) struct PlacementPass<'p> {
 impl<'p> PlacementPass<'p> {
     pub(super) fn new(
         problem: &'p Problem<'p>,
+        order: &[GroupIx],
         current: &'p IndexVec<GroupIx, Vec<ChosenNode>>,
         is_real: bool,
         focus: Option<GroupIx>,
@@ -44,6 +47,7 @@ impl<'p> PlacementPass<'p> {
         let mut pass = Self {
             problem,
             focus,
+            positions: positions(order),
             current,
             is_observed: is_real,
             choices: IndexVec::filled(problem.groups.len(), None),
@@ -87,6 +91,11 @@ impl<'p> PlacementPass<'p> {
         for (measure, amount) in &self.problem.groups[group].uses {
             *self.pending_uses[node][*measure].entry(priority).or_default() += u128::from(*amount);
         }
+    }
+
+    /// The position of a group in the placement order.
+    pub(super) fn position(&self, group: GroupIx) -> usize {
+        self.positions[group]
     }
 
     /// The current nodes of a group.
@@ -284,4 +293,13 @@ impl<'p> PlacementPass<'p> {
             self.forced_departures,
         )
     }
+}
+
+/// Inverts an order that contains every group once.
+fn positions(order: &[GroupIx]) -> IndexVec<GroupIx, usize> {
+    let mut positions = IndexVec::filled(order.len(), 0);
+    for (position, group) in order.iter().enumerate() {
+        positions[*group] = position;
+    }
+    positions
 }

@@ -4,7 +4,7 @@
 //! once it is up, and the next plan promotes it. An eligible primary is kept, and so is an instance whose promotion is
 //! in progress, because the reported scores change during a promotion.
 
-use super::criteria;
+use super::colocation::Followers;
 use super::pass::PlacementPass;
 use super::{ChosenNode, constraints};
 use crate::ids::GroupIx;
@@ -25,6 +25,7 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
     if desired == 0 {
         return;
     }
+    let followers = Followers::of_primary(pass, ix);
     let mut candidates: Vec<_> = places
         .iter()
         .enumerate()
@@ -51,10 +52,9 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
             }
             let is_sticky = has_role && !group.may_fail_back && pass.feasible_move_target(ix).is_none();
             let is_requested = pass.feasible_move_target(ix) == Some(at.node);
-            let score =
-                i64::from(reported) + i64::from(configured) + criteria::colocated_score(pass, ix, at.node);
-            let mask = criteria::colocation_mask(pass, ix, at.node);
-            Some(((stale_rank, !mask, !is_requested, !is_sticky, -score, !has_role, at.node), index))
+            let score = i64::from(reported) + i64::from(configured) + followers.score(at.node);
+            let penalty = followers.penalty(at.node);
+            Some(((stale_rank, penalty, !is_requested, !is_sticky, -score, !has_role, at.node), index))
         })
         .collect();
     candidates.sort_unstable();

@@ -1,5 +1,6 @@
 //! Placement of a group that runs on one node.
 
+use super::colocation::Followers;
 use super::constraints::{self, Displaces};
 use super::criteria::{self, RankKey};
 use super::pass::PlacementPass;
@@ -71,14 +72,10 @@ fn uncontested_node(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<NodeIx> {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
     let node = pass.current_nodes(ix).first()?.node;
     let is_sticky = !group.may_fail_back && pass.feasible_move_target(ix).is_none() && pass.focus != Some(ix);
-    let carries_all = || {
-        group.colocated.is_empty()
-            || criteria::colocation_mask(pass, ix, node) == criteria::full_colocation_mask(problem, ix)
-    };
     let is_fine = is_sticky
         && !pass.is_leaving(ix, node)
         && constraints::check_against_other_groups(pass, ix, node) == Ok(Displaces(false))
         && !has_failed_start(problem, group, node)
-        && carries_all();
+        && Followers::of_group(pass, ix).penalty(node) == 0;
     is_fine.then_some(node)
 }
