@@ -3,12 +3,17 @@
 //! The disk behaves like SCSI's "write exclusive, registrants only": it accepts REGISTER from anyone, a registered node
 //! can preempt, and every node can write while there is no reservation. Each command, commit and read of the database
 //! is a separate step, and no node is obliged to take its next one, so every node freezes before every step. The leader
-//! revokes an ownership at any time. There is no clock: if the reservation is not a fence, a takeover resets the owner.
+//! revokes an ownership at any time, and an administrator may evict the owner; the real state machine applies both
+//! commands. There is no clock: if the reservation is not a fence, a takeover resets the owner.
 
 #![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
-use model::stored::{FormerDiskOwner, ReservationChange, ReservationRecord, Reservations};
-use model::{Generation, GroupName, NodeId, ResourceName, Revision};
+use crate::formed::formed_cluster;
+use model::stored::{
+    Actor, ClusterState, Command, CopyRecord, CopyStage, FormerDiskOwner, Proposal, ProtocolRange,
+    ReservationChange, ReservationRecord, Reservations,
+};
+use model::{Generation, GroupName, NodeId, RequestId, ResourceName, Revision, Timestamp};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -20,6 +25,8 @@ const RELEASE: &str = "the disk is released again after a takeover";
 
 static GROUP: LazyLock<GroupName> = LazyLock::new(|| "g".parse().unwrap());
 static DISK: LazyLock<ResourceName> = LazyLock::new(|| "d".parse().unwrap());
+/// The members `n1`, `n2` and `n3` are the nodes 0, 1 and 2.
+static MEMBERS: LazyLock<ClusterState> = LazyLock::new(|| formed_cluster(&[0, 1, 2]));
 
 /// A rule that is broken on purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +41,8 @@ enum Mutation {
     ReleaseDespiteFormerOwner,
     ConfirmStopWhileMounted,
     ForgetFormerOwnerAtAssignment,
+    /// The behavior of protocol 3.
+    EvictWithoutFormerOwner,
 }
 
 #[derive(Clone, Copy)]
@@ -54,6 +63,8 @@ struct Ownership {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 struct Database {
     owner: Option<Ownership>,
+    /// This node can still use the disk, but the cluster rejects its commands.
+    evicted: Option<usize>,
     reservations: Reservations,
 }
 
@@ -126,6 +137,7 @@ impl State {
 enum Action {
     Commit(usize),
     Revoke,
+    Evict,
     Assign(usize),
     Refresh(usize),
     /// A start, or the return of a path.
@@ -161,12 +173,46 @@ impl Cluster {
         }
     }
 
-    fn revoke(state: &mut State) -> Option<()> {
-        let database = Arc::make_mut(&mut state.database);
-        let (owner, revision) = (database.owner.filter(|owner| owner.is_held)?, database.next_revision());
-        database.owner = Some(Ownership { is_held: false, ..owner });
-        let node = NodeId(owner.node as u64);
-        rules::record_revocation(&mut database.reservations, revision, node, (&GROUP, owner.generation));
+    /// Ends the held ownership by applying a command to the real state machine.
+    fn end_ownership(
+        &self,
+        state: &mut State,
+        command: impl Fn(NodeId, Generation) -> Command,
+    ) -> Option<usize> {
+        let owner = state.database.owner.filter(|owner| owner.is_held)?;
+        let (database, node, at) =
+            (Arc::make_mut(&mut state.database), NodeId(owner.node as u64), Timestamp::default());
+        let mut real = MEMBERS.clone();
+        let protocol = if self.has(Mutation::EvictWithoutFormerOwner) { 3 } else { 4 };
+        real.nodes
+            .values_mut()
+            .for_each(|member| member.protocol = ProtocolRange { min: protocol, max: protocol });
+        let (generation, stage, needs) = (owner.generation, CopyStage::Held, Vec::new());
+        let copy = CopyRecord { generation, stage, primary: false, needs, since: at, follows: false };
+        real.groups.entry(GROUP.clone()).or_default().copies.insert(node, copy);
+        real.revision = database.reservations.version;
+        real.reservations = std::mem::take(&mut database.reservations);
+        let (request, actor) = (RequestId([0; 16]), Actor::Node(MEMBERS.nodes[&node].name.clone()));
+        store::machine::apply(
+            &mut real,
+            &Proposal { request, at, actor, command: command(node, generation) },
+        );
+        assert_eq!(real.groups[&*GROUP].copies[&node].stage, CopyStage::Revoked);
+        (database.owner, database.reservations) =
+            (Some(Ownership { is_held: false, ..owner }), real.reservations);
+        Some(owner.node)
+    }
+
+    fn revoke(&self, state: &mut State) -> Option<()> {
+        let revoke = |node, generation| Command::Revoke { node, copies: vec![(GROUP.clone(), generation)] };
+        self.end_ownership(state, revoke).map(drop)
+    }
+
+    fn evict(&self, state: &mut State) -> Option<()> {
+        state.database.evicted.is_none().then_some(())?;
+        let evict = |node, _| Command::Evict { node: MEMBERS.nodes[&node].name.clone() };
+        let node = self.end_ownership(state, evict)?;
+        Arc::make_mut(&mut state.database).evicted = Some(node);
         Some(())
     }
 
@@ -275,7 +321,13 @@ impl Cluster {
     fn apply(&self, state: &mut State, action: Action) -> Option<()> {
         match action {
             Action::Commit(index) => self.commit(state, index),
-            Action::Revoke => Self::revoke(state)?,
+            Action::Revoke => self.revoke(state)?,
+            Action::Evict => self.evict(state)?,
+            Action::Assign(node) | Action::ReleaseOwnership(node) | Action::ConfirmStopped(node)
+                if state.database.evicted == Some(node) =>
+            {
+                return None;
+            }
             Action::Assign(node) => self.assign(state, node)?,
             Action::Refresh(node) => {
                 state.nodes[node].must_keep &= state.database.has_former_owner_besides(node);
@@ -318,7 +370,7 @@ impl Model for Cluster {
         use Action::{
             Assign, Begin, ConfirmStopped, Continue, Fail, Refresh, ReleaseOwnership, SendFinish, Unmount,
         };
-        actions.extend((0..state.in_flight.len()).map(Action::Commit).chain([Action::Revoke]));
+        actions.extend((0..state.in_flight.len()).map(Action::Commit).chain([Action::Revoke, Action::Evict]));
         for me in 0..self.nodes {
             actions.extend([Assign(me), Begin(me), Continue(me), Fail(me), SendFinish(me), Unmount(me)]);
             actions.extend([Refresh(me), ReleaseOwnership(me), ConfirmStopped(me)]);
@@ -355,6 +407,12 @@ fn assert_safe(cluster: Cluster) {
     checker.assert_properties();
 }
 
+/// The smallest model with a takeover.
+#[test]
+fn revoked_or_evicted_owner_never_writes_after_one_start_on_each_node() {
+    assert_safe(Cluster { withdrawals: 2, ..TWO_NODES });
+}
+
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn replaced_owner_never_writes_with_two_nodes() {
@@ -382,6 +440,7 @@ fn every_reservation_rule_is_necessary() {
         Mutation::MountAfterFailedPreempt,
         Mutation::ReleaseDespiteFormerOwner,
         Mutation::ConfirmStopWhileMounted,
+        Mutation::EvictWithoutFormerOwner,
     ];
     for (mutation, cluster) in
         after_one_takeover.map(|mutation| (mutation, TWO_NODES)).into_iter().chain([after_two_takeovers])

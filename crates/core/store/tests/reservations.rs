@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 use crate::formed::formed_cluster;
-use model::stored::{Actor, ClusterState, Command, Outcome, Proposal, ReservationChange};
+use model::stored::{Actor, ClusterState, Command, Outcome, Proposal, ProtocolRange, ReservationChange};
 use model::{Generation, GroupName, NodeId, RequestId, Revision, Timestamp};
 use serde_json::{Value, from_value, json};
 
@@ -119,6 +119,24 @@ fn former_owner_remains_until_it_is_known_to_have_stopped() {
         database.apply(stopped(2)).unwrap();
         assert_eq!(database.former_owners(), [1]);
         assert_eq!(database.apply(end).unwrap().len(), 1);
+        assert!(database.former_owners().is_empty());
+    }
+}
+
+#[test]
+fn evicted_owner_is_recorded_once_as_a_former_owner_since_protocol_4() {
+    for (protocol, is_revoked, expected) in [(4, false, &[1][..]), (4, true, &[1]), (3, false, &[])] {
+        let mut database = Database::reserved();
+        for member in database.state.nodes.values_mut() {
+            member.protocol = ProtocolRange { min: protocol, max: protocol };
+        }
+        if is_revoked {
+            database.revoke();
+        }
+        database.apply(Command::Evict { node: "n1".parse().unwrap() }).unwrap();
+        assert_eq!(database.own(2).contains(&"TAKEOVER_BY_PREEMPTION"), protocol == 4);
+        assert_eq!(database.former_owners(), expected);
+        database.apply(Command::ConfirmDown { node: "n1".parse().unwrap(), incarnation: None }).unwrap();
         assert!(database.former_owners().is_empty());
     }
 }

@@ -150,6 +150,14 @@ fn no_group_is_assigned_until_every_old_node_is_confirmed_down() {
 }
 
 #[test]
+fn restore_waits_for_an_evicted_former_disk_owner() {
+    let mut old = old_cluster();
+    let former = json!({"node": 5, "group": "db", "generation": 6, "resource": "disk", "disks": ["lun"]});
+    old.reservations.former_owners.push(from_value(former).unwrap());
+    assert_eq!(unconfirmed(&restored_from(&old, 2)), [1, 2, 4, 5]);
+}
+
+#[test]
 fn second_restore_waits_for_the_nodes_of_both_predecessors() {
     let mut first = restored_from(&old_cluster(), 2);
     apply(&mut first, Command::ConfirmOldNodeDown { node: NodeId(1) }).unwrap();
@@ -172,7 +180,7 @@ fn members_can_exchange_their_addresses() {
     let (old, mut state) = (old_cluster(), old_cluster());
     for (node, other) in [(NodeId(1), NodeId(2)), (NodeId(2), NodeId(1))] {
         let (endpoints, software) = (old.nodes[&other].endpoints.clone(), SoftwareVersion::current());
-        let (protocol, incarnation) = (PROTOCOL.newest(), Incarnation([1; 8]));
+        let (protocol, incarnation) = (old.nodes[&node].protocol, Incarnation([1; 8]));
         apply(&mut state, Command::UpdateNode { node, endpoints, protocol, software, incarnation }).unwrap();
         assert_eq!(state.nodes[&node].endpoints, old.nodes[&other].endpoints);
     }

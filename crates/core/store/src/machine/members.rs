@@ -1,6 +1,6 @@
 //! Updates and evicts members.
 
-use super::{Accepted, CommandContext, CommandResult};
+use super::{Accepted, CommandContext, CommandResult, reservation_rules};
 use events::{ClusterUpgraded, NodeConfigurationChanged, NodeEvicted, ThirdVoteCleared};
 use model::stored::{
     ClusterState, CopyStage, EvictedRecord, NodeMeans, ProtocolRange, Rejection, SoftwareVersion, TypeProblem,
@@ -114,20 +114,29 @@ pub(super) fn evict(state: &mut ClusterState, ctx: &CommandContext, name: &NodeN
         retire(state, ctx, id);
         return Ok(Accepted::changed(ThirdVoteCleared { place: place.at, by: ctx.actor_name() }));
     }
+    let owned = revoke_all(state, id);
     retire(state, ctx, id);
-    // Revoke the node's ownerships instead of removing them: its lease may still be valid, and a takeover must wait.
-    let mut owned = false;
-    for record in state.groups.values_mut() {
-        if record.asked == Some(id) {
-            record.asked = None;
-        }
-        if let Some(copy) = record.copies.get_mut(&id) {
-            owned |= copy.stage == CopyStage::Held;
-            copy.stage = CopyStage::Revoked;
-        }
-    }
     let accepted = Accepted::changed(NodeEvicted { node: name.clone(), by: ctx.actor_name() });
     Ok(if owned { accepted.affects_ownership() } else { accepted })
+}
+
+/// Revokes the ownerships of a node that is being evicted, and returns whether it held any. They are not removed,
+/// because the node's lease may still be valid, and a takeover must wait.
+fn revoke_all(state: &mut ClusterState, node: NodeId) -> bool {
+    let (records_former_owner, revision) = (state.supports_protocol(4), state.revision.next());
+    let mut owned = false;
+    for (group, record) in &mut state.groups {
+        record.asked.take_if(|target| *target == node);
+        let Some(copy) = record.copies.get_mut(&node).filter(|copy| copy.stage == CopyStage::Held) else {
+            continue;
+        };
+        (copy.stage, owned) = (CopyStage::Revoked, true);
+        if records_former_owner {
+            let ownership = (group, copy.generation);
+            reservation_rules::record_revocation(&mut state.reservations, revision, node, ownership);
+        }
+    }
+    owned
 }
 
 /// Moves a member to the list of evicted members, whose certificates are rejected permanently. If its join was not

@@ -33,7 +33,12 @@ pub(super) fn form_from_backup(
         // The owners show where the data is, and are about to be removed.
         continuity::adopt_earlier_records(state);
     }
-    let old_nodes = nodes_that_may_run_groups(state);
+    let mut old_nodes = nodes_that_may_run_groups(state);
+    // The new cluster's protocol is that of its first node.
+    if node.protocol.min >= 4 {
+        // The records of former disk owners are reset below, but such a node may still write to the disk.
+        old_nodes.extend(state.reservations.former_owners.iter().map(|former| former.node));
+    }
     reset_old_cluster(state, ctx);
     let record = state.restore.get_or_insert_default();
     record.predecessors.insert(backup.cluster);
