@@ -27,10 +27,12 @@
 //! * `records`: this node's instances in the database. `maintenance`: groups that survive a daemon restart.
 //! * `watchdog`: the deadline until which the watchdog may be fed. `virtual_ips`: the state of each address.
 //! * `migration`: this node's part in live migrations. `strays`: addresses that were assigned externally.
+//! * `enforcement`: deadlines that a monitor or the kernel has enforced although the lease was valid.
 //! * `service`: whether each instance serves clients, for the outage history.
 
 mod activity;
 mod calls;
+mod enforcement;
 mod local;
 mod maintenance;
 mod migration;
@@ -54,6 +56,7 @@ mod virtual_ips;
 mod watchdog;
 
 pub use activity::inactive_state;
+pub use enforcement::{Enforcement, Enforcer, MonitorState};
 pub use migration::MIGRATION_TARGET_ARGUMENT;
 pub use service::{Interruption, ServiceStatus};
 pub use virtual_ips::VirtualIpState;
@@ -190,6 +193,8 @@ pub enum Notice {
     Restarting(ResourceId, String),
     /// A group is stopped because its lease expired or its ownership was revoked.
     LeaseExpired(GroupName),
+    /// A group was interrupted under a valid lease, because a renewal came too late.
+    DeadlineMissed(GroupName, Enforcer),
     /// A resource that a previous daemon had started is no longer running.
     StoppedWithoutDaemon(ResourceId),
 }

@@ -117,9 +117,14 @@ fn describe_stop(
     is_offline: bool,
     why: Option<&Interruption>,
 ) -> (Timestamp, Change) {
+    let enforcer;
     let (at, cause, detail) = match why {
         _ if is_offline => (now, StopCause::Offline, ""),
         Some(Interruption::LeaseExpired(ago)) => (ms_before(now, to_ms(*ago)), StopCause::LeaseExpired, ""),
+        Some(Interruption::DeadlineMissed(ago, by)) => {
+            enforcer = by.to_string();
+            (ms_before(now, to_ms(*ago)), StopCause::LeaseExpired, enforcer.as_str())
+        }
         Some(Interruption::Failure(detail)) => (now, StopCause::Failure, detail.as_str()),
         Some(Interruption::Migrated) => (now, StopCause::Migrated, ""),
         Some(Interruption::Shutdown) => (now, StopCause::Shutdown, ""),

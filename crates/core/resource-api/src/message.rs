@@ -112,7 +112,7 @@ pub enum ToMonitor {
         cluster: Cluster,
     },
     /// Allows a group to run here until a deadline. When the deadline passes, the monitor stops the group regardless of
-    /// the daemon's state, and starts none of its resources until it is leased again.
+    /// the daemon's state, reports [`FromMonitor::Expired`], and starts none of its resources until it is leased again.
     Lease {
         /// The group.
         group: GroupName,
@@ -140,6 +140,22 @@ pub enum ToMonitor {
     },
     /// Makes the monitor exit. Running resources are not stopped.
     Quit,
+}
+
+impl ToMonitor {
+    /// Whether the message may overtake earlier messages that are not urgent. A deadline must not pass, and a monitor
+    /// must not count as hung, because thousands of calls are queued. Urgent messages keep their order.
+    #[must_use]
+    pub fn is_urgent(&self) -> bool {
+        matches!(
+            self,
+            Self::Hello { .. }
+                | Self::Lease { .. }
+                | Self::Renew { .. }
+                | Self::Unlease { .. }
+                | Self::Ping { .. }
+        )
+    }
 }
 
 /// The environment in which a monitor runs.
@@ -200,6 +216,14 @@ pub enum FromMonitor {
         /// The number of earlier changes that this one superseded before they were sent.
         #[serde(default, skip_serializing_if = "is_zero")]
         left_out: u64,
+    },
+    /// The deadline of a group has passed, and the monitor is stopping the group. This message precedes every response
+    /// and state change that the stop causes.
+    Expired {
+        /// The group.
+        group: GroupName,
+        /// When the stop began: nanoseconds on CLOCK_BOOTTIME.
+        at_boot_ns: u64,
     },
     /// An agent has set a new or changed note.
     Note {

@@ -10,6 +10,7 @@
 //! * `alarms`: settings that cannot protect their resources.
 //! * `units`: the cgroups in which systemd services are gated.
 //! * `gates`: the lease gate of this node. `keeper`: the process that holds it while no daemon is running.
+//! * `enforcement`: what the monitors and the kernel end on their own. `gate_deadlines`: gates that were renewed late.
 //! * `images`: the container images on this node. `interfaces`: the interfaces of its cluster addresses.
 //! * `probe_ports`: load balancer probes whose port is in use on a standby.
 //! * `replication`: the view and the messages of replicated groups.
@@ -33,6 +34,8 @@ pub mod agents;
 pub mod alarms;
 pub(crate) mod dampening;
 pub(crate) mod disks;
+mod enforcement;
+mod gate_deadlines;
 pub mod gates;
 pub mod images;
 pub mod interfaces;
@@ -288,20 +291,23 @@ fn follow_membership(node: &Node, cluster: ClusterId, id: NodeId) {
     }
 }
 
-/// Passes the events of the monitors to the runner, until their channel closes.
+/// Passes the events of the monitors to the runner. Never returns.
 pub async fn handle_monitor_events(node: Arc<Node>) {
-    let mut events = node.monitors.subscribe();
+    let mut changes = node.monitors.subscribe();
     loop {
-        match events.recv().await {
-            Ok(Change::Changed { id, outcome, .. } | Change::Adopted { id, outcome }) => {
-                with_runner(&node, |runner| runner.on_monitor_event(now(), &id, &outcome));
+        match changes.next_change().await {
+            Change::Changed { id, outcome, .. } | Change::Adopted { id, outcome } => {
+                enforcement::deliver_outcome(&node, &id, &outcome, |runner| {
+                    runner.on_monitor_event(now(), &id, &outcome);
+                });
             }
-            Ok(Change::Noted(note)) => notes::broadcast_note(&node, &note),
-            Ok(Change::Replication(id, message)) => replication::handle_message(&node, &id, message),
+            Change::Expired(group, at) => {
+                with_runner(&node, |runner| enforcement::on_group_expired(runner, &group, at));
+            }
+            Change::Noted(note) => notes::broadcast_note(&node, &note),
+            Change::Replication(id, message) => replication::handle_message(&node, &id, message),
             // A duplicate address is only logged as an event.
-            Ok(Change::DuplicateAddress(_)) => {}
-            Err(tokio::sync::broadcast::error::RecvError::Lagged(_)) => {}
-            Err(tokio::sync::broadcast::error::RecvError::Closed) => return,
+            Change::DuplicateAddress(_) => {}
         }
     }
 }
@@ -353,7 +359,9 @@ fn apply_effect(
             runner.on_gate_opened(now(), &ownership, opened);
         }
         Effect::ExtendDeadline { group, targets, addresses_up: up, until } => {
-            gates.renew(&targets, &up, until);
+            if let Some(enforcement) = gates.renew(&targets, &up, until) {
+                runner.on_deadline_enforced(now(), &group, enforcement);
+            }
             renewed.entry(until).or_default().push(group);
         }
         Effect::CloseGate(targets) => gates.close(&targets),
@@ -390,7 +398,7 @@ async fn call_monitor(
     };
     tracing::debug!(%id, %verb, %outcome, "monitor call finished");
     node.running.lock().calls.remove(&call);
-    with_runner(node, |runner| runner.on_call_finished(now(), call, &outcome));
+    enforcement::deliver_outcome(node, id, &outcome, |runner| runner.on_call_finished(now(), call, &outcome));
 }
 
 fn release_ownership(node: &Arc<Node>, ownership: ::lease::GroupGeneration) {
@@ -423,6 +431,9 @@ fn raise_notice(node: &Node, notice: Notice) {
             node.log.raise(events::ResourceRestarting { group, resource, reason });
         }
         Notice::LeaseExpired(group) => node.log.raise(events::GroupLeaseExpired { group }),
+        Notice::DeadlineMissed(group, by) => {
+            node.log.raise(events::GroupDeadlineMissed { group, reason: by.to_string() });
+        }
         Notice::StoppedWithoutDaemon(ResourceId { group, resource }) => {
             node.log.raise(events::ResourceStoppedWithoutDaemon { group, resource });
         }

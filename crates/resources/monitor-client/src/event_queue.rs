@@ -3,8 +3,10 @@
 //! A flapping resource or a faulty monitor can send events faster than they are read, so the queue is bounded by
 //! construction. For each open resource it holds only the latest state, with the number of states that it superseded,
 //! the latest address conflict, and the latest replication message of each kind. It holds the latest value of each
-//! note, up to [`Notes::MAX`] notes. Events about resources that are not open are dropped.
+//! note, up to [`Notes::MAX`] notes. It holds the latest expiry of each leased group. Events about resources that
+//! are not open are dropped.
 
+use model::{GroupName, Moment};
 use resource_api::message::{DuplicateAddress, NoticedBy};
 use resource_api::notes::NoteKey;
 use resource_api::replication::ReplicationMessage;
@@ -26,6 +28,8 @@ pub enum MonitorEvent {
         /// The number of earlier changes that this one superseded before they were read.
         left_out: u64,
     },
+    /// The monitor began to stop a group at this time, because its deadline had passed.
+    Expired(GroupName, Moment),
     /// An agent has set a note. The monitor's supervisor stores the notes and sends them to its successor.
     Note(Note),
     /// Another host uses the address of a resource.
@@ -58,6 +62,7 @@ struct EventQueue {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum EventKey {
     State(ResourceId),
+    Expiry(GroupName),
     Note(NoteKey),
     Address(ResourceId),
     Replication(ResourceId, u8),
@@ -86,6 +91,15 @@ impl EventSender {
             };
             MonitorEvent::Changed { id, outcome, noticed_by, left_out: left_out.saturating_add(previous) }
         });
+        self.0.notify.notify_one();
+    }
+
+    /// Queues the expiry of a leased group.
+    pub(crate) fn send_expiry(&self, group: GroupName, at: Moment) {
+        self.0
+            .lock_queue()
+            .events
+            .push(EventKey::Expiry(group.clone()), |_| MonitorEvent::Expired(group, at));
         self.0.notify.notify_one();
     }
 

@@ -2,9 +2,11 @@
 
 use crate::monitor::Inner;
 use crate::program::{Spawned, StartError};
+use model::Moment;
 use resource_api::frame::{Decoder, FrameError, encode};
 use resource_api::message::{Hello, LoadStage};
 use resource_api::{FromMonitor, ToMonitor};
+use std::collections::VecDeque;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::process::ExitStatus;
@@ -190,6 +192,12 @@ fn dispatch_message(inner: &Inner, message: FromMonitor) {
                 inner.events.send_change(id, outcome, noticed_by, left_out);
             }
         }
+        FromMonitor::Expired { group, at_boot_ns } => {
+            let at = Moment(Duration::from_nanos(at_boot_ns));
+            if inner.record_expiry(&group, at) {
+                inner.events.send_expiry(group, at);
+            }
+        }
         FromMonitor::Note { note } => inner.events.send_note(note),
         FromMonitor::Replication { id, message } => {
             if inner.calls().is_open(&id) {
@@ -219,8 +227,10 @@ async fn ping_until_unresponsive(inner: &Inner) -> String {
     }
 }
 
+/// Writes the messages in order, except that urgent ones overtake the others.
 async fn send_messages(mut socket: OwnedWriteHalf, mut messages: mpsc::UnboundedReceiver<ToMonitor>) {
-    while let Some(message) = messages.recv().await {
+    let mut backlog = VecDeque::new();
+    while let Some(message) = next_to_send(&mut messages, &mut backlog).await {
         let Ok(bytes) = encode(&message) else {
             tracing::error!("a message to a resource monitor is too long and was not sent");
             continue;
@@ -228,6 +238,22 @@ async fn send_messages(mut socket: OwnedWriteHalf, mut messages: mpsc::Unbounded
         if socket.write_all(&bytes).await.is_err() {
             return;
         }
+    }
+}
+
+async fn next_to_send(
+    messages: &mut mpsc::UnboundedReceiver<ToMonitor>,
+    backlog: &mut VecDeque<ToMonitor>,
+) -> Option<ToMonitor> {
+    while let Ok(message) = messages.try_recv() {
+        if message.is_urgent() {
+            return Some(message);
+        }
+        backlog.push_back(message);
+    }
+    match backlog.pop_front() {
+        Some(message) => Some(message),
+        None => messages.recv().await,
     }
 }
 
@@ -263,5 +289,27 @@ impl Reader {
                 Ok(count) => self.decoder.feed(&buffer[..count]),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn renewals_overtake_queued_requests_and_keep_their_order() {
+        let cancel = |call| ToMonitor::Cancel { call };
+        let renew = |until_boot_ns| ToMonitor::Renew { groups: Vec::new(), until_boot_ns };
+        let (sender, mut messages) = mpsc::unbounded_channel();
+        for message in [cancel(1), renew(1), cancel(2), renew(2)] {
+            sender.send(message).unwrap();
+        }
+        drop(sender);
+        let (mut backlog, mut sent) = (VecDeque::new(), Vec::new());
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        while let Some(message) = runtime.block_on(next_to_send(&mut messages, &mut backlog)) {
+            sent.push(message);
+        }
+        assert_eq!(sent, [renew(1), renew(2), cancel(1), cancel(2)]);
     }
 }

@@ -29,6 +29,8 @@ pub(crate) struct Inner {
     pub(crate) sender: mpsc::UnboundedSender<ToMonitor>,
     pub(crate) calls: Mutex<PendingCalls>,
     pub(crate) events: EventSender,
+    /// The leased groups, each with the time at which the monitor last stopped it at its deadline.
+    expiries: Mutex<BTreeMap<GroupName, Option<Moment>>>,
     /// The reason of the first request to kill the monitor.
     pub(crate) kill_reason: watch::Sender<Option<String>>,
     pub(crate) exit: watch::Sender<Option<Arc<MonitorExit>>>,
@@ -48,6 +50,7 @@ impl Inner {
             sender: to,
             calls: Mutex::default(),
             events: event_sender,
+            expiries: Mutex::default(),
             kill_reason: watch::Sender::new(None),
             exit: watch::Sender::new(None),
             pongs: watch::Sender::new(0),
@@ -64,6 +67,15 @@ impl Inner {
 
     pub(crate) fn calls(&self) -> MutexGuard<'_, PendingCalls> {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn expiries(&self) -> MutexGuard<'_, BTreeMap<GroupName, Option<Moment>>> {
+        self.expiries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that the monitor has stopped a group. Returns `false` if the group has no lease.
+    pub(crate) fn record_expiry(&self, group: &GroupName, at: Moment) -> bool {
+        self.expiries().get_mut(group).map(|expiry| *expiry = Some(at)).is_some()
     }
 
     fn send(&self, message: ToMonitor) {
@@ -145,6 +157,7 @@ impl Monitor {
 
     /// Allows a group to run until a CLOCK_BOOTTIME deadline. `stops` is the stop order if the deadline passes.
     pub fn lease(&self, group: GroupName, until: Moment, stops: Vec<Vec<ResourceName>>) {
+        self.0.expiries().entry(group.clone()).or_default();
         self.0.send(ToMonitor::Lease { group, until_boot_ns: boot_ns(until), stops });
     }
 
@@ -155,7 +168,21 @@ impl Monitor {
 
     /// Removes the deadline of a group that no longer runs on this node.
     pub fn unlease(&self, group: GroupName) {
+        self.0.expiries().remove(&group);
         self.0.send(ToMonitor::Unlease { group });
+    }
+
+    /// When the monitor last stopped a leased group at its deadline. This is known before any call that the stop has
+    /// cancelled returns.
+    #[must_use]
+    pub fn expired_at(&self, group: &GroupName) -> Option<Moment> {
+        self.0.expiries().get(group).copied().flatten()
+    }
+
+    /// All groups for which [`Self::expired_at`] has a value.
+    #[must_use]
+    pub fn expired_groups(&self) -> BTreeMap<GroupName, Moment> {
+        self.0.expiries().iter().filter_map(|(group, at)| at.map(|at| (group.clone(), at))).collect()
     }
 
     /// Runs an operation; dropping the future cancels it. It always returns an outcome, because a monitor that misses

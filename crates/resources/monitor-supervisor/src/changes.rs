@@ -52,8 +52,9 @@ impl Slot {
 
     /// Broadcasts a change to all subscribers. A failure also raises an event.
     pub(super) fn publish_change(&self, mut change: Change) {
-        if let Change::Changed { outcome, .. } | Change::Adopted { outcome, .. } = &mut change {
+        if let Change::Changed { id, outcome, .. } | Change::Adopted { id, outcome } = &mut change {
             self.shared().secrets.mask_outcome(outcome);
+            self.record_health(id, outcome);
         }
         if let Change::Noted(note) = &change
             && note.node().is_some()
@@ -68,6 +69,8 @@ impl Slot {
         }
         if let Change::Changed { id, outcome, noticed_by, left_out } = &change
             && !outcome.is_success()
+            // A resource that was stopped at its deadline has not failed.
+            && self.running().is_none_or(|monitor| monitor.expired_at(&id.group).is_none())
         {
             let noticed = DetectedFailure { outcome: outcome.clone(), detected_by: *noticed_by };
             let now = self.failure_limiter().offer(id, noticed, *left_out, Instant::now());
@@ -75,8 +78,7 @@ impl Slot {
                 self.raise_failure(id, &failure, left_out);
             }
         }
-        // Having no subscribers is not an error.
-        let _ = self.shared().changes.send(change);
+        self.shared().changes.publish(&change);
     }
 
     fn raise_failure(&self, id: &ResourceId, failure: &DetectedFailure, left_out: u64) {

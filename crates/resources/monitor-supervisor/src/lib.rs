@@ -11,6 +11,7 @@
 //!   a problem, the plug-in's types are unavailable on this node; nothing else is affected.
 //! * `changes` forwards the changes that a monitor reports, `failures` builds the events for failed resources, and
 //!   `flapping` rate-limits those events so that one resource cannot fill the log.
+//! * `subscribers` queues the changes for each subscriber, and loses none that is still current.
 //! * `runtime_dirs` manages the directory and the cgroups in which monitors run.
 //! * `secrets` resolves references in the parameters that monitors receive, and masks the values in their output.
 //!
@@ -32,11 +33,13 @@ mod registered;
 mod runtime_dirs;
 mod secrets;
 mod slot;
+mod subscribers;
 mod unavailable;
 
 pub use availability::{TypeAvailabilityMap, TypeProblem};
 pub use monitor_client::Program;
 pub use runtime_dirs::RuntimeDirs;
+pub use subscribers::Subscription;
 
 use crate::registered::PluginRegistry;
 use crate::slot::Slot;
@@ -47,7 +50,7 @@ use resource_api::{Cluster, Failure, Instance, Note, Notes, Outcome, ResourceId,
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 /// The timeout for listing a monitor's types, which reads a few directories.
@@ -58,10 +61,6 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long to wait for monitors to exit when the daemon shuts down. They have no work to finish.
 const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The number of changes buffered for a slow subscriber. A subscriber that lags must check all resources again,
-/// which is correct however many changes it missed.
-const CHANGE_CHANNEL_CAPACITY: usize = 4096;
 
 /// A change reported by a monitor.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,6 +83,8 @@ pub enum Change {
         /// The result of the probe.
         outcome: Outcome,
     },
+    /// The monitor began to stop a group at this time, because its deadline had passed.
+    Expired(GroupName, Moment),
     /// An agent set a note: its promotion score, or a node attribute.
     Noted(Note),
     /// Another host uses the address of a resource.
@@ -99,6 +100,7 @@ impl From<MonitorEvent> for Change {
                 Self::Changed { id, outcome, noticed_by, left_out }
             }
             MonitorEvent::Replication(id, message) => Self::Replication(id, message),
+            MonitorEvent::Expired(group, at) => Self::Expired(group, at),
             MonitorEvent::Note(note) => Self::Noted(note),
             MonitorEvent::DuplicateAddress(found) => Self::DuplicateAddress(found),
         }
@@ -126,7 +128,7 @@ struct Inner {
 struct Shared {
     dirs: RuntimeDirs,
     raise: RaiseEventFn,
-    changes: broadcast::Sender<Change>,
+    changes: subscribers::Subscribers,
     /// The agents' notes, kept to be resent after a monitor restarts.
     notes: Mutex<Notes>,
     secrets: secrets::KnownSecrets,
@@ -164,16 +166,14 @@ impl Monitors {
         host: Program,
         raise: impl Fn(events::Draft) + Send + Sync + 'static,
     ) -> Self {
-        let (event_sender, changed) =
-            (broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY), watch::Sender::new(0));
         let shared = Arc::new(Shared {
             dirs,
             raise: Arc::new(raise),
-            changes: event_sender,
+            changes: subscribers::Subscribers::default(),
             notes: Mutex::default(),
             secrets: secrets::KnownSecrets::default(),
             names: Mutex::default(),
-            availability_changed: changed,
+            availability_changed: watch::Sender::new(0),
         });
         let built_in = Slot::new(built_in, None, shared.clone());
         let (registered, resources) = (Mutex::default(), Mutex::default());
@@ -247,6 +247,26 @@ impl Monitors {
     /// Removes the deadline of a group that has stopped completely on this node.
     pub fn remove_lease(&self, group: &GroupName) {
         self.0.built_in.remove_lease(group);
+    }
+
+    /// When the built-in monitor last stopped a leased group at its deadline. This is known before any call that the
+    /// stop has cancelled returns, whereas [`Change::Expired`] may arrive later.
+    #[must_use]
+    pub fn expired_at(&self, group: &GroupName) -> Option<Moment> {
+        self.0.built_in.running()?.expired_at(group)
+    }
+
+    /// All groups for which [`Self::expired_at`] has a value.
+    #[must_use]
+    pub fn expired_groups(&self) -> BTreeMap<GroupName, Moment> {
+        self.0.built_in.running().map(|monitor| monitor.expired_groups()).unwrap_or_default()
+    }
+
+    /// The watched resources, in all monitors, whose latest report since [`Self::watch`] is a failure.
+    #[must_use]
+    pub fn failed_resources(&self) -> BTreeMap<ResourceId, Outcome> {
+        let plugins = self.registered().slots();
+        plugins.iter().chain([&self.0.built_in]).flat_map(|slot| slot.failed_resources()).collect()
     }
 
     /// Stores a note set by an agent on another node, and forwards it to the built-in monitor.
@@ -353,7 +373,7 @@ impl Monitors {
 
     /// Subscribes to future resource changes.
     #[must_use]
-    pub fn subscribe(&self) -> broadcast::Receiver<Change> {
+    pub fn subscribe(&self) -> Subscription {
         self.0.shared.changes.subscribe()
     }
 

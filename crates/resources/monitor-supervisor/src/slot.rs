@@ -14,7 +14,7 @@ use model::{GroupName, Moment, ResourceName, TypeName};
 use monitor_client::{Monitor, MonitorExit, Program};
 use resource_api::deadline::must_send_renewal;
 use resource_api::message::TypeAvailability;
-use resource_api::{Checks, Cluster, Instance, Note, ResourceId, Verb};
+use resource_api::{Checks, Cluster, Instance, Note, Outcome, ResourceId, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -48,6 +48,8 @@ pub(super) struct Slot {
     /// The types that are registered to this monitor.
     types: Mutex<BTreeSet<TypeName>>,
     tracked: Mutex<BTreeMap<ResourceId, TrackedResource>>,
+    /// The watched resources whose latest report is a failure. Changed only while `tracked` is locked.
+    failed: Mutex<BTreeMap<ResourceId, Outcome>>,
     /// The leases of its groups. Changed only while `tracked` is locked.
     leases: Mutex<BTreeMap<GroupName, Lease>>,
     /// The cluster status. Changed only while `tracked` is locked.
@@ -97,6 +99,7 @@ impl Slot {
             shared,
             types: Mutex::default(),
             tracked: Mutex::default(),
+            failed: Mutex::default(),
             leases: Mutex::default(),
             cluster: Mutex::default(),
             current: watch::Sender::new(ProcessState::Starting),
@@ -155,6 +158,7 @@ impl Slot {
     pub(super) fn close(&self, id: &ResourceId) -> Option<TrackedResource> {
         let mut tracked = self.tracked();
         let resource = tracked.remove(id);
+        self.failed().remove(id);
         self.failure_limiter().forget(id);
         if let Some(monitor) = self.running() {
             monitor.close(id);
@@ -166,9 +170,28 @@ impl Slot {
         let mut tracked = self.tracked();
         let Some(resource) = tracked.get_mut(id) else { return };
         resource.watched = on;
+        self.failed().remove(id);
         if let Some(monitor) = self.running() {
             monitor.watch(id, on);
         }
+    }
+
+    fn failed(&self) -> MutexGuard<'_, BTreeMap<ResourceId, Outcome>> {
+        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the state that the monitor has reported for a resource.
+    pub(super) fn record_health(&self, id: &ResourceId, outcome: &Outcome) {
+        let tracked = self.tracked();
+        if !outcome.is_success() && tracked.get(id).is_some_and(|resource| resource.watched) {
+            self.failed().insert(id.clone(), outcome.clone());
+        } else {
+            self.failed().remove(id);
+        }
+    }
+
+    pub(super) fn failed_resources(&self) -> BTreeMap<ResourceId, Outcome> {
+        self.failed().clone()
     }
 
     /// Forwards a note set by an agent on another node. A restarted monitor receives it with all other notes.

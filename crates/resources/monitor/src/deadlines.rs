@@ -5,6 +5,9 @@
 //! within 100 ms of the deadline (`resource_api::deadline`). It also reads CLOCK_BOOTTIME at least every 200 ms, so an
 //! expiry is detected soon after this process, or the whole machine, resumes from a suspension.
 //!
+//! The daemon's lease may still be valid, if only this process was stalled. The session therefore reads the queued
+//! renewals before it enforces a deadline, and reports every stop to the daemon.
+//!
 //! If the daemon exits while there are deadlines, this process keeps running until the last of them. A daemon that
 //! restarts before then has its own monitor, which receives the deadlines from the first grant on. That monitor records
 //! its PID and start time in `guards/GROUP` in the runtime directory. The old monitor reads this file before it stops
@@ -14,6 +17,7 @@
 //! This module does not handle lease gates: the kernel closes those by itself.
 
 use model::{GroupName, Moment, ResourceName};
+use resource_api::ResourceId;
 use resource_api::deadline::enforcement_time;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
@@ -45,6 +49,13 @@ struct Deadline {
     stops: Vec<Vec<ResourceName>>,
     /// The deadline has passed, and the stop of the group has begun.
     expired: bool,
+}
+
+impl Deadline {
+    fn is_due(&self, now: Moment, is_exact: bool) -> bool {
+        let until = to_moment(self.until_ns);
+        !self.expired && now >= if is_exact { until } else { enforcement_time(until) }
+    }
 }
 
 /// A group whose deadline has passed, and the order in which to stop its resources.
@@ -91,9 +102,25 @@ impl Deadlines {
         }
     }
 
-    /// Whether the deadline of a group has passed, so that none of its resources may be started.
+    /// Whether the group was stopped at its deadline, so that none of its resources may be started.
     pub(crate) fn has_expired(&self, group: &GroupName) -> bool {
-        self.groups.get(group).is_some_and(|deadline| deadline.expired || deadline.until_ns <= now_ns())
+        self.groups.get(group).is_some_and(|deadline| deadline.expired)
+    }
+
+    /// Whether the group of a resource was stopped at its deadline, and the resource is in its stop order.
+    pub(crate) fn has_stopped(&self, id: &ResourceId) -> bool {
+        let expired = self.groups.get(&id.group).filter(|deadline| deadline.expired);
+        expired.is_some_and(|deadline| deadline.stops.iter().flatten().any(|name| *name == id.resource))
+    }
+
+    /// Whether the exact deadline of a group has passed at `now`.
+    pub(crate) fn has_passed(&self, group: &GroupName, now: Moment) -> bool {
+        self.groups.get(group).is_some_and(|deadline| deadline.is_due(now, true))
+    }
+
+    /// Whether [`Self::take_expired`] would return a group.
+    pub(crate) fn is_any_due(&self, now: Moment, starting: Option<&GroupName>) -> bool {
+        self.groups.iter().any(|(group, deadline)| deadline.is_due(now, starting == Some(group)))
     }
 
     /// Whether there are no deadlines to enforce.
@@ -105,16 +132,15 @@ impl Deadlines {
     pub(crate) fn poll_delay(&self) -> Duration {
         let earliest =
             self.groups.values().filter(|deadline| !deadline.expired).map(|deadline| deadline.until_ns).min();
-        let delay = earliest.map(|until_ns| enforcement_time(to_moment(until_ns)).since(to_moment(now_ns())));
+        let delay = earliest.map(|until_ns| enforcement_time(to_moment(until_ns)).since(now()));
         delay.map_or(POLL_INTERVAL, |delay| delay.min(POLL_INTERVAL))
     }
 
-    /// Returns the groups that must be stopped now. Each expiry is returned only once.
-    pub(crate) fn take_expired(&mut self) -> Vec<ExpiredGroup> {
-        let now = to_moment(now_ns());
-        let due = self.groups.iter_mut().filter(|(_, deadline)| {
-            !deadline.expired && enforcement_time(to_moment(deadline.until_ns)) <= now
-        });
+    /// Returns the groups that must be stopped at `now`. Each expiry is returned only once. `starting` is a group in
+    /// which a resource is about to start; its deadline is not rounded up.
+    pub(crate) fn take_expired(&mut self, now: Moment, starting: Option<&GroupName>) -> Vec<ExpiredGroup> {
+        let due =
+            self.groups.iter_mut().filter(|(group, deadline)| deadline.is_due(now, starting == Some(group)));
         let passed = due.map(|(group, deadline)| {
             deadline.expired = true;
             (group.clone(), deadline.stops.clone())
@@ -131,7 +157,7 @@ impl Deadlines {
         for group in taken {
             self.groups.remove(&group);
         }
-        let passed = self.take_expired();
+        let passed = self.take_expired(now(), None);
         self.groups.retain(|_, deadline| !deadline.expired);
         passed
     }
@@ -162,8 +188,13 @@ fn to_moment(boot_ns: u64) -> Moment {
     Moment(Duration::from_nanos(boot_ns))
 }
 
+/// The current time on CLOCK_BOOTTIME.
+pub(crate) fn now() -> Moment {
+    to_moment(now_ns())
+}
+
 /// CLOCK_BOOTTIME in nanoseconds.
-fn now_ns() -> u64 {
+pub(crate) fn now_ns() -> u64 {
     let now = clock_gettime(ClockId::Boottime);
     let (secs, nanos) = (u64::try_from(now.tv_sec).unwrap_or(0), u64::try_from(now.tv_nsec).unwrap_or(0));
     secs.saturating_mul(1_000_000_000).saturating_add(nanos)
@@ -182,10 +213,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut deadlines = Deadlines::new(dir.path());
         deadlines.set_lease(group("a"), now_ns() + 60_000_000_000, Vec::new());
-        assert!(deadlines.take_expired().is_empty());
+        assert!(deadlines.take_expired(now(), None).is_empty());
         deadlines.renew(&[group("a"), group("stranger")], now_ns() - 100_000_000);
-        assert_eq!(deadlines.take_expired(), [(group("a"), Vec::new())]);
-        assert!(deadlines.take_expired().is_empty() && deadlines.has_expired(&group("a")));
+        assert_eq!(deadlines.take_expired(now(), None), [(group("a"), Vec::new())]);
+        assert!(deadlines.take_expired(now(), None).is_empty() && deadlines.has_expired(&group("a")));
         deadlines.renew(&[group("a")], u64::MAX);
         assert!(deadlines.has_expired(&group("a")), "an expired group needs a new lease");
         deadlines.set_lease(group("a"), u64::MAX, Vec::new());

@@ -3,7 +3,7 @@
 //! The daemon makes the decisions and never blocks on an agent; the monitor runs the operations and decides nothing.
 //! They communicate over a socket pair, which is the monitor's standard input (crate `resource-api`).
 //!
-//! * `session` reads and writes messages, and dispatches each to its resource. Unsent messages wait in `outbox`,
+//! * `session` dispatches each message from `inbox` to its resource. Unsent messages wait in `outbox`,
 //!   which keeps only the latest state change of each resource.
 //! * `deadlines` is the dead man's switch: it stops groups whose lease has expired, even without a daemon.
 //! * `resource` runs one resource: one call at a time, each with a deadline. While the resource is watched, it runs
@@ -18,6 +18,7 @@
 
 mod deadlines;
 pub mod fuzzing;
+mod inbox;
 pub mod kind;
 mod outbox;
 mod resource;

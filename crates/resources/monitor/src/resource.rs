@@ -163,7 +163,7 @@ impl RunningResource {
                 }
             }
             ResourceCommand::LeaseExpired(until, done) => {
-                self.watched = None;
+                // Periodic checks continue, so that a daemon that still expects the resource to run finds out.
                 self.changed = Box::pin(pending());
                 self.cancel_running();
                 self.cancel_waiting(|verb| format!("`{verb}` was cancelled because the lease has expired"));
@@ -258,7 +258,7 @@ impl RunningResource {
     fn finish_operation(&mut self, outcome: Outcome) {
         let Some(Operation { call, verb, began, .. }) = self.running.take() else { return };
         match (call, verb) {
-            // A stop after lease expiry is not reported here; the next check or probe finds the resource stopped.
+            // The session has reported the expiry of the whole group.
             (None, Verb::Terminate) => {}
             (None, _) if self.retry_timed_out_check(verb, &outcome) => {}
             (None, Verb::IsAlive) => self.report_if_changed(outcome, NoticedBy::IsAlive),

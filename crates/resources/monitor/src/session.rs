@@ -1,22 +1,25 @@
 //! The session with the daemon: reads its messages, dispatches them to resources, and writes the responses.
 
 use crate::deadlines::{self, Deadlines};
+use crate::inbox::Inbox;
 use crate::kind::{MonitorContext, Request};
 use crate::outbox::Outbox;
 use crate::resource::{self, ResourceCommand};
 use crate::types::Registry;
-use model::{ResourceName, TypeName};
-use resource_api::frame::{self, Decoder, FrameError};
+use model::{GroupName, ResourceName, TypeName};
+use resource_api::frame;
 use resource_api::message::{Hello, MonitorEnvironment};
 use resource_api::{Failure, FromMonitor, Instance, Outcome, ResourceId, ToMonitor, Verb};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 /// Serves the daemon on this socket until it disconnects or sends `Quit`.
 ///
@@ -24,12 +27,12 @@ use tokio::sync::{mpsc, oneshot};
 /// The daemon violates the protocol, or the socket fails.
 pub async fn serve(socket: UnixStream, types: Registry) -> io::Result<()> {
     let (reader, writer) = socket.into_split();
-    let mut reader = Reader { socket: reader, decoder: Decoder::default(), buffer: vec![0; 16 << 10] };
+    let mut inbox = Inbox::new(reader);
     let outbox = Arc::new(Outbox::default());
     let writing = tokio::spawn(write_messages(writer, outbox.clone()));
     let ours = Hello::current(concat!("steadfast ", env!("CARGO_PKG_VERSION")));
     outbox.push(FromMonitor::Hello { hello: ours.clone() });
-    let Some(first) = reader.next().await? else { return Ok(()) };
+    let Some(first) = inbox.next().await? else { return Ok(()) };
     let ToMonitor::Hello { hello, place } = first else {
         return Err(io::Error::other("the first message from the daemon was not a handshake"));
     };
@@ -41,7 +44,7 @@ pub async fn serve(socket: UnixStream, types: Registry) -> io::Result<()> {
         return Err(io::Error::other(message));
     }
     let mut resources = ResourceTable::new(types, place, outbox);
-    let ended = resources.serve(&mut reader).await;
+    let ended = resources.serve(&mut inbox).await;
     if !matches!(ended, Ok(SessionEnd::Quit)) {
         // The daemon is gone and may restart. Keep enforcing the deadlines meanwhile.
         resources.enforce_remaining_deadlines().await;
@@ -68,7 +71,12 @@ struct ResourceTable {
     /// The resource of each recent call, so that the call can be cancelled.
     calls: BTreeMap<u64, ResourceId>,
     deadlines: Deadlines,
+    /// The task that stops each expired group.
+    expiry_stops: BTreeMap<GroupName, AbortHandle>,
 }
+
+/// How long an expiry is deferred while the daemon is still writing a backlog of messages, which may hold a renewal.
+const BACKLOG_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The number of most recent calls that can be cancelled. Older calls run until they finish or time out.
 const CALLS_MAX: usize = 10_000;
@@ -77,19 +85,26 @@ impl ResourceTable {
     fn new(types: Registry, place: MonitorEnvironment, outbox: Arc<Outbox>) -> Self {
         let deadlines = Deadlines::new(&place.run_dir);
         let context = Arc::new(MonitorContext::new(place, outbox));
-        Self { types: Arc::new(types), context, open: BTreeMap::new(), calls: BTreeMap::new(), deadlines }
+        let (open, calls, expiry_stops) = Default::default();
+        Self { types: Arc::new(types), context, open, calls, deadlines, expiry_stops }
     }
 
     /// Handles messages from the daemon, and stops groups whose deadline has passed.
-    async fn serve(&mut self, reader: &mut Reader) -> io::Result<SessionEnd> {
+    async fn serve(&mut self, inbox: &mut Inbox) -> io::Result<SessionEnd> {
         let mut poll = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             tokio::select! {
                 biased;
                 () = &mut poll, if !self.deadlines.is_empty() => {}
-                message = reader.next() => {
+                message = inbox.next() => {
                     let Some(message) = message? else { return Ok(SessionEnd::Disconnected) };
                     let sets_deadline = matches!(message, ToMonitor::Lease { .. } | ToMonitor::Renew { .. });
+                    if let ToMonitor::Call { id, verb, .. } = &message
+                        && needs_lease(*verb)
+                        && self.deadlines.has_passed(&id.group, deadlines::now())
+                    {
+                        self.enforce_deadlines(inbox, Some(&id.group)).await?;
+                    }
                     if !self.handle_message(message) {
                         return Ok(SessionEnd::Quit);
                     }
@@ -98,10 +113,43 @@ impl ResourceTable {
                     }
                 }
             }
-            for passed in self.deadlines.take_expired() {
-                tokio::spawn(self.stop_group(passed));
+            self.enforce_deadlines(inbox, None).await?;
+            poll.as_mut().reset(Instant::now() + self.deadlines.poll_delay());
+        }
+    }
+
+    /// Stops and reports the groups whose deadline has passed, unless a queued renewal extends it. That is safe: the
+    /// daemon renews only an ownership that has been under a valid lease without a gap.
+    async fn enforce_deadlines(&mut self, inbox: &mut Inbox, starting: Option<&GroupName>) -> io::Result<()> {
+        // Read the clock first. A stall after the socket was read would otherwise hide the renewals of that time.
+        let now = deadlines::now();
+        if !self.deadlines.is_any_due(now, starting) {
+            return Ok(());
+        }
+        let limit = Instant::now() + BACKLOG_TIMEOUT;
+        let mut has_backlog = inbox.read_queued()?;
+        loop {
+            for message in inbox.take_urgent()? {
+                self.handle_message(message);
             }
-            poll.as_mut().reset(tokio::time::Instant::now() + self.deadlines.poll_delay());
+            if !(has_backlog && self.deadlines.is_any_due(now, starting)) {
+                break;
+            }
+            has_backlog = inbox.read_until(limit).await?;
+        }
+        for passed in self.deadlines.take_expired(now, starting) {
+            let group = passed.0.clone();
+            self.context.send(FromMonitor::Expired { group: group.clone(), at_boot_ns: deadlines::now_ns() });
+            let task = tokio::spawn(self.stop_group(passed));
+            self.expiry_stops.insert(group, task.abort_handle());
+        }
+        Ok(())
+    }
+
+    /// Keeps the stop of an expired group from reaching resources that start under a later lease.
+    fn end_expiry_stop(&mut self, group: &GroupName) {
+        if let Some(task) = self.expiry_stops.remove(group) {
+            task.abort();
         }
     }
 
@@ -127,7 +175,7 @@ impl ResourceTable {
         let layers: Vec<Vec<mpsc::UnboundedSender<ResourceCommand>>> =
             stops.into_iter().map(|layer| layer.into_iter().filter_map(sender_of).collect()).collect();
         async move {
-            let until = tokio::time::Instant::now() + deadlines::GRACEFUL_STOP_TIMEOUT;
+            let until = Instant::now() + deadlines::GRACEFUL_STOP_TIMEOUT;
             for layer in layers {
                 let mut ended = Vec::new();
                 for resource in layer {
@@ -169,10 +217,14 @@ impl ResourceTable {
             }
             ToMonitor::Cluster { cluster } => self.context.set_cluster(cluster),
             ToMonitor::Lease { group, until_boot_ns, stops } => {
+                self.end_expiry_stop(&group);
                 self.deadlines.set_lease(group, until_boot_ns, stops);
             }
             ToMonitor::Renew { groups, until_boot_ns } => self.deadlines.renew(&groups, until_boot_ns),
-            ToMonitor::Unlease { group } => self.deadlines.remove_lease(&group),
+            ToMonitor::Unlease { group } => {
+                self.end_expiry_stop(&group);
+                self.deadlines.remove_lease(&group);
+            }
             ToMonitor::Watch { id, on } => self.send_command(&id, ResourceCommand::Watch(on)),
             ToMonitor::Cancel { call } => {
                 if let Some(id) = self.calls.remove(&call) {
@@ -203,21 +255,18 @@ impl ResourceTable {
 
     /// Passes a call to its resource. Fails it if the resource is not open, or would start after its lease has expired.
     fn call(&mut self, call: u64, id: &ResourceId, request: Request) {
-        let outcome =
-            if matches!(request.verb, Verb::Online | Verb::Promote | Verb::MigrateTo | Verb::MigrateFrom)
-                && self.deadlines.has_expired(&id.group)
-            {
-                Outcome::failed(Failure::Cancelled, format!("the lease of group {} has expired", id.group))
-            } else if self.open.contains_key(id) {
-                self.calls.insert(call, id.clone());
-                if self.calls.len() > CALLS_MAX {
-                    self.calls.pop_first();
-                }
-                self.send_command(id, ResourceCommand::Call(call, request));
-                return;
-            } else {
-                Outcome::failed(Failure::Undefined, format!("{id} was not opened"))
-            };
+        let outcome = if needs_lease(request.verb) && self.deadlines.has_expired(&id.group) {
+            Outcome::failed(Failure::Cancelled, format!("the lease of group {} has expired", id.group))
+        } else if self.open.contains_key(id) {
+            self.calls.insert(call, id.clone());
+            if self.calls.len() > CALLS_MAX {
+                self.calls.pop_first();
+            }
+            self.send_command(id, ResourceCommand::Call(call, request));
+            return;
+        } else {
+            Outcome::failed(Failure::Undefined, format!("{id} was not opened"))
+        };
         self.context.send(FromMonitor::Answer { call, outcome, took_us: 0 });
     }
 
@@ -238,6 +287,11 @@ impl ResourceTable {
             None => {
                 let (sender, receiver) = mpsc::unbounded_channel();
                 tokio::spawn(resource::run_resource(instance, resource, self.context.clone(), receiver));
+                if self.deadlines.has_stopped(&id) {
+                    // The lease overtook this message, so the stop of the group did not reach the resource.
+                    let until = Instant::now() + deadlines::GRACEFUL_STOP_TIMEOUT;
+                    let _ = sender.send(ResourceCommand::LeaseExpired(until, oneshot::channel().0));
+                }
                 self.open.insert(id, sender);
             }
         }
@@ -250,6 +304,11 @@ impl ResourceTable {
     }
 }
 
+/// Whether a verb makes a resource active, and is therefore refused after the deadline of its group.
+fn needs_lease(verb: Verb) -> bool {
+    matches!(verb, Verb::Online | Verb::Promote | Verb::MigrateTo | Verb::MigrateFrom)
+}
+
 /// Runs all futures concurrently and waits for them.
 async fn spawn_and_join(futures: Vec<impl Future<Output = ()> + Send + 'static>) {
     let tasks: Vec<_> = futures.into_iter().map(tokio::spawn).collect();
@@ -257,31 +316,6 @@ async fn spawn_and_join(futures: Vec<impl Future<Output = ()> + Send + 'static>)
         // Ignore a panic: the task has stopped what it could.
         let _ = task.await;
     }
-}
-
-struct Reader {
-    socket: OwnedReadHalf,
-    decoder: Decoder,
-    buffer: Vec<u8>,
-}
-
-impl Reader {
-    /// Reads the next message; `None` at end of file.
-    async fn next(&mut self) -> io::Result<Option<ToMonitor>> {
-        loop {
-            if let Some(message) = self.decoder.next_message().map_err(invalid_data)? {
-                return Ok(Some(message));
-            }
-            match self.socket.read(&mut self.buffer).await? {
-                0 => return Ok(None),
-                count => self.decoder.feed(&self.buffer[..count]),
-            }
-        }
-    }
-}
-
-fn invalid_data(error: FrameError) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 /// Writes queued messages until the outbox is closed and empty, or the socket fails.

@@ -2,6 +2,7 @@
 
 mod calls;
 mod client;
+mod deadlines;
 mod file_share;
 mod health_check;
 mod network_name;

@@ -303,6 +303,17 @@ catalogue! {
     remedy: "The cluster starts the group again, unless it is in maintenance mode: then run `steadfast maintenance \
              off`. `steadfast status` shows its state.";
 
+    20948 GroupDeadlineMissed "GROUP_DEADLINE_MISSED" Warning {
+        /// the group
+        group: GroupName,
+        /// what stopped or blocked the group
+        reason: String,
+    } => "Group {group} was interrupted on this node although the lease was valid: {reason}."
+    cause: "A lease renewal did not reach the resource monitor or the kernel in time, usually because the node was \
+            swapping or overloaded.",
+    remedy: "The cluster restores the service, unless the group is in maintenance mode: then run `steadfast \
+             maintenance off`. `steadfast history` shows the outage. Check the memory and the load of the node.";
+
     20943 ResourceStoppedWithoutDaemon "RESOURCE_STOPPED_WITHOUT_DAEMON" Warning {
         /// the group
         group: GroupName,

@@ -1,6 +1,6 @@
 //! Calls to resource monitors, and the handling of their results.
 
-use super::local::{LocalResource, Phase, describe_state};
+use super::local::{LocalGroup, LocalResource, describe_state};
 use super::migration::PREPARE_TIMEOUT;
 use super::newcomers::Newcomer;
 use super::obstacles::VALIDATE_TIMEOUT;
@@ -297,7 +297,12 @@ impl Runner {
         // Check the lease first: a resource that stopped because its lease expired has not failed.
         self.stop_expired_groups(clock);
         let (group, name, is_leaving) = (&id.group, &id.resource, self.leaving);
+        let is_closing = self.groups.get(group).is_some_and(LocalGroup::is_closing);
         let Ok(resource) = self.resource_mut(group, name) else { return };
+        if is_closing && !is_leaving && resource.state.is_serving() {
+            // The resource is stopped in its turn, and its monitor may be ahead of the runner.
+            return;
+        }
         // The result of a call in progress takes precedence. It may not cover this event, so probe again afterwards.
         if resource.call.is_some() {
             resource.needs_reprobe |= !outcome.is_success();
@@ -463,10 +468,16 @@ impl Runner {
         at_start: bool,
         reason: String,
     ) {
+        self.effects.push(Effect::SetHealthChecks(resource_id(group, name), false));
         let Some(local) = self.groups.get_mut(group) else { return };
+        let is_closing = local.is_closing();
         let Some(resource) = local.resources.get_mut(name) else { return };
         resource.state = State::Failed;
         resource.text.clone_from(&reason);
+        if is_closing {
+            // The monitor cancels the calls of an expired group. That must not count against the restart limit.
+            return;
+        }
         resource.record_stop_reason(&format!("a failure was detected ({reason})"));
         let reason = match resource.newcomer.as_mut() {
             Some(newcomer) => {
@@ -477,7 +488,6 @@ impl Runner {
         };
         let failure = ObservedFailure { resource: name.clone(), at: clock.wall, at_start, reason };
         local.failures.push(failure.clone());
-        self.effects.push(Effect::SetHealthChecks(resource_id(group, name), false));
         self.effects.push(Effect::RecordFailure(group.clone(), failure));
     }
 
@@ -510,7 +520,7 @@ impl Runner {
     /// Continues stopping a group that is closing or was removed from the configuration.
     fn continue_closing(&mut self, group: &GroupName) {
         let Some(local) = self.groups.get(group) else { return };
-        if local.opened.is_some_and(|opened| opened.phase == Phase::Closing) {
+        if local.is_closing() {
             self.stop_and_close(group);
         } else if local.spec.is_none() {
             self.remove_group(&group.clone());

@@ -3,6 +3,7 @@
 use crate::order::{CopyReport, ObservedFailure, ResourceReport};
 use crate::protection::{GateScope, gate_scope, is_gated};
 use crate::runner::Target;
+use crate::runner::enforcement::EnforcementLog;
 use crate::runner::newcomers::Newcomer;
 use crate::runner::obstacles::{Obstacle, PendingFailure};
 use crate::runner::role_recovery::Recovery;
@@ -32,6 +33,7 @@ pub(super) struct LocalGroup {
     pub(super) changed_at_report: u64,
     /// The resources have changed since the monitors received the stop order.
     pub(super) is_stop_order_outdated: bool,
+    pub(super) enforcement: EnforcementLog,
 }
 
 /// An ownership that is open on this node, and so may have effects.
@@ -186,6 +188,7 @@ impl LocalGroup {
             failures: Vec::new(),
             changed_at_report: 0,
             is_stop_order_outdated: false,
+            enforcement: EnforcementLog::default(),
         }
     }
 
@@ -214,10 +217,12 @@ impl LocalGroup {
         gated.filter_map(|resource| gate_target(&self.name, &resource.spec)).collect()
     }
 
-    /// The gated addresses that are online and have no monitor call in progress, and so are not being removed.
+    /// The gated addresses that are online and have at most a read-only call in progress, and so are not being removed.
     pub(super) fn addresses_up(&self) -> Vec<IpAddr> {
         let stays = |resource: &&LocalResource| {
-            resource.has_gate() && resource.state.is_serving() && resource.call.is_none()
+            resource.has_gate()
+                && resource.state.is_serving()
+                && resource.call.is_none_or(|(_, verb)| verb.is_read_only())
         };
         let targets = self
             .resources

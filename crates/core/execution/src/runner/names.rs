@@ -62,6 +62,6 @@ fn rename_id(names: &NameMap, id: &mut ResourceId) {
 fn rename_notice(names: &NameMap, notice: &mut Notice) {
     match notice {
         Notice::Restarting(id, _) | Notice::StoppedWithoutDaemon(id) => rename_id(names, id),
-        Notice::LeaseExpired(group) => *group = names.map_group(group),
+        Notice::LeaseExpired(group) | Notice::DeadlineMissed(group, _) => *group = names.map_group(group),
     }
 }

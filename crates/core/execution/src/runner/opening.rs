@@ -1,5 +1,6 @@
 //! Opens groups under the lease, renews their deadlines, and closes and releases them.
 
+use super::enforcement::EnforcementLog;
 use super::local::{self, LocalGroup, OpenOwnership, Phase};
 use super::{Clock, Effect, Notice, OrderError, RELEASE_RETRY_DELAY, Runner, Target};
 use lease::GroupGeneration;
@@ -137,6 +138,7 @@ impl Runner {
                 let local = self.local_group(&ownership.group)?;
                 local.reset_newcomers(found_running);
                 local.is_stop_order_outdated = false;
+                local.enforcement = EnforcementLog::new(clock.boot);
                 local.opened = Some(OpenOwnership { generation: current, phase: Phase::Opening });
                 self.effects.push(Effect::OpenGate {
                     ownership: ownership.clone(),
@@ -189,6 +191,7 @@ impl Runner {
         let targets = match self.groups.get_mut(&ownership.group) {
             Some(local) => {
                 local.opened = None;
+                local.enforcement.stop = None;
                 local
                     .resources
                     .values_mut()

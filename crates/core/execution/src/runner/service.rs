@@ -1,7 +1,7 @@
 //! Whether the instances on this node serve clients, for the outage history. No decision depends on it.
 
 use super::local::{LocalGroup, LocalResource, Phase};
-use super::{Clock, Runner};
+use super::{Clock, Enforcement, Enforcer, Runner};
 use model::desired::GroupSpec;
 use model::stored::MigrationStage;
 use model::{Generation, GroupName};
@@ -27,6 +27,8 @@ pub struct ServiceStatus {
 pub enum Interruption {
     /// The lease expired this long ago, or the ownership was revoked.
     LeaseExpired(Duration),
+    /// A deadline was enforced this long ago, although the lease was valid.
+    DeadlineMissed(Duration, Enforcer),
     /// A resource failed. The text has its name and the reason.
     Failure(String),
     /// The daemon is shutting down.
@@ -35,6 +37,12 @@ pub enum Interruption {
     Ordered(String),
     /// The group was live-migrated, and serves on the target.
     Migrated,
+}
+
+impl Interruption {
+    fn from_enforcement(clock: Clock, enforcement: &Enforcement) -> Self {
+        Self::DeadlineMissed(clock.boot.since(enforcement.at), enforcement.by.clone())
+    }
 }
 
 impl LocalResource {
@@ -63,10 +71,24 @@ impl LocalGroup {
 }
 
 impl Runner {
-    /// The state of the instances that have changed since report number `since`.
+    /// The state of the instances that have changed since report number `since`. An interruption that has already
+    /// ended precedes the current state of its instance.
     pub fn service_changes(&self, clock: Clock, since: u64) -> impl Iterator<Item = ServiceStatus> {
         let changed = self.groups.values().filter(move |local| local.changed_at_report > since);
-        changed.map(move |local| self.service_status(clock, local))
+        changed.flat_map(move |local| {
+            let current = self.service_status(clock, local);
+            let gap = local
+                .enforcement
+                .gap
+                .as_ref()
+                .filter(|(_, report)| *report > since && current.serving.is_some());
+            let gap = gap.map(|(enforcement, _)| ServiceStatus {
+                serving: None,
+                interruption: Some(Interruption::from_enforcement(clock, enforcement)),
+                ..current.clone()
+            });
+            gap.into_iter().chain([current])
+        })
     }
 
     fn service_status(&self, clock: Clock, local: &LocalGroup) -> ServiceStatus {
@@ -97,6 +119,9 @@ impl Runner {
             _ => {}
         }
         let Some(opened) = local.opened else { return Some(Interruption::Ordered(String::new())) };
+        if let Some(enforcement) = &local.enforcement.stop {
+            return Some(Interruption::from_enforcement(clock, enforcement));
+        }
         if opened.phase == Phase::Closing {
             let expired = self.holder.deadline(&local.name).filter(|deadline| *deadline <= clock.boot);
             return Some(match expired {

@@ -3,6 +3,7 @@
 //! Without a gate, all gate operations are no-ops, and the groups fall back to the takeover bound of their processes.
 //! The database records this ([`Gates::capabilities`]), and a successor derives its takeover delay from that record.
 
+use super::gate_deadlines::GateDeadlines;
 use super::keeper::KeeperState;
 use super::lifetimes::Lifetimes;
 use super::storage::{StorageScanner, with_lost_disks};
@@ -10,6 +11,7 @@ use super::tickle::TickleQueue;
 use super::units::Units;
 use crate::node::Node;
 use execution::Target;
+use execution::runner::{Enforcement, Enforcer};
 use lease_gate::{BackendChoice, BackendKind, Gate, GateError, InterfaceScan, InterfaceScanner};
 use model::stored::{Actor, ClusterState, Command, GateKind, ImageRecord, NodeMeans, StorageReach};
 use model::{Moment, NodeId};
@@ -24,6 +26,7 @@ use std::time::Duration;
 pub struct Gates {
     node: String,
     gate: Option<Gate>,
+    deadlines: GateDeadlines,
     /// The reason why there is no gate, or the interfaces that it does not cover.
     uncovered: Vec<String>,
     /// The process that holds the gate while there is no daemon.
@@ -50,6 +53,7 @@ impl Gates {
         Self {
             node: node.to_owned(),
             gate: None,
+            deadlines: GateDeadlines::default(),
             uncovered: Vec::new(),
             keeper: KeeperState::next_to(socket),
             cgroups: None,
@@ -114,11 +118,19 @@ impl Gates {
     fn apply_scan(&mut self, scan: Result<InterfaceScan, GateError>) -> Vec<String> {
         let Some(gate) = &mut self.gate else { return self.problems() };
         self.uncovered = match scan.and_then(|scan| gate.apply_scan(scan)) {
-            Ok(coverage) => coverage
-                .uncovered
-                .into_iter()
-                .map(|gap| format!("{}: {}", gap.interface, gap.reason))
-                .collect(),
+            Ok(coverage) => {
+                if coverage.cgroups_repaired > 0 {
+                    tracing::warn!(
+                        cgroups = coverage.cgroups_repaired,
+                        "restored gates that another program had detached"
+                    );
+                }
+                coverage
+                    .uncovered
+                    .into_iter()
+                    .map(|gap| format!("{}: {}", gap.interface, gap.reason))
+                    .collect()
+            }
             Err(error) => vec![error.to_string()],
         };
         self.problems()
@@ -168,6 +180,7 @@ impl Gates {
                 units.read_note(id);
             }
             self.set_deadline(target, to_boot_ns(until))?;
+            self.deadlines.set(target, until);
         }
         Ok(())
     }
@@ -192,15 +205,32 @@ impl Gates {
         open.map(|entry| entry.address).collect()
     }
 
-    /// Extends the gate deadlines, and the kernel lifetimes of the addresses in `up`, to `until`.
-    pub fn renew(&mut self, targets: &[Target], up: &[IpAddr], until: Moment) {
+    /// Extends the gate deadlines, and the kernel lifetimes of the addresses in `up`, to `until`. Returns the
+    /// interruption if one of the gates had closed.
+    pub fn renew(&mut self, targets: &[Target], up: &[IpAddr], until: Moment) -> Option<Enforcement> {
+        let mut closed = Vec::new();
         for target in targets {
-            if let Err(error) = self.renew_one(target, until) {
-                // The gate closes at its old deadline, and the group is then restarted.
+            let written = self.renew_one(target, until).map_err(|error| error.to_string());
+            if let Err(error) = &written {
                 tracing::warn!(%error, ?target, "could not renew a gate");
+            }
+            if self.is_enforced(target) {
+                closed.extend(self.deadlines.record_renewal(target, until, clock::moment(), written));
             }
         }
         self.lifetimes.extend(up, until);
+        // A gate that is still closed takes precedence over one that is open again.
+        closed.into_iter().min_by_key(|enforcement| (enforcement.by == Enforcer::LateGate, enforcement.at))
+    }
+
+    /// Whether the kernel blocks a target after its deadline.
+    fn is_enforced(&self, target: &Target) -> bool {
+        self.gate.as_ref().is_some_and(|gate| match target {
+            Target::Address(_) => true,
+            Target::Port(..) => gate.kind() == BackendKind::Nftables || self.cgroups.is_some(),
+            Target::Processes(_) => gate.kind() == BackendKind::Bpf && self.cgroups.is_some(),
+            Target::Unit(_) => gate.kind() == BackendKind::Bpf && self.units.is_some(),
+        })
     }
 
     fn renew_one(&mut self, target: &Target, until: Moment) -> Result<(), GateError> {
@@ -208,6 +238,7 @@ impl Gates {
             // The gate expired just before (its timeout is rounded down). The lease is still valid, so no other node
             // has had the address. With an expired lease, the deadline is in the past and opens nothing.
             Err(GateError::Expired { address }) => {
+                self.deadlines.record_closed(target, clock::moment());
                 self.close_and_reset(target, address)?;
                 self.set_deadline(target, to_boot_ns(until))
             }
@@ -227,8 +258,12 @@ impl Gates {
     /// Removes gates whose addresses or processes no longer exist on this node.
     pub fn remove(&mut self, targets: &[Target]) {
         for target in targets {
+            self.deadlines.forget(target);
+            if let Target::Address(address) = target {
+                self.lifetimes.forget(*address);
+            }
             let path = self.cgroup_path(target);
-            let Some(gate) = &mut self.gate else { return };
+            let Some(gate) = &mut self.gate else { continue };
             if let (Target::Unit(id), Some(units)) = (target, &mut self.units)
                 && let Some(adopted) = units.forget(id).filter(|adopted| adopted.is_gated)
                 && let Err(error) = gate.remove_cgroup(&adopted.cgroup)
@@ -286,11 +321,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while the database has outdated capabilities for this node, which can keep groups from starting.
 const REPORT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Attaches the gate to new interfaces, and keeps this node's capabilities current in the database. Never returns.
+/// Attaches the gate to new interfaces, compares the runner's view with the actual state, and keeps this node's
+/// capabilities current in the database. Never returns.
 pub async fn maintain_gates(node: Arc<Node>) {
     let mut reported = Vec::new();
     let mut scanner = None;
     let mut storage = StorageWatch::default();
+    let lifetimes = node.running.lifetimes();
     if node.running.capabilities().guest {
         let limit = node.timers().in_flight;
         let limit_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
@@ -307,7 +344,10 @@ pub async fn maintain_gates(node: Arc<Node>) {
             reported = problems;
         }
         storage.rescan(&node).await;
-        let services = super::with_runner(&node, |runner| runner.services_online());
+        let services = super::with_runner(&node, |runner| {
+            super::enforcement::compare_with_actual_state(&node, runner, &lifetimes);
+            runner.services_online()
+        });
         let spec = node.runtime_state().spec.clone();
         if let Some(units) = &mut node.running.lock().gates.units {
             units.scan(services.unwrap_or_default());

@@ -3,6 +3,8 @@
 //! Changing an address needs the kernel's network configuration lock (RTNL), which other processes occasionally hold
 //! for seconds. The updates therefore run apart from all work that has deadlines, and pending updates of an address
 //! are coalesced into the latest.
+//!
+//! Each update also shows whether the address still exists, and so whether the kernel has removed it on its own.
 
 use crate::node::Node;
 use model::Moment;
@@ -15,6 +17,9 @@ use tokio::sync::{Notify, watch};
 
 /// An extension reaches this far beyond the lease, so that the renewals in that time need no further system calls.
 const EXTENSION_MARGIN: Duration = Duration::from_millis(500);
+
+/// The time after a late update in which the monitor may still report that the kernel had removed the address.
+const LATE_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// The deadline of each address.
 #[derive(Debug, Clone, Default)]
@@ -35,6 +40,18 @@ struct State {
     queued: BTreeMap<IpAddr, Moment>,
     /// A pass is writing lifetimes to the kernel.
     busy: bool,
+    written: BTreeMap<IpAddr, WrittenLifetime>,
+    /// The addresses that an update found missing after the end of their lifetime, and when.
+    expired: BTreeMap<IpAddr, Moment>,
+}
+
+/// The lifetime that the kernel holds for an address.
+#[derive(Debug, Clone, Copy)]
+struct WrittenLifetime {
+    /// The kernel keeps the address at least until this time.
+    until: Moment,
+    /// When an update last finished after the end of the previous lifetime.
+    late_update: Option<Moment>,
 }
 
 impl Lifetimes {
@@ -87,6 +104,56 @@ impl Lifetimes {
         while *passes.borrow_and_update() < last && !is_idle() && passes.changed().await.is_ok() {}
     }
 
+    /// Whether the lifetime of an address explains that it is missing.
+    pub(super) fn is_overdue(&self, address: IpAddr, now: Moment) -> bool {
+        self.lock().written.get(&address).is_some_and(|written| {
+            written.until <= now || written.late_update.is_some_and(|at| now.since(at) < LATE_REPORT_DELAY)
+        })
+    }
+
+    /// Takes the addresses that were found missing after the end of their lifetime, each with the time of that finding.
+    pub(super) fn take_expired(&self) -> BTreeMap<IpAddr, Moment> {
+        std::mem::take(&mut self.lock().expired)
+    }
+
+    /// Forgets an address that this node has given up.
+    pub(super) fn forget(&self, address: IpAddr) {
+        self.lock().written.remove(&address);
+    }
+
+    /// Records an update until `until` that finished at `now`.
+    fn record_update(&self, address: IpAddr, until: Moment, now: Moment, is_present: bool) {
+        let mut state = self.lock();
+        let previous = state.written.get(&address).copied();
+        let is_late = previous.is_some_and(|written| written.until <= now);
+        if is_present {
+            let late_update =
+                if is_late { Some(now) } else { previous.and_then(|written| written.late_update) };
+            state.written.insert(address, WrittenLifetime { until, late_update });
+            state.expired.remove(&address);
+        } else if is_late {
+            state.expired.entry(address).or_insert(now);
+        } else {
+            // Another program has removed the address. The monitor restores it or reports a failure.
+            state.written.remove(&address);
+        }
+    }
+
+    /// Writes the queued extensions to the kernel.
+    fn run_pass(&self) {
+        for (address, until) in self.begin_pass() {
+            let remaining = until.since(clock::moment());
+            if remaining.is_zero() {
+                continue;
+            }
+            // After an error, the lifetime becomes overdue unless a later update succeeds.
+            if let Ok(interfaces) = lease_gate::set_lifetime(address, remaining) {
+                self.record_update(address, until, clock::moment(), interfaces > 0);
+            }
+        }
+        self.finish_pass();
+    }
+
     fn begin_pass(&self) -> BTreeMap<IpAddr, Moment> {
         let mut state = self.lock();
         state.busy = !state.pending.is_empty();
@@ -107,23 +174,9 @@ pub async fn apply_extensions(node: Arc<Node>) {
     loop {
         lifetimes.0.wakeup.notified().await;
         let pass = lifetimes.clone();
-        let result = tokio::task::spawn_blocking(move || {
-            set_lifetimes(&pass.begin_pass());
-            pass.finish_pass();
-        });
+        let result = tokio::task::spawn_blocking(move || pass.run_pass());
         if result.await.is_err() {
             lifetimes.finish_pass();
-        }
-    }
-}
-
-/// Sets the lifetimes of addresses in the kernel.
-fn set_lifetimes(deadlines: &BTreeMap<IpAddr, Moment>) {
-    for (address, until) in deadlines {
-        let remaining = until.since(clock::moment());
-        if !remaining.is_zero() {
-            // Failure is expected if the address is not configured yet, or was not added by the cluster.
-            let _ = lease_gate::set_lifetime(*address, remaining);
         }
     }
 }
@@ -162,6 +215,24 @@ mod tests {
         assert_eq!([1_000, 1_500, 1_501, 1_600, 1_400].map(is_written), [true, false, true, false, true]);
         lifetimes.cancel_extensions().await;
         assert!(is_written(1_400));
+    }
+
+    #[test]
+    fn missing_address_has_expired_only_if_its_lifetime_had_ended() {
+        let lifetimes = Lifetimes::default();
+        lifetimes.record_update(ADDRESS, until(2), until(0), true);
+        lifetimes.record_update(ADDRESS, until(3), until(1), false);
+        lifetimes.record_update(ADDRESS, until(6), until(4), false);
+        assert!(lifetimes.take_expired().is_empty() && !lifetimes.is_overdue(ADDRESS, until(4)));
+
+        lifetimes.record_update(ADDRESS, until(7), until(5), true);
+        assert!(!lifetimes.is_overdue(ADDRESS, until(6)) && lifetimes.is_overdue(ADDRESS, until(7)));
+        lifetimes.record_update(ADDRESS, until(11), until(9), false);
+        assert_eq!(lifetimes.take_expired(), [(ADDRESS, until(9))].into());
+
+        lifetimes.record_update(ADDRESS, until(12), until(10), true);
+        assert!(lifetimes.is_overdue(ADDRESS, until(10)), "the update may have added the address again");
+        assert!(!lifetimes.is_overdue(ADDRESS, until(11)));
     }
 
     #[tokio::test]

@@ -10,7 +10,7 @@ fn history_of_web(node: Node<'_>) -> Option<History> {
 }
 
 /// Waits until an incident of `web` with this cause has ended, and returns the newest.
-fn wait_for_incident(node: Node<'_>, cause: IncidentCause) -> Incident {
+pub(crate) fn wait_for_incident(node: Node<'_>, cause: IncidentCause) -> Incident {
     wait_for(&format!("{} to record the cause {cause}", node.name()), || {
         let mut incidents = history_of_web(node)?.incidents.into_iter();
         incidents.find(|incident| incident.cause == cause && incident.end.is_some())

@@ -90,6 +90,7 @@ mod routed;
 mod rpm_guard;
 mod secrets;
 mod shared_disks;
+mod stalled_monitor;
 mod stalls;
 mod start;
 mod systemd_units;

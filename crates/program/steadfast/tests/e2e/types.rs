@@ -10,7 +10,7 @@ fn types(node: Node<'_>) -> Vec<ResourceTypeInfo> {
 }
 
 /// The PID of the daemon's monitor process, in this machine's PID namespace.
-fn monitor_pid(node: Node<'_>) -> Option<i32> {
+pub(crate) fn monitor_pid(node: Node<'_>) -> Option<i32> {
     let daemon = node.daemon().pid();
     let children = fs::read_to_string(format!("/proc/{daemon}/task/{daemon}/children")).ok()?;
     let of_others = fs::read_dir(format!("/proc/{daemon}/task"))
@@ -28,7 +28,7 @@ fn has_exited(pid: i32) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).map_or(true, |line| line.is_empty())
 }
 
-fn signal(pid: i32, signal: rustix::process::Signal) {
+pub(crate) fn signal(pid: i32, signal: rustix::process::Signal) {
     rustix::process::kill_process(rustix::process::Pid::from_raw(pid).unwrap(), signal).unwrap();
 }
 

@@ -13,7 +13,6 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::sync::broadcast;
 
 /// A generous timeout: anything that takes longer is assumed to hang.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -114,11 +113,11 @@ fn own_monitor() -> Option<Pid> {
 }
 
 async fn wait_for_change(
-    changes: &mut broadcast::Receiver<Change>,
+    changes: &mut monitor_supervisor::Subscription,
     is_expected: impl Fn(&Change) -> bool,
 ) -> Change {
     loop {
-        let change = changes.recv().await.unwrap();
+        let change = changes.next_change().await;
         if is_expected(&change) {
             return change;
         }

@@ -10,7 +10,6 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::sync::broadcast;
 use tokio::time::sleep;
 
 /// The upper bound for every wait. It is generous, so that only a real failure exceeds it.
@@ -139,11 +138,11 @@ impl Harness {
 
 /// Waits for a change that satisfies the predicate.
 pub(crate) async fn wait_for_change(
-    changes: &mut broadcast::Receiver<Change>,
+    changes: &mut monitor_supervisor::Subscription,
     predicate: impl Fn(&Change) -> bool,
 ) -> Change {
     loop {
-        let change = changes.recv().await.unwrap();
+        let change = changes.next_change().await;
         if predicate(&change) {
             return change;
         }

@@ -107,7 +107,7 @@ fn flapping_resource_raises_few_events_and_delivers_final_state() {
         let (mut received, mut left_out) = (0, 0);
         let mut last = Outcome::running();
         while received < 100 || left_out < 100 {
-            if let Change::Changed { outcome, left_out: more, .. } = changes.recv().await.unwrap() {
+            if let Change::Changed { outcome, left_out: more, .. } = changes.next_change().await {
                 (received, left_out, last) = (received + 1, left_out + more, outcome);
             }
         }
@@ -123,7 +123,7 @@ fn flapping_resource_raises_few_events_and_delivers_final_state() {
         std::fs::remove_file(&flaps).unwrap();
         assert_eq!(harness.call("bad", Verb::Probe).await, Outcome::running());
         while last != Outcome::running() || !changes.is_empty() {
-            if let Change::Changed { outcome, .. } = changes.recv().await.unwrap() {
+            if let Change::Changed { outcome, .. } = changes.next_change().await {
                 last = outcome;
             }
         }

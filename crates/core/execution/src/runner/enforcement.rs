@@ -1,0 +1,152 @@
+//! Deadlines that a monitor or the kernel has enforced although the lease was valid.
+//!
+//! The monitor, the gates and the address lifetimes each hold a copy of the lease deadline, and act on it without
+//! asking. If a renewal reaches one of them late, the group is interrupted while the runner's own lease never expires.
+//!
+//! The runner then does what it does at its own expiry: it stops the rest of the group and releases the ownership, and
+//! the leader starts the group again. No resource has failed, so nothing counts against a restart limit. A gate that
+//! was only closed for a moment has stopped nothing, and is recorded as an outage without a restart.
+//!
+//! Every input here may be repeated or arrive late.
+
+use super::local::{LocalGroup, Phase, gate_target};
+use super::{Clock, Effect, Notice, Runner, Target};
+use model::{GroupName, Moment};
+use resource_api::{Outcome, ResourceId};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+
+/// The enforcement of a deadline that was not renewed in time.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Enforcement {
+    /// When the service was interrupted, on CLOCK_BOOTTIME.
+    pub at: Moment,
+    /// What interrupted it.
+    pub by: Enforcer,
+}
+
+/// A holder of a copy of the lease deadline.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Enforcer {
+    /// The resource monitor stopped the group.
+    Monitor,
+    /// The kernel removed this address at the end of its lifetime.
+    AddressLifetime(IpAddr),
+    /// A gate closed, and a late renewal has opened it again.
+    LateGate,
+    /// A gate closed, and its renewals fail with this error.
+    FailedGate(String),
+}
+
+impl fmt::Display for Enforcer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Monitor => {
+                f.write_str("the resource monitor received no renewal in time and stopped the group")
+            }
+            Self::AddressLifetime(address) => {
+                write!(f, "the kernel removed {address} because its lifetime was not renewed in time")
+            }
+            Self::LateGate => f.write_str("the lease gate was closed until a late renewal opened it"),
+            Self::FailedGate(error) => {
+                write!(f, "the lease gate closed because it could not be renewed ({error})")
+            }
+        }
+    }
+}
+
+/// The current state of the monitors, for [`Runner::compare_with_monitors`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MonitorState {
+    /// The groups that a monitor has stopped at their deadline, and when.
+    pub expired: BTreeMap<GroupName, Moment>,
+    /// The resources whose latest health check has failed.
+    pub failed: BTreeMap<ResourceId, Outcome>,
+}
+
+/// What has been enforced since a group was last opened.
+#[derive(Debug, Default)]
+pub(super) struct EnforcementLog {
+    /// When the group was opened. Anything earlier concerns an earlier opening.
+    pub(super) opened_at: Moment,
+    /// The reason why the group is closing, if it is an enforcement.
+    pub(super) stop: Option<Enforcement>,
+    /// The latest interruption that has ended without a restart, and the number of the report that followed it.
+    pub(super) gap: Option<(Enforcement, u64)>,
+}
+
+impl EnforcementLog {
+    pub(super) fn new(opened_at: Moment) -> Self {
+        Self { opened_at, ..Self::default() }
+    }
+}
+
+impl LocalGroup {
+    pub(super) fn is_closing(&self) -> bool {
+        self.opened.is_some_and(|opened| opened.phase == Phase::Closing)
+    }
+}
+
+impl Runner {
+    /// Processes the enforcement of a group's deadline. Pass it before the call results and events that it has caused,
+    /// which would otherwise count as failures.
+    pub fn on_deadline_enforced(&mut self, clock: Clock, group: &GroupName, enforcement: Enforcement) {
+        // If the lease itself has expired, that is the cause.
+        self.stop_expired_groups(clock);
+        let Some(local) = self.groups.get_mut(group) else { return };
+        let Some(opened) = &mut local.opened else { return };
+        if opened.phase == Phase::Closing || enforcement.at < local.enforcement.opened_at {
+            return;
+        }
+        self.effects.push(Effect::Notify(Notice::DeadlineMissed(group.clone(), enforcement.by.clone())));
+        if enforcement.by == Enforcer::LateGate {
+            local.enforcement.gap = Some((enforcement, self.report_number + 1));
+            self.mark_changed(group);
+            return;
+        }
+        opened.phase = Phase::Closing;
+        local.pending_starts.clear();
+        local.enforcement.stop = Some(enforcement);
+        self.mark_changed(group);
+        self.stop_and_close(group);
+    }
+
+    /// Processes the removal of an address whose lifetime was overdue.
+    pub fn on_address_expired(&mut self, clock: Clock, address: IpAddr, at: Moment) {
+        let holder = self
+            .groups
+            .values()
+            .find(|local| local.opened.is_some() && local.addresses_up().contains(&address));
+        if let Some(group) = holder.map(|local| local.name.clone()) {
+            self.on_deadline_enforced(
+                clock,
+                &group,
+                Enforcement { at, by: Enforcer::AddressLifetime(address) },
+            );
+        }
+    }
+
+    /// The address of a resource that is a virtual IP.
+    #[must_use]
+    pub fn address_of(&self, id: &ResourceId) -> Option<IpAddr> {
+        match gate_target(&id.group, &self.groups.get(&id.group)?.resources.get(&id.resource)?.spec)? {
+            Target::Address(address) => Some(address),
+            Target::Processes(_) | Target::Unit(_) | Target::Port(..) => None,
+        }
+    }
+
+    /// Acts on everything in `state` that contradicts what the runner believes to be running. Call it periodically, so
+    /// that an event that was lost or ignored cannot hide an outage.
+    pub fn compare_with_monitors(&mut self, clock: Clock, state: &MonitorState) {
+        for (group, at) in &state.expired {
+            self.on_deadline_enforced(clock, group, Enforcement { at: *at, by: Enforcer::Monitor });
+        }
+        for (id, outcome) in &state.failed {
+            let resource = self.resource_mut(&id.group, &id.resource);
+            if resource.is_ok_and(|resource| resource.state.is_serving() && resource.call.is_none()) {
+                self.on_monitor_event(clock, id, outcome);
+            }
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Tests of deadlines that a monitor or the kernel enforces under a valid lease.
+
+use super::*;
+
+fn web() -> TestNode {
+    TestNode::running(&spec(&[("ip", "ip-address"), ("d", "dummy")]))
+}
+
+fn id(name: &str) -> ResourceId {
+    ResourceId { group: group("web"), resource: resource(name) }
+}
+
+impl TestNode {
+    /// Reports an enforcement that happened `ago_ms` ago, and returns the interruptions that the history gets.
+    fn enforce(&mut self, by: Enforcer, ago_ms: u64) -> Vec<Option<Interruption>> {
+        let (at, since) =
+            (Moment(self.clock.boot.0 - Duration::from_millis(ago_ms)), self.runner.report_number());
+        self.runner.on_deadline_enforced(self.clock, &group("web"), Enforcement { at, by });
+        self.execute_effects();
+        self.runner.service_changes(self.clock, since).map(|status| status.interruption).collect()
+    }
+
+    fn compare(&mut self, state: &MonitorState) {
+        self.runner.compare_with_monitors(self.clock, state);
+        self.execute_effects();
+    }
+}
+
+#[test]
+fn group_that_its_monitor_stopped_is_released_without_a_failure() {
+    let mut node = web();
+    node.advance_ms(300);
+    let missed = Interruption::DeadlineMissed(Duration::from_millis(200), Enforcer::Monitor);
+    assert_eq!(node.enforce(Enforcer::Monitor, 200), [Some(missed)]);
+    assert_eq!(node.enforce(Enforcer::Monitor, 200), [], "a repeated report changes nothing");
+    node.runner.on_monitor_event(node.clock, &id("ip"), &Outcome::not_running());
+    assert_eq!(node.finish_call(&Outcome::done()), "offline d");
+    assert_eq!(node.finish_call(&Outcome::done()), "offline ip");
+    assert_eq!(node.actions, ["closed", "release 1"]);
+}
+
+#[test]
+fn call_that_the_expiry_cancelled_is_no_failure() {
+    let mut node = web();
+    node.order(Action::Promote, None, 1).unwrap();
+    node.enforce(Enforcer::Monitor, 0);
+    assert_eq!(node.finish_call(&Outcome::failed(Failure::Cancelled, "")), "promote ip");
+    while !node.calls.is_empty() {
+        node.finish_call(&Outcome::done());
+    }
+    assert_eq!(node.actions, ["cancel", "closed", "release 1"]);
+}
+
+#[test]
+fn expiry_of_an_earlier_opening_is_ignored() {
+    let mut node = web();
+    assert_eq!(node.enforce(Enforcer::Monitor, 1), []);
+    assert_eq!((node.state("d"), node.calls.len()), (State::Online, 0));
+}
+
+#[test]
+fn gate_that_was_renewed_late_is_an_outage_without_a_restart() {
+    let mut node = web();
+    node.advance_ms(300);
+    let missed = Interruption::DeadlineMissed(Duration::from_millis(40), Enforcer::LateGate);
+    assert_eq!(node.enforce(Enforcer::LateGate, 40), [Some(missed), None]);
+    assert_eq!((node.state("d"), node.calls.len()), (State::Online, 0));
+}
+
+#[test]
+fn expired_address_stops_its_group() {
+    let mut node = web();
+    node.runner.on_address_expired(node.clock, "10.0.0.8".parse().unwrap(), node.clock.boot);
+    assert_eq!(node.state("d"), State::Online);
+    node.runner.on_address_expired(node.clock, node.runner.address_of(&id("ip")).unwrap(), node.clock.boot);
+    assert_eq!(node.state("d"), State::Stopping);
+}
+
+#[test]
+fn address_lifetime_is_extended_while_a_probe_waits_for_the_monitor() {
+    let mut node = web();
+    node.order(Action::Probe, Some("ip"), 1).unwrap();
+    node.advance_ms(100);
+    node.heartbeat(2);
+    assert_eq!(node.addresses_up, ["10.0.0.9".parse::<IpAddr>().unwrap()]);
+}
+
+#[test]
+fn comparison_finds_what_no_event_reported() {
+    let failed: BTreeMap<_, _> = [(id("d"), Outcome::not_running())].into();
+    let mut node = web();
+    let state = MonitorState { failed: failed.clone(), ..MonitorState::default() };
+    node.compare(&state);
+    node.compare(&state);
+    assert_eq!(node.actions, ["failed the resource is no longer running"]);
+
+    let mut node = web();
+    node.compare(&MonitorState { failed, expired: [(group("web"), node.clock.boot)].into() });
+    assert_eq!((node.state("d"), node.actions.len()), (State::Stopping, 0));
+}

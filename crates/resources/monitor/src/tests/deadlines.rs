@@ -1,0 +1,68 @@
+//! Deadlines: a stalled monitor reads its renewals first, and reports the groups that it stops.
+
+use super::client::{Client, id, with_monitor};
+use super::scripted::{Script, registry};
+use crate::deadlines::now_ns;
+use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb, Verdict};
+use std::sync::Arc;
+use std::time::Duration;
+
+fn lease(until_boot_ns: u64) -> ToMonitor {
+    ToMonitor::Lease { group: id("a").group, until_boot_ns, stops: vec![vec![id("a").resource]] }
+}
+
+fn renew(until_boot_ns: u64) -> ToMonitor {
+    ToMonitor::Renew { groups: vec![id("a").group], until_boot_ns }
+}
+
+async fn wait_for_expiry(daemon: &mut Client) -> u64 {
+    let at = |message: &FromMonitor| match message {
+        FromMonitor::Expired { group, at_boot_ns } if *group == id("a").group => Some(*at_boot_ns),
+        _ => None,
+    };
+    daemon.recv_matching(at).await
+}
+
+#[test]
+fn renewals_that_were_queued_during_a_stall_prevent_the_stop() {
+    let script = Arc::new(Script::default());
+    with_monitor(registry(&script), async |mut daemon| {
+        daemon.open("a", "scripted", Checks::default()).await;
+        // The monitor runs on this thread, so it reads nothing until the test waits for a response.
+        daemon.send(&lease(now_ns() - 2_000_000_000)).await;
+        let start = daemon.start_call("a", Verb::Online, Duration::from_secs(60)).await;
+        daemon.send(&renew(now_ns() - 1_000_000_000)).await;
+        daemon.send(&renew(u64::MAX)).await;
+        assert_eq!(daemon.wait_for_outcome(start).await, Outcome::done());
+        assert_eq!(script.log(), "+online -online");
+    });
+}
+
+#[test]
+fn expiry_is_reported_and_health_checks_continue() {
+    let script = Arc::new(Script::default());
+    with_monitor(registry(&script), async |mut daemon| {
+        daemon.open("a", "scripted", Checks { looks_alive_ms: 10, ..Checks::default() }).await;
+        daemon.send(&ToMonitor::Watch { id: id("a"), on: true }).await;
+        let deadline = now_ns();
+        daemon.send(&lease(deadline)).await;
+        assert!(wait_for_expiry(&mut daemon).await >= deadline);
+        script.wait_for_start(Verb::Offline).await;
+        *script.broken.lock().unwrap() = true;
+        assert_eq!(daemon.wait_for_change("a").await, Outcome::not_running());
+        daemon.send(&renew(u64::MAX)).await;
+        let refused = daemon.call("a", Verb::Online).await;
+        assert_eq!(refused.verdict, Verdict::Failed { failure: Failure::Cancelled });
+    });
+}
+
+#[test]
+fn resource_that_is_opened_after_the_expiry_is_stopped() {
+    let script = Arc::new(Script::default());
+    with_monitor(registry(&script), async |mut daemon| {
+        daemon.send(&lease(now_ns())).await;
+        wait_for_expiry(&mut daemon).await;
+        daemon.open("a", "scripted", Checks::default()).await;
+        script.wait_for_start(Verb::Offline).await;
+    });
+}
