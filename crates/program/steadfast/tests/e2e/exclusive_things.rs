@@ -21,7 +21,8 @@ fn group_reusing_virtual_ip_waits_for_previous_group_to_stop() {
     n1.apply(&slow_stop_config("old")).ok();
     cluster.wait_until_settled(&[n1, n2, n3]);
     wait_for("the old group to be online", || online_on(n2, "old"));
-    n1.apply(&slow_stop_config("new")).ok();
+    // With both names in the file, this is not a rename.
+    n1.apply(&(slow_stop_config("new") + "[[group]]\nname = \"old\"\n")).ok();
     eventually("the new group to report what it waits for", || {
         let status = n2.try_status();
         let new = status.and_then(|all| all.groups.into_iter().find(|group| group.name == "new"));

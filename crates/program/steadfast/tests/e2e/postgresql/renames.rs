@@ -45,7 +45,7 @@ fn rollback_of_a_rename_does_not_promote_a_stale_replica() {
         status.quorum.has && status.leader.as_deref() == Some(replica.name())
     });
     replica.ok("config rollback");
-    shop.wait_for_text("in-sync set");
+    shop.wait_for_text("is not in sync with");
     assert_eq!(shop.query("SELECT 1"), None);
     power_on(primary);
     shop.assert_no_row_is_lost();
