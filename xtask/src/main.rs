@@ -28,6 +28,7 @@ Usage: cargo xtask TASK [ARGS]
                   run the simulations with new seeds until Ctrl-C; print the seed that fails
   agents [WORDS]  run the lifecycle of the installed OCF agents, or of those whose names contain a word
   chaos [WORKLOAD] [--seed N] [--steps N] [--topology three-nodes|witness] [--own-kernels] [--program PATH]
+        [--gate ebpf|nftables] [--dry-run]
                   run random faults and administrator actions against a real cluster (docs/chaos.md)
   prereqs [--full]
                   install the packages that the tests need
@@ -94,6 +95,7 @@ fn test_everything() -> Result<(), Failure> {
             chaos(&[workload, "--topology", topology])?;
         }
     }
+    chaos(&["process", "--gate", "nftables"])?;
     chaos(&["postgresql", "--topology", "witness", "--own-kernels", "--steps", "30"])?;
     for workload in ["drbd", "shared-disk", "container"] {
         chaos(&[workload, "--steps", "30"])?;
@@ -111,11 +113,8 @@ fn demo(args: &[&str]) -> Result<(), Failure> {
 fn chaos(rest: &[&str]) -> Result<(), Failure> {
     needs::for_chaos(rest).ensure()?;
     let has_program = rest.iter().any(|arg| arg.split('=').next() == Some("--program"));
-    cargo::run_program(
-        "chaos",
-        if has_program { &["chaos", "lab"] } else { &["chaos", "lab", "steadfast"] },
-        rest,
-    )
+    let tested: &[&str] = if has_program { &[] } else { &["steadfast", "plugin-host"] };
+    cargo::run_program("chaos", &[&["chaos", "lab", "example-plugin"], tested].concat(), rest)
 }
 
 /// Builds the benchmarks and the optimised program that they measure, and runs them.

@@ -65,6 +65,8 @@ pub(crate) fn for_chaos(args: &[&str]) -> Packages {
     for package in HOST_PACKAGES.into_iter().chain(["systemd"]) {
         packages.add(package, "hosts made of network namespaces, with systemd");
     }
+    packages.add("e2fsprogs", "the disks of the members");
+    packages.add("procps", "finding the process to stall");
     if args.iter().any(|arg| ["--own-kernels", "drbd", "shared-disk", "container"].contains(arg)) {
         for package in OWN_KERNEL_PACKAGES {
             packages.add(package, "hosts with their own kernel");

@@ -14,7 +14,7 @@ use lab::{Host, LabError};
 use crate::topology::HostId;
 use crate::workload::{Service, VIRTUAL_IP};
 
-const WRITE_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The service counts as down if no write was acknowledged for this long.
 pub(crate) const OUTAGE_THRESHOLD: Duration = Duration::from_millis(1_500);

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use lab::{Host, Init, Lab, Network};
 
+use crate::configuration::PLUGIN_LIBRARY;
 use crate::data_disk::DataDisk;
 use crate::error::{Context as _, Error};
+use crate::programs::Programs;
 use crate::record_store::successful_body;
 use crate::status::Status;
 use crate::storage::Storage;
-use crate::topology::{CLIENT_HOST, HostId, MEMBERS, Topology};
+use crate::topology::{CLIENT_HOST, Gate, HostId, MEMBERS, Topology};
 use crate::workload::{Workload, source_path};
 
 /// A directory that all lab hosts share.
@@ -33,22 +35,38 @@ pub(crate) struct CommandError(String);
 pub(crate) struct Cluster<'lab> {
     pub(crate) lab: &'lab Lab,
     pub(crate) topology: Topology,
+    pub(crate) gate: Gate,
     pub(crate) workload: &'static Workload,
+    /// Whether the nodes have the plug-in host and the example plug-in.
+    pub(crate) has_plugin: bool,
     data_disks: Vec<DataDisk<'lab>>,
 }
 
 impl<'lab> Cluster<'lab> {
-    /// Installs `program` and the workload on all members, and starts their daemons.
+    /// Installs `programs` and the workload on all members, and starts their daemons.
     pub(crate) fn install(
         lab: &'lab Lab,
         topology: Topology,
+        gate: Gate,
         workload: &'static Workload,
-        program: &[u8],
+        programs: &Programs,
     ) -> Result<Self, Error> {
         let client = &lab.hosts()[CLIENT_HOST.index()];
-        client.write_file(&format!("{SHARED_DIR}/steadfast"), program)?;
+        client.write_file(&format!("{SHARED_DIR}/steadfast"), &programs.steadfast)?;
+        if let Some(plugin) = &programs.plugin {
+            client.write_file(&format!("{SHARED_DIR}/steadfast-plugin-host"), &plugin.host)?;
+            client.write_file(&format!("{SHARED_DIR}/plugin.so"), &plugin.library)?;
+        }
+        let has_plugin = programs.plugin.is_some();
         let data_disks = MEMBERS.iter().map(|member| DataDisk::new(client, &lab.hosts()[member.index()]));
-        let cluster = Self { lab, topology, workload, data_disks: data_disks.collect::<Result<_, _>>()? };
+        let cluster = Self {
+            lab,
+            topology,
+            gate,
+            workload,
+            has_plugin,
+            data_disks: data_disks.collect::<Result<_, _>>()?,
+        };
         for member in MEMBERS {
             let host = cluster.host(member);
             if !host.has_own_kernel() {
@@ -81,6 +99,10 @@ impl<'lab> Cluster<'lab> {
             self.write_file(member, &format!("{units}/{unit}.d/lab.conf"), log.as_bytes())?;
         } else if self.workload.storage != Some(Storage::Drbd) {
             lab::hide_shared_storage(self.host(member))?;
+        }
+        if self.gate == Gate::Nftables {
+            let without_ebpf = b"[Service]\nCapabilityBoundingSet=~CAP_BPF CAP_PERFMON CAP_SYS_ADMIN\n";
+            self.write_file(member, &format!("{units}/{unit}.d/gate.conf"), without_ebpf)?;
         }
         let [first, second] = Network::ALL.map(|network| network.ipv4(member.0));
         let mut config =
@@ -129,6 +151,12 @@ impl<'lab> Cluster<'lab> {
             self.write_file(node, &format!("{units}/{unit}.d/lab.conf"), b"[Service]\nBindReadOnlyPaths=\n")?;
             let script = format!("cp /lib/systemd/system/{unit} {units}; systemctl daemon-reload");
             self.shell(node, &script).context(format!("install {unit} on {node}"))?;
+        }
+        if self.has_plugin {
+            let script = format!(
+                "install {SHARED_DIR}/steadfast-plugin-host /usr/bin; install -D {SHARED_DIR}/plugin.so {PLUGIN_LIBRARY}"
+            );
+            self.shell(node, &script).context(format!("install the plug-in on {node}"))?;
         }
         self.copy_example(node, self.workload)?;
         if self.workload.storage.is_some() {
@@ -201,6 +229,15 @@ impl<'lab> Cluster<'lab> {
         is_full: bool,
     ) -> Result<Result<String, CommandError>, Error> {
         self.data_disks[member.index()].set_full(self, member, is_full)
+    }
+
+    /// Makes the disk of a member's `data_dir` read-only or writable.
+    pub(crate) fn set_disk_read_only(
+        &self,
+        member: HostId,
+        is_read_only: bool,
+    ) -> Result<String, CommandError> {
+        self.data_disks[member.index()].set_read_only(self, member, is_read_only)
     }
 
     /// Deletes the data directory of a member that is powered off.
@@ -287,7 +324,7 @@ impl<'lab> Cluster<'lab> {
         Ok(self.host(host).write_file(path, contents)?)
     }
 
-    /// Copies the log of each member, and the status and resource logs of each node that responds, to `dir`.
+    /// Copies the log of each member, and the status, history and resource logs of each node that responds, to `dir`.
     pub(crate) fn save_logs(&self, dir: &Path) {
         for member in MEMBERS {
             let log = match self.host(member).console_log() {
@@ -295,9 +332,15 @@ impl<'lab> Cluster<'lab> {
                 None => self.shell(CLIENT_HOST, &format!("cat {SHARED_DIR}/{member}.log")),
             };
             let status = self.steadfast(member, "status --json");
+            let history = self.steadfast(member, "history --json --limit 1000");
             let resources =
                 self.shell(member, "find /run/steadfast -type f -path '*/log/*' -exec tail -vn +1 {} +");
-            for (suffix, text) in [("log", log), ("status.json", status), ("resources.log", resources)] {
+            for (suffix, text) in [
+                ("log", log),
+                ("status.json", status),
+                ("history.json", history),
+                ("resources.log", resources),
+            ] {
                 let path = dir.join(format!("{member}.{suffix}"));
                 if let Err(error) = fs::write(&path, text.unwrap_or_else(|error| error.to_string())) {
                     eprintln!("chaos: could not write {}: {error}", path.display());

@@ -10,14 +10,27 @@ pub(crate) enum Condition<H> {
     PowerLoss(H),
     /// All processes are stopped; the kernel keeps running.
     HostFrozen(H),
-    /// SIGSTOP for the daemon alone.
-    DaemonFrozen(H),
+    /// SIGSTOP for a single process.
+    Stall(Process, H),
     Partition(Partition<H>),
     CarrierLoss(H, Network),
     FullDisk(H),
+    /// Every write to `data_dir` fails, also through files that are already open.
+    ReadOnlyDisk(H),
     Drain(H),
     Maintenance(Scope),
     Edit(Edit),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Process {
+    /// On the witness's host, this is the witness.
+    Daemon,
+    Monitor,
+    PluginHost,
+    /// Exists only with an nftables gate.
+    GateKeeper,
+    Service,
 }
 
 /// Packet loss between members, on both networks. Clients still reach every member.
@@ -59,11 +72,11 @@ pub(crate) enum Edit {
 }
 
 impl<H: Copy> Condition<H> {
-    /// Whether the affected component may or may not work when a failover needs it: a database on a full disk
-    /// works until its file has to grow, and a link that is broken in one direction still carries the other.
+    /// Whether the affected component may or may not work when a failover needs it: a database on a full or
+    /// read-only disk works until a write fails, and a link that is broken in one direction still carries the other.
     pub(crate) fn is_partial_fault(&self) -> bool {
         match self {
-            Self::FullDisk(_) => true,
+            Self::FullDisk(_) | Self::ReadOnlyDisk(_) => true,
             Self::Partition(partition) => {
                 partition.direction != Direction::Both || partition.protocol.is_some()
             }
@@ -71,14 +84,28 @@ impl<H: Copy> Condition<H> {
         }
     }
 
+    /// Whether the cluster, once it has reacted to the condition, has no reason to interrupt the service later.
+    pub(crate) fn is_steady(&self) -> bool {
+        matches!(
+            self,
+            Self::PowerLoss(_)
+                | Self::HostFrozen(_)
+                | Self::Stall(Process::Daemon | Process::PluginHost | Process::GateKeeper, _)
+                | Self::Drain(_)
+                | Self::Maintenance(_)
+                | Self::Edit(Edit::ExtraProcess | Edit::ExtraGroup)
+        )
+    }
+
     /// The hosts that the condition impairs. Administrative states impair none.
     pub(crate) fn impaired_hosts(&self) -> Vec<H> {
         match *self {
             Self::PowerLoss(host)
             | Self::HostFrozen(host)
-            | Self::DaemonFrozen(host)
+            | Self::Stall(_, host)
             | Self::CarrierLoss(host, _)
-            | Self::FullDisk(host) => vec![host],
+            | Self::FullDisk(host)
+            | Self::ReadOnlyDisk(host) => vec![host],
             Self::Partition(partition) => [partition.host].into_iter().chain(partition.peer).collect(),
             Self::Drain(_) | Self::Maintenance(_) | Self::Edit(_) => Vec::new(),
         }
@@ -90,12 +117,13 @@ impl<H: fmt::Display> fmt::Display for Condition<H> {
         match self {
             Self::PowerLoss(host) => write!(f, "power loss of {host}"),
             Self::HostFrozen(host) => write!(f, "freeze of {host}"),
-            Self::DaemonFrozen(host) => write!(f, "freeze of the daemon on {host}"),
+            Self::Stall(process, host) => write!(f, "stall of the {process} on {host}"),
             Self::Partition(partition) => partition.fmt(f),
             Self::CarrierLoss(host, network) => {
                 write!(f, "carrier loss of {} on {host}", network.interface())
             }
             Self::FullDisk(host) => write!(f, "full disk on {host}"),
+            Self::ReadOnlyDisk(host) => write!(f, "read-only disk on {host}"),
             Self::Drain(host) => write!(f, "drain of {host}"),
             Self::Maintenance(Scope::Cluster) => f.write_str("maintenance of the cluster"),
             Self::Maintenance(Scope::Group) => f.write_str("maintenance of the group"),
@@ -104,6 +132,18 @@ impl<H: fmt::Display> fmt::Display for Condition<H> {
             Self::Edit(Edit::ExtraProcess) => f.write_str("edit that adds a process"),
             Self::Edit(Edit::ExtraGroup) => f.write_str("edit that adds a group"),
         }
+    }
+}
+
+impl fmt::Display for Process {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Daemon => "daemon",
+            Self::Monitor => "monitor",
+            Self::PluginHost => "plug-in host",
+            Self::GateKeeper => "gate keeper",
+            Self::Service => "service",
+        })
     }
 }
 

@@ -8,10 +8,13 @@
 mod client;
 mod cluster;
 mod condition;
+mod configuration;
 mod data_disk;
 mod error;
+mod names;
 mod oracle;
 mod postgresql;
+mod programs;
 mod record_file;
 mod record_store;
 mod redis;
@@ -31,9 +34,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::Parser;
 
 use crate::error::{Context as _, Error};
+use crate::programs::Programs;
 use crate::storage::Storage;
 use crate::timeline::Timeline;
-use crate::topology::Topology;
+use crate::topology::{Gate, Topology};
 use crate::workload::Workload;
 
 /// The test could not be run. 1 is a violation, 2 a usage error.
@@ -58,6 +62,12 @@ struct Args {
     /// Give each node its own kernel, so that a power loss discards unsynced writes [default for a workload with a disk]
     #[arg(long)]
     own_kernels: bool,
+    /// The lease gate of the nodes; nftables needs Linux 6.9 and a stateless workload
+    #[arg(long, value_enum, default_value = "ebpf")]
+    gate: Gate,
+    /// Print the steps without running them
+    #[arg(long)]
+    dry_run: bool,
     /// The program `steadfast` to test [default: the one built from this source tree]
     #[arg(long, value_name = "PATH")]
     program: Option<PathBuf>,
@@ -78,6 +88,10 @@ impl Args {
             let message = "the workload drbd has two nodes; use --topology witness\n";
             return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, message));
         }
+        if args.gate == Gate::Nftables && (args.own_kernels || !args.workload.is_stateless()) {
+            let message = "--gate nftables needs the workload haproxy or process, without --own-kernels\n";
+            return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, message));
+        }
         Ok(args)
     }
 
@@ -90,7 +104,10 @@ impl Args {
         let (workload, topology) = (self.workload.name, self.topology());
         let program = self.program.as_ref().map(|path| format!(" --program {}", path.display()));
         let program = program.unwrap_or_default() + if self.own_kernels { " --own-kernels" } else { "" };
-        format!("cargo xtask chaos {workload} --topology {topology} --seed {seed} --steps {steps}{program}")
+        let gate = if self.gate == Gate::Nftables { " --gate nftables" } else { "" };
+        format!(
+            "cargo xtask chaos {workload} --topology {topology}{gate} --seed {seed} --steps {steps}{program}"
+        )
     }
 }
 
@@ -104,6 +121,12 @@ fn main() -> ExitCode {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seed = args.seed.unwrap_or_else(|| now.subsec_nanos().into());
     println!("{}", args.replay_command(seed, args.steps));
+    if args.dry_run {
+        for step in schedule::generate(seed, args.steps) {
+            println!("step {}: {:?}", step.number, step.action);
+        }
+        return ExitCode::SUCCESS;
+    }
     let mut last_step = 1;
     match test(&args, seed, &mut last_step) {
         Ok(()) => ExitCode::SUCCESS,
@@ -121,7 +144,7 @@ fn main() -> ExitCode {
 fn test(args: &Args, seed: u64, last_step: &mut u32) -> Result<(), Error> {
     let executable = std::env::current_exe().context("find this program")?;
     let program = args.program.clone().unwrap_or_else(|| executable.with_file_name("steadfast"));
-    let program = std::fs::read(&program).context(format!("read the program {}", program.display()))?;
+    let programs = Programs::read(&program, executable.parent().unwrap_or(&executable))?;
     let logs = args.logs.clone().unwrap_or_else(|| {
         let target = executable.ancestors().nth(2).unwrap_or(&executable);
         target.join(format!("chaos/{}-{}-{seed}", args.workload.name, args.topology()))
@@ -137,8 +160,8 @@ fn test(args: &Args, seed: u64, last_step: &mut u32) -> Result<(), Error> {
     if args.workload.storage == Some(Storage::Multipath) {
         lab::Lab::boot_own_kernels(&lab.hosts()[topology::STORAGE_HOST.index()..])?;
     }
-    let cluster = cluster::Cluster::install(&lab, args.topology(), args.workload, &program)?;
-    drop(program);
+    let cluster = cluster::Cluster::install(&lab, args.topology(), args.gate, args.workload, &programs)?;
+    drop(programs);
     let steps = schedule::generate(seed, args.steps);
     let result = run::execute(&cluster, &steps, &timeline, last_step);
     cluster.save_logs(&logs);
@@ -163,6 +186,7 @@ mod tests {
             ("process", Topology::Witness, true)
         );
         assert_eq!((replay.seed, replay.steps, replay.program), (Some(7), 12, args.program));
+        assert!(parse("chaos --gate nftables").unwrap().replay_command(7, 12).contains(" --gate nftables "));
     }
 
     #[test]
@@ -172,6 +196,8 @@ mod tests {
             "chaos --steps 0",
             "chaos --seed -1",
             "chaos --topology ring",
+            "chaos postgresql --gate nftables",
+            "chaos --gate nftables --own-kernels",
             "chaos drbd --topology three-nodes",
         ] {
             assert!(parse(line).is_err(), "{line}");

@@ -4,6 +4,8 @@
 
 pub(crate) mod alarms;
 pub(crate) mod forecast;
+pub(crate) mod history;
+pub(crate) mod interruption;
 pub(crate) mod owners;
 pub(crate) mod primaries;
 pub(crate) mod recovery;
@@ -22,6 +24,10 @@ pub(crate) enum Violation {
     WrongForecast(String),
     #[error("missing alarm: {0}")]
     MissingAlarm(String),
+    #[error("hidden outage: {0}")]
+    HiddenOutage(String),
+    #[error("needless interruption: {0}")]
+    NeedlessInterruption(String),
     #[error("not recovered: {0}")]
     NotRecovered(String),
 }

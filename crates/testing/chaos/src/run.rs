@@ -1,19 +1,24 @@
 //! Executes a schedule, and feeds the oracles while it waits.
 //!
-//! `actions` carries out the steps, `checks` waits for the required reaction. Nothing here repairs the cluster:
-//! the end of a condition removes its cause and nothing else. The exception is a node that has paused itself.
+//! `actions`, `renames` and `stalls` carry out the steps; `checks` and `outages` wait for the required reaction. Nothing
+//! here repairs the cluster: the end of a condition removes its cause and nothing else. The exception is a node
+//! that has paused itself.
 
 mod actions;
 mod checks;
+mod outages;
+mod renames;
+mod stalls;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use lab::{Network, Referee};
 
 use crate::client::{Acknowledgement, Client, OUTAGE_THRESHOLD};
 use crate::cluster::Cluster;
-use crate::condition::Condition;
+use crate::condition::{Condition, Process};
 use crate::error::{Context as _, Error};
 use crate::oracle::alarms::AlarmOracle;
 use crate::oracle::owners;
@@ -24,7 +29,7 @@ use crate::record_store::RecordStore;
 use crate::schedule::Step;
 use crate::status::Status;
 use crate::timeline::Timeline;
-use crate::topology::{CLIENT_HOST, HostId, MEMBERS, REFEREE_HOST};
+use crate::topology::{CLIENT_HOST, Gate, HostId, MEMBERS, REFEREE_HOST};
 use crate::workload::VIRTUAL_IP;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,6 +55,12 @@ struct Run<'a> {
     active: BTreeMap<u32, Condition<HostId>>,
     /// Administrative states that have ended, but whose undo the cluster has not acknowledged yet.
     pending_undo: Vec<Condition<HostId>>,
+    renames: renames::Renames,
+    stalled: BTreeMap<(Process, HostId), stalls::Stalled>,
+    /// The processes, by ID, whose stall ended while their host was frozen.
+    resume_after_thaw: Vec<(HostId, u32)>,
+    /// The periods in which the service was stalled and no health check had to detect that.
+    undetectable: Vec<Range<Duration>>,
     episode: Episode,
     last_action: Duration,
 
@@ -67,6 +78,8 @@ struct Run<'a> {
     database_writes: BTreeSet<String>,
     database_write_attempts: u32,
     confirmed_forecasts: u32,
+    /// The number of steps that were confirmed to interrupt nothing.
+    harmless_steps: u32,
     /// For each node, the output of the query for its pauses when it was last resumed.
     resumed_pauses: BTreeMap<HostId, String>,
 }
@@ -83,11 +96,13 @@ pub(crate) fn execute(
     let result = run.execute_steps(steps, last_step).and_then(|()| run.check_file_system());
     match &result {
         Ok(()) => timeline.print(format_args!(
-            "PASSED: {} steps, {} acknowledged records, {} acknowledged cluster changes, {} confirmed forecasts",
+            "PASSED: {} steps, {} acknowledged records, {} acknowledged cluster changes, {} confirmed forecasts, \
+             {} steps without interruption",
             steps.len(),
             run.client.all_writes(0).len(),
             run.database_writes.len(),
             run.confirmed_forecasts,
+            run.harmless_steps,
         )),
         Err(error) => run.print_state(error),
     }
@@ -117,6 +132,10 @@ impl<'a> Run<'a> {
             writes_checked: 0,
             active: BTreeMap::new(),
             pending_undo: Vec::new(),
+            renames: renames::Renames::default(),
+            stalled: BTreeMap::new(),
+            resume_after_thaw: Vec::new(),
+            undetectable: Vec::new(),
             episode: Episode::default(),
             last_action: timeline.now(),
             statuses: BTreeMap::new(),
@@ -128,6 +147,7 @@ impl<'a> Run<'a> {
             database_writes: BTreeSet::new(),
             database_write_attempts: 0,
             confirmed_forecasts: 0,
+            harmless_steps: 0,
             resumed_pauses: BTreeMap::new(),
         })
     }
@@ -181,10 +201,14 @@ impl<'a> Run<'a> {
         let next = self.referee.elapsed().saturating_sub(Duration::from_secs(1));
         owners::check_address(&self.referee.since(self.referee_checked).multiple_owners())?;
         self.referee_checked = next;
-        if self.cluster.workload.replication.is_some() || self.cluster.workload.storage.is_some() {
+        if !self.cluster.workload.is_stateless() {
             let writes = self.client.all_writes(self.writes_checked);
             self.writes_checked += writes.len();
             writes.iter().try_for_each(|write| self.primaries.observe(write))?;
+        }
+        if self.cluster.gate == Gate::Nftables {
+            // Only the address is exclusive.
+            return Ok(());
         }
         Ok(owners::check_writers(&self.store.writers())?)
     }
@@ -200,7 +224,8 @@ impl<'a> Run<'a> {
                 self.timeline.log(format_args!("  status of {node}: {}", text(status.as_ref())));
             }
             let last_write = self.client.last_write().map_or(Duration::ZERO, |write| write.at);
-            let verdict = self.alarms.observe(requested, node, status.as_ref(), last_write);
+            let verdict =
+                self.alarms.observe(requested, node, status.as_ref(), last_write.max(self.detectable_from()));
             self.statuses.remove(&node);
             self.statuses.extend(status.map(|status| (node, status)));
             verdict?;
@@ -237,10 +262,10 @@ impl<'a> Run<'a> {
         self.client.last_write().is_some_and(|write| write.sent >= from && is_recent(&write))
     }
 
-    /// Whether the member is powered on and nothing on it is frozen.
+    /// Whether the member is powered on and neither it nor its daemon is frozen.
     fn is_running(&self, member: HostId) -> bool {
         let is_frozen = |condition: &Condition<HostId>| {
-            [Condition::HostFrozen(member), Condition::DaemonFrozen(member)].contains(condition)
+            [Condition::HostFrozen(member), Condition::Stall(Process::Daemon, member)].contains(condition)
         };
         self.cluster.host(member).is_up() && !self.active.values().any(is_frozen)
     }

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use lab::{Network, Protocol};
 
-use crate::condition::{Condition, Direction, Edit, Partition, Scope};
+use crate::condition::{Condition, Direction, Edit, Partition, Process, Scope};
+use crate::names::Rename;
 use crate::topology::{HostId, MEMBERS};
 
 /// The probability, in percent, that the next step ends a condition, by the number of active conditions.
@@ -16,6 +17,9 @@ const END_PERCENT: [u64; 4] = [0, 35, 60, 100];
 
 /// Pauses below, around and above the lease of the default profile (1.4 s).
 const PAUSES_MS: [u64; 8] = [0, 200, 700, 1_400, 2_000, 3_000, 4_000, 6_000];
+
+/// Brief stalls: within the lease, beyond it, and beyond the two leases of an nftables gate.
+const STALLS_MS: [u64; 4] = [700, 2_000, 2_000, 4_000];
 
 /// The share of steps, in percent, with [`Step::settle`].
 const SETTLE_PERCENT: u64 = 65;
@@ -57,6 +61,11 @@ pub(crate) enum Action {
     MoveGroup(Role),
     /// Powers a member off, evicts it, erases its disk, and joins it again under the same name.
     Replace(Role),
+    /// Stalls a process for this long. Most stalls that are conditions last until the cluster has reacted.
+    BriefStall(Process, Role, Duration),
+    Rename(Rename),
+    /// Restores the names from before the latest rename that has not been rolled back.
+    RollBackRename,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +84,7 @@ pub(crate) struct Step {
 pub(crate) fn generate(seed: u64, count: u32) -> Vec<Step> {
     let mut random = Random(seed);
     let mut active: Vec<(u32, Condition<Role>)> = Vec::new();
+    let mut renames = 0_u32;
     let step = |number| {
         let action = if random.below(100) < END_PERCENT[active.len()] {
             Action::End(active.remove(random.index(active.len())).0)
@@ -82,6 +92,7 @@ pub(crate) fn generate(seed: u64, count: u32) -> Vec<Step> {
             loop {
                 match random.action() {
                     Action::Begin(new) if active.iter().any(|(_, old)| conflicts(old, &new)) => {}
+                    Action::RollBackRename if renames == 0 => {}
                     action => break action,
                 }
             }
@@ -89,6 +100,8 @@ pub(crate) fn generate(seed: u64, count: u32) -> Vec<Step> {
         match action {
             Action::Begin(condition) => active.push((number, condition)),
             Action::TestForecast(role) => active.push((number, Condition::PowerLoss(role))),
+            Action::Rename(_) => renames += 1,
+            Action::RollBackRename => renames -= 1,
             _ => {}
         }
         let pause = Duration::from_millis(random.pick(&PAUSES_MS));
@@ -102,6 +115,10 @@ fn conflicts(first: &Condition<Role>, second: &Condition<Role>) -> bool {
     match first {
         Condition::PowerLoss(_) | Condition::Partition(_) => false,
         Condition::Edit(_) => first == second,
+        Condition::Stall(process, _) => matches!(second, Condition::Stall(other, _) if other == process),
+        Condition::FullDisk(_) | Condition::ReadOnlyDisk(_) => {
+            matches!(second, Condition::FullDisk(_) | Condition::ReadOnlyDisk(_))
+        }
         _ => discriminant(first) == discriminant(second),
     }
 }
@@ -133,7 +150,7 @@ impl Random {
     fn action(&mut self) -> Action {
         use Edit::{ExtraGroup, ExtraProcess, FailingProcess, MissingDisk};
         let role = self.role();
-        let condition = match self.below(100) {
+        let condition = match self.below(135) {
             0..7 => return Action::KillService,
             7..13 => return Action::KillDaemon(role),
             13..17 => return Action::RestartDaemon(role),
@@ -143,7 +160,7 @@ impl Random {
             31..41 => return Action::TestForecast(role),
             41..47 => Condition::PowerLoss(role),
             47..51 => Condition::HostFrozen(role),
-            51..54 => Condition::DaemonFrozen(role),
+            51..54 => Condition::Stall(Process::Daemon, role),
             54..72 => Condition::Partition(self.partition(role)),
             72..76 => {
                 Condition::CarrierLoss(role, self.pick(&[Network::First, Network::First, Network::Second]))
@@ -151,6 +168,20 @@ impl Random {
             76..80 => Condition::FullDisk(role),
             80..85 => Condition::Drain(role),
             85..90 => Condition::Maintenance(self.pick(&[Scope::Cluster, Scope::Group])),
+            90..94 => Condition::ReadOnlyDisk(role),
+            94..102 => {
+                let (process, role) = self.process(role);
+                Condition::Stall(process, role)
+            }
+            102..110 => {
+                let (process, role) = self.process(role);
+                return Action::BriefStall(process, role, Duration::from_millis(self.pick(&STALLS_MS)));
+            }
+            110..119 => {
+                let renames = [Rename::Group, Rename::LeadingGroup, Rename::Resources, Rename::Everything];
+                return Action::Rename(self.pick(&renames));
+            }
+            119..125 => return Action::RollBackRename,
             _ => Condition::Edit(self.pick(&[
                 MissingDisk,
                 MissingDisk,
@@ -160,6 +191,20 @@ impl Random {
             ])),
         };
         Action::Begin(condition)
+    }
+
+    /// A process to stall, and its host.
+    fn process(&mut self, role: Role) -> (Process, Role) {
+        self.pick(&[
+            (Process::Daemon, role),
+            (Process::Daemon, Role::Third),
+            (Process::Monitor, role),
+            (Process::Monitor, Role::Owner),
+            (Process::PluginHost, role),
+            (Process::GateKeeper, role),
+            (Process::Service, role),
+            (Process::Service, Role::Owner),
+        ])
     }
 
     fn partition(&mut self, host: Role) -> Partition<Role> {
@@ -202,10 +247,15 @@ mod tests {
 
     #[test]
     fn every_kind_of_step_occurs() {
-        let steps = format!("{:?}", generate(0, 1_000));
+        let steps = format!("{:?}", generate(0, 3_000));
         let kinds = "KillService KillDaemon RestartDaemon Reboot MoveGroup Replace TestForecast PowerLoss HostFrozen \
-                     DaemonFrozen Inbound Outbound Both Tcp Udp CarrierLoss FullDisk Drain Maintenance(Cluster) \
-                     Maintenance(Group) MissingDisk FailingProcess ExtraProcess ExtraGroup";
+                     Inbound Outbound Both Tcp Udp CarrierLoss FullDisk Drain Maintenance(Cluster) \
+                     Maintenance(Group) MissingDisk FailingProcess ExtraProcess ExtraGroup ReadOnlyDisk Rename(Group) \
+                     Rename(LeadingGroup) Rename(Resources) Rename(Everything) RollBackRename";
+        for process in ["Daemon, Owner", "Daemon, Third", "Monitor", "PluginHost", "GateKeeper", "Service"] {
+            assert!(steps.contains(&format!("Begin(Stall({process}")), "{process}");
+            assert!(steps.contains(&format!("BriefStall({process}")), "{process}");
+        }
         for kind in kinds.split(' ') {
             assert!(steps.contains(kind), "{kind}");
         }

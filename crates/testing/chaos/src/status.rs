@@ -6,6 +6,8 @@ use std::fmt;
 
 use serde::Deserialize;
 
+use crate::names;
+
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Status {
     pub(crate) node: String,
@@ -110,8 +112,9 @@ impl Status {
         self.is_quorate() && self.leader.as_ref() == Some(&self.node)
     }
 
-    pub(crate) fn group(&self, name: &str) -> Option<&GroupStatus> {
-        self.groups.iter().find(|group| group.name == name)
+    /// The group that had this name before any rename.
+    pub(crate) fn group(&self, original_name: &str) -> Option<&GroupStatus> {
+        self.groups.iter().find(|group| names::original(&group.name) == original_name)
     }
 }
 

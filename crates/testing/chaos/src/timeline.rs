@@ -10,18 +10,29 @@ use crate::error::{Context as _, Error};
 
 pub(crate) struct Timeline {
     pub(crate) start: Instant,
+    /// `start` on the clock of the daemons.
+    start_time: SystemTime,
     file: File,
 }
 
 impl Timeline {
     pub(crate) fn create(dir: &Path) -> Result<Self, Error> {
         let file = fs::create_dir_all(dir).and_then(|()| File::create(dir.join("timeline.log")));
-        Ok(Self { start: Instant::now(), file: file.context(format!("write logs to {}", dir.display()))? })
+        Ok(Self {
+            start: Instant::now(),
+            start_time: SystemTime::now(),
+            file: file.context(format!("write logs to {}", dir.display()))?,
+        })
     }
 
     /// The time since the start of the run.
     pub(crate) fn now(&self) -> Duration {
         self.start.elapsed()
+    }
+
+    /// Converts a time of day into the time since the start of the run.
+    pub(crate) fn since_start(&self, time: SystemTime) -> Duration {
+        time.duration_since(self.start_time).unwrap_or_default()
     }
 
     /// Prints a line and logs it.

@@ -1,4 +1,4 @@
-//! The hosts of a run, and which of them are members of the cluster.
+//! The hosts of a run, which of them are members of the cluster, and their lease gate.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -76,4 +76,14 @@ impl fmt::Display for Topology {
             Self::Witness => "witness",
         })
     }
+}
+
+/// The implementation of the nodes' lease gate.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Gate {
+    /// Gates addresses and processes
+    #[default]
+    Ebpf,
+    /// Gates only addresses, and has a gate keeper process
+    Nftables,
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use std::{fmt, fs, io};
 
 use crate::client::Instance;
-use crate::condition::Edit;
 use crate::error::{Context as _, Error};
 use crate::postgresql::Postgresql;
 use crate::record_file::RecordFile;
@@ -21,6 +20,7 @@ use crate::topology::{CLIENT_HOST, HostId};
 pub(crate) const VIRTUAL_IP: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 100);
 
 const KILL_RECORD_SERVER: &str = "kill -KILL $(grep -lx chaos /proc/[0-9]*/comm | cut -d/ -f3)";
+const FIND_RECORD_SERVER: &str = "pgrep --newest --exact chaos";
 
 static POSTGRESQL: Postgresql = Postgresql::new();
 static REDIS: Redis = Redis::new();
@@ -31,6 +31,9 @@ static WORKLOADS: [Workload; 7] = [
         group: "web",
         units: &["haproxy.service"],
         kill_command: "systemctl kill --signal=KILL haproxy.service",
+        // The worker, which is younger than the master.
+        pid_command: "pgrep --newest --exact haproxy",
+        stall_detection: None,
         service: &StoreProxy { port: 80 },
         replication: None,
         storage: None,
@@ -40,6 +43,8 @@ static WORKLOADS: [Workload; 7] = [
         group: "web",
         units: &[],
         kill_command: "kill -KILL $(grep -lx record-server /proc/[0-9]*/comm | cut -d/ -f3)",
+        pid_command: "pgrep --newest --exact record-server",
+        stall_detection: None,
         service: &StoreProxy { port: 8000 },
         replication: None,
         storage: None,
@@ -49,6 +54,8 @@ static WORKLOADS: [Workload; 7] = [
         group: "db-address",
         units: &[],
         kill_command: "kill -KILL $(head -n 1 /var/lib/postgresql/shop/postmaster.pid)",
+        pid_command: "pgrep --oldest --exact postgres",
+        stall_detection: Some(Duration::from_secs(60 + 2 * 30)),
         service: &POSTGRESQL,
         replication: Some(Replication { group: "db", erase_command: "rm -rf /var/lib/postgresql/shop" }),
         storage: None,
@@ -58,6 +65,8 @@ static WORKLOADS: [Workload; 7] = [
         group: "db-address",
         units: &["redis-server.service"],
         kill_command: "kill -KILL $(cat /run/redis/redis-server.pid)",
+        pid_command: "pgrep --oldest --exact redis-server",
+        stall_detection: Some(Duration::from_secs(2 + 2 * 30)),
         service: &REDIS,
         replication: Some(Replication {
             group: "db",
@@ -70,6 +79,8 @@ static WORKLOADS: [Workload; 7] = [
         group: "data-address",
         units: &[],
         kill_command: KILL_RECORD_SERVER,
+        pid_command: FIND_RECORD_SERVER,
+        stall_detection: None,
         service: &RecordFile { adds_server: true },
         replication: Some(Replication { group: "data", erase_command: "drbdadm create-md --force data" }),
         storage: Some(Storage::Drbd),
@@ -79,6 +90,8 @@ static WORKLOADS: [Workload; 7] = [
         group: "data",
         units: &[],
         kill_command: KILL_RECORD_SERVER,
+        pid_command: FIND_RECORD_SERVER,
+        stall_detection: None,
         service: &RecordFile { adds_server: true },
         replication: None,
         storage: Some(Storage::Multipath),
@@ -88,6 +101,8 @@ static WORKLOADS: [Workload; 7] = [
         group: "web",
         units: &[],
         kill_command: "podman kill --all",
+        pid_command: "podman ps --format '{{.Pid}}'",
+        stall_detection: None,
         service: &RecordFile { adds_server: false },
         replication: None,
         storage: Some(Storage::Multipath),
@@ -133,6 +148,11 @@ pub(crate) struct Workload {
     pub(crate) units: &'static [&'static str],
     /// A shell command that crashes the service on the lab host on which it runs.
     pub(crate) kill_command: &'static str,
+    /// A shell command that prints the ID of the process that accepts the client's connections.
+    pub(crate) pid_command: &'static str,
+    /// The time within which a health check detects a stall of that process: its interval and two timeouts. `None` if
+    /// the test does not rely on one.
+    pub(crate) stall_detection: Option<Duration>,
     pub(crate) service: &'static dyn Service,
     /// `None` if the records are in the record store or on a shared disk.
     pub(crate) replication: Option<Replication>,
@@ -175,10 +195,14 @@ impl Workload {
             .replace("10.0.0.", "10.99.0."))
     }
 
-    /// The cluster configuration with these edits.
-    pub(crate) fn configuration(&self, edits: &BTreeSet<Edit>) -> Result<String, Error> {
-        let text = self.service.adapt_configuration(self.read_file("cluster.toml")?);
-        Ok(text + &edits.iter().map(|edit| edit_text(*edit)).collect::<String>())
+    /// Whether the records are in the record store, and not on the nodes or their disks.
+    pub(crate) fn is_stateless(&self) -> bool {
+        self.replication.is_none() && self.storage.is_none()
+    }
+
+    /// The example's cluster configuration, adapted to the test's client.
+    pub(crate) fn example_configuration(&self) -> Result<String, Error> {
+        Ok(self.service.adapt_configuration(self.read_file("cluster.toml")?))
     }
 
     fn dir(&self) -> PathBuf {
@@ -191,25 +215,6 @@ pub(crate) fn source_path(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").join(path)
 }
 
-fn edit_text(edit: Edit) -> &'static str {
-    match edit {
-        Edit::MissingDisk => {
-            "[[group.resource]]\nname = 'missing'\ntype = 'physical-disk'\n\
-             device = '/dev/disk/by-id/steadfast-chaos-missing'\nmount_point = '/srv/missing'\n"
-        }
-        Edit::FailingProcess => {
-            "[[group.resource]]\nname = 'failing'\ntype = 'process'\ncommand = ['/bin/false']\n"
-        }
-        Edit::ExtraProcess => {
-            "[[group.resource]]\nname = 'extra'\ntype = 'process'\ncommand = ['/bin/sleep', 'infinity']\n"
-        }
-        Edit::ExtraGroup => {
-            "[[group]]\nname = 'batch'\n\
-             [[group.resource]]\nname = 'job'\ntype = 'process'\ncommand = ['/bin/sleep', 'infinity']\n"
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -217,17 +222,11 @@ mod tests {
     #[test]
     fn every_example_has_the_virtual_ip_in_its_last_group_and_an_install_script() {
         for workload in &WORKLOADS {
-            let configuration = workload.configuration(&BTreeSet::new()).unwrap();
+            let configuration = workload.example_configuration().unwrap();
             let last_group = configuration.rsplit("[[group]]").next().unwrap();
             assert!(last_group.trim_start().starts_with(&format!("name = \"{}\"", workload.group)));
             assert!(last_group.contains(&format!("{VIRTUAL_IP}/24")));
             assert!(workload.file_names().unwrap().contains(&"install.sh".to_owned()));
         }
-    }
-
-    #[test]
-    fn added_resources_go_into_the_served_group_and_not_into_an_added_one() {
-        let text = WORKLOADS[0].configuration(&[Edit::ExtraGroup, Edit::MissingDisk].into()).unwrap();
-        assert!(text.find("physical-disk").unwrap() < text.find("'batch'").unwrap());
     }
 }

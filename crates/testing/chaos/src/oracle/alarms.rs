@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Violation;
-use crate::status::Status;
+use crate::names;
+use crate::status::{GroupStatus, Status};
 use crate::topology::HostId;
 
 pub(crate) const ALARM_DEADLINE: Duration = Duration::from_secs(30);
@@ -30,7 +31,8 @@ impl AlarmOracle {
     }
 
     /// Takes the response of `node` to a status request at `now`. `last_write` is the time of the last
-    /// acknowledged write: the outage, if any, began then.
+    /// acknowledged write: the outage, if any, began then. For a stalled service it is the time by which the cluster can
+    /// know of the outage.
     pub(crate) fn observe(
         &mut self,
         now: Duration,
@@ -57,6 +59,12 @@ impl AlarmOracle {
             let since = *self.unreported_since.entry((node, problem)).or_insert(now);
             let duration = now.saturating_sub(since.max(earliest));
             if duration > ALARM_DEADLINE {
+                if problem == Problem::Outage && status.is_some_and(|status| self.shows_online(status)) {
+                    let (group, seconds) = (self.group, duration.as_secs());
+                    let text =
+                        format!("{group} has been down for {seconds} s, and {node} shows it as online");
+                    return Err(Violation::HiddenOutage(text));
+                }
                 let state = if problem == Problem::Outage { "down" } else { "unprotected" };
                 let (group, seconds) = (self.group, duration.as_secs());
                 let text =
@@ -72,13 +80,27 @@ impl AlarmOracle {
         self.unreported_since.keys().all(|(_, problem)| *problem != Problem::Outage)
     }
 
-    /// The leader must name the group. Another node may be cut off from the leader, so any alarm will do.
+    /// Whether the status says that the service works.
+    fn shows_online(&self, status: &Status) -> bool {
+        let works = |group: &GroupStatus| {
+            let has_problem = group.replication.iter().any(|instance| instance.problem.is_some());
+            group.state == "online" && group.degraded.is_none() && !has_problem
+        };
+        [self.group, self.leading_group].into_iter().all(|name| status.group(name).is_some_and(works))
+    }
+
+    /// The leader must name the group, and not show it as online: an alarm about its protection reports no outage.
+    /// Another node may be cut off from the leader, so any alarm will do.
     fn reports_outage(&self, status: &Status) -> bool {
         let names_group = |text: &str| {
             text.split(|c: char| !c.is_alphanumeric() && c != '-')
+                .map(names::original)
                 .any(|word| word == self.group || word == self.leading_group)
         };
-        status.alarms.iter().any(|alarm| !status.is_leader() || names_group(&alarm.text))
+        if !status.is_leader() {
+            return !status.alarms.is_empty();
+        }
+        !self.shows_online(status) && status.alarms.iter().any(|alarm| names_group(&alarm.text))
     }
 }
 
@@ -104,10 +126,23 @@ mod tests {
 
     #[test]
     fn leader_alarm_must_name_group() {
-        let alarm = |node, text| fires_at(0, |_| Some(Status::healthy(node).with_alarm(text)));
+        let alarm = |node, text| {
+            let mut status = Status::healthy(node).with_alarm(text);
+            (status.groups[0].name, status.groups[0].state) = ("web-r7".to_owned(), "pending".to_owned());
+            fires_at(0, |_| Some(status.clone()))
+        };
+        assert_eq!(alarm("n1", "group web-r7 is down"), None);
         assert_eq!(alarm("n1", "not heard from; see the website"), Some(31));
         assert_eq!(alarm("n1", "group web is down"), None);
         assert_eq!(alarm("n3", "not heard from"), None);
+    }
+
+    #[test]
+    fn alarm_does_not_excuse_a_leader_that_shows_the_group_as_online() {
+        assert_eq!(
+            fires_at(0, |_| Some(Status::healthy("n1").with_alarm("group web is unprotected"))),
+            Some(31)
+        );
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Violation;
+use super::{Violation, interruption};
 use crate::client::{Acknowledgement, Instance, OUTAGE_THRESHOLD};
 use crate::status::{GroupStatus, Loss, Outcome};
 use crate::topology::HostId;
@@ -11,7 +11,7 @@ use crate::topology::HostId;
 const START_ALLOWANCE: Duration = Duration::from_secs(10);
 
 /// How long a prediction of "no change" is watched: several leases, so that delayed effects are seen.
-const WATCH_TIME: Duration = Duration::from_secs(7);
+pub(crate) const WATCH_TIME: Duration = Duration::from_secs(7);
 
 /// The events observed since the loss of a member.
 #[derive(Debug)]
@@ -68,13 +68,10 @@ pub(crate) fn check(forecast: &Loss, seen: &Observation<'_>) -> Result<bool, Vio
     let elapsed = seen.now.saturating_sub(seen.lost_at);
     let serving = seen.writes.last().filter(|write| seen.now.saturating_sub(write.at) < OUTAGE_THRESHOLD);
     let serving = serving.map(|write| &write.instance);
-    if forecast.outcome == Outcome::Continues {
-        if let Some(write) = seen.writes.iter().find(|write| write.instance != *seen.before) {
-            return wrong(format!("the service was started again, on {}", write.instance.node));
-        }
-        if !seen.address_outage.is_zero() {
-            return wrong(format!("the virtual IP was down for {:.2?}", seen.address_outage));
-        }
+    if forecast.outcome == Outcome::Continues
+        && let Some(interruption) = interruption::find(seen.before, seen.writes, seen.address_outage)
+    {
+        return wrong(interruption);
     }
     if elapsed < WATCH_TIME && forecast.outcome != Outcome::Takeover {
         return Ok(false);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Violation;
-use crate::condition::{Condition, Edit};
+use crate::condition::{Condition, Edit, Process};
 use crate::status::Status;
 use crate::topology::{HostId, MEMBERS, Topology};
 
@@ -55,10 +55,15 @@ impl Episode {
         if only_edits && !self.service_stopped {
             return true;
         }
-        let prevents_start = |condition: &Condition<HostId>| {
-            matches!(condition, Condition::Maintenance(_) | Condition::Edit(Edit::FailingProcess))
+        let prevents_service = |condition: &Condition<HostId>| {
+            matches!(
+                condition,
+                Condition::Maintenance(_)
+                    | Condition::Edit(Edit::FailingProcess)
+                    | Condition::Stall(Process::Service, _)
+            )
         };
-        if self.had_disk() || active.iter().any(prevents_start) {
+        if self.had_disk() || active.iter().any(prevents_service) {
             return false;
         }
         // With a witness, a node that returns may lack changes and cannot replace the other, so ended faults count.
@@ -202,7 +207,9 @@ mod tests {
             protocol: None,
         });
         // Ended conditions, active conditions, and whether service is required with three nodes and with a witness.
-        let cases: [(&[_], &[_], _); 10] = [
+        let cases: [(&[_], &[_], _); 12] = [
+            (&[], &[Condition::Stall(Process::Monitor, N1), Condition::ReadOnlyDisk(N1)], [true, true]),
+            (&[], &[Condition::Stall(Process::Service, N1)], [false, false]),
             (&[], &[isolation, PowerLoss(N1)], [true, false]),
             (&[], &[Condition::Edit(Edit::MissingDisk)], [true, true]),
             (&[], &[PowerLoss(N1), FullDisk(N1)], [true, true]),

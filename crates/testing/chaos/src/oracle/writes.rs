@@ -48,12 +48,29 @@ impl ConfigurationHistory {
         self.0.push(text);
     }
 
+    /// Whether `text` was acknowledged, and no other text was submitted since.
+    pub(crate) fn is_certainly(&self, text: &str) -> bool {
+        self.0.len() == 1 && self.0[0] == text
+    }
+
     pub(crate) fn check(&self, node: HostId, exported: &str) -> Result<(), Violation> {
         if self.0.iter().any(|text| text == exported) {
             return Ok(());
         }
         Err(Violation::LostWrite(format!("{node} exports an outdated configuration:\n{exported}")))
     }
+}
+
+/// The status must show each group under its name in the `exported` configuration.
+pub(crate) fn check_names<'a>(
+    node: HostId,
+    exported: &str,
+    mut shown: impl Iterator<Item = &'a str>,
+) -> Result<(), Violation> {
+    let is_configured = |name: &&str| exported.split(['"', '\'']).any(|value| value == *name);
+    shown.find(|name| !is_configured(name)).map_or(Ok(()), |name| {
+        Err(Violation::LostWrite(format!("{node} shows the group {name}, which is not in its configuration")))
+    })
 }
 
 /// Whether each data set has a current copy on another host than `host`. `copies` lists the hosts by data set.
@@ -71,6 +88,15 @@ mod tests {
         assert_eq!(check_stored("the store", &[1, 3].into(), &[1, 2, 3].into()), Ok(()));
         let expected = Violation::LostWrite("the store lacks 1 of 2 writes; the first is 3".to_owned());
         assert_eq!(check_stored("the store", &[1, 3].into(), &[1, 2].into()), Err(expected));
+    }
+
+    #[test]
+    fn group_under_a_former_name_is_violation() {
+        let check = |shown| {
+            check_names(MEMBERS[0], "name = \"web-r3\"\nname = 'batch'", [shown, "batch"].into_iter())
+        };
+        assert_eq!(check("web-r3"), Ok(()));
+        assert!(check("web").is_err());
     }
 
     #[test]

@@ -9,7 +9,8 @@ use lab::Traffic;
 
 use super::Run;
 use crate::cluster::CommandError;
-use crate::condition::{Condition, Direction, Edit, Partition, Scope};
+use crate::condition::{Condition, Direction, Edit, Partition, Process, Scope};
+use crate::configuration::Configuration;
 use crate::error::Error;
 use crate::oracle::writes::may_erase;
 use crate::schedule::{Action, Role, Step};
@@ -44,11 +45,14 @@ impl Run<'_> {
             }
             Action::Begin(condition) => {
                 let Some(condition) = self.resolve_condition(condition) else {
-                    return skip("no member is running");
+                    return skip("no running member has its target");
                 };
                 announce(format!("begin the {condition}"));
-                return self.begin(step.number, condition);
+                return self.watch_if_harmless(step, condition, |run| run.begin(step.number, condition));
             }
+            Action::BriefStall(process, role, time) => return self.stall_briefly(step, process, role, time),
+            Action::Rename(rename) => return self.rename(step, Some(rename)),
+            Action::RollBackRename => return self.rename(step, None),
             Action::TestForecast(role) => {
                 announce("wait for a stable state, to test the forecast".to_owned());
                 self.await_stable_state()?;
@@ -68,6 +72,25 @@ impl Run<'_> {
         self.perform_on(host, step, announce)
     }
 
+    /// Runs `begin`. In a healthy cluster, the stall of a process that the service does not need must not interrupt it.
+    pub(super) fn watch_if_harmless(
+        &mut self,
+        step: &Step,
+        condition: Condition<HostId>,
+        begin: impl FnOnce(&mut Self) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let is_harmless = match condition {
+            Condition::Stall(Process::PluginHost | Process::GateKeeper, _) => true,
+            Condition::Stall(Process::Daemon, host) => self.cluster.topology.is_witness(host),
+            _ => false,
+        };
+        let is_healthy = self.episode.conditions.is_empty() && !self.episode.service_stopped;
+        let watch =
+            self.begin_watch().filter(|_| step.settle && is_harmless && is_healthy && self.active.is_empty());
+        begin(self)?;
+        watch.map_or(Ok(()), |watch| self.check_uninterrupted(&watch, &format!("the {condition}")))
+    }
+
     fn perform_on(&mut self, host: HostId, step: &Step, announce: impl Fn(String)) -> Result<(), Error> {
         match step.action {
             Action::KillService | Action::MoveGroup(_) => self.episode.service_stopped = true,
@@ -75,7 +98,13 @@ impl Run<'_> {
             _ => self.episode.conditions.push(Condition::PowerLoss(host)),
         }
         match step.action {
-            Action::Begin(_) | Action::End(_) => unreachable!("`perform` handles conditions"),
+            Action::Begin(_)
+            | Action::End(_)
+            | Action::BriefStall(..)
+            | Action::Rename(_)
+            | Action::RollBackRename => {
+                unreachable!("`perform` handles these steps")
+            }
             Action::TestForecast(_) => self.test_forecast(step.number, host)?,
             Action::KillService => {
                 announce(format!("kill the service on {host}"));
@@ -84,7 +113,7 @@ impl Run<'_> {
             }
             Action::KillDaemon(_) => {
                 announce(format!("kill the daemon on {host}"));
-                self.signal_daemon(host, "KILL");
+                self.report(self.cluster.systemctl(host, "kill --kill-who=main --signal=KILL"));
             }
             Action::RestartDaemon(_) => {
                 announce(format!("restart the daemon on {host}"));
@@ -99,10 +128,8 @@ impl Run<'_> {
             }
             Action::MoveGroup(_) => {
                 announce(format!("move the group to {host}"));
-                self.report(self.administer(&format!(
-                    "group move {} --to {host} --no-wait",
-                    self.cluster.workload.leading_group()
-                )));
+                let group = self.leading_group_name();
+                self.report(self.administer(&format!("group move {group} --to {host} --no-wait")));
             }
             Action::Replace(_) => {
                 announce(format!("replace {host}"));
@@ -120,7 +147,7 @@ impl Run<'_> {
         match condition {
             Condition::PowerLoss(host) => cluster.power_off(host)?,
             Condition::HostFrozen(host) => cluster.host(host).freeze()?,
-            Condition::DaemonFrozen(host) => self.signal_daemon(host, "STOP"),
+            Condition::Stall(process, host) => self.stall(process, host),
             Condition::Partition(partition) => {
                 self.traffic(partition).into_iter().try_for_each(|traffic| cluster.lab.cut(traffic))?;
             }
@@ -128,6 +155,10 @@ impl Run<'_> {
             Condition::FullDisk(host) => {
                 self.report(cluster.set_disk_full(host, true)?);
                 let _acknowledged = (0..WRITES_ON_FULL_DISK).take_while(|_| self.write_database()).count();
+            }
+            Condition::ReadOnlyDisk(host) => {
+                self.report(cluster.set_disk_read_only(host, true));
+                self.write_database();
             }
             Condition::Drain(node) => self.report(self.administer(&format!("node drain {node} --no-wait"))),
             Condition::Maintenance(scope) => self.report(self.set_maintenance(scope, "on")),
@@ -147,15 +178,21 @@ impl Run<'_> {
         let cluster = self.cluster;
         match condition {
             Condition::PowerLoss(host) => self.boot(host)?,
-            Condition::HostFrozen(host) => cluster.host(host).thaw()?,
-            Condition::DaemonFrozen(host) => self.signal_daemon(host, "CONT"),
+            Condition::HostFrozen(host) => {
+                cluster.host(host).thaw()?;
+                self.resume_thawed(host);
+            }
+            Condition::Stall(process, host) => self.resume(process, host),
             Condition::Partition(partition) => {
                 self.traffic(partition).iter().try_for_each(|traffic| cluster.lab.restore(traffic))?;
             }
             Condition::CarrierLoss(host, _) if !cluster.host(host).is_up() => {}
             Condition::CarrierLoss(host, network) => cluster.lab.link_up(cluster.host(host), network)?,
-            Condition::FullDisk(host) if cluster.set_disk_full(host, false)?.is_ok() => {}
-            Condition::FullDisk(_) | Condition::Drain(_) | Condition::Maintenance(_) | Condition::Edit(_) => {
+            Condition::FullDisk(_)
+            | Condition::ReadOnlyDisk(_)
+            | Condition::Drain(_)
+            | Condition::Maintenance(_)
+            | Condition::Edit(_) => {
                 self.pending_undo.push(condition);
                 self.retry_undo()?;
             }
@@ -164,21 +201,27 @@ impl Run<'_> {
     }
 
     pub(super) fn retry_undo(&mut self) -> Result<(), Error> {
-        // The disk of a host with its own kernel can be freed only while that host is running.
+        // The disk of a host with its own kernel can be restored only while that host is running.
         for condition in self.pending_undo.clone() {
-            if let Condition::FullDisk(host) = condition
-                && self.cluster.set_disk_full(host, false)?.is_ok()
-            {
+            let is_undone = match condition {
+                Condition::FullDisk(host) => self.cluster.set_disk_full(host, false)?.is_ok(),
+                Condition::ReadOnlyDisk(host) => self.cluster.set_disk_read_only(host, false).is_ok(),
+                _ => false,
+            };
+            if is_undone {
                 self.pending_undo.retain(|pending| *pending != condition);
                 self.last_action = self.timeline.now();
             }
         }
-        let is_administrative = |condition: &Condition<HostId>| condition.impaired_hosts().is_empty();
-        let Some(index) = self.pending_undo.iter().position(is_administrative) else { return Ok(()) };
-        let condition = self.pending_undo[index];
         if !self.statuses.values().any(crate::status::Status::is_quorate) {
             return Ok(());
         }
+        if let Err(error) = self.repeat_rename() {
+            self.timeline.log(format_args!("  the rename is not acknowledged yet: {error}"));
+        }
+        let is_administrative = |condition: &Condition<HostId>| condition.impaired_hosts().is_empty();
+        let Some(index) = self.pending_undo.iter().position(is_administrative) else { return Ok(()) };
+        let condition = self.pending_undo[index];
         let result = match condition {
             Condition::Drain(node) => self.administer(&format!("node resume {node} --no-wait")),
             Condition::Maintenance(scope) => self.set_maintenance(scope, "off"),
@@ -200,14 +243,23 @@ impl Run<'_> {
         &mut self,
         node: HostId,
     ) -> Result<Result<String, CommandError>, Error> {
+        let text = self.configuration_text()?;
+        Ok(self.repeat_rename().and_then(|()| self.apply_text(node, &text)))
+    }
+
+    pub(super) fn configuration_text(&self) -> Result<String, Error> {
         let edits = self.active.values().filter_map(|condition| match condition {
             Condition::Edit(edit) => Some(*edit),
             _ => None,
         });
-        let text = self.cluster.workload.configuration(&edits.collect())?;
+        let (names, gate, has_plugin) = (self.renames.names, self.cluster.gate, self.cluster.has_plugin);
+        Configuration { edits: edits.collect(), names, gate, has_plugin }.text(self.cluster.workload)
+    }
+
+    pub(super) fn apply_text(&mut self, node: HostId, text: &str) -> Result<String, CommandError> {
         let result = self.cluster.steadfast(node, &format!("apply --json --file - <<'END'\n{text}END"));
-        self.configurations.record(text, result.is_ok());
-        Ok(result)
+        self.configurations.record(text.to_owned(), result.is_ok());
+        result
     }
 
     /// Makes a change that no later one overwrites and that affects no group. Returns whether it was acknowledged.
@@ -294,12 +346,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn signal_daemon(&self, member: HostId, signal: &str) {
-        self.report(self.cluster.systemctl(member, &format!("kill --kill-who=main --signal={signal}")));
-    }
-
     fn set_maintenance(&self, scope: Scope, switch: &str) -> Result<String, CommandError> {
-        let group = if scope == Scope::Group { self.cluster.workload.leading_group() } else { "" };
+        let group = if scope == Scope::Group { self.leading_group_name() } else { String::new() };
         self.administer(&format!("maintenance {switch} {group}"))
     }
 
@@ -323,12 +371,12 @@ impl Run<'_> {
         }
     }
 
-    fn administer(&self, args: &str) -> Result<String, CommandError> {
+    pub(super) fn administer(&self, args: &str) -> Result<String, CommandError> {
         self.cluster.steadfast(self.admin_node(), args)
     }
 
     /// The node on which the administrator works: a running one, preferably with quorum and without a fault.
-    fn admin_node(&self) -> HostId {
+    pub(super) fn admin_node(&self) -> HostId {
         let rank = |node: &&HostId| {
             let is_quorate = self.statuses.get(node).is_some_and(|status| status.is_quorate());
             let is_impaired = self.active.values().any(|condition| condition.impaired_hosts().contains(node));
@@ -337,18 +385,18 @@ impl Run<'_> {
         self.cluster.topology.nodes().iter().max_by_key(rank).copied().unwrap_or(MEMBERS[0])
     }
 
-    fn report(&self, result: Result<String, CommandError>) {
+    pub(super) fn report(&self, result: Result<String, CommandError>) {
         result
             .err()
             .into_iter()
             .for_each(|error| self.timeline.print(format_args!("  the command failed: {error}")));
     }
 
-    fn running(&self, members: &[HostId]) -> Vec<HostId> {
+    pub(super) fn running(&self, members: &[HostId]) -> Vec<HostId> {
         members.iter().copied().filter(|member| self.is_running(*member)).collect()
     }
 
-    fn resolve(&self, role: Role, candidates: &[HostId]) -> Option<HostId> {
+    pub(super) fn resolve(&self, role: Role, candidates: &[HostId]) -> Option<HostId> {
         let owner = self.client.last_write().map_or(MEMBERS[0], |write| write.instance.node);
         role.resolve(owner, self.leader().map_or(owner, |(leader, _)| leader), candidates)
     }
@@ -358,9 +406,10 @@ impl Run<'_> {
         Some(match condition {
             Condition::PowerLoss(role) => Condition::PowerLoss(running(role)?),
             Condition::HostFrozen(role) => Condition::HostFrozen(running(role)?),
-            Condition::DaemonFrozen(role) => Condition::DaemonFrozen(running(role)?),
+            Condition::Stall(process, role) => Condition::Stall(process, self.resolve_stall(process, role)?),
             Condition::CarrierLoss(role, network) => Condition::CarrierLoss(running(role)?, network),
             Condition::FullDisk(role) => Condition::FullDisk(running(role)?),
+            Condition::ReadOnlyDisk(role) => Condition::ReadOnlyDisk(running(role)?),
             Condition::Drain(role) => Condition::Drain(self.resolve(role, self.cluster.topology.nodes())?),
             Condition::Maintenance(scope) => Condition::Maintenance(scope),
             Condition::Edit(edit) => Condition::Edit(edit),

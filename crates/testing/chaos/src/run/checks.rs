@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::Run;
-use crate::condition::Condition;
+use crate::condition::{Condition, Process};
 use crate::error::{Context as _, Error};
 use crate::oracle::alarms::ALARM_DEADLINE;
 use crate::oracle::forecast::{self, Observation};
@@ -51,10 +51,14 @@ impl Run<'_> {
                 run.episode.check_deadline(run.last_action, now, problem)?;
                 return Ok(false);
             }
+            let detectable_from = run.detectable_from();
+            if detectable_from == Duration::MAX {
+                return Ok(now >= run.last_action + EFFECT_DELAY);
+            }
             // An alarm that comes and goes could keep this waiting forever.
             let is_reported =
                 run.statuses_polled > run.last_action + EFFECT_DELAY && run.alarms.is_outage_reported();
-            Ok(is_reported || now > start + ALARM_DEADLINE * 2)
+            Ok(is_reported || now > start.max(detectable_from) + ALARM_DEADLINE * 2)
         })
     }
 
@@ -79,9 +83,9 @@ impl Run<'_> {
             examined = run.statuses_polled;
             let (problem, lost_write) = match run.find_problem() {
                 Some(problem) => (problem, None),
-                None => match run.verify_writes() {
+                None => match run.verify_writes().and_then(|()| run.verify_history()) {
                     Ok(()) => return Ok(true),
-                    // A follower may lag, so the write counts as lost only at the deadline.
+                    // A follower may lag, so a write or an incident counts as lost only at the deadline.
                     Err(Error::Violation(lost)) => (lost.to_string(), Some(lost)),
                     Err(unreadable) => (unreadable.to_string(), None),
                 },
@@ -96,8 +100,9 @@ impl Run<'_> {
 
     fn find_problem(&self) -> Option<String> {
         let undo = self.pending_undo.first().map(|condition| format!("the {condition} cannot be undone"));
+        let rename = self.renames.unacknowledged.as_ref().map(|_| "the rename is not accepted".to_owned());
         let outage = || (!self.is_served_since(self.last_action)).then(|| "the service is down".to_owned());
-        recovery::find_problem(self.cluster.topology, &self.statuses).or(undo).or_else(outage)
+        recovery::find_problem(self.cluster.topology, &self.statuses).or(undo).or(rename).or_else(outage)
     }
 
     fn verify_writes(&self) -> Result<(), Error> {
@@ -120,7 +125,10 @@ impl Run<'_> {
             let credentials: Vec<Credential> = serde_json::from_str(&json).context(&action)?;
             let stored: BTreeSet<_> = credentials.into_iter().map(|credential| credential.name).collect();
             writes::check_stored(&format!("the cluster database on {node}"), &self.database_writes, &stored)?;
-            self.configurations.check(node, &self.cluster.steadfast(node, "export").context(&action)?)?;
+            let exported = self.cluster.steadfast(node, "export").context(&action)?;
+            self.configurations.check(node, &exported)?;
+            let shown = self.statuses.get(&node).into_iter().flat_map(|status| &status.groups);
+            writes::check_names(node, &exported, shown.map(|group| group.name.as_str()))?;
         }
         Ok(())
     }
@@ -128,7 +136,9 @@ impl Run<'_> {
     /// Stops the group of a workload with a disk, and checks each copy of its file system. The cluster has recovered.
     pub(super) fn check_file_system(&mut self) -> Result<(), Error> {
         let Some(storage) = self.cluster.workload.storage else { return Ok(()) };
-        let command = format!("steadfast group offline {}", self.cluster.workload.group);
+        let group = self.leader().and_then(|(_, status)| status.group(self.cluster.workload.group));
+        let name = group.map_or(self.cluster.workload.group, |group| &group.name);
+        let command = format!("steadfast group offline {name}");
         self.cluster.shell(MEMBERS[0], &command).context("stop the group")?;
         let acknowledged = writes::select_durable(&self.client.all_writes(0), None);
         for (host, device) in storage.copies(self.cluster) {
@@ -154,7 +164,11 @@ impl Run<'_> {
         })
     }
 
-    fn is_stable(&self) -> bool {
+    pub(super) fn is_stable(&self) -> bool {
+        // A stalled service may keep serving its open connections until a health check fails.
+        if self.active.values().any(|condition| matches!(condition, Condition::Stall(Process::Service, _))) {
+            return false;
+        }
         let has_lasted = |since: Duration| self.timeline.now() >= since.max(self.last_action) + STABLE_TIME;
         self.serving_since.is_some_and(|since| self.active.is_empty() || has_lasted(since))
     }
@@ -190,7 +204,7 @@ impl Run<'_> {
     }
 
     /// The longest time without an ARP reply, unless scheduling explains it.
-    fn address_outage_since(&self, referee_time: Duration) -> Duration {
+    pub(super) fn address_outage_since(&self, referee_time: Duration) -> Duration {
         let outage = self.referee.since(referee_time).longest_outage();
         let is_scheduling = self.cluster.host(MEMBERS[0]).has_own_kernel() && outage < OWN_KERNEL_REPLY_DELAY;
         if is_scheduling { Duration::ZERO } else { outage }
