@@ -182,6 +182,12 @@ impl Leader {
         let mut view = inputs.build_view();
         self.failbacks.update(&inputs.state.spec, &mut view, fingerprint.clock.boot);
         let plan = planner::plan(&inputs.state.spec, &view);
+        debug_assert_eq!(
+            planner::check::check_plan(&inputs.state.spec, &view, &plan),
+            [""; 0],
+            "the plan is invalid: {:?} for {view:?}",
+            plan.steps
+        );
         let may_take =
             |group: &GroupName, owner: NodeId| inputs.earliest_takeover(group, owner) == Takeover::Now;
         // Planning a large cluster takes time, so the clock is read again.

@@ -13,7 +13,8 @@
 //!   of the daemon may have released. If none of its resources is still running, that ownership is released.
 //! * Every order names a generation. An order for a generation that this node does not own, such as a stale order from
 //!   an earlier leader, is refused. The exception is a stop or a probe of a group that this node does not own at all.
-//! * A resource has at most one call in progress. A stop cancels a start.
+//! * A resource has at most one call with side effects in progress. A stop cancels a start. A probe or a validation
+//!   may be superseded by a later call, and its result is then ignored.
 //! * A resource that fails to stop is terminated by force. If that also fails, the resource is marked `StopFailed` and
 //!   the termination is retried. No other node starts it in the meantime.
 //!
@@ -29,10 +30,12 @@
 //! * `migration`: this node's part in live migrations. `strays`: addresses that were assigned externally.
 //! * `enforcement`: deadlines that a monitor or the kernel has enforced although the lease was valid.
 //! * `service`: whether each instance serves clients, for the outage history.
+//! * `invariants`: checks the invariants above after each input, in builds with debug assertions.
 
 mod activity;
 mod calls;
 mod enforcement;
+mod invariants;
 mod local;
 mod maintenance;
 mod migration;
@@ -260,6 +263,7 @@ pub struct Runner {
     /// Whether processes on this node cannot write to any storage that is shared with other machines.
     has_own_storage: bool,
     effects: Vec<Effect>,
+    checker: invariants::Checker,
 }
 
 /// The reason why an order is refused.
@@ -322,6 +326,7 @@ impl Runner {
             protection_matches_record: true,
             has_own_storage: false,
             effects: Vec::new(),
+            checker: invariants::Checker::default(),
         }
     }
 
@@ -343,6 +348,7 @@ impl Runner {
 
     /// Takes the pending effects. Call it after every other method, and execute the effects in order.
     pub fn take_effects(&mut self) -> Vec<Effect> {
+        debug_assert_eq!(self.check_invariants(), Ok(()), "on node number {}", self.me);
         self.translate_effects();
         std::mem::take(&mut self.effects)
     }
@@ -390,6 +396,7 @@ impl Runner {
         self.retry_newcomers(clock);
         self.retry_releases(clock);
         self.update_records(clock);
+        self.checker.record_heartbeat(clock.boot);
         self.holder.create_request(clock.boot)
     }
 
@@ -557,6 +564,7 @@ impl Runner {
     }
 
     fn mark_changed(&mut self, group: &GroupName) {
+        self.checker.record_change(group);
         self.report_number += 1;
         if let Some(local) = self.groups.get_mut(group) {
             local.changed_at_report = self.report_number;

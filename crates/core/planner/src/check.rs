@@ -1,8 +1,9 @@
 //! Verifies a plan with code that is independent of the planner.
 //!
 //! The checker shares no logic with the planner: it reads the configuration, the view and the plan by name, and
-//! reports violations. It is deliberately simple and slow. Tests check every plan with it, and an executor may do so
-//! too. A plan with violations must not be executed.
+//! reports violations. It is deliberately simple. The planner's tests and the fuzzer call it, and in builds with debug
+//! assertions the leader calls it for every plan, which covers the simulation and the end-to-end tests. Release builds
+//! do not check their plans.
 
 mod places;
 mod simulate;
@@ -14,6 +15,7 @@ use crate::plan::Plan;
 use crate::view::{GroupView, InstanceView, State, View};
 use model::GroupName;
 use model::desired::{ClusterSpec, GroupSpec};
+use std::borrow::Cow;
 
 /// Returns one message for each violation in the plan.
 #[must_use]
@@ -25,8 +27,13 @@ pub fn check_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> Vec<String> {
 }
 
 /// The view of a group, or an empty one if the view does not contain the group.
-fn group_view(view: &View, group: &GroupName) -> GroupView {
-    view.groups.get(group).cloned().unwrap_or_default()
+fn group_view<'v>(view: &'v View, group: &GroupName) -> Cow<'v, GroupView> {
+    view.groups.get(group).map_or_else(Cow::default, Cow::Borrowed)
+}
+
+/// Whether a live migration of the group is in progress. No plan can stop it or change its target.
+fn is_migrating(view: &View, group: &GroupSpec) -> bool {
+    group_view(view, &group.name).is_migrating()
 }
 
 /// Whether the cluster must take no action on a group.

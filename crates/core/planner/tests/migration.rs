@@ -26,7 +26,9 @@ fn case(storage: &str, view: &str, migration: Option<Migration>) -> Case {
 
 fn plan(storage: &str, view: &str, migration: Option<Migration>) -> Plan {
     let case = case(storage, view, migration);
-    planner::plan(&case.spec, &case.view)
+    let plan = planner::plan(&case.spec, &case.view);
+    assert_eq!(planner::check::check_plan(&case.spec, &case.view, &plan), [""; 0]);
+    plan
 }
 
 fn steps_of(plan: &Plan, group: &str) -> Vec<String> {

@@ -36,6 +36,26 @@ fn checker_accepts_every_plan_in_all_seeds() {
     }
 }
 
+/// The leader checks its plans in debug builds, so the checker must also accept those for transient states.
+#[test]
+fn checker_accepts_plans_for_transient_states_in_all_seeds() {
+    let kind = ClusterShape { nodes_max: 4, groups_max: 5, runs: true, relations: true };
+    for seed in seeds(SEEDS) {
+        let (mut rng, mut spec, mut view) = random_cluster(seed, kind);
+        random::add_transient_states(&mut rng, &mut spec, &mut view);
+        let plan = planner::plan(&spec, &view);
+        let violations = check_plan(&spec, &view, &plan);
+        assert!(
+            violations.is_empty(),
+            "seed {seed}: {}\n{}\n{}\n{}",
+            violations.join("\n"),
+            plan_text(&plan),
+            serde_json::to_string(&spec).unwrap(),
+            serde_json::to_string(&view).unwrap()
+        );
+    }
+}
+
 #[test]
 fn replanning_after_execution_changes_nothing_in_all_seeds() {
     let kind = ClusterShape { nodes_max: 6, groups_max: 10, runs: true, relations: true };

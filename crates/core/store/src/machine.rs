@@ -11,6 +11,7 @@
 //!   precondition holds until a client has made another change.
 //! * A rejected command changes only the cache of recent requests, and returns the reason.
 //! * A repeated request returns its original outcome and is not applied again.
+//! * Ownerships change only as `invariants` permits. Builds with debug assertions check this after each command.
 //!
 //! There is one module per family of commands. Authorization is checked by the API, and the validity of values is
 //! enforced by their types.
@@ -24,6 +25,7 @@ mod credentials;
 mod desired_state;
 mod fencing;
 mod form;
+mod invariants;
 mod members;
 mod migration;
 mod needs;
@@ -102,6 +104,7 @@ pub fn apply(state: &mut ClusterState, proposal: &Proposal) -> (Outcome, Vec<Dra
         return (outcome.clone(), Vec::new());
     }
     let version = state.version();
+    let before = cfg!(debug_assertions).then(|| invariants::Ownerships::of(state));
     let (outcome, notices) = match apply_command(
         state,
         CommandContext { at: proposal.at, actor: &proposal.actor },
@@ -126,6 +129,7 @@ pub fn apply(state: &mut ClusterState, proposal: &Proposal) -> (Outcome, Vec<Dra
         }
         Err(rejection) => (Outcome::Refused(rejection), Vec::new()),
     };
+    debug_assert_eq!(before.map(|before| before.check_change(state)), Some(Ok(())), "{outcome:?}");
     recent::cache_outcome(state, proposal.request, outcome.clone());
     (outcome, notices)
 }

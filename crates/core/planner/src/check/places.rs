@@ -1,6 +1,7 @@
 //! Checks that the placement satisfies all hard constraints.
 
-use super::{group_view, is_frozen, resource_state};
+use super::{group_view, is_frozen, is_migrating, resource_state};
+use crate::Migration;
 use crate::plan::Plan;
 use crate::view::{Degree, NodeAvailability, NodeView, View};
 use model::desired::{ClusterSpec, Effect, GroupSpec, Rule, SeparationScope, WhenNoneReady};
@@ -22,6 +23,12 @@ pub(super) fn check_placement(spec: &ClusterSpec, view: &View, plan: &Plan, viol
             violations.push(format!("group {} is missing from the report", group.name));
             continue;
         };
+        if let Some(Migration::InProgress { to, .. }) = &group_view(view, &group.name).migration {
+            if at[..] != [(to, false)] {
+                violations.push(format!("{} is not placed on {to}, the target of its migration", group.name));
+            }
+            continue;
+        }
         if is_frozen(spec, view, group) {
             continue;
         }
@@ -76,6 +83,7 @@ fn check_eligibility(
     match node.standing {
         NodeAvailability::Up => {}
         NodeAvailability::Paused if here => {}
+        NodeAvailability::Draining if has_failed_migration(view, node) => {}
         availability => violation(format!("is {availability:?}")),
     }
     if !group.possible_owners.is_empty() && !group.possible_owners.contains(&node.name) {
@@ -101,6 +109,14 @@ fn check_eligibility(
             if spec.when_none_ready == WhenNoneReady::BestEffort && !has_ready_node(spec, view, group) => {}
         Some((_, what)) => violation(what),
     }
+}
+
+/// Whether a group on the node could not be migrated. It stays during a drain, and so do the groups related to it.
+fn has_failed_migration(view: &View, node: &NodeView) -> bool {
+    view.groups.values().any(|known| {
+        matches!(known.migration, Some(Migration::Failed { .. }))
+            && known.copies.iter().any(|instance| instance.owned && instance.node == node.name)
+    })
 }
 
 /// The most severe readiness problem for starting a group on a node. Resources that already run there, were just
@@ -233,7 +249,8 @@ fn check_colocation(
     }
 }
 
-/// Checks that no node exceeds its capacity. Frozen groups alone may exceed it, but then no other group may use it.
+/// Checks that no node exceeds its capacity. Frozen and migrating groups alone may exceed it, but then no other group
+/// may use it.
 fn check_capacity(spec: &ClusterSpec, view: &View, places: &Placements<'_>, violations: &mut Vec<String>) {
     for node in &spec.nodes {
         for (measure, capacity) in &node.capacity {
@@ -244,7 +261,7 @@ fn check_capacity(spec: &ClusterSpec, view: &View, places: &Placements<'_>, viol
             for group in users {
                 let amount = group.policy.uses.get(measure).copied().unwrap_or(0);
                 used += u128::from(amount);
-                has_managed_user |= amount > 0 && !is_frozen(spec, view, group);
+                has_managed_user |= amount > 0 && !is_frozen(spec, view, group) && !is_migrating(view, group);
             }
             if has_managed_user && used > u128::from(*capacity) {
                 violations.push(format!("{} would use {used} {measure}, but has only {capacity}", node.name));

@@ -1,11 +1,11 @@
 //! Checks that the steps are safe in every execution order that their dependencies allow.
 
-use super::{group_view, is_frozen, is_on_available_node, resource_state};
+use super::{group_view, is_frozen, is_migrating, is_on_available_node, resource_state};
 use crate::plan::{Action, Plan, Step};
 use crate::view::{GroupView, State, View};
 use model::desired::{AnyOf, ClusterSpec, GroupSpec, ResourceSpec};
 use model::{GroupName, NodeName, ResourceName};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// For each step, the transitive set of steps that precede it. The error names a step that is out of order.
 fn earlier_steps(plan: &Plan) -> Result<Vec<BTreeSet<usize>>, String> {
@@ -23,13 +23,39 @@ fn earlier_steps(plan: &Plan) -> Result<Vec<BTreeSet<usize>>, String> {
     Ok(earlier)
 }
 
+/// The groups and steps that the checks look up for each step. A scan would take seconds with thousands of groups.
+struct Index<'a> {
+    groups: BTreeMap<&'a GroupName, &'a GroupSpec>,
+    steps: BTreeMap<&'a GroupName, Vec<&'a Step>>,
+    promotions: Vec<&'a Step>,
+    /// The groups that declare a `never_with` constraint.
+    separated: Vec<&'a GroupSpec>,
+}
+
+impl<'a> Index<'a> {
+    fn new(spec: &'a ClusterSpec, plan: &'a Plan) -> Self {
+        let mut steps: BTreeMap<&GroupName, Vec<&Step>> = BTreeMap::new();
+        for step in &plan.steps {
+            steps.entry(&step.group).or_default().push(step);
+        }
+        Self {
+            // If two groups have the same name, the first one counts.
+            groups: spec.groups.iter().rev().map(|group| (&group.name, group)).collect(),
+            steps,
+            promotions: plan.steps.iter().filter(|step| step.action == Action::Promote).collect(),
+            separated: spec.groups.iter().filter(|group| !group.policy.never_with.is_empty()).collect(),
+        }
+    }
+}
+
 pub(super) fn check_steps(spec: &ClusterSpec, view: &View, plan: &Plan, violations: &mut Vec<String>) {
     let earlier = match earlier_steps(plan) {
         Ok(earlier) => earlier,
         Err(violation) => return violations.push(violation),
     };
+    let index = Index::new(spec, plan);
     for step in &plan.steps {
-        let Some(group) = spec.group(&step.group) else {
+        let Some(group) = index.groups.get(&step.group).copied() else {
             violations.push(format!("step {} refers to the unknown group {}", step.id, step.group));
             continue;
         };
@@ -41,32 +67,31 @@ pub(super) fn check_steps(spec: &ClusterSpec, view: &View, plan: &Plan, violatio
                 step.id, step.action, step.group, step.node
             ));
         };
+        if is_migrating(view, group) {
+            if !matches!(step.action, Action::Migrate | Action::Release) {
+                violation("the group is being migrated");
+            }
+            continue;
+        }
         if is_frozen(spec, view, group) {
             violation("the group is frozen");
         }
-        let is_available = |node: &NodeName| {
-            use crate::view::NodeAvailability::{Down, Isolated, Joining};
-            let node = view.nodes.iter().find(|member| member.name == *node);
-            node.is_some_and(|node| !matches!(node.standing, Down | Isolated | Joining))
-        };
-        if !is_available(&step.node) {
+        if !view.nodes.iter().any(|node| node.name == step.node && node.standing.is_available()) {
             violation("the node is unavailable");
+        }
+        if matches!(step.action, Action::Start | Action::Promote | Action::Migrate) {
+            check_never_with(spec, &index.separated, view, step, &before, &mut violation);
         }
         match step.action {
             Action::Start => {
-                check_start(view, group, step, &before, plan, &mut violation);
-                check_started_after_promotion(spec, group, &before, plan, &mut violation);
-                check_never_with(spec, view, step, &before, &mut violation);
+                check_start(view, group, step, &before, &index.steps[&step.group], &mut violation);
+                check_started_after_promotion(spec, group, &before, &index.promotions, &mut violation);
             }
             Action::Stop => check_stop(view, group, step, &before, &mut violation),
             Action::Acquire => check_acquire(view, group, step, &before, &mut violation),
-            Action::Promote => {
-                check_promote(view, group, step, &before, &mut violation);
-                check_never_with(spec, view, step, &before, &mut violation);
-            }
-            Action::Migrate => check_never_with(spec, view, step, &before, &mut violation),
+            Action::Promote => check_promote(view, group, step, &before, &mut violation),
             Action::Demote => check_demote(spec, step, &before, plan, &mut violation),
-            Action::Release | Action::Probe => {}
+            Action::Migrate | Action::Release | Action::Probe => {}
         }
     }
 }
@@ -82,11 +107,10 @@ fn check_started_after_promotion(
     spec: &ClusterSpec,
     group: &GroupSpec,
     before: &[&Step],
-    plan: &Plan,
+    promotions: &[&Step],
     violation: &mut impl FnMut(&str),
 ) {
-    let promotions = plan.steps.iter().filter(|step| step.action == Action::Promote);
-    for promotion in promotions.filter(|step| requires_primary(group, &step.group)) {
+    for promotion in promotions.iter().filter(|step| requires_primary(group, &step.group)) {
         let clones = spec.group(&promotion.group).and_then(|clone| clone.policy.clones);
         let is_only_primary = clones.is_some_and(|clones| clones.primaries == 1 && !clones.interleave);
         if is_only_primary && !before.iter().any(|earlier| earlier.id == promotion.id) {
@@ -146,7 +170,7 @@ fn check_start(
     group: &GroupSpec,
     step: &Step,
     before: &[&Step],
-    plan: &Plan,
+    group_steps: &[&Step],
     violation: &mut impl FnMut(&str),
 ) {
     let known = group_view(view, &group.name);
@@ -155,7 +179,7 @@ fn check_start(
         return violation("the resource does not exist");
     };
     let stopped = |name: &ResourceName| {
-        plan.steps.iter().any(|other| step_matches(other, Action::Stop, group, &step.node, Some(name)))
+        group_steps.iter().any(|other| step_matches(other, Action::Stop, group, &step.node, Some(name)))
     };
     for any in &resource.depends_on {
         let up = |name: &ResourceName| {
@@ -174,7 +198,7 @@ fn check_start(
             violation(&format!("dependency {} is not running", AnyOf::to_string(any)));
         }
     }
-    check_implied_disk_order(view, group, resource, step, before, plan, violation);
+    check_implied_disk_order(view, group, resource, step, before, group_steps, violation);
     let own = known.copies.iter().find(|instance| instance.node == step.node);
     let acquired =
         before.iter().any(|earlier| step_matches(earlier, Action::Acquire, group, &step.node, None));
@@ -212,7 +236,7 @@ fn check_implied_disk_order(
     resource: &ResourceSpec,
     step: &Step,
     before: &[&Step],
-    plan: &Plan,
+    group_steps: &[&Step],
     violation: &mut impl FnMut(&str),
 ) {
     let is_service = matches!(resource.kind.as_str(), "process" | "container" | "dummy" | "web-site");
@@ -222,7 +246,7 @@ fn check_implied_disk_order(
         |disk: &&ResourceSpec| disk.kind.as_str() == "physical-disk" && disk.depends_on.is_empty();
     for disk in group.resources.iter().filter(|disk| is_service && has_implied_order && is_plain_disk(disk)) {
         let starts = |other: &Step| step_matches(other, Action::Start, group, &step.node, Some(&disk.name));
-        if plan.steps.iter().any(starts) && !before.iter().any(|other| starts(other)) {
+        if group_steps.iter().any(|other| starts(other)) && !before.iter().any(|other| starts(other)) {
             violation(&format!("the resource may start before disk {}", disk.name));
         }
     }
@@ -231,18 +255,18 @@ fn check_implied_disk_order(
 /// Checks that every `never_with` group has left before a group is started, promoted or migrated in.
 fn check_never_with(
     spec: &ClusterSpec,
+    separated: &[&GroupSpec],
     view: &View,
     step: &Step,
     before: &[&Step],
     violation: &mut impl FnMut(&str),
 ) {
     let domain = |name: &NodeName| {
-        let node = spec.nodes.iter().find(|node| node.name == *name);
-        node.and_then(|node| node.failure_domain.as_ref())
+        spec.nodes.iter().find(|node| node.name == *name).and_then(|node| node.failure_domain.as_ref())
     };
     let promoted = step.action == Action::Promote;
     let place = step.to.as_ref().unwrap_or(&step.node);
-    for group in &spec.groups {
+    for group in separated {
         for target in &group.policy.never_with {
             // Either group may declare the constraint. If it targets a primary, only that role counts.
             let other = match (group.name == step.group, target.group == step.group) {
@@ -314,13 +338,13 @@ fn check_acquire(
     if group.policy.clones.is_some() {
         return;
     }
-    for instance in group_view(view, &group.name).copies {
+    for instance in &group_view(view, &group.name).copies {
         if instance.node == step.node || !instance.owned {
             continue;
         }
         let released =
             before.iter().any(|earlier| step_matches(earlier, Action::Release, group, &instance.node, None));
-        let taken = !is_on_available_node(view, &instance)
+        let taken = !is_on_available_node(view, instance)
             && match instance.takeover {
                 crate::view::Takeover::Now => true,
                 crate::view::Takeover::At(at_ms) => {
@@ -344,7 +368,8 @@ fn check_promote(
     violation: &mut impl FnMut(&str),
 ) {
     let max = group.policy.clones.map_or(0, |clones| clones.primaries as usize);
-    let remaining = group_view(view, &group.name).copies.into_iter().filter(|instance| {
+    let known = group_view(view, &group.name);
+    let remaining = known.copies.iter().filter(|instance| {
         let demoted =
             before.iter().any(|earlier| step_matches(earlier, Action::Demote, group, &instance.node, None));
         let gone = !is_on_available_node(view, instance)

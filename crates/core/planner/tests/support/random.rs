@@ -6,8 +6,8 @@ use model::desired::{
     ResourcePolicy, ResourceSpec, SeparationScope, Target,
 };
 use planner::{
-    Degree, Failure, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, State, Takeover,
-    View,
+    Degree, Failure, GroupView, InstanceView, Migration, NodeAvailability, NodeView, NotReady, Now, State,
+    Takeover, View,
 };
 use std::collections::BTreeMap;
 
@@ -324,4 +324,62 @@ fn random_group_view(rng: &mut Rng, spec: &ClusterSpec, group: &GroupSpec) -> Gr
         });
     }
     known
+}
+
+/// Adds what a leader sees between stable states: unprobed, added and removed resources, and live migrations.
+pub fn add_transient_states(rng: &mut Rng, spec: &mut ClusterSpec, view: &mut View) {
+    let nodes: Vec<model::NodeName> = spec.nodes.iter().map(|node| node.name.clone()).collect();
+    for group in &mut spec.groups {
+        let known = view.groups.entry(group.name.clone()).or_default();
+        let other = rng.pick(&nodes).clone();
+        let is_free = known.copies.iter().all(|instance| instance.node != other);
+        if group.policy.clones.is_none() && known.copies.len() == 1 && is_free && rng.one_in(3) {
+            add_migration(rng, group, known, other);
+            continue;
+        }
+        if is_free && rng.one_in(4) {
+            let resources = group.resources.iter().map(|spec| (spec.name.clone(), State::Unknown)).collect();
+            known.copies.push(InstanceView {
+                node: other,
+                owned: false,
+                takeover: Takeover::Now,
+                primary: false,
+                chosen: false,
+                promotion: None,
+                resources,
+            });
+        }
+        for instance in &mut known.copies {
+            let name = rng.pick(&group.resources).name.clone();
+            match rng.below(10) {
+                0 => instance.resources.values_mut().for_each(|state| *state = State::Unknown),
+                1 => drop(instance.resources.insert(name, State::Unknown)),
+                2 => drop(instance.resources.insert("removed".parse().unwrap(), State::Online)),
+                3 => {
+                    instance.resources.remove(&name);
+                    known.added.entry(instance.node.clone()).or_default().insert(name);
+                }
+                _ => {}
+            }
+        }
+    }
+    view.abort_interrupted_migrations();
+}
+
+/// Turns a group with one instance into a guest that may be migrated, is being migrated, or could not be migrated.
+fn add_migration(rng: &mut Rng, group: &mut GroupSpec, known: &mut GroupView, to: model::NodeName) {
+    group.resources.truncate(1);
+    let guest = &mut group.resources[0];
+    guest.kind = "ocf:heartbeat:VirtualDomain".parse().unwrap();
+    guest.policy = ResourcePolicy { live_migration: true, ..ResourcePolicy::default() };
+    known.copies[0].resources = BTreeMap::from([(guest.name.clone(), State::Online)]);
+    let source = known.copies[0].clone();
+    known.migration = match rng.below(3) {
+        0 => None,
+        1 => Some(Migration::Failed { to, reason: "no route".to_owned() }),
+        _ => {
+            known.copies.push(InstanceView { node: to.clone(), resources: BTreeMap::new(), ..source });
+            Some(Migration::InProgress { from: source.node, to })
+        }
+    };
 }
