@@ -19,7 +19,7 @@ pub fn move_obstacle(spec: &ClusterSpec, view: &View, group: &GroupName, to: &No
         let has_roles = spec.group(group)?.policy.clones.is_some_and(|clones| clones.primaries > 0);
         let has_instance = view.groups.get(group)?.copies.iter().any(|copy| copy.owned && copy.node == *to);
         let reason = "the instance on that node cannot become primary: it is not online, its agent gives it no \
-                   promotion score, or a rule forbids it";
+                   promotion score, a rule forbids it, or a group that runs with the primary cannot run there";
         // A healthy replica is not refused: the primary adds the target of a move to the in-sync set.
         let replication = &view.groups.get(group)?.replication;
         let will_join = replication.catching_up.contains(to);
