@@ -2,6 +2,7 @@
 
 mod common;
 mod edges;
+mod golden_files;
 mod licences;
 mod links;
 mod packaging;

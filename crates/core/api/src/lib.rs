@@ -15,6 +15,9 @@
 
 pub mod backup_file;
 pub mod client;
+#[cfg(test)]
+#[path = "../../model/tests/formats/mod.rs"]
+mod golden;
 pub mod paths;
 pub mod types;
 pub mod verb;

@@ -355,6 +355,9 @@ pub static VERBS: [VerbEntry; 28] = [
 ];
 
 #[cfg(test)]
+crate::golden::formats!("verb": Verb);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

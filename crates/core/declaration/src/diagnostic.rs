@@ -73,3 +73,6 @@ impl Diagnostic {
 pub fn render(diagnostics: &[Diagnostic], file_name: &str) -> String {
     diagnostics.iter().map(|diagnostic| diagnostic.render(file_name)).collect::<Vec<_>>().join("\n")
 }
+
+#[cfg(test)]
+crate::golden::formats!("diagnostic": Severity, Diagnostic);

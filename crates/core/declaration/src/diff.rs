@@ -102,3 +102,6 @@ impl Diff {
         self.changes.is_empty() && !self.text_differs
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("diff": Diff, Change, ChangeKind, Item, KeyChange);

@@ -26,6 +26,9 @@ mod diagnostic;
 mod diff;
 pub mod edit;
 mod findings;
+#[cfg(test)]
+#[path = "../../model/tests/formats/mod.rs"]
+mod golden;
 mod imported;
 mod invisible;
 mod locate;

@@ -26,6 +26,9 @@ pub mod executor;
 pub mod fencing;
 pub mod forecast;
 pub mod former_members;
+#[cfg(test)]
+#[path = "../../model/tests/formats/mod.rs"]
+mod golden;
 pub mod images;
 pub mod leader;
 pub mod member;

@@ -301,6 +301,9 @@ impl Reports {
 }
 
 #[cfg(test)]
+crate::golden::formats!("order": Order, Report, CopyReport, ResourceReport, ObservedFailure, ReportAck);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -64,6 +64,9 @@ pub fn decide_exit(
 }
 
 #[cfg(test)]
+crate::golden::formats!("shutdown": ShutdownPhase, ShutdownStatus);
+
+#[cfg(test)]
 mod tests {
     use super::ExitDecision::{Exit, WaitForEvacuation, WaitForShutdown};
     use super::ShutdownPhase::{Evacuated, Evacuating, Running};

@@ -9,6 +9,9 @@
 //! * `spans`: when each instance served. `periods`: when the group was online, down or offline.
 //! * `phases`: the parts of an outage. `view`: the response of the API.
 
+#[cfg(test)]
+#[path = "../../model/tests/formats/mod.rs"]
+mod golden;
 mod observation;
 mod periods;
 mod phases;

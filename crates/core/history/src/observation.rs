@@ -160,3 +160,8 @@ pub fn clock_offset_ms(sent: Timestamp, peer_clock: Timestamp, received: Timesta
     let offset_ms = peer_clock.unix_ms().checked_signed_diff(nearest.unix_ms()).unwrap_or(0);
     if offset_ms.unsigned_abs() > CLOCK_TOLERANCE_MS { offset_ms } else { 0 }
 }
+
+#[cfg(test)]
+crate::golden::formats!(
+    "observation": Observation, Instance, Fact, Loss, StopCause, FileHeader, Batch, BatchAck,
+);

@@ -46,3 +46,6 @@ impl FailoverConditions {
         self.broken_links.iter().any(|(from, to)| (from, to) == (a, b) || (from, to) == (b, a))
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("conditions": FailoverConditions);

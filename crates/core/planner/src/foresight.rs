@@ -306,3 +306,6 @@ pub fn fully_settled(spec: &ClusterSpec, mut view: View) -> View {
     }
     view
 }
+
+#[cfg(test)]
+crate::golden::formats!("foresight": FailureLoss, AffectedGroup, PairAnalysis);

@@ -21,6 +21,9 @@
 pub mod check;
 mod conditions;
 pub mod foresight;
+#[cfg(test)]
+#[path = "../../model/tests/formats/mod.rs"]
+mod golden;
 pub mod hypothesis;
 mod ids;
 pub mod impact;

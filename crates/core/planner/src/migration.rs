@@ -157,3 +157,6 @@ pub(crate) fn describe_migration(
         _ => ordinary(),
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("migration": Migration);

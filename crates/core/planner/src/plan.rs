@@ -93,3 +93,6 @@ impl std::fmt::Display for Action {
         f.pad(self.as_str())
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("plan": Plan, Step, Action);

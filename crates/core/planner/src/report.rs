@@ -220,3 +220,6 @@ impl Verdict {
         !matches!(self, Self::Excluded(_))
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("report": Report, GroupReport, PlaceReport, Outcome, NodeEvaluation);

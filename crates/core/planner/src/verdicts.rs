@@ -99,3 +99,6 @@ fn not_ready_reason<'v>(group: &GroupSpec, node: &'v NodeView) -> Option<&'v str
     let found = node.not_ready.iter().find(concerns)?;
     (node.standing == NodeAvailability::Up).then_some(found.reason.as_str())
 }
+
+#[cfg(test)]
+crate::golden::formats!("verdicts": GroupVerdicts, NodeVerdict, PlacementRole);

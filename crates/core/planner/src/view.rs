@@ -375,3 +375,9 @@ pub struct Failure {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub at_start: bool,
 }
+
+#[cfg(test)]
+crate::golden::formats!(
+    "view": View, Now, NodeView, NodeAvailability, NotReady, Degree, GroupView, ReplicaFacts, InstanceView,
+    Takeover, State, Failure,
+);

@@ -9,7 +9,6 @@ mod brute_force;
 mod cases;
 mod chains;
 mod foresight;
-mod golden;
 mod migration;
 mod random;
 mod support;

@@ -141,3 +141,8 @@ impl Cluster {
         }
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!(
+    "cluster": Cluster, DiskUser, AttributeStorage, CloneLimits, ClusterNode, ClusterInstance,
+);

@@ -159,3 +159,6 @@ impl Default for Checks {
         }
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("instance": ResourceId, Instance, Checks);

@@ -23,6 +23,9 @@ pub mod check;
 pub mod cluster;
 pub mod deadline;
 pub mod frame;
+#[cfg(test)]
+#[path = "../../model/tests/formats/mod.rs"]
+mod golden;
 pub mod instance;
 pub mod latest;
 pub mod message;

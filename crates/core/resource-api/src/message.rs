@@ -314,6 +314,12 @@ pub enum NoticedBy {
 }
 
 #[cfg(test)]
+crate::golden::formats!(
+    "message": Hello, ToMonitor, MonitorEnvironment, FromMonitor, DuplicateAddress, LoadStage,
+    TypeAvailability, NoticedBy,
+);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

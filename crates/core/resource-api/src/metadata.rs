@@ -77,3 +77,6 @@ pub enum Kind {
         words: Vec<String>,
     },
 }
+
+#[cfg(test)]
+crate::golden::formats!("metadata": TypeDescription, Parameter, Kind);

@@ -263,6 +263,9 @@ fn replace<K: Ord, V: PartialEq>(
 }
 
 #[cfg(test)]
+crate::golden::formats!("notes": Note, Dampening);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -213,6 +213,9 @@ impl fmt::Display for Failure {
 }
 
 #[cfg(test)]
+crate::golden::formats!("outcome": Outcome, Verdict, Role, Failure);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

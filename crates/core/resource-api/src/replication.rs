@@ -87,3 +87,6 @@ impl ReplicationMessage {
         }
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("replication": ReplicationView, Peer, ReplicationMessage);

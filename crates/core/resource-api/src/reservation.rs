@@ -134,3 +134,6 @@ pub fn sysfs_dir(root: &Path, device: &Path) -> Option<std::path::PathBuf> {
     let (major, minor) = ((number >> 8) & 0xfff, (number & 0xff) | ((number >> 12) & 0xf_ff00));
     Some(root.join(format!("sys/dev/block/{major}:{minor}")))
 }
+
+#[cfg(test)]
+crate::golden::formats!("reservation": ReservationView, RecordView, FormerOwnerView);

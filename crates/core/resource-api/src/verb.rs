@@ -123,6 +123,9 @@ impl FromStr for Verb {
 }
 
 #[cfg(test)]
+crate::golden::formats!("verb": Verb);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

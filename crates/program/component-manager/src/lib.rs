@@ -12,6 +12,9 @@
 pub mod bundles;
 pub mod components;
 mod error;
+#[cfg(test)]
+#[path = "../../../core/model/tests/formats/mod.rs"]
+mod golden;
 pub mod guard;
 mod node;
 pub mod peer_requests;

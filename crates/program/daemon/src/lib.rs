@@ -17,6 +17,9 @@
 
 mod component_host;
 pub mod fuzzing;
+#[cfg(test)]
+#[path = "../../../core/model/tests/formats/mod.rs"]
+mod golden;
 pub mod http;
 mod limits;
 mod logs;

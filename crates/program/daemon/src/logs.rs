@@ -177,6 +177,9 @@ fn truncate_line(mut text: String) -> String {
 }
 
 #[cfg(test)]
+crate::golden::formats!("logs": Position, LogRequest, NodeLogs);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -17,6 +17,9 @@ pub mod clock;
 pub mod data_dir;
 pub mod disk_space;
 pub mod event_log;
+#[cfg(test)]
+#[path = "../../../core/model/tests/formats/mod.rs"]
+mod golden;
 mod history_file;
 pub mod identity;
 pub mod idle;

@@ -24,6 +24,9 @@ pub mod enter;
 pub mod expected_revision;
 pub mod force;
 pub mod forecast;
+#[cfg(test)]
+#[path = "../../../core/model/tests/formats/mod.rs"]
+mod golden;
 mod hand_over;
 pub mod heartbeat;
 pub mod hello;

@@ -140,3 +140,6 @@ fn parameter_to_api(described: Parameter) -> ParameterInfo {
     };
     ParameterInfo { name, kind, required, default, unique, summary, replaced_by }
 }
+
+#[cfg(test)]
+crate::golden::formats!("types": LibraryType);

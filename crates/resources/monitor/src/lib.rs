@@ -18,6 +18,9 @@
 
 mod deadlines;
 pub mod fuzzing;
+#[cfg(test)]
+#[path = "../../../core/model/tests/formats/mod.rs"]
+mod golden;
 mod inbox;
 pub mod kind;
 mod outbox;

@@ -102,3 +102,6 @@ fn send_request(request: &ToolRequest) -> io::Result<ToolResponse> {
         }
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("shim": ToolRequest, ToolResponse);

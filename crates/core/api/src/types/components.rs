@@ -460,3 +460,6 @@ word_enum! {
         Permissions = "permissions",
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("components": ComponentsQuery, BaselineQuery, BaselineDiffQuery);

@@ -195,3 +195,6 @@ impl ChangeResult {
             .collect()
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("config-versions": ConfigDiffQuery);

@@ -78,3 +78,6 @@ pub struct UnresponsiveNode {
     /// The cause of the failure.
     pub reason: String,
 }
+
+#[cfg(test)]
+crate::golden::formats!("events": EventQuery);

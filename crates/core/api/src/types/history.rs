@@ -245,3 +245,6 @@ pub struct GroupCounters {
     /// The duration of confirmed outages.
     pub downtime_ms: u64,
 }
+
+#[cfg(test)]
+crate::golden::formats!("history": HistoryQuery);

@@ -54,3 +54,6 @@ pub struct LogLine {
     /// The text, without the newline. It may contain control characters.
     pub text: String,
 }
+
+#[cfg(test)]
+crate::golden::formats!("logs": LogQuery);

@@ -91,3 +91,6 @@ pub struct PlansQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
 }
+
+#[cfg(test)]
+crate::golden::formats!("plan": PlanInputsQuery, PlanQuery, PlansQuery);

@@ -108,3 +108,6 @@ word_enum! {
         Down = "down",
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("preview": Intent);

@@ -120,3 +120,6 @@ pub struct DiscoveredAddress {
     /// The reason why no connection was established; null on success.
     pub problem: Option<String>,
 }
+
+#[cfg(test)]
+crate::golden::formats!("recovery": BackupQuery);

@@ -24,3 +24,6 @@ pub fn report_name(created: Timestamp) -> String {
     let time = created.to_string().replace(['-', ':'], "");
     format!("steadfast-report-{}Z", time.split('.').next().unwrap_or_default())
 }
+
+#[cfg(test)]
+crate::golden::formats!("report": ReportQuery);

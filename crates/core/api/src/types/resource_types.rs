@@ -74,3 +74,6 @@ pub struct ParameterInfo {
     /// A newer parameter to use instead of it.
     pub replaced_by: Option<String>,
 }
+
+#[cfg(test)]
+crate::golden::formats!("resource-types": TypeQuery);

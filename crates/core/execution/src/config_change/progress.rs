@@ -245,3 +245,6 @@ impl ProgressTracker {
         (now.since(since) >= period).then_some(stage)
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("config-change-progress": ProgressQuery, Stage, Progress);

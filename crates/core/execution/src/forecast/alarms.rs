@@ -141,3 +141,6 @@ impl ProtectionHistory {
         self.groups.extend(protected.map(|(name, _)| name.clone()));
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("forecast-alarms": ProtectionHistory);

@@ -54,3 +54,6 @@ pub fn failover_conditions(
     }
     conditions
 }
+
+#[cfg(test)]
+crate::golden::formats!("forecast-conditions": VoterFindings);

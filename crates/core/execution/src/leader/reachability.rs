@@ -288,3 +288,6 @@ impl Reachability {
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+crate::golden::formats!("leader-reachability": BrokenLinks);

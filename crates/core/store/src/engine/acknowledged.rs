@@ -138,3 +138,6 @@ impl AckTracker {
         }
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("acknowledged": Position);

@@ -196,3 +196,6 @@ pub async fn force_quorum(
     disk.close().await;
     written.map_err(|error| StartError::Storage(error.to_string()))
 }
+
+#[cfg(test)]
+crate::golden::formats!("force": LogSummary);

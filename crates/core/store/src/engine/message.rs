@@ -218,3 +218,9 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RefusedMess
     }
     Ok(Versioned::decode(bytes)?)
 }
+
+#[cfg(test)]
+crate::golden::formats!(
+    "message": PeerRequest<crate::engine::Tokio>, PeerReply<crate::engine::Tokio>,
+    PeerResponse<crate::engine::Tokio>,
+);

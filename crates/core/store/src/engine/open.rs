@@ -324,3 +324,6 @@ pub(super) fn to_open_error(label: &str, error: DatabaseError) -> OpenError {
         other => OpenError::Damaged { file, what: other.to_string() },
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("open": Marker);

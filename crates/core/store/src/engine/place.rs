@@ -128,6 +128,9 @@ impl VoteRecord {
 }
 
 #[cfg(test)]
+crate::golden::formats!("place": VoteRecord);
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::types::LeaderId;

@@ -178,3 +178,6 @@ fn record_open_error(label: &str, error: RecordError) -> OpenError {
         _ => damaged_error(label, error),
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("verify": StoredSnapshot<model::stored::ClusterState>);

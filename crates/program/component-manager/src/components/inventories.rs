@@ -62,3 +62,6 @@ pub async fn cluster_inventories(
     }
     (nodes, unresponsive)
 }
+
+#[cfg(test)]
+crate::golden::formats!("components-inventories": InventoryRequest);

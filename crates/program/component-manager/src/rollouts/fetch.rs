@@ -108,3 +108,6 @@ pub fn read_chunk(node: &Node, request: &ChunkRequest) -> Result<Vec<u8>, String
     chunk.truncate(length);
     Ok(chunk)
 }
+
+#[cfg(test)]
+crate::golden::formats!("rollouts-fetch": ChunkRequest);

@@ -155,3 +155,6 @@ pub async fn fetch_bundles(node: Node) {
         }
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("rollouts-packages": Provision);

@@ -193,6 +193,9 @@ impl SignInCodes {
 }
 
 #[cfg(test)]
+crate::golden::formats!("session": Session);
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use model::stored::{ClusterRecord, CredentialKind, CredentialRecord};

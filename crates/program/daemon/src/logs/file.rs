@@ -128,6 +128,9 @@ fn decode_line(bytes: &[u8], masker: &Masker) -> String {
 }
 
 #[cfg(test)]
+crate::golden::formats!("logs-file": FilePosition);
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::logs::masking::tests::masker_for;

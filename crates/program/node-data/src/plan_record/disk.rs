@@ -236,3 +236,6 @@ impl Reader {
         }))
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("plan-record-disk": IndexEntry, Inputs);

@@ -307,3 +307,6 @@ fn advance_incidents(node: &Node, settings: &Settings, mut conditions: Condition
         }
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("incidents": ExchangeRequest, ExchangeResponse);

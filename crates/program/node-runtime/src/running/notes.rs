@@ -268,3 +268,6 @@ pub(super) fn promotion_score(node: &Node, id: &ResourceId) -> Option<i64> {
         _ => None,
     })
 }
+
+#[cfg(test)]
+crate::golden::formats!("notes": OwnNotes);

@@ -310,6 +310,9 @@ fn notify_variables(
 }
 
 #[cfg(test)]
+crate::golden::formats!("notify": CloneNotification);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -87,6 +87,9 @@ fn unusable_type_error(node: &Node, order: &Order) -> Option<RejectedOrderError>
 }
 
 #[cfg(test)]
+crate::golden::formats!("orders": OrderResult, RejectedOrderError);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -59,3 +59,6 @@ pub(super) fn remove(node: &Node, id: &ResourceId) {
     // The file may not exist.
     let _ = fs::remove_file(notes_dir(node).join(id.file_name()));
 }
+
+#[cfg(test)]
+crate::golden::formats!("start-notes": StartNote);

@@ -369,3 +369,6 @@ fn protected_by(bound: &lease::Bound) -> api::ProtectionMechanism {
     let decisive = bound.decisive_resource().map(|resource| resource.protection);
     decisive.unwrap_or(Protection::NotNeeded).as_str().into()
 }
+
+#[cfg(test)]
+crate::golden::formats!("status-groups": ClusterGroups);

@@ -268,3 +268,6 @@ pub async fn clear(node: &Node, actor: Actor) -> Result<(Revision, String), Prob
     let written = node.write(actor, Command::Evict { node: record.name.clone() }).await?;
     Ok((written.revision, format!("{} is no longer the tiebreaker", place.at)))
 }
+
+#[cfg(test)]
+crate::golden::formats!("tiebreaker-settings": MeasuredLatency);

@@ -41,6 +41,9 @@ impl SessionKey {
 }
 
 #[cfg(test)]
+crate::golden::formats!("keepalive-session-key": SessionKey);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

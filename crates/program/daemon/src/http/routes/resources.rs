@@ -116,3 +116,6 @@ fn execute_locally(node: &Arc<Node>, request: &ResourceRequest) -> Result<(), Pr
         None => Err(refused(format!("{id} is not running on this node"))),
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("resources": ResourceRequest);

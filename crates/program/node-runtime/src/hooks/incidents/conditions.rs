@@ -81,3 +81,6 @@ impl Conditions {
         }
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("incidents-conditions": Conditions);

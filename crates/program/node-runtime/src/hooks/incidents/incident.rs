@@ -297,3 +297,6 @@ impl Incident {
         self.version += 1;
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("incidents-incident": Phase, Stage, Entry, Incident);

@@ -186,3 +186,6 @@ impl Ledger {
         }
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("incidents-ledger": Ledger);

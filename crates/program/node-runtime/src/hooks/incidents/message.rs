@@ -198,3 +198,6 @@ impl Message {
 fn short_severity(severity: Severity) -> &'static str {
     if severity == Severity::Information { "info" } else { severity.as_str() }
 }
+
+#[cfg(test)]
+crate::golden::formats!("incidents-message": Message);

@@ -194,3 +194,6 @@ fn single_line(text: &str) -> String {
     let (head, tail) = (boundary(TEXT_BYTES_MAX / 2), boundary(line.len() - TEXT_BYTES_MAX / 2));
     format!("{} [...] {}", &line[..head], &line[tail..])
 }
+
+#[cfg(test)]
+crate::golden::formats!("incidents-occurrence": Severity, Subject, Occurrence);

@@ -103,6 +103,9 @@ fn parse_record(address: IpAddr, record: &[u8]) -> Option<TcpConnection> {
 }
 
 #[cfg(test)]
+crate::golden::formats!("tickle-message": Message, SharedList, EncodedList);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -239,3 +239,6 @@ impl Drop for TemporaryResource<'_> {
         }
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("apply-validation": ValidationRequest, Validation);

@@ -134,3 +134,6 @@ fn describe_system(node: &Node) -> Value {
         },
     })
 }
+
+#[cfg(test)]
+crate::golden::formats!("report-node-report": NodeReport);
