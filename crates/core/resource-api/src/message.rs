@@ -120,6 +120,9 @@ pub enum ToMonitor {
         until_boot_ns: u64,
         /// The stop order: the lists are stopped sequentially, and the resources within a list in parallel.
         stops: Vec<Vec<ResourceName>>,
+        /// The resources whose processes are killed before the stop begins, because a successor may already run.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        kills: Vec<ResourceName>,
     },
     /// Extends the deadline of leased groups whose lease has not expired.
     Renew {

@@ -354,7 +354,15 @@ fn apply_effect(
             }
         }
         Effect::OpenGate { ownership, targets, until, found_running: found, stop_order: order } => {
-            node.monitors.set_lease(&ownership.group, until, &order);
+            node.monitors.set_lease(
+                &ownership.group,
+                until,
+                &order,
+                &runner.killed_at_deadline(&ownership.group),
+            );
+            if found && gates.has_closed_gate(&targets) {
+                runner.on_adopted_after_deadline(now(), &ownership.group);
+            }
             let opened = gates.open_targets(&targets, until, found).map_err(|error| error.to_string());
             runner.on_gate_opened(now(), &ownership, opened);
         }
@@ -370,7 +378,7 @@ fn apply_effect(
             node.monitors.remove_lease(&group);
         }
         Effect::UpdateStopOrder { group, until, stop_order: stops } => {
-            node.monitors.set_lease(&group, until, &stops);
+            node.monitors.set_lease(&group, until, &stops, &runner.killed_at_deadline(&group));
         }
         Effect::RemoveGates(targets) => gates.remove(&targets),
         Effect::Release(ownership) => release_ownership(node, ownership),

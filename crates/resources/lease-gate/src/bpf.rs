@@ -10,6 +10,7 @@
 pub(crate) mod assembler;
 pub(crate) mod attachment;
 mod cgroup;
+mod cgroup_tree;
 pub(crate) mod instruction;
 pub(crate) mod program;
 pub(crate) mod syscall;

@@ -279,6 +279,10 @@ impl Gate {
 
     /// Stops gating a cgroup. A cgroup that no longer exists is not an error.
     ///
+    /// The data that exited processes left in their sockets is never sent. An empty cgroup is replaced by a new one,
+    /// and its closed gate stays with those sockets. In a cgroup that still has processes, the orphaned connections are
+    /// destroyed, and all others too if the gate had closed. If that fails, the gate stays attached and is closed.
+    ///
     /// # Errors
     /// As for [`Gate::set_cgroup_deadline`].
     pub fn remove_cgroup(&mut self, path: &Path) -> Result<(), GateError> {

@@ -1,4 +1,4 @@
-//! Lists the connections of an address, and destroys them before its gate opens for a new generation.
+//! Lists the connections of an address, and destroys those of an address or cgroup before its gate is opened or removed.
 //!
 //! A connection established before the gate closed still exists in this host's kernel and would resume when the gate
 //! reopens, although another node may have served the same client in the meantime. The caller has already stopped the
@@ -31,6 +31,12 @@ const TCP_LAST_ACK: u8 = 9;
 
 /// Offset of `idiag_inode` in `struct inet_diag_msg`. The inode is zero if no process has the socket open.
 const INODE_OFFSET: usize = 68;
+
+/// The size of `struct inet_diag_msg`, which the attributes follow.
+const DIAG_MESSAGE_BYTES: usize = 72;
+
+/// The attribute with the ID of the cgroup in which a socket was created (Linux 5.8 and later).
+const INET_DIAG_CGROUP_ID: u16 = 21;
 
 /// Bit mask of all socket states except `TCP_CLOSE` (7, also the state of an unconnected UDP socket) and
 /// `TCP_LISTEN` (10).
@@ -112,20 +118,32 @@ pub fn list_tcp_connections(
 pub fn destroy_sockets(address: IpAddr) -> Result<DestroyedSockets, GateError> {
     let action = || format!("terminate the connections of {address}");
     let diag = Socket::open(Protocol::SockDiag).map_err(system_error(action()))?;
-    destroy_all(&mut SockDiag(diag), address).map_err(system_error(action()))
+    destroy_all(&mut SockDiag(diag), |socket| socket.local_ip == address).map_err(system_error(action()))
+}
+
+/// Destroys the connections that were created in these cgroups: the orphaned ones, which no process has open, and
+/// unless `only_orphans` also the others.
+pub(crate) fn destroy_cgroup_sockets(cgroup_ids: &BTreeSet<u64>, only_orphans: bool) -> io::Result<()> {
+    let is_selected = |socket: &Connection| {
+        socket.cgroup_id.is_some_and(|id| cgroup_ids.contains(&id)) && !(only_orphans && socket.has_process)
+    };
+    destroy_all(&mut SockDiag(Socket::open(Protocol::SockDiag)?), is_selected).map(drop)
 }
 
 /// Lists and destroys connections. Tests substitute a mock for the kernel.
 trait ConnectionTable {
-    fn list(&mut self, address: IpAddr) -> io::Result<Vec<Connection>>;
+    fn list(&mut self, is_selected: &impl Fn(&Connection) -> bool) -> io::Result<Vec<Connection>>;
     fn destroy(&mut self, connection: &Connection) -> io::Result<()>;
 }
 
-fn destroy_all(kernel: &mut impl ConnectionTable, address: IpAddr) -> io::Result<DestroyedSockets> {
+fn destroy_all(
+    kernel: &mut impl ConnectionTable,
+    is_selected: impl Fn(&Connection) -> bool,
+) -> io::Result<DestroyedSockets> {
     let mut destroyed = DestroyedSockets::default();
     for _ in 0..ROUNDS_MAX {
         let mut is_done = true;
-        for connection in &kernel.list(address)? {
+        for connection in &kernel.list(&is_selected)? {
             match kernel.destroy(connection) {
                 Ok(()) => {
                     destroyed.count += 1;
@@ -143,9 +161,7 @@ fn destroy_all(kernel: &mut impl ConnectionTable, address: IpAddr) -> io::Result
             return Ok(destroyed);
         }
     }
-    Err(io::Error::other(
-        "new connections keep appearing, so processes that use the address are still running",
-    ))
+    Err(io::Error::other("new connections keep appearing, so processes that create them are still running"))
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,6 +172,8 @@ struct Connection {
     id: [u8; 48],
     /// The socket is in `TCP_TIME_WAIT`, or in `FIN_WAIT2` without a process.
     is_time_wait: bool,
+    has_process: bool,
+    cgroup_id: Option<u64>,
     local_ip: IpAddr,
     /// The TCP connection, if a remote client may be waiting on it.
     waiting_client: Option<TcpConnection>,
@@ -164,8 +182,8 @@ struct Connection {
 struct SockDiag(Socket);
 
 impl ConnectionTable for SockDiag {
-    fn list(&mut self, address: IpAddr) -> io::Result<Vec<Connection>> {
-        list_connections(&mut self.0, address)
+    fn list(&mut self, is_selected: &impl Fn(&Connection) -> bool) -> io::Result<Vec<Connection>> {
+        list_connections(&mut self.0, is_selected)
     }
 
     fn destroy(&mut self, connection: &Connection) -> io::Result<()> {
@@ -177,13 +195,16 @@ impl ConnectionTable for SockDiag {
     }
 }
 
-fn list_connections(diag: &mut Socket, address: IpAddr) -> io::Result<Vec<Connection>> {
+fn list_connections(
+    diag: &mut Socket,
+    is_selected: &impl Fn(&Connection) -> bool,
+) -> io::Result<Vec<Connection>> {
     let mut all = Vec::new();
     for protocol in [IPPROTO_TCP, IPPROTO_UDP] {
         // An IPv6 socket may have an IPv4-mapped address.
         for family in [AF_INET, AF_INET6] {
             let sockets = dump_sockets(diag, family, protocol, CONNECTED_STATES)?;
-            all.extend(sockets.into_iter().filter(|socket| socket.local_ip == address));
+            all.extend(sockets.into_iter().filter(is_selected));
         }
     }
     Ok(all)
@@ -216,7 +237,9 @@ fn parse_connection(reply: &Reply, protocol: u8) -> Option<Connection> {
         (protocol == IPPROTO_TCP && is_waiting && tcp.has_remote_client(local_ip)).then_some(tcp);
     let has_process = read_u32(&reply.body, INODE_OFFSET).is_some_and(|inode| inode != 0);
     let is_time_wait = state == TCP_TIME_WAIT || state == TCP_FIN_WAIT2 && !has_process;
-    Some(Connection { family, protocol, id, is_time_wait, local_ip, waiting_client })
+    let cgroup = reply.attributes(DIAG_MESSAGE_BYTES).find(|(kind, _)| *kind == INET_DIAG_CGROUP_ID);
+    let cgroup_id = cgroup.and_then(|(_, value)| value.first_chunk().copied()).map(u64::from_ne_bytes);
+    Some(Connection { family, protocol, id, is_time_wait, has_process, cgroup_id, local_ip, waiting_client })
 }
 
 /// Encodes `struct inet_diag_req_v2`.
@@ -238,7 +261,7 @@ mod tests {
     }
 
     impl ConnectionTable for OldKernel {
-        fn list(&mut self, _: IpAddr) -> io::Result<Vec<Connection>> {
+        fn list(&mut self, _: &impl Fn(&Connection) -> bool) -> io::Result<Vec<Connection>> {
             Ok(self.sessions.clone())
         }
 
@@ -251,9 +274,7 @@ mod tests {
         }
     }
 
-    const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 100));
-
-    /// Builds and parses a kernel response for a socket of the address.
+    /// Builds and parses a kernel response for a socket of 10.0.0.100.
     fn socket(state: u8, port: u8, inode: u32) -> Connection {
         let mut body = vec![0; 72];
         (body[0], body[1], body[5]) = (AF_INET, state, port);
@@ -294,10 +315,10 @@ mod tests {
         let mut kernel = OldKernel { sessions: [time_wait.clone(), live].concat(), can_destroy: true };
         let client = TcpConnection { local_port: 3, remote_ip: [10, 0, 0, 7].into(), remote_port: 0 };
         let expected = DestroyedSockets { count: 2, waiting_clients: vec![client] };
-        assert_eq!(destroy_all(&mut kernel, ADDRESS).unwrap(), expected);
+        assert_eq!(destroy_all(&mut kernel, |_| true).unwrap(), expected);
         assert_eq!(kernel.sessions, time_wait);
         // A kernel that cannot destroy any socket must still cause an error.
         let mut kernel = OldKernel { sessions: vec![socket(TCP_FIN_WAIT2, 4, 8)], can_destroy: false };
-        assert!(is_errno(&destroy_all(&mut kernel, ADDRESS).unwrap_err(), Errno::OPNOTSUPP));
+        assert!(is_errno(&destroy_all(&mut kernel, |_| true).unwrap_err(), Errno::OPNOTSUPP));
     }
 }

@@ -155,10 +155,17 @@ impl Monitor {
         self.0.send(ToMonitor::Cluster { cluster });
     }
 
-    /// Allows a group to run until a CLOCK_BOOTTIME deadline. `stops` is the stop order if the deadline passes.
-    pub fn lease(&self, group: GroupName, until: Moment, stops: Vec<Vec<ResourceName>>) {
+    /// Allows a group to run until a CLOCK_BOOTTIME deadline. If it passes, the processes of `kills` are killed, and
+    /// the resources are stopped in the order of `stops`.
+    pub fn lease(
+        &self,
+        group: GroupName,
+        until: Moment,
+        stops: Vec<Vec<ResourceName>>,
+        kills: Vec<ResourceName>,
+    ) {
         self.0.expiries().entry(group.clone()).or_default();
-        self.0.send(ToMonitor::Lease { group, until_boot_ns: boot_ns(until), stops });
+        self.0.send(ToMonitor::Lease { group, until_boot_ns: boot_ns(until), stops, kills });
     }
 
     /// Extends the deadline of leased groups.

@@ -232,11 +232,17 @@ impl Monitors {
         }
     }
 
-    /// Allows a group to run here until `until` (CLOCK_BOOTTIME). After that, the built-in monitor stops its resources
-    /// of the group in the order of `stops`, even if the daemon has exited or hangs. Plug-in monitors do not get the
-    /// deadline, because third-party code can block them indefinitely.
-    pub fn set_lease(&self, group: &GroupName, until: Moment, stops: &[Vec<ResourceName>]) {
-        self.0.built_in.set_lease(group, until, stops);
+    /// Allows a group to run here until `until` (CLOCK_BOOTTIME). After that, the built-in monitor kills the processes of
+    /// `kills` and stops its resources of the group in the order of `stops`, even if the daemon has exited or hangs.
+    /// Plug-in monitors do not get the deadline, because third-party code can block them indefinitely.
+    pub fn set_lease(
+        &self,
+        group: &GroupName,
+        until: Moment,
+        stops: &[Vec<ResourceName>],
+        kills: &[ResourceName],
+    ) {
+        self.0.built_in.set_lease(group, until, stops, kills);
     }
 
     /// Extends the deadlines of groups that have a lease.

@@ -77,6 +77,7 @@ struct Lease {
     /// The deadline that was last sent to the monitor.
     sent: Moment,
     stops: Vec<Vec<ResourceName>>,
+    kills: Vec<ResourceName>,
 }
 
 #[derive(Clone)]
@@ -216,11 +217,20 @@ impl Slot {
     }
 
     /// Sets the deadline of a group.
-    pub(super) fn set_lease(&self, group: &GroupName, until: Moment, stops: &[Vec<ResourceName>]) {
+    pub(super) fn set_lease(
+        &self,
+        group: &GroupName,
+        until: Moment,
+        stops: &[Vec<ResourceName>],
+        kills: &[ResourceName],
+    ) {
         let _lock = self.tracked();
-        self.leases().insert(group.clone(), Lease { until, sent: until, stops: stops.to_vec() });
+        self.leases().insert(
+            group.clone(),
+            Lease { until, sent: until, stops: stops.to_vec(), kills: kills.to_vec() },
+        );
         if let Some(monitor) = self.running() {
-            monitor.lease(group.clone(), until, stops.to_vec());
+            monitor.lease(group.clone(), until, stops.to_vec(), kills.to_vec());
         }
     }
 
@@ -449,8 +459,8 @@ impl Slot {
         if let Some(cluster) = &*self.cluster.lock().unwrap_or_else(PoisonError::into_inner) {
             monitor.set_cluster(cluster.clone());
         }
-        for (group, Lease { until, stops, .. }) in &*self.leases() {
-            monitor.lease(group.clone(), *until, stops.clone());
+        for (group, Lease { until, stops, kills, .. }) in &*self.leases() {
+            monitor.lease(group.clone(), *until, stops.clone(), kills.clone());
         }
         for TrackedResource { instance, watched } in tracked.values() {
             monitor.open(self.shared.secrets.resolve_instance(instance.clone()));

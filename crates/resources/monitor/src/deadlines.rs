@@ -46,7 +46,7 @@ pub(crate) struct Deadlines {
 #[derive(Debug)]
 struct Deadline {
     until_ns: u64,
-    stops: Vec<Vec<ResourceName>>,
+    plan: StopPlan,
     /// The deadline has passed, and the stop of the group has begun.
     expired: bool,
 }
@@ -58,8 +58,17 @@ impl Deadline {
     }
 }
 
-/// A group whose deadline has passed, and the order in which to stop its resources.
-pub(crate) type ExpiredGroup = (GroupName, Vec<Vec<ResourceName>>);
+/// How a group is stopped at its deadline.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct StopPlan {
+    /// The resources whose processes are killed first.
+    pub(crate) kills: Vec<ResourceName>,
+    /// The stop order. The resources of one inner list are stopped in parallel.
+    pub(crate) stops: Vec<Vec<ResourceName>>,
+}
+
+/// A group whose deadline has passed.
+pub(crate) type ExpiredGroup = (GroupName, StopPlan);
 
 impl Deadlines {
     pub(crate) fn new(run_dir: &Path) -> Self {
@@ -71,14 +80,14 @@ impl Deadlines {
     }
 
     /// Sets the deadline of a group, and records this process in the group's guard file.
-    pub(crate) fn set_lease(&mut self, group: GroupName, until_ns: u64, stops: Vec<Vec<ResourceName>>) {
+    pub(crate) fn set_lease(&mut self, group: GroupName, until_ns: u64, plan: StopPlan) {
         let recorded = std::fs::create_dir_all(&self.guard_dir)
             .and_then(|()| std::fs::write(self.guard_dir.join(group.as_str()), &self.own_identity));
         if let Err(error) = recorded {
             // A predecessor that is still running may stop the group needlessly.
             tracing::warn!(%error, %group, "could not record this monitor in the guard file of the group");
         }
-        self.groups.insert(group, Deadline { until_ns, stops, expired: false });
+        self.groups.insert(group, Deadline { until_ns, plan, expired: false });
     }
 
     /// Extends the deadlines of these groups, except those that have already expired.
@@ -110,7 +119,7 @@ impl Deadlines {
     /// Whether the group of a resource was stopped at its deadline, and the resource is in its stop order.
     pub(crate) fn has_stopped(&self, id: &ResourceId) -> bool {
         let expired = self.groups.get(&id.group).filter(|deadline| deadline.expired);
-        expired.is_some_and(|deadline| deadline.stops.iter().flatten().any(|name| *name == id.resource))
+        expired.is_some_and(|deadline| deadline.plan.stops.iter().flatten().any(|name| *name == id.resource))
     }
 
     /// Whether the exact deadline of a group has passed at `now`.
@@ -119,8 +128,8 @@ impl Deadlines {
     }
 
     /// Whether [`Self::take_expired`] would return a group.
-    pub(crate) fn is_any_due(&self, now: Moment, starting: Option<&GroupName>) -> bool {
-        self.groups.iter().any(|(group, deadline)| deadline.is_due(now, starting == Some(group)))
+    pub(crate) fn is_any_due(&self, now: Moment, called: Option<&GroupName>) -> bool {
+        self.groups.iter().any(|(group, deadline)| deadline.is_due(now, called == Some(group)))
     }
 
     /// Whether there are no deadlines to enforce.
@@ -136,14 +145,14 @@ impl Deadlines {
         delay.map_or(POLL_INTERVAL, |delay| delay.min(POLL_INTERVAL))
     }
 
-    /// Returns the groups that must be stopped at `now`. Each expiry is returned only once. `starting` is a group in
-    /// which a resource is about to start; its deadline is not rounded up.
-    pub(crate) fn take_expired(&mut self, now: Moment, starting: Option<&GroupName>) -> Vec<ExpiredGroup> {
+    /// Returns the groups that must be stopped at `now`. Each expiry is returned only once. `called` is a group whose
+    /// state a call is about to change; its deadline is not rounded up.
+    pub(crate) fn take_expired(&mut self, now: Moment, called: Option<&GroupName>) -> Vec<ExpiredGroup> {
         let due =
-            self.groups.iter_mut().filter(|(group, deadline)| deadline.is_due(now, starting == Some(group)));
+            self.groups.iter_mut().filter(|(group, deadline)| deadline.is_due(now, called == Some(group)));
         let passed = due.map(|(group, deadline)| {
             deadline.expired = true;
-            (group.clone(), deadline.stops.clone())
+            (group.clone(), deadline.plan.clone())
         });
         passed.collect()
     }
@@ -212,14 +221,14 @@ mod tests {
     fn expired_deadline_is_returned_once_and_cannot_be_renewed() {
         let dir = tempfile::tempdir().unwrap();
         let mut deadlines = Deadlines::new(dir.path());
-        deadlines.set_lease(group("a"), now_ns() + 60_000_000_000, Vec::new());
+        deadlines.set_lease(group("a"), now_ns() + 60_000_000_000, StopPlan::default());
         assert!(deadlines.take_expired(now(), None).is_empty());
         deadlines.renew(&[group("a"), group("stranger")], now_ns() - 100_000_000);
-        assert_eq!(deadlines.take_expired(now(), None), [(group("a"), Vec::new())]);
+        assert_eq!(deadlines.take_expired(now(), None), [(group("a"), StopPlan::default())]);
         assert!(deadlines.take_expired(now(), None).is_empty() && deadlines.has_expired(&group("a")));
         deadlines.renew(&[group("a")], u64::MAX);
         assert!(deadlines.has_expired(&group("a")), "an expired group needs a new lease");
-        deadlines.set_lease(group("a"), u64::MAX, Vec::new());
+        deadlines.set_lease(group("a"), u64::MAX, StopPlan::default());
         assert!(!deadlines.has_expired(&group("a")));
     }
 
@@ -228,7 +237,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut orphan = Deadlines::new(dir.path());
         for name in ["kept", "taken", "abandoned"] {
-            orphan.set_lease(group(name), 0, Vec::new());
+            orphan.set_lease(group(name), 0, StopPlan::default());
         }
         let mut sleeper = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         let guards = dir.path().join("guards");
@@ -246,7 +255,7 @@ mod tests {
     fn orphan_drops_group_closed_by_successor() {
         let dir = tempfile::tempdir().unwrap();
         let mut orphan = Deadlines::new(dir.path());
-        orphan.set_lease(group("a"), u64::MAX, Vec::new());
+        orphan.set_lease(group("a"), u64::MAX, StopPlan::default());
         assert!(orphan.take_expired_as_orphan().is_empty() && !orphan.is_empty());
         Deadlines { own_identity: "successor".to_owned(), ..Deadlines::new(dir.path()) }
             .remove_lease(&group("a"));

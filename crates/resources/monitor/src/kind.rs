@@ -52,6 +52,11 @@ pub trait Resource: Send + Sync {
         Box::pin(async {})
     }
 
+    /// Sends SIGKILL to the processes behind the resource's lease gate. `offline` follows, and cleans up.
+    fn kill_processes(self: Arc<Self>) -> Future<()> {
+        Box::pin(async {})
+    }
+
     /// Resolves with the new state when the kernel or a service manager reports a change. Awaited only while the
     /// resource is watched, and created again after each call.
     fn changed(self: Arc<Self>) -> Future<Outcome> {

@@ -15,7 +15,7 @@ use std::future::pending;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 /// A command for the task of a resource.
 pub(crate) enum ResourceCommand {
@@ -27,6 +27,8 @@ pub(crate) enum ResourceCommand {
     Watch(bool),
     /// The lease has expired: stops the resource gracefully until this instant, then by force.
     LeaseExpired(Instant, oneshot::Sender<()>),
+    /// The lease has expired: kills the processes of the resource, and waits for that at most until this instant.
+    Kill(Instant, oneshot::Sender<()>),
     /// The resource was removed from the cluster.
     Forget,
     /// Replaces the definition of the resource.
@@ -81,7 +83,7 @@ struct RunningResource {
 struct Operation {
     /// The ID of the call; `None` for an operation that the monitor started itself.
     call: Option<u64>,
-    verb: Verb,
+    request: Request,
     began: Instant,
     work: Future<Outcome>,
 }
@@ -94,6 +96,15 @@ struct CheckSchedule {
     /// The last check timed out. One timeout says nothing about the resource, because the machine may have been busy.
     /// A second consecutive timeout is a failure.
     last_timed_out: bool,
+}
+
+impl Operation {
+    /// An operation that the monitor runs because the lease has expired. Its outcome is not reported.
+    fn for_expiry(work: Future<Outcome>) -> Self {
+        let request =
+            Request { verb: Verb::Terminate, deadline: FORCED_STOP_TIMEOUT, arguments: BTreeMap::new() };
+        Self { call: None, request, began: Instant::now(), work }
+    }
 }
 
 async fn await_operation(running: &mut Option<Operation>) -> Outcome {
@@ -135,7 +146,11 @@ impl RunningResource {
     fn enqueue(&mut self, call: u64, request: Request) {
         let is_stop = matches!(request.verb, Verb::Offline | Verb::Terminate);
         let is_forced = request.verb == Verb::Terminate;
-        if self.running.as_ref().is_some_and(|running| is_stop && running.verb.is_read_only() || is_forced) {
+        if self
+            .running
+            .as_ref()
+            .is_some_and(|running| is_stop && running.request.verb.is_read_only() || is_forced)
+        {
             self.cancel_running();
         }
         if is_forced {
@@ -151,6 +166,24 @@ impl RunningResource {
         }
     }
 
+    /// Cancels all calls except stops, which run after the stop by the monitor. A cancelled `offline` would make the daemon
+    /// call `terminate`, which skips the clean-up of an agent.
+    fn interrupt_for_expiry(&mut self) {
+        // Periodic checks continue, so that a daemon that still expects the resource to run finds out.
+        self.changed = Box::pin(pending());
+        let is_stop = |verb| matches!(verb, Verb::Offline | Verb::Terminate);
+        let (mut stops, others): (VecDeque<_>, _) =
+            std::mem::take(&mut self.waiting).into_iter().partition(|(_, request)| is_stop(request.verb));
+        let running = self.running.take_if(|running| is_stop(running.request.verb));
+        if let Some(Operation { call: Some(call), request, .. }) = running {
+            stops.push_front((call, request));
+        }
+        self.cancel_running();
+        self.waiting = others;
+        self.cancel_waiting(|verb| format!("`{verb}` was cancelled because the lease has expired"));
+        self.waiting = stops;
+    }
+
     fn handle_command(&mut self, command: ResourceCommand) {
         match command {
             ResourceCommand::Call(call, request) => self.enqueue(call, request),
@@ -163,11 +196,12 @@ impl RunningResource {
                 }
             }
             ResourceCommand::LeaseExpired(until, done) => {
-                // Periodic checks continue, so that a daemon that still expects the resource to run finds out.
-                self.changed = Box::pin(pending());
-                self.cancel_running();
-                self.cancel_waiting(|verb| format!("`{verb}` was cancelled because the lease has expired"));
+                self.interrupt_for_expiry();
                 self.running = Some(self.create_expiry_stop(until, done));
+            }
+            ResourceCommand::Kill(until, done) => {
+                self.interrupt_for_expiry();
+                self.running = Some(self.create_kill(until, done));
             }
             ResourceCommand::Watch(true) => {
                 let checks = self.instance.checks;
@@ -215,7 +249,7 @@ impl RunningResource {
                 Box::pin(async move { why })
             }
             Ok(resource) => {
-                let work = resource.clone().call(request);
+                let work = resource.clone().call(request.clone());
                 Box::pin(async move {
                     timeout(deadline, work).await.unwrap_or_else(|_| {
                         let why = format!("`{verb}` did not finish in {}", model::HumanDuration(deadline));
@@ -224,7 +258,7 @@ impl RunningResource {
                 })
             }
         };
-        Operation { call, verb, began: Instant::now(), work }
+        Operation { call, request, began: Instant::now(), work }
     }
 
     /// Runs `offline` with the deadline `until`, then `terminate` unless the resource has stopped.
@@ -243,12 +277,24 @@ impl RunningResource {
             let _ = done.send(());
             outcome
         });
-        Operation { call: None, verb: Verb::Terminate, began: Instant::now(), work }
+        Operation::for_expiry(work)
+    }
+
+    fn create_kill(&self, until: Instant, done: oneshot::Sender<()>) -> Operation {
+        let kill = self.resource.as_ref().ok().map(|resource| resource.clone().kill_processes());
+        Operation::for_expiry(Box::pin(async move {
+            if let Some(kill) = kill {
+                // The stop that follows deals with any process that remains.
+                let _ = timeout_at(until, kill).await;
+            }
+            let _ = done.send(());
+            Outcome::done()
+        }))
     }
 
     /// Cancels the running operation.
     fn cancel_running(&mut self) {
-        if let Some(Operation { call, verb, began, work }) = self.running.take() {
+        if let Some(Operation { call, request: Request { verb, .. }, began, work }) = self.running.take() {
             drop(work);
             let why = format!("`{verb}` was interrupted");
             self.send_response(call, Outcome::failed(Failure::Cancelled, why), began.elapsed());
@@ -256,7 +302,9 @@ impl RunningResource {
     }
 
     fn finish_operation(&mut self, outcome: Outcome) {
-        let Some(Operation { call, verb, began, .. }) = self.running.take() else { return };
+        let Some(Operation { call, request: Request { verb, .. }, began, .. }) = self.running.take() else {
+            return;
+        };
         match (call, verb) {
             // The session has reported the expiry of the whole group.
             (None, Verb::Terminate) => {}

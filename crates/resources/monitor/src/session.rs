@@ -1,6 +1,6 @@
 //! The session with the daemon: reads its messages, dispatches them to resources, and writes the responses.
 
-use crate::deadlines::{self, Deadlines};
+use crate::deadlines::{self, Deadlines, StopPlan};
 use crate::inbox::Inbox;
 use crate::kind::{MonitorContext, Request};
 use crate::outbox::Outbox;
@@ -100,7 +100,7 @@ impl ResourceTable {
                     let Some(message) = message? else { return Ok(SessionEnd::Disconnected) };
                     let sets_deadline = matches!(message, ToMonitor::Lease { .. } | ToMonitor::Renew { .. });
                     if let ToMonitor::Call { id, verb, .. } = &message
-                        && needs_lease(*verb)
+                        && !verb.is_read_only()
                         && self.deadlines.has_passed(&id.group, deadlines::now())
                     {
                         self.enforce_deadlines(inbox, Some(&id.group)).await?;
@@ -120,10 +120,10 @@ impl ResourceTable {
 
     /// Stops and reports the groups whose deadline has passed, unless a queued renewal extends it. That is safe: the
     /// daemon renews only an ownership that has been under a valid lease without a gap.
-    async fn enforce_deadlines(&mut self, inbox: &mut Inbox, starting: Option<&GroupName>) -> io::Result<()> {
+    async fn enforce_deadlines(&mut self, inbox: &mut Inbox, called: Option<&GroupName>) -> io::Result<()> {
         // Read the clock first. A stall after the socket was read would otherwise hide the renewals of that time.
         let now = deadlines::now();
-        if !self.deadlines.is_any_due(now, starting) {
+        if !self.deadlines.is_any_due(now, called) {
             return Ok(());
         }
         let limit = Instant::now() + BACKLOG_TIMEOUT;
@@ -132,12 +132,12 @@ impl ResourceTable {
             for message in inbox.take_urgent()? {
                 self.handle_message(message);
             }
-            if !(has_backlog && self.deadlines.is_any_due(now, starting)) {
+            if !(has_backlog && self.deadlines.is_any_due(now, called)) {
                 break;
             }
             has_backlog = inbox.read_until(limit).await?;
         }
-        for passed in self.deadlines.take_expired(now, starting) {
+        for passed in self.deadlines.take_expired(now, called) {
             let group = passed.0.clone();
             self.context.send(FromMonitor::Expired { group: group.clone(), at_boot_ns: deadlines::now_ns() });
             let task = tokio::spawn(self.stop_group(passed));
@@ -167,15 +167,26 @@ impl ResourceTable {
         }
     }
 
-    /// Stops a group whose deadline has passed: gracefully at first, then by force.
-    fn stop_group(&self, (group, stops): deadlines::ExpiredGroup) -> impl Future<Output = ()> + use<> {
+    /// Stops a group whose deadline has passed: kills the processes that get no grace period, then stops every resource,
+    /// gracefully at first and then by force.
+    fn stop_group(&self, (group, plan): deadlines::ExpiredGroup) -> impl Future<Output = ()> + use<> {
         tracing::warn!(%group, "the lease has expired; stopping the group");
         let sender_of =
             |resource: ResourceName| self.open.get(&ResourceId { group: group.clone(), resource }).cloned();
         let layers: Vec<Vec<mpsc::UnboundedSender<ResourceCommand>>> =
-            stops.into_iter().map(|layer| layer.into_iter().filter_map(sender_of).collect()).collect();
+            plan.stops.into_iter().map(|layer| layer.into_iter().filter_map(sender_of).collect()).collect();
+        let until = Instant::now() + deadlines::GRACEFUL_STOP_TIMEOUT;
+        // Send these now, so that they precede a graceful stop that the daemon requests.
+        let mut killed = Vec::new();
+        for resource in plan.kills.into_iter().filter_map(sender_of) {
+            let (done, is_done) = oneshot::channel();
+            let _ = resource.send(ResourceCommand::Kill(until, done));
+            killed.push(is_done);
+        }
         async move {
-            let until = Instant::now() + deadlines::GRACEFUL_STOP_TIMEOUT;
+            for is_done in killed {
+                let _ = is_done.await;
+            }
             for layer in layers {
                 let mut ended = Vec::new();
                 for resource in layer {
@@ -216,9 +227,9 @@ impl ResourceTable {
                 self.context.note_received.notify_waiters();
             }
             ToMonitor::Cluster { cluster } => self.context.set_cluster(cluster),
-            ToMonitor::Lease { group, until_boot_ns, stops } => {
+            ToMonitor::Lease { group, until_boot_ns, stops, kills } => {
                 self.end_expiry_stop(&group);
-                self.deadlines.set_lease(group, until_boot_ns, stops);
+                self.deadlines.set_lease(group, until_boot_ns, StopPlan { kills, stops });
             }
             ToMonitor::Renew { groups, until_boot_ns } => self.deadlines.renew(&groups, until_boot_ns),
             ToMonitor::Unlease { group } => {
@@ -255,18 +266,21 @@ impl ResourceTable {
 
     /// Passes a call to its resource. Fails it if the resource is not open, or would start after its lease has expired.
     fn call(&mut self, call: u64, id: &ResourceId, request: Request) {
-        let outcome = if needs_lease(request.verb) && self.deadlines.has_expired(&id.group) {
-            Outcome::failed(Failure::Cancelled, format!("the lease of group {} has expired", id.group))
-        } else if self.open.contains_key(id) {
-            self.calls.insert(call, id.clone());
-            if self.calls.len() > CALLS_MAX {
-                self.calls.pop_first();
-            }
-            self.send_command(id, ResourceCommand::Call(call, request));
-            return;
-        } else {
-            Outcome::failed(Failure::Undefined, format!("{id} was not opened"))
-        };
+        let outcome =
+            if matches!(request.verb, Verb::Online | Verb::Promote | Verb::MigrateTo | Verb::MigrateFrom)
+                && self.deadlines.has_expired(&id.group)
+            {
+                Outcome::failed(Failure::Cancelled, format!("the lease of group {} has expired", id.group))
+            } else if self.open.contains_key(id) {
+                self.calls.insert(call, id.clone());
+                if self.calls.len() > CALLS_MAX {
+                    self.calls.pop_first();
+                }
+                self.send_command(id, ResourceCommand::Call(call, request));
+                return;
+            } else {
+                Outcome::failed(Failure::Undefined, format!("{id} was not opened"))
+            };
         self.context.send(FromMonitor::Answer { call, outcome, took_us: 0 });
     }
 
@@ -302,11 +316,6 @@ impl ResourceTable {
             let _ = resource.send(order);
         }
     }
-}
-
-/// Whether a verb makes a resource active, and is therefore refused after the deadline of its group.
-fn needs_lease(verb: Verb) -> bool {
-    matches!(verb, Verb::Online | Verb::Promote | Verb::MigrateTo | Verb::MigrateFrom)
 }
 
 /// Runs all futures concurrently and waits for them.

@@ -11,11 +11,18 @@
 
 use super::local::{LocalGroup, Phase, gate_target};
 use super::{Clock, Effect, Notice, Runner, Target};
-use model::{GroupName, Moment};
+use crate::protection::{GateScope, Requirement};
+use model::desired::{Exclusive, ResourceSpec};
+use model::{GroupName, Moment, ResourceName};
 use resource_api::{Outcome, ResourceId};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
+use std::time::Duration;
+
+/// The time in which the monitor of a previous daemon finishes a stop that it has begun: 0.5 s for the graceful stop and
+/// 5 s for the forced one.
+const PREVIOUS_MONITOR_STOP_TIME: Duration = Duration::from_millis(5_500);
 
 /// The enforcement of a deadline that was not renewed in time.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,6 +81,8 @@ pub(super) struct EnforcementLog {
     pub(super) stop: Option<Enforcement>,
     /// The latest interruption that has ended without a restart, and the number of the report that followed it.
     pub(super) gap: Option<(Enforcement, u64)>,
+    /// Until when the monitor of a previous daemon may still be stopping the group.
+    previous_monitor_until: Option<Moment>,
 }
 
 impl EnforcementLog {
@@ -127,6 +136,39 @@ impl Runner {
         }
     }
 
+    /// Records that a group was found running after the deadline of the previous daemon. The monitor of that daemon may
+    /// be stopping it, and has no daemon to report to.
+    pub fn on_adopted_after_deadline(&mut self, clock: Clock, group: &GroupName) {
+        if let Some(local) = self.groups.get_mut(group) {
+            local.enforcement.previous_monitor_until = Some(clock.boot.plus(PREVIOUS_MONITOR_STOP_TIME));
+        }
+    }
+
+    /// Attributes a resource that is no longer running to the monitor of the previous daemon, if that may be stopping its
+    /// group. Call it before passing the outcome.
+    pub fn on_resource_missing(&mut self, clock: Clock, id: &ResourceId) {
+        let Some(local) = self.groups.get(&id.group) else { return };
+        if local.enforcement.previous_monitor_until.is_some_and(|until| clock.boot < until)
+            && local.resources.get(&id.resource).is_some_and(|resource| resource.state.is_serving())
+        {
+            self.on_deadline_enforced(
+                clock,
+                &id.group,
+                Enforcement { at: clock.boot, by: Enforcer::Monitor },
+            );
+        }
+    }
+
+    /// The resources of a group whose processes the monitor kills at the deadline, without a grace period.
+    #[must_use]
+    pub fn killed_at_deadline(&self, group: &GroupName) -> Vec<ResourceName> {
+        let resources = self.groups.get(group).into_iter().flat_map(|local| &local.resources);
+        resources
+            .filter(|(_, resource)| is_killed_at_deadline(&resource.spec))
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
     /// The address of a resource that is a virtual IP.
     #[must_use]
     pub fn address_of(&self, id: &ResourceId) -> Option<IpAddr> {
@@ -149,4 +191,17 @@ impl Runner {
             }
         }
     }
+}
+
+/// Whether a successor may start as soon as the process gate of a resource closes. The gate does not cover Unix sockets,
+/// so a graceful stop could still flush writes through a local relay.
+///
+/// A database keeps its grace period: a kill could lose acknowledged writes, and its successor needs its data first.
+fn is_killed_at_deadline(spec: &ResourceSpec) -> bool {
+    let Requirement { exclusive, gate, writes_to_disks, .. } =
+        Requirement::new(spec, spec.exclusive, |_| None);
+    exclusive == Exclusive::Gate
+        && matches!(gate, GateScope::Processes | GateScope::Unit)
+        && !writes_to_disks
+        && !spec.is_database()
 }

@@ -175,6 +175,10 @@ impl Gates {
             }
         }
         for target in targets {
+            if !found {
+                // A daemon that crashed has left its gate, and with it the sockets of an earlier generation.
+                self.remove_cgroup_gate(target);
+            }
             if let (Target::Unit(id), Some(units)) = (target, &mut self.units) {
                 // A previous daemon may have gated an adopted cgroup, and that gate is about to close.
                 units.read_note(id);
@@ -255,33 +259,55 @@ impl Gates {
         }
     }
 
-    /// Removes gates whose addresses or processes no longer exist on this node.
+    /// Removes gates whose addresses or processes no longer exist on this node. Data that is still buffered in their
+    /// sockets is discarded, because it would arrive after that of the next owner.
     pub fn remove(&mut self, targets: &[Target]) {
         for target in targets {
             self.deadlines.forget(target);
-            if let Target::Address(address) = target {
-                self.lifetimes.forget(*address);
-            }
-            let path = self.cgroup_path(target);
-            let Some(gate) = &mut self.gate else { continue };
-            if let (Target::Unit(id), Some(units)) = (target, &mut self.units)
-                && let Some(adopted) = units.forget(id).filter(|adopted| adopted.is_gated)
+            if let (Target::Unit(id), Some(units), Some(gate)) = (target, &mut self.units, &mut self.gate)
+                && let Some(adopted) = units.forget(id)
+                && gate.kind() == BackendKind::Bpf
                 && let Err(error) = gate.remove_cgroup(&adopted.cgroup)
             {
                 tracing::warn!(%error, ?target, "cannot remove the gate of an adopted service");
             }
-            let removed = match (target, path.filter(|_| gate.kind() == BackendKind::Bpf)) {
-                (Target::Address(address), _) => gate.remove(*address),
-                (Target::Processes(_) | Target::Unit(_) | Target::Port(..), Some(path)) => {
-                    gate.remove_cgroup(&path)
-                }
-                (Target::Port(_, port), None) => gate.remove_port(*port),
-                (Target::Processes(_) | Target::Unit(_), None) => Ok(()),
+            self.remove_cgroup_gate(target);
+            let removed = match target {
+                Target::Address(address) => self.remove_address_gate(*address),
+                Target::Port(_, port) => self.gate.as_mut().map_or(Ok(()), |gate| gate.remove_port(*port)),
+                Target::Processes(_) | Target::Unit(_) => Ok(()),
             };
             if let Err(error) = removed {
                 tracing::warn!(%error, ?target, "could not remove a gate");
             }
         }
+    }
+
+    fn remove_address_gate(&mut self, address: IpAddr) -> Result<(), GateError> {
+        self.lifetimes.forget(address);
+        // IPv6 and transparent sockets keep sending from an address that the node no longer has.
+        self.close_and_reset(&Target::Address(address), address)?;
+        self.gate.as_mut().map_or(Ok(()), |gate| gate.remove(address))
+    }
+
+    fn remove_cgroup_gate(&mut self, target: &Target) {
+        if let Some(path) = self.cgroup_path(target)
+            && let Some(gate) = self.gate.as_mut().filter(|gate| gate.kind() == BackendKind::Bpf)
+            && let Err(error) = gate.remove_cgroup(&path)
+        {
+            tracing::warn!(%error, ?target, "could not remove a gate");
+        }
+    }
+
+    /// Whether a gate that a previous daemon left for one of these targets has closed.
+    pub(super) fn has_closed_gate(&mut self, targets: &[Target]) -> bool {
+        let paths: Vec<PathBuf> = targets.iter().filter_map(|target| self.cgroup_path(target)).collect();
+        let Some(gate) = &mut self.gate else { return false };
+        let entries = gate.entries().unwrap_or_default().into_iter();
+        let of_addresses = entries.filter(|entry| targets.contains(&Target::Address(entry.address)));
+        let of_cgroups = paths.iter().filter_map(|path| gate.cgroup_deadline(path).ok().flatten());
+        let now = lease_gate::boot_now_ns();
+        of_addresses.map(|entry| entry.deadline_boot_ns).chain(of_cgroups).any(|deadline| deadline <= now)
     }
 
     fn cgroup_path(&self, target: &Target) -> Option<PathBuf> {

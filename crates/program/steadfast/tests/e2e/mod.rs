@@ -14,6 +14,7 @@ mod attributes;
 mod automation;
 mod awake;
 mod backups;
+mod buffered_writes;
 mod bundles;
 mod clock;
 mod clones;

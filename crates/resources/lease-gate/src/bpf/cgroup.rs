@@ -2,10 +2,15 @@
 //!
 //! The cgroup references the program, so the program and its map are freed with the cgroup. A cgroup that is recreated
 //! at the same path has no gate; it is recognized by its different ID.
+//!
+//! A socket outlives its process while it has unsent data. Such an orphaned socket must not transmit after a successor
+//! has started, so a gate is never simply detached (see [`CgroupGates::remove`]).
 
+use super::cgroup_tree::CgroupTree;
 use super::program::cgroup_gate;
 use super::syscall::{self, AttachPosition, Hook, Map, MapKind, Program, ProgramKind};
 use crate::error::{GateError, is_errno, system_error};
+use crate::{clock, sockets};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -24,6 +29,8 @@ pub(super) struct CgroupGates {
     /// The name of the programs and maps.
     name: String,
     known: BTreeMap<PathBuf, GatedCgroup>,
+    /// The gates of removed cgroups, until their deadlines pass. They still apply to orphaned sockets.
+    retired: Vec<(PathBuf, Map)>,
 }
 
 #[derive(Debug)]
@@ -36,7 +43,12 @@ struct GatedCgroup {
 
 impl CgroupGates {
     pub(super) fn new(name: &str) -> Self {
-        Self { name: format!("{name}_cg"), known: BTreeMap::new() }
+        Self { name: format!("{name}_cg"), known: BTreeMap::new(), retired: Vec::new() }
+    }
+
+    /// Records that the cgroup which was known at `path` no longer exists.
+    fn retire(&mut self, path: &Path) {
+        self.retired.extend(self.known.remove_entry(path).map(|(path, gated)| (path, gated.deadline)));
     }
 
     /// Sets the deadline of a cgroup, and installs its gate first if necessary.
@@ -48,6 +60,7 @@ impl CgroupGates {
             return written
                 .map_err(system_error(format!("set the deadline of the cgroup {}", path.display())));
         }
+        self.retire(path);
         ensure_cgroup_v2(path, &dir)?;
         let installed = install_or_adopt(&dir, cgroup_id, &self.name, Some(deadline_boot_ns));
         if let Some(gated) = installed.map_err(system_error(format!("gate the cgroup {}", path.display())))? {
@@ -61,7 +74,7 @@ impl CgroupGates {
         let (dir, cgroup_id) = open_cgroup(path)?;
         let read_error = || system_error(format!("read the gate of the cgroup {}", path.display()));
         if self.known.get(path).is_none_or(|gated| gated.cgroup_id != cgroup_id) {
-            self.known.remove(path);
+            self.retire(path);
             if let Some(gated) = install_or_adopt(&dir, cgroup_id, &self.name, None).map_err(read_error())? {
                 self.known.insert(path.to_owned(), gated);
             }
@@ -70,15 +83,34 @@ impl CgroupGates {
         gated.deadline.get(&DEADLINE_KEY).map_err(read_error())
     }
 
-    /// Removes the gate of a cgroup. A cgroup that no longer exists is not an error.
+    /// Stops gating `path`, without releasing the data that its sockets have buffered. A cgroup that no longer exists is
+    /// not an error.
     pub(super) fn remove(&mut self, path: &Path) -> Result<(), GateError> {
-        self.known.remove(path);
-        let dir = match open_cgroup(path) {
-            Err(GateError::NoCgroup { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
-                return Ok(());
-            }
-            other => other?.0,
+        let removed = match self.deadline(path) {
+            Ok(Some(deadline)) => self.replace_or_detach(path, deadline),
+            Ok(None) => Ok(()),
+            Err(GateError::NoCgroup { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(error),
         };
+        self.retire(path);
+        for (_, deadline) in self.retired.extract_if(.., |(retired, _)| retired == path) {
+            let closed = deadline.set(&DEADLINE_KEY, 0);
+            closed.map_err(system_error(format!("close the gate of the cgroup {}", path.display())))?;
+        }
+        removed
+    }
+
+    /// An empty cgroup is replaced, and its gate stays with its sockets. The gate of one that still has processes is
+    /// detached, after the connections that may hold stale data have been destroyed.
+    fn replace_or_detach(&self, path: &Path, deadline_boot_ns: u64) -> Result<(), GateError> {
+        let tree = CgroupTree::read(path);
+        if tree.replace_if_empty().map_err(system_error(format!("replace the cgroup {}", path.display())))? {
+            return Ok(());
+        }
+        let is_open = deadline_boot_ns > clock::boot_now_ns();
+        sockets::destroy_cgroup_sockets(&tree.ids, is_open)
+            .map_err(system_error(format!("terminate the connections of the cgroup {}", path.display())))?;
+        let (dir, _) = open_cgroup(path)?;
         let detach_all = || -> io::Result<()> {
             for hook in HOOKS {
                 while let Some(found) = find_own_program(&dir, hook, &self.name)? {
@@ -97,15 +129,20 @@ impl CgroupGates {
 
     /// Reattaches programs that were detached externally, and forgets removed cgroups. Returns the number repaired.
     pub(super) fn repair(&mut self) -> usize {
-        let mut repaired = 0;
-        self.known.retain(|path, gated| {
-            let Ok((dir, cgroup_id)) = open_cgroup(path) else { return false };
-            if cgroup_id == gated.cgroup_id {
+        let (mut repaired, mut removed) = (0, Vec::new());
+        for (path, gated) in &self.known {
+            match open_cgroup(path) {
                 // A failed repair is retried on the next call.
-                repaired += usize::from(ensure_attached(&dir, &self.name, &gated.program).unwrap_or(false));
+                Ok((dir, cgroup_id)) if cgroup_id == gated.cgroup_id => {
+                    repaired +=
+                        usize::from(ensure_attached(&dir, &self.name, &gated.program).unwrap_or(false));
+                }
+                _ => removed.push(path.clone()),
             }
-            cgroup_id == gated.cgroup_id
-        });
+        }
+        removed.iter().for_each(|path| self.retire(path));
+        let now = clock::boot_now_ns();
+        self.retired.retain(|(_, map)| map.get(&DEADLINE_KEY).is_ok_and(|deadline| deadline > Some(now)));
         repaired
     }
 }

@@ -10,6 +10,7 @@ mod deadlines;
 mod lifetimes;
 mod machine;
 mod neighbours;
+mod orphans;
 mod others;
 mod paths;
 mod processes;

@@ -3,12 +3,17 @@
 use super::client::{Client, id, with_monitor};
 use super::scripted::{Script, registry};
 use crate::deadlines::now_ns;
+use model::ResourceName;
 use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb, Verdict};
 use std::sync::Arc;
 use std::time::Duration;
 
 fn lease(until_boot_ns: u64) -> ToMonitor {
-    ToMonitor::Lease { group: id("a").group, until_boot_ns, stops: vec![vec![id("a").resource]] }
+    lease_with_kills(until_boot_ns, Vec::new())
+}
+
+fn lease_with_kills(until_boot_ns: u64, kills: Vec<ResourceName>) -> ToMonitor {
+    ToMonitor::Lease { group: id("a").group, until_boot_ns, stops: vec![vec![id("a").resource]], kills }
 }
 
 fn renew(until_boot_ns: u64) -> ToMonitor {
@@ -64,5 +69,30 @@ fn resource_that_is_opened_after_the_expiry_is_stopped() {
         wait_for_expiry(&mut daemon).await;
         daemon.open("a", "scripted", Checks::default()).await;
         script.wait_for_start(Verb::Offline).await;
+    });
+}
+
+#[test]
+fn kill_precedes_a_graceful_stop_that_the_daemon_requests_after_the_deadline() {
+    let script = Arc::new(Script::default());
+    with_monitor(registry(&script), async |mut daemon| {
+        daemon.open("a", "scripted", Checks::default()).await;
+        daemon.send(&lease_with_kills(now_ns(), vec![id("a").resource])).await;
+        assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done());
+        assert!(script.log().starts_with("kill +offline"), "{}", script.log());
+    });
+}
+
+#[test]
+fn stop_that_the_expiry_interrupts_is_repeated_and_does_not_fail() {
+    let script = Arc::new(Script::default());
+    with_monitor(registry(&script), async |mut daemon| {
+        daemon.open("a", "scripted", Checks::default()).await;
+        script.hang.lock().unwrap().push(Verb::Offline);
+        let stop = daemon.start_call("a", Verb::Offline, Duration::from_secs(60)).await;
+        script.wait_for_start(Verb::Offline).await;
+        script.hang.lock().unwrap().clear();
+        daemon.send(&lease(now_ns())).await;
+        assert_eq!(daemon.wait_for_outcome(stop).await, Outcome::done());
     });
 }

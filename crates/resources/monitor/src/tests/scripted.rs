@@ -83,6 +83,10 @@ impl Resource for ScriptedResource {
         })
     }
 
+    fn kill_processes(self: Arc<Self>) -> Future<()> {
+        Box::pin(async move { self.0.log.lock().unwrap().push("kill".to_owned()) })
+    }
+
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         Box::pin(async move {
             self.0.changed.notified().await;

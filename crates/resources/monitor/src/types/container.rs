@@ -267,6 +267,10 @@ impl Resource for ContainerResource {
         Box::pin(self.handle_request(request))
     }
 
+    fn kill_processes(self: Arc<Self>) -> Future<()> {
+        Box::pin(async move { drop(self.program.kill_leftovers().await) })
+    }
+
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         Box::pin(async move {
             let Some(health) = self.health.clone() else { return self.program.changed().await };

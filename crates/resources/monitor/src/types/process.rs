@@ -220,6 +220,10 @@ impl Resource for ProcessResource {
         Box::pin(async move { self.handle_request(request).await })
     }
 
+    fn kill_processes(self: Arc<Self>) -> Future<()> {
+        Box::pin(async move { drop(self.program.kill_leftovers().await) })
+    }
+
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         Box::pin(async move { self.program.changed().await })
     }

@@ -98,3 +98,33 @@ fn comparison_finds_what_no_event_reported() {
     node.compare(&MonitorState { failed, expired: [(group("web"), node.clock.boot)].into() });
     assert_eq!((node.state("d"), node.actions.len()), (State::Stopping, 0));
 }
+
+#[test]
+fn stop_by_the_monitor_of_the_previous_daemon_is_no_failure() {
+    for (delay_ms, state) in [(1_000, State::Stopping), (6_000, State::Online)] {
+        let mut node = web();
+        node.runner.on_adopted_after_deadline(node.clock, &group("web"));
+        for _ in 0..delay_ms / 500 {
+            node.advance_ms(500);
+            node.heartbeat(2);
+        }
+        node.runner.on_resource_missing(node.clock, &id("d"));
+        assert_eq!(node.state("d"), state, "after {delay_ms} ms");
+    }
+}
+
+#[test]
+fn only_programs_that_rely_on_the_gate_and_store_no_data_are_killed_at_the_deadline() {
+    let mut spec = spec(&[
+        ("ip", "ip-address"),
+        ("unit", "systemd:haproxy"),
+        ("agent", "ocf:heartbeat:nginx"),
+        ("database", "systemd:redis-server"),
+        ("launcher", "systemd:docker"),
+        ("mount", "ocf:heartbeat:Filesystem"),
+    ]);
+    spec.groups[0].resources.iter_mut().for_each(|resource| resource.policy.default_exclusive = true);
+    let mut node = TestNode::new();
+    node.apply_ownership(1, &spec, None);
+    assert_eq!(node.runner.killed_at_deadline(&group("web")), [resource("agent"), resource("unit")]);
+}

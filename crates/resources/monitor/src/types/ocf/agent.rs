@@ -105,6 +105,14 @@ impl Resource for AgentResource {
         })
     }
 
+    fn kill_processes(self: Arc<Self>) -> Future<()> {
+        Box::pin(async move {
+            if let Ok(Some(cgroup)) = self.cgroup() {
+                cgroup.kill(crate::deadlines::GRACEFUL_STOP_TIMEOUT).await;
+            }
+        })
+    }
+
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         match self.redis.clone() {
             Some(redis) => Box::pin(async move { match redis.supervise_replication().await {} }),

@@ -373,17 +373,20 @@ impl Service {
             if state.is_stopped() {
                 return Ok(Outcome::done());
             }
-            // Request the stop first, so that systemd does not restart the killed unit. `KillUnit` fails if there is
-            // nothing to kill; the state is then checked again.
+            // Request the stop first, so that systemd does not restart the killed unit.
             self.enqueue_job(&watch, "StopUnit").await.map_err(|error| self.classify_error(error))?;
-            let _ = watch
-                .connection
-                .call_manager("KillUnit", &[Arg::Text(&self.unit), Arg::Text("all"), Arg::Number(9)])
-                .await;
+            self.kill_unit(&watch.connection).await;
             if let Ok(next) = timeout(KILL_RETRY_DELAY, watch.next_signal()).await {
                 next?;
             }
         }
+    }
+
+    /// Sends SIGKILL to all processes of the unit. systemd reports an error if there are none.
+    async fn kill_unit(&self, connection: &Connection) {
+        let _ = connection
+            .call_manager("KillUnit", &[Arg::Text(&self.unit), Arg::Text("all"), Arg::Number(9)])
+            .await;
     }
 
     /// Enqueues a job, and returns its object path.
@@ -527,6 +530,16 @@ impl Resource for Service {
                 && let Err(error) = connection.call_manager("Reload", &[]).await
             {
                 tracing::warn!(unit = self.unit, %error, "cannot reload systemd; run `systemctl daemon-reload`");
+            }
+        })
+    }
+
+    fn kill_processes(self: Arc<Self>) -> Future<()> {
+        Box::pin(async move {
+            // Without the permission, `Restart=` does not start the unit again.
+            self.revoke_permission();
+            if let Ok(connection) = self.bus.connect().await {
+                self.kill_unit(&connection).await;
             }
         })
     }
