@@ -335,6 +335,20 @@ fn report_start_error(node: &Node, problem: &EngineStartError) {
     let path = node.dir.database().display().to_string();
     let next = rejoin_advice(node);
     match problem {
+        // The file is intact, so the node must not be advised to join again.
+        EngineStartError::Open(OpenError::Io { source, .. })
+            if matches!(
+                source.kind(),
+                ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied | ErrorKind::StorageFull
+            ) =>
+        {
+            let problem = problem.to_string();
+            let previous = node.obstacle.send_replace(Obstacle::Stopped { problem: problem.clone() });
+            if !matches!(previous, Obstacle::Stopped { .. }) {
+                node.log.raise(events::DatabaseStopped { path, problem });
+            }
+            return;
+        }
         EngineStartError::Open(OpenError::TooNew { found, supported, .. }) => {
             node.log.raise(events::DatabaseTooNew { path, found: *found, supported: *supported });
         }

@@ -99,7 +99,11 @@ fn describe_obstacle(node: &Node, cluster: &ClusterName) -> Option<(Phase, Strin
             let text = format!(
                 "the cluster database has stopped: {problem}; it restarts automatically when possible"
             );
-            (Phase::DatabaseUnusable, text, command("free space on the disk of `data_dir`"))
+            (
+                Phase::DatabaseUnusable,
+                text,
+                command("free space on the disk of `data_dir`, or make it writable again"),
+            )
         }
         Obstacle::None => return None,
     })

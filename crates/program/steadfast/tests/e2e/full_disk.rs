@@ -110,6 +110,29 @@ fn one_full_disk_of_three_does_not_stop_cluster() {
     assert_eq!(nodes[2].ok("export"), "[cluster]\nname = \"shop\"\n# in spite of it\n");
 }
 
+#[test]
+#[ignore = "cargo xtask test"]
+fn read_only_database_is_not_reported_as_damaged_and_resumes() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    n1.ok("credential create before");
+    n1.stop();
+    let file = n1.data_path("cluster.redb");
+    n1.sh(&format!("mount --bind -o ro {file} {file}"));
+    n1.start();
+    let status =
+        n1.until("the database is unusable", |status| status.standing.phase == Phase::DatabaseUnusable);
+    let advice = status.standing.next.unwrap();
+    assert!(advice.contains("writable") && !advice.contains("evict"), "{advice}");
+    n1.wait_for_event(DatabaseStopped::ENTRY);
+
+    n1.sh(&format!("umount --lazy {file}"));
+    n1.wait_for_event(DatabaseResumed::ENTRY);
+    n1.until("quorum", |status| status.quorum.has);
+    assert_eq!(credential_names(n1), ["before".to_owned()].into());
+    assert_eq!(n1.events_with_id(events::DatabaseUnreadable::ENTRY.id), []);
+}
+
 /// Writes through `at` until the full disk of `full` stops that node's database.
 fn stop_by_writing(cluster: &Cluster, at: Node<'_>, full: Node<'_>) {
     let mut number = 0;
