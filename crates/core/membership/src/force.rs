@@ -1,4 +1,4 @@
-//! Decides whether a node may force a quorum while other nodes survive.
+//! Decides whether a node may force a quorum: [`check_lost`] for the lost nodes, and [`check`] for other survivors.
 //!
 //! The forced node becomes the only voter, and the other survivors follow it like any new leader. This is safe if it
 //! has the newest log and the others cannot elect a leader without it. The caller queries the survivors. From before
@@ -50,9 +50,85 @@ pub fn check(own: &Survivor, others: &[Survivor], witness: Option<NodeId>) -> Re
     }
 }
 
+/// The facts about the nodes that an administrator has declared lost. `S` describes evidence that one is alive.
+#[derive(Debug, Clone, Copy)]
+pub struct LostNodes<S> {
+    /// Evidence from any member or from the tiebreaker's record that one of them is alive.
+    pub sighting: Option<S>,
+    /// They are fenced, or the administrator has promised that they are off and will be wiped.
+    pub are_disabled: bool,
+    /// One node is lost, no other node survives, and the lost node is not a majority of several voters. Otherwise a
+    /// lost node could be confirmed or elected without the tiebreaker.
+    pub depend_on_tiebreaker: bool,
+    /// The state of the tiebreaker.
+    pub tiebreaker: TiebreakerEvidence,
+}
+
+/// The protection against split brain that the witness or the passive tiebreaker provides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TiebreakerEvidence {
+    /// The cluster has no tiebreaker.
+    Absent,
+    /// It cannot show whether the lost nodes are running: it is unreachable, too old, or a pair of fence devices.
+    Unknown,
+    /// It shows that the lost nodes are silent, but could not be retired.
+    NotRetired,
+    /// It shows that the lost nodes are silent, and is retired or about to be.
+    Silent,
+}
+
+/// The reason why forcing a quorum could lead to split brain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SplitBrainRisk<S> {
+    /// A lost node is alive. No option overrides this.
+    Alive(S),
+    /// Nothing shows that the lost nodes are not running now.
+    MayBeRunning,
+    /// The tiebreaker would vote for a lost node that restarts.
+    TiebreakerNotRetired,
+    /// A lost node that restarts would not need a tiebreaker.
+    MayRestart,
+}
+
+/// Checks that the lost nodes neither run now nor can form a second cluster later.
+///
+/// # Errors
+/// Fails if one of them is alive, or if they must be disabled and are not.
+pub fn check_lost<S>(lost: LostNodes<S>) -> Result<(), SplitBrainRisk<S>> {
+    if let Some(sighting) = lost.sighting {
+        return Err(SplitBrainRisk::Alive(sighting));
+    }
+    match lost.tiebreaker {
+        _ if lost.are_disabled => Ok(()),
+        _ if !lost.depend_on_tiebreaker => Err(SplitBrainRisk::MayRestart),
+        TiebreakerEvidence::Absent => Err(SplitBrainRisk::MayRestart),
+        TiebreakerEvidence::Unknown => Err(SplitBrainRisk::MayBeRunning),
+        TiebreakerEvidence::NotRetired => Err(SplitBrainRisk::TiebreakerNotRetired),
+        TiebreakerEvidence::Silent => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lost_nodes_must_be_silent_and_either_disabled_or_stopped_by_the_tiebreaker() {
+        use TiebreakerEvidence::{Absent, NotRetired, Silent, Unknown};
+        for tiebreaker in [Absent, Unknown, NotRetired, Silent] {
+            for (are_disabled, depend_on_tiebreaker) in
+                [(false, false), (false, true), (true, false), (true, true)]
+            {
+                let lost = LostNodes { sighting: None, are_disabled, depend_on_tiebreaker, tiebreaker };
+                let is_safe = are_disabled || (depend_on_tiebreaker && tiebreaker == Silent);
+                assert_eq!(check_lost(lost).is_ok(), is_safe, "{lost:?}");
+                assert_eq!(
+                    check_lost(LostNodes { sighting: Some("w1"), ..lost }),
+                    Err(SplitBrainRisk::Alive("w1"))
+                );
+            }
+        }
+    }
 
     fn survivor(id: u64, last_entry: (u64, u64), voters: &[&[u64]]) -> Survivor {
         let voters = voters.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();

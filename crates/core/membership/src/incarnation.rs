@@ -80,6 +80,11 @@ impl Incarnations {
         self.holders.get(&node).map(|holder| holder.incarnation)
     }
 
+    /// The time of the latest message from the accepted incarnation of each node.
+    pub fn last_messages(&self) -> impl Iterator<Item = (NodeId, Moment)> {
+        self.holders.iter().map(|(node, holder)| (*node, holder.last_seen))
+    }
+
     /// Evaluates the claim of the incarnation `claimant` to be `node`.
     pub fn claim(&mut self, now: Moment, node: NodeId, claimant: Incarnation) -> Claim {
         let fresh = IdentityHolder { incarnation: claimant, last_seen: now, contest: None };

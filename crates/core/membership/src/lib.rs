@@ -11,6 +11,7 @@
 //! * [`incarnation`]: distinguishes a restarted node from a clone.
 //! * [`voters`]: selects the voters.
 //! * [`force`]: decides which of several surviving nodes may force a quorum.
+//! * [`liveness`]: evaluates indirect evidence that an unreachable node is alive.
 //! * [`fence_vote`]: the tiebreaker of a two-node cluster that has fence devices and no witness.
 //!
 //! This crate does not manage leases (see `lease`) or operate fence devices.
@@ -19,6 +20,7 @@ pub mod datagram;
 pub mod fence_vote;
 pub mod force;
 pub mod incarnation;
+pub mod liveness;
 pub mod peers;
 pub mod requirements;
 pub mod timers;

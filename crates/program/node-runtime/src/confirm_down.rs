@@ -1,5 +1,6 @@
 //! `steadfast node confirm-down`: releases the groups of a current or evicted member that is known to be powered off.
 
+use crate::liveness;
 use crate::node::Node;
 use crate::problems::rejected;
 use api::{Changed, Problem, ProblemKind};
@@ -51,13 +52,35 @@ pub fn resolve_target(node: &Node, name: &NodeName) -> Result<NodeName, Problem>
     Ok(resolve_member(node, &node.state(), name)?.1)
 }
 
+/// Checks that [`confirm_down`] would accept `name`.
+///
+/// # Errors
+/// [`Problem`]: as for [`resolve_target`], or another member receives heartbeats from the node.
+pub async fn check_target(node: &Node, name: &NodeName) -> Result<(), Problem> {
+    let state = node.state();
+    require_silence(node, &state, &resolve_member(node, &state, name)?.0).await
+}
+
+/// Fails if any reachable member receives heartbeats from `member`. Only its link to this node may have failed.
+async fn require_silence(node: &Node, state: &ClusterState, member: &DownMember) -> Result<(), Problem> {
+    let id = match member {
+        DownMember::Current(name) => state.node_named(name).map(|(id, _)| id),
+        DownMember::Former(id) => Some(*id),
+    };
+    match liveness::query_members(node, id.as_slice()).await.sightings.first() {
+        Some(sighting) => Err(sighting.to_problem(node, "no group was released")),
+        None => Ok(()),
+    }
+}
+
 /// Releases the groups of the member with this name.
 ///
 /// # Errors
-/// [`Problem`]: as for [`resolve_target`], or the change was not written.
+/// [`Problem`]: as for [`check_target`], or the change was not written.
 pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<Changed, Problem> {
     let state = node.state();
     let (member, display_name) = resolve_member(node, &state, name)?;
+    require_silence(node, &state, &member).await?;
     let DownMember::Former(id) = member else {
         crate::tiebreaker::fence_vote::confirm_off(node, &display_name).await?;
         let text = format!("node {display_name} is confirmed down; its groups are released");

@@ -3,19 +3,22 @@
 //! The rules are those of the model in `membership/tests/forced_quorum.rs`:
 //!
 //! * A machine that boots as the sole voter waits until another member confirms that it has not been replaced.
-//! * Forcing first retires the witness, which then no longer confirms or votes for any node. If the witness is
-//!   unreachable, or the lost nodes are a majority without it, the lost nodes must be fenced and left powered off, or
-//!   the administrator must promise to wipe their data before they start again.
+//! * Forcing is refused while a member or the tiebreaker's record shows that a lost node is alive ([`liveness`]).
+//! * Forcing first retires the witness, which then no longer confirms or votes for any node. If the witness cannot
+//!   show that the lost nodes are silent, or they are a majority without it, they must be fenced and left powered off,
+//!   or the administrator must promise to wipe their data before they start again.
 //! * The lost nodes are evicted, so that the forced node never confirms one of them.
 //!
 //! Other nodes may survive too ([`survivors`]). They follow the forced node, which makes them voters again.
 
 pub mod survivors;
 
+use crate::liveness::{self, Evidence, Sighting};
 use crate::node::Node;
 use crate::problems::internal;
 use crate::tiebreaker::fence_vote::{is_fence, power_off_permanently};
 use api::{Problem, ProblemKind, QuorumForce};
+use membership::force::{LostNodes, SplitBrainRisk, TiebreakerEvidence, check_lost};
 use model::stored::{Actor, ClusterState, Command, Identity};
 use model::{NodeId, NodeName, Revision};
 use node_data::clock;
@@ -68,25 +71,23 @@ pub(crate) fn could_be_replaced(state: &ClusterState) -> bool {
 pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Result<Revision, Problem> {
     let _guard = node.bootstrap_lock.lock().await;
     node.member_id()?;
-    if node.quorum().has {
-        return Err(Problem::new(
-            ProblemKind::Conflict,
-            "the cluster has quorum, so there is nothing to force",
-        )
-        .next("to remove a lost node: steadfast node evict NODE"));
-    }
+    require_no_quorum(node)?;
     let state = node.state();
     let others = node.other_nodes().into_iter().map(|other| (other.id, other.name)).collect();
     let others = OtherNodes::partition(others, |id| node.is_up(id), &request.lost)?;
     let witness = state.witnesses.keys().next().copied();
     // Retiring the witness is irreversible and discards its log, so all checks that can fail run first.
-    require_split_brain_protection(node, &state, &others, witness.is_some(), request)?;
+    let lost_ids: Vec<NodeId> = others.lost.iter().map(|(id, _)| *id).collect();
+    let evidence = liveness::query_members_and_record(node, &lost_ids).await;
+    require_split_brain_protection(node, &state, &others, (&evidence, true), request)?;
+    // Gathering the evidence can take seconds.
+    require_no_quorum(node)?;
     others.check_survivors(node, None).await?;
     if request.fence {
         power_off_all(node, &state, &others.lost).await?;
     }
     let (log, is_retired) = retire_tiebreaker(node, &state).await;
-    require_split_brain_protection(node, &state, &others, is_retired, request)?;
+    require_split_brain_protection(node, &state, &others, (&evidence, is_retired), request)?;
     others.check_survivors(node, witness.filter(|_| !is_retired)).await?;
     rewrite_database(node, log).await?;
     node.confirmation.is_given.store(true, Ordering::Relaxed);
@@ -102,6 +103,14 @@ pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Res
     let lost = comma_separated(&others.lost).replace(',', ", ");
     node.log.raise(events::QuorumForced { node: node.name().clone(), lost });
     evict_lost_members(node, actor, &state, &others.lost, request.fence).await
+}
+
+fn require_no_quorum(node: &Node) -> Result<(), Problem> {
+    if !node.quorum().has {
+        return Ok(());
+    }
+    Err(Problem::new(ProblemKind::Conflict, "the cluster has quorum, so there is nothing to force")
+        .next("to remove a lost node: steadfast node evict NODE"))
 }
 
 /// Evicts the witness and the lost nodes. The groups of fenced nodes are released first.
@@ -184,13 +193,13 @@ async fn retire_tiebreaker(node: &Node, state: &ClusterState) -> (WitnessLog, bo
     (WitnessLog::default(), false)
 }
 
-/// Requires `--fence` or `--will-be-wiped`, unless the retired tiebreaker alone keeps the lost node from gaining
-/// quorum.
+/// Refuses if a lost node is alive. Requires `--fence` or `--will-be-wiped`, unless the tiebreaker shows that the lost
+/// node is silent and, once retired, keeps it from gaining quorum.
 fn require_split_brain_protection(
     node: &Node,
     state: &ClusterState,
     OtherNodes { lost, survivors }: &OtherNodes,
-    is_retired: bool,
+    (evidence, is_retired): (&Evidence, bool),
     request: &QuorumForce,
 ) -> Result<(), Problem> {
     let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
@@ -199,26 +208,61 @@ fn require_split_brain_protection(
     let are_majority = voters.len() > 1 && votes * 2 > voters.len();
     let is_promised =
         lost.iter().all(|(_, name)| request.will_be_wiped.iter().any(|wiped| wiped == name.as_str()));
-    // In a larger cluster a lost node could be confirmed or elected by another lost node, or by a survivor.
-    let is_two_node = lost.len() == 1 && survivors.is_empty();
-    if request.fence || is_promised || (is_retired && is_two_node && !are_majority) {
-        return Ok(());
-    }
+    let checked = check_lost(LostNodes {
+        sighting: evidence.sightings.first(),
+        are_disabled: request.fence || is_promised,
+        depend_on_tiebreaker: lost.len() == 1 && survivors.is_empty() && !are_majority,
+        tiebreaker: match state.witnesses.first_key_value() {
+            None => TiebreakerEvidence::Absent,
+            Some((id, _)) if !evidence.silent_at.contains(id) => TiebreakerEvidence::Unknown,
+            Some(_) if !is_retired => TiebreakerEvidence::NotRetired,
+            Some(_) => TiebreakerEvidence::Silent,
+        },
+    });
+    checked.map_err(|risk| split_brain_problem(node, state, lost, risk))
+}
+
+fn split_brain_problem(
+    node: &Node,
+    state: &ClusterState,
+    lost: &[(NodeId, NodeName)],
+    risk: SplitBrainRisk<&Sighting>,
+) -> Problem {
     let names = comma_separated(lost);
-    let reason = match state.witnesses.values().next() {
-        Some(witness) if !is_retired => format!("witness {} could not be retired", witness.name),
-        _ => "no witness would prevent it".to_owned(),
+    let witness = state.witnesses.values().next().map_or("", |record| record.name.as_str());
+    let reason = match risk {
+        SplitBrainRisk::Alive(sighting) => return sighting.to_problem(node, "quorum was not forced"),
+        SplitBrainRisk::MayBeRunning => {
+            format!("is still running, and {}", explain_missing_evidence(state, witness))
+        }
+        SplitBrainRisk::TiebreakerNotRetired => {
+            format!("restarts with its data, because witness {witness} could not be retired")
+        }
+        SplitBrainRisk::MayRestart => {
+            "restarts with its data, because no witness would prevent it".to_owned()
+        }
     };
     let text = format!(
-        "risk of split brain: two clusters would run the same groups if a lost node ({names}) restarted with its data, \
-         because {reason}. Power off the lost nodes, and wipe their `data_dir` before they start again"
+        "risk of split brain: two clusters run the same groups if a lost node ({names}) {reason}. Power off the lost \
+         nodes, and wipe their `data_dir` before they start again"
     );
     let mut next =
         format!("after powering them off: steadfast quorum force --lost {names} --will-be-wiped {names}");
     if lost.iter().all(|(id, _)| state.has_fence_device(*id)) {
         next.push_str(&format!("; or to fence them now: steadfast quorum force --lost {names} --fence"));
     }
-    Err(Problem::new(ProblemKind::Conflict, text).next(next))
+    Problem::new(ProblemKind::Conflict, text).next(next)
+}
+
+/// The reason why the tiebreaker does not show that the lost node is silent.
+fn explain_missing_evidence(state: &ClusterState, witness: &str) -> String {
+    if state.vote_place().is_some_and(|(_, place)| is_fence(place)) {
+        "the fence devices do not show that it is off".to_owned()
+    } else if state.supports_protocol(4) {
+        format!("witness {witness} did not respond to the query about it")
+    } else {
+        format!("witness {witness} cannot be queried about it before protocol 4")
+    }
 }
 
 /// Backs up the database, and rewrites it with this node as the only voter.

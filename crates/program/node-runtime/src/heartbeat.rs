@@ -36,6 +36,8 @@ pub struct HeartbeatState {
     sequence: AtomicU64,
     /// Notified when a keepalive round has arrived and must be acknowledged.
     round_arrived: Notify,
+    /// The evidence that nodes whose heartbeats do not arrive are alive.
+    pub(crate) liveness: crate::liveness::LivenessState,
 }
 
 /// Sends heartbeats and keepalives, renews the lease and detects failed peers. Never returns.

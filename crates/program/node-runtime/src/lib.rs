@@ -6,6 +6,7 @@
 //!   [`upgrade`]: raising the protocol version. [`backup`]: backups and restores. [`discovery`]: new addresses.
 //! * [`planning`], [`leading`]: making and executing plans. [`leases`]: granting and renewing leases.
 //! * [`tiebreaker`]: tiebreakers without a process (file share, disk or cloud witness, or fence devices).
+//! * [`liveness`]: evidence from other members and the tiebreaker that an unreachable node is alive.
 //! * [`running`]: the resources of this node, its lease gate and its watchdog.
 //! * [`outages`]: records the outage history of groups, and copies it to the other nodes.
 //! * [`status`], [`types`]: status and resource type queries. [`forecast`]: whether groups survive the loss of a node.
@@ -34,6 +35,7 @@ pub mod hooks;
 pub mod leading;
 pub mod leases;
 pub mod lifecycle;
+pub mod liveness;
 pub mod node;
 pub mod outages;
 pub mod planning;

@@ -27,6 +27,8 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "planning", leading::run);
     tasks::keep_running(node, "fencing", leading::fencing::run);
     tasks::keep_running(node, "fence devices", leading::fencing::devices::run_device_checks);
+    tasks::keep_running(node, "unreachable nodes", crate::liveness::watch_unreachable_nodes);
+    tasks::keep_running(node, "tiebreaker updates", crate::liveness::update_record);
     tasks::keep_running(node, "fence verification", leading::fencing::records::maintain_boot_id);
     tasks::keep_running(node, "unfencing", leading::fencing::target::maintain_unfenced);
     tasks::keep_running(node, "forecast", crate::forecast::run);

@@ -33,7 +33,7 @@ const CHECK_INTERVAL_MS: u64 = 10_000;
 const CONFIRMATION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The timeout for one access to the tiebreaker's storage.
-const ACCESS_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const ACCESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval at which the record's sequence number is raised. A restored copy with an older number cannot vote.
 const RENUMBER_INTERVAL: Duration = Duration::from_secs(3600);

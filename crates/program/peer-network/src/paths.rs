@@ -49,6 +49,9 @@ pub const RETIRE: &str = "/peer/v1/retire";
 /// Used before a quorum is forced. Request: the ids of the lost nodes. Response: `store::engine::LogSummary`. Daemons
 /// of protocol 2 do not serve it.
 pub const LOG_SUMMARY: &str = "/peer/v1/log-summary";
+/// Returns how long ago a node or a witness last heard from each node. Response: `liveness::HeartbeatReport`. Since
+/// protocol 4.
+pub const HEARTBEAT_AGES: &str = "/peer/v1/heartbeat-ages";
 /// Returns the free space for the peer's data directory in bytes, or `null` if it is unknown. Daemons of protocol 2 do
 /// not serve it.
 pub const FREE_SPACE: &str = "/peer/v1/free-space";

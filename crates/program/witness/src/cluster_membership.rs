@@ -8,7 +8,7 @@ use membership::incarnation::Incarnations;
 use membership::timers::Timers;
 use model::desired::Profile;
 use model::stored::{Identity, WitnessBriefing};
-use model::{Incarnation, NodeId, Revision};
+use model::{Incarnation, Moment, NodeId, Revision};
 use node_data::identity::IdentityError;
 use node_data::{DataDir, clock, disk_space, identity};
 use peer_network::tls::{self, TlsError};
@@ -68,6 +68,8 @@ pub(crate) struct ClusterMembership {
     pub(crate) heartbeat_key: Key,
     pub(crate) voter: Mutex<Voter>,
     pub(crate) incarnations: Mutex<Incarnations>,
+    /// The time since which the witness has been receiving the heartbeats of this cluster.
+    pub(crate) started: Moment,
     pub(crate) hello_requested: Notify,
     /// Notified once, when the witness leaves the cluster. The connections from its nodes are then closed.
     pub(crate) left: Notify,
@@ -117,6 +119,7 @@ impl ClusterMembership {
             heartbeat_key,
             voter: Mutex::new(Voter::new(clock::moment())),
             incarnations: Mutex::new(Incarnations::new(timers.contest, timers.heartbeat)),
+            started: clock::moment(),
             hello_requested: Notify::new(),
             left: Notify::new(),
             learned: Mutex::default(),

@@ -18,8 +18,9 @@ use membership::incarnation::Claim;
 use model::stored::{Hello, HelloAnswer, PROTOCOL, SoftwareVersion};
 use model::{Incarnation, NodeId};
 use node_data::clock;
+use node_runtime::liveness::HeartbeatReport;
 use peer_network::member_directory::CertificateOwner;
-use peer_network::paths::{HELLO, INCARNATION, RAFT, RETIRE};
+use peer_network::paths::{HEARTBEAT_AGES, HELLO, INCARNATION, RAFT, RETIRE};
 use peer_network::tls;
 use rustls::server::Acceptor;
 use std::io;
@@ -46,6 +47,7 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
     let router = Router::new()
         .route(RAFT, post(handle_raft_message))
         .route(HELLO, post(handle_hello))
+        .route(HEARTBEAT_AGES, post(report_heartbeat_ages))
         .route(RETIRE, post(handle_retire))
         .method_not_allowed_fallback(daemon::http::problem::method_not_allowed)
         .layer(DefaultBodyLimit::max(MAX_MESSAGE_BYTES + (1 << 20)));
@@ -168,6 +170,11 @@ async fn handle_raft_message(
     let engine = membership.engine().ok_or_else(|| unavailable("this witness is not voting yet"))?;
     let response = engine.handle(node, &message).await;
     Ok(response.map_err(|error| Problem::new(ProblemKind::BadRequest, error.to_string()))?)
+}
+
+/// Reports how long ago this witness last heard from each node.
+async fn report_heartbeat_ages(State(membership): State<Arc<ClusterMembership>>) -> Json<HeartbeatReport> {
+    Json(HeartbeatReport::new(&membership.incarnations(), membership.started))
 }
 
 /// Handles the notice that the cluster continues without this witness: leaves permanently and moves the files aside.

@@ -254,7 +254,19 @@ impl<R: AsyncRuntime> Engine<R> {
     /// # Errors
     /// The reason why the tiebreaker cannot vote.
     pub async fn check_vote_place(&self, place: &VotePlace, timeout: Duration) -> Result<(), VotePlaceError> {
-        with_timeout::<R, _>(timeout, self.0.peers.places.read(place, timeout)).await.map(drop)
+        self.read_vote_number(place, timeout).await.map(drop)
+    }
+
+    /// Reads and validates the record, and returns its sequence number.
+    ///
+    /// # Errors
+    /// The reason why the tiebreaker cannot vote.
+    pub async fn read_vote_number(
+        &self,
+        place: &VotePlace,
+        timeout: Duration,
+    ) -> Result<u64, VotePlaceError> {
+        Ok(with_timeout::<R, _>(timeout, self.0.peers.places.read(place, timeout)).await?.number)
     }
 
     /// Increments the record's sequence number, by which a stale copy is detected. Returns the new number, which the

@@ -2,6 +2,7 @@
 
 use super::groups::ClusterGroups;
 use crate::leading::concerns;
+use crate::liveness::current_sightings;
 use crate::node::obstacle::Obstacle;
 use crate::node::{Node, quorum::Quorum};
 use api::{Alarm, GroupStatus, ResourceState};
@@ -138,6 +139,7 @@ fn member_alarms(node: &Node) -> Vec<Alarm> {
         let text = format!("the fence device check failed: {problem}");
         alarm(events::FenceDeviceUnusable::ENTRY.id, of.to_string(), text);
     }
+    let sightings = current_sightings(node);
     for other in node.other_members() {
         let name = other.name.to_string();
         if !node.is_up(other.id) {
@@ -146,7 +148,11 @@ fn member_alarms(node: &Node) -> Vec<Alarm> {
                 || "no heartbeat received since this node started".to_owned(),
                 |ago| format!("no heartbeat for {}", model::HumanDuration(ago)),
             );
-            alarm(events::NodeDown::ENTRY.id, name, text);
+            let evidence = sightings.iter().find(|sighting| sighting.is_about(other.id));
+            let alive = evidence.map_or_else(String::new, |sighting| {
+                format!(", but the node is alive: {}", sighting.describe(node).1)
+            });
+            alarm(events::NodeDown::ENTRY.id, name, text + alive.as_str());
             continue;
         }
         for (network, endpoint) in other.endpoints.iter().enumerate() {

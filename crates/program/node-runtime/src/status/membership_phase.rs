@@ -1,5 +1,6 @@
 //! The membership status of this node: a phase, an explanation and the next command.
 
+use crate::liveness::current_sightings;
 use crate::node::obstacle::Obstacle;
 use crate::node::{Node, quorum::Quorum};
 use api::{MembershipStatus, Phase};
@@ -111,6 +112,12 @@ fn describe_obstacle(node: &Node, cluster: &ClusterName) -> Option<(Phase, Strin
 
 /// The status of a member that has no obstacle but is not operational yet.
 fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Phase, String, Option<String>) {
+    if let Some(sighting) = current_sightings(node).first().filter(|_| !quorum.has && quorum.votes > 0) {
+        let (name, evidence) = sighting.describe(node);
+        let text = format!("no quorum: {name} is alive ({evidence}), but this node cannot reach it");
+        let next = format!("repair the network between {} and {name}; do not force quorum", node.name());
+        return (Phase::NoQuorum, text, Some(next));
+    }
     if node.confirmation.is_awaited.load(Ordering::Relaxed) && node.engine().is_some() {
         let others: Vec<String> = node.other_members().iter().map(|other| other.name.to_string()).collect();
         let lost: Vec<String> = node.other_nodes().iter().map(|other| other.name.to_string()).collect();

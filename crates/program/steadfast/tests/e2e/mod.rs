@@ -53,6 +53,7 @@ mod incident_messages;
 mod keepalived;
 mod keepalives;
 mod link_faults;
+mod live_peer;
 mod load_balancer;
 mod logs;
 mod low_disk_space;

@@ -16,6 +16,7 @@ use model::stored::{
 };
 use model::{ContentHash, NodeId, NodeName, TypeName};
 use node_runtime::Node;
+use node_runtime::liveness::HeartbeatReport;
 use node_runtime::types::LibraryType;
 use node_runtime::{enter, hello};
 use resource_api::TypeDescription;
@@ -106,6 +107,14 @@ pub(super) async fn log_summary(
     Body(lost): Body<Vec<NodeId>>,
 ) -> ApiResult<LogSummary> {
     Ok(Json(node_runtime::force::survivors::log_summary(&node, &lost)?))
+}
+
+/// Reports how long ago this node last heard from each member.
+pub(super) async fn report_heartbeat_ages(
+    State(node): State<Arc<Node>>,
+    _: AnyIncarnation,
+) -> Json<HeartbeatReport> {
+    Json(node_runtime::liveness::own_report(&node))
 }
 
 /// Returns the free space for this node's data directory, in bytes.

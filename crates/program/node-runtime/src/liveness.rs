@@ -1,0 +1,280 @@
+//! Gathers evidence that nodes which this node cannot reach are alive, for `quorum force`, `node confirm-down` and
+//! `status`. `membership::liveness` evaluates it. Before protocol 4, other members and the tiebreaker provide none.
+
+use crate::node::Node;
+use crate::tiebreaker::fence_vote::is_fence;
+use crate::tiebreaker::{ACCESS_TIMEOUT, is_responsive};
+use api::{Problem, ProblemKind};
+use membership::incarnation::Incarnations;
+use membership::liveness::{HeartbeatAges, Liveness, RECORD_SILENCE, RECORD_UPDATE_INTERVAL, RecordWatch};
+use model::stored::{ClusterState, MemberHint, VotePlace};
+use model::{Moment, NodeId};
+use node_data::clock;
+use peer_network::paths;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The timeout for a member's response.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The delay before a command repeats an undecided query of the members.
+const QUERY_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The interval at which a node without quorum gathers evidence, and at which the tiebreaker's record is read.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The response to [`paths::HEARTBEAT_AGES`]. Since protocol 4.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeartbeatReport {
+    /// How long the member has been running.
+    uptime_ms: u64,
+    /// The age of the latest heartbeat or request, by sender.
+    ages_ms: BTreeMap<NodeId, u64>,
+}
+
+impl HeartbeatReport {
+    /// The report of a member that has been running since `started`.
+    #[must_use]
+    pub fn new(incarnations: &Incarnations, started: Moment) -> Self {
+        let now = clock::moment();
+        let age_ms = |at: Moment| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
+        let ages_ms = incarnations.last_messages().map(|(node, at)| (node, age_ms(at))).collect();
+        Self { uptime_ms: age_ms(started), ages_ms }
+    }
+
+    fn into_ages(self) -> HeartbeatAges {
+        let ages = self.ages_ms.into_iter().map(|(node, ms)| (node, Duration::from_millis(ms))).collect();
+        HeartbeatAges { uptime: Duration::from_millis(self.uptime_ms), ages }
+    }
+}
+
+/// Evidence that an unreachable node is alive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sighting {
+    /// `observer` receives the heartbeats of `node`.
+    Heartbeats { node: NodeId, observer: NodeId },
+    /// A leader is updating the tiebreaker's record, which does not identify it.
+    Record,
+}
+
+impl Sighting {
+    /// Whether this is evidence about this particular node.
+    pub(crate) fn is_about(self, id: NodeId) -> bool {
+        matches!(self, Self::Heartbeats { node, .. } if node == id)
+    }
+
+    /// The subject of "is alive", and the evidence as a clause.
+    pub(crate) fn describe(self, node: &Node) -> (String, String) {
+        match self {
+            Self::Heartbeats { node: alive, observer } => {
+                let name = execution::overview::node_name(&node.state(), alive);
+                let name = name.map_or_else(|| node.members.name(alive), String::from);
+                (name, format!("{} receives its heartbeats", node.members.name(observer)))
+            }
+            Self::Record => {
+                let names: Vec<_> =
+                    unreachable_nodes(node).into_iter().map(|id| node.members.name(id)).collect();
+                (names.join(" or "), "it has quorum and is updating the tiebreaker's record".to_owned())
+            }
+        }
+    }
+
+    /// The error of a command that requires the node to be off. `outcome` states what was not done.
+    pub(crate) fn to_problem(self, node: &Node, outcome: &str) -> Problem {
+        let (name, evidence) = self.describe(node);
+        let text = format!(
+            "{outcome}: {name} is alive ({evidence}), so groups could run on two nodes (split brain)"
+        );
+        let next = format!(
+            "repair the network between {} and {name}; or power off {name}, then repeat the command",
+            node.name()
+        );
+        Problem::new(ProblemKind::Conflict, text).next(next)
+    }
+}
+
+/// The evidence of all sources about a set of nodes.
+#[derive(Debug, Default)]
+pub(crate) struct Evidence {
+    pub(crate) sightings: Vec<Sighting>,
+    /// The members and tiebreakers that show all of the nodes to be silent.
+    pub(crate) silent_at: BTreeSet<NodeId>,
+    /// Whether a source must be observed for longer.
+    is_undecided: bool,
+}
+
+/// The state that the tasks of this module share with `status`.
+#[derive(Debug)]
+pub(crate) struct LivenessState {
+    started: Moment,
+    /// The latest sightings. Empty while this node has quorum.
+    sightings: Mutex<Vec<Sighting>>,
+}
+
+impl Default for LivenessState {
+    fn default() -> Self {
+        Self { started: clock::moment(), sightings: Mutex::default() }
+    }
+}
+
+impl LivenessState {
+    fn lock_sightings(&self) -> MutexGuard<'_, Vec<Sighting>> {
+        self.sightings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// This node's response to [`paths::HEARTBEAT_AGES`].
+#[must_use]
+pub fn own_report(node: &Node) -> HeartbeatReport {
+    node.incarnations(|incarnations| HeartbeatReport::new(incarnations, node.heartbeats.liveness.started))
+}
+
+/// The latest evidence that nodes are alive although they are down in this node's view.
+pub(crate) fn current_sightings(node: &Node) -> Vec<Sighting> {
+    let (mut sightings, unreachable) =
+        (node.heartbeats.liveness.lock_sightings().clone(), unreachable_nodes(node));
+    sightings.retain(|sighting| match sighting {
+        Sighting::Heartbeats { node, .. } => unreachable.contains(node),
+        Sighting::Record => !unreachable.is_empty(),
+    });
+    sightings
+}
+
+fn unreachable_nodes(node: &Node) -> Vec<NodeId> {
+    node.other_nodes().into_iter().map(|other| other.id).filter(|id| !node.is_up(*id)).collect()
+}
+
+/// The tiebreaker whose record a leader updates while a node is unreachable.
+fn updated_record(state: &ClusterState) -> Option<(NodeId, &VotePlace)> {
+    state.vote_place().filter(|(_, place)| !is_fence(place) && state.supports_protocol(4))
+}
+
+/// Queries this node and the selected members once. A member that does not respond shows nothing.
+async fn query_once(
+    node: &Node,
+    is_selected: impl Fn(&MemberHint) -> bool,
+    targets: &[NodeId],
+    recent: Duration,
+) -> Evidence {
+    let mut observers = if node.state().supports_protocol(4) { node.other_members() } else { Vec::new() };
+    observers.retain(is_selected);
+    let queries = observers.iter().map(|observer| async {
+        let report = node.call_json(observer.id, paths::HEARTBEAT_AGES, &(), QUERY_TIMEOUT).await;
+        Some((observer.id, report.ok()?))
+    });
+    let reports: Vec<Option<(NodeId, HeartbeatReport)>> = futures::future::join_all(queries).await;
+    let own = node.id().map(|id| (id, own_report(node)));
+    let (mut evidence, silence) = (Evidence::default(), node.heartbeat_timers().silence);
+    for (observer, report) in reports.into_iter().flatten().chain(own) {
+        let (ages, mut are_all_silent) = (report.into_ages(), true);
+        for target in targets {
+            let liveness = ages.evaluate(*target, recent, silence);
+            are_all_silent &= liveness == Liveness::Silent;
+            evidence.is_undecided |= liveness == Liveness::Undecided;
+            if liveness == Liveness::Alive {
+                evidence.sightings.push(Sighting::Heartbeats { node: *target, observer });
+            }
+        }
+        evidence.silent_at.extend(are_all_silent.then_some(observer));
+    }
+    evidence
+}
+
+/// Queries the reachable members until one receives a new heartbeat from one of `targets`, or all show them to be
+/// silent. This takes at most about twice the failure detection timeout.
+pub(crate) async fn query_members(node: &Node, targets: &[NodeId]) -> Evidence {
+    // A witness with a full disk sends no heartbeats, but still receives them.
+    let is_reachable = |member: &MemberHint| member.witness || node.is_up(member.id);
+    let (started, timeout) = (clock::moment(), node.heartbeat_timers().silence * 2);
+    loop {
+        let elapsed = clock::moment().since(started);
+        let evidence = query_once(node, is_reachable, targets, elapsed).await;
+        if !evidence.is_undecided || !evidence.sightings.is_empty() || elapsed > timeout {
+            return evidence;
+        }
+        tokio::time::sleep(QUERY_RETRY_DELAY).await;
+    }
+}
+
+/// Reads the tiebreaker's record once. Returns `None` if there is no such record, or it cannot be read.
+async fn read_record(node: &Node, watch: &mut RecordWatch) -> Option<(NodeId, Liveness)> {
+    let state = node.state();
+    let (tiebreaker, place) = updated_record(&state)?;
+    let number = node.engine()?.read_vote_number(place, ACCESS_TIMEOUT).await.ok()?;
+    Some((tiebreaker, watch.observe(clock::moment(), number)))
+}
+
+/// Gathers the evidence of the members about `targets`, and then that of the tiebreaker's record. The record is
+/// evidence only for a node without quorum, because any leader may be updating it.
+pub(crate) async fn query_members_and_record(node: &Node, targets: &[NodeId]) -> Evidence {
+    let mut evidence = query_members(node, targets).await;
+    let (mut watch, started) = (RecordWatch::default(), clock::moment());
+    while evidence.sightings.is_empty() && clock::moment().since(started) < RECORD_SILENCE * 3 {
+        match read_record(node, &mut watch).await {
+            Some((_, Liveness::Undecided)) => tokio::time::sleep(POLL_INTERVAL).await,
+            Some((_, Liveness::Alive)) => evidence.sightings.push(Sighting::Record),
+            Some((tiebreaker, Liveness::Silent)) => {
+                evidence.silent_at.insert(tiebreaker);
+                break;
+            }
+            None => break,
+        }
+    }
+    evidence
+}
+
+/// Keeps [`current_sightings`] up to date while this node has no quorum. Never returns.
+pub(crate) async fn watch_unreachable_nodes(node: Arc<Node>) {
+    let (mut watch, mut was_cut_off) = (RecordWatch::default(), false);
+    loop {
+        clock::next_tick(POLL_INTERVAL).await;
+        let targets = if node.quorum().has { Vec::new() } else { unreachable_nodes(&node) };
+        // The first interval is skipped, so that reading the record does not delay an election that needs its vote.
+        if !std::mem::replace(&mut was_cut_off, !targets.is_empty()) || targets.is_empty() {
+            watch = RecordWatch::default();
+            node.heartbeats.liveness.lock_sightings().clear();
+            continue;
+        }
+        // Querying only voters limits the number of requests in a large cluster.
+        let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
+        let is_selected =
+            |member: &MemberHint| node.is_up(member.id) && (member.witness || voters.contains(&member.id));
+        let recent = node.heartbeat_timers().silence / 2;
+        let mut sightings = query_once(&node, is_selected, &targets, recent).await.sightings;
+        if let Some((_, Liveness::Alive)) = read_record(&node, &mut watch).await {
+            sightings.push(Sighting::Record);
+        }
+        *node.heartbeats.liveness.lock_sightings() = sightings;
+    }
+}
+
+/// On the leader, raises the sequence number of the tiebreaker's record while a node is unreachable, which shows that
+/// node that the cluster is running. Never returns.
+pub(crate) async fn update_record(node: Arc<Node>) {
+    loop {
+        clock::next_tick(RECORD_UPDATE_INTERVAL).await;
+        let Some(engine) = node.engine() else { continue };
+        let state = engine.state();
+        let Some((_, place)) = updated_record(&state).filter(|_| node.quorum().leader == node.id()) else {
+            continue;
+        };
+        let raft_status = engine.raft_status();
+        let is_reachable =
+            |id: &&NodeId| node.is_up(**id) && is_responsive(&node, &raft_status, &state, **id);
+        let reachable: Vec<&NodeId> = state.nodes.keys().filter(is_reachable).collect();
+        // While the majority depends on the tiebreaker, an additional access would delay the renewal of leases.
+        let votes = reachable.iter().filter(|id| raft_status.voters.contains(**id)).count();
+        if reachable.len() < state.nodes.len()
+            && votes * 2 > raft_status.voters.len()
+            && let Err(error) = engine.raise_vote_number(place, ACCESS_TIMEOUT).await
+        {
+            // The periodic check of the tiebreaker raises the alarm.
+            tracing::debug!(%error, "could not update the tiebreaker's record");
+        }
+    }
+}
+
+#[cfg(test)]
+crate::golden::formats!("liveness": HeartbeatReport);
