@@ -13,6 +13,7 @@ pub(crate) mod former_names;
 mod instance_names;
 mod links;
 pub(crate) mod load_balancer_probes;
+pub(crate) mod member_addresses;
 mod migration;
 mod nfs;
 mod order;

@@ -48,6 +48,7 @@ mod value;
 pub use against::{check_against, check_protocol, check_secrets};
 pub use agents::{TypeDescriptions, check_agents, check_agents_offline};
 pub use check::load_balancer_probes::check_probe_ports;
+pub use check::member_addresses::{check_member_addresses, virtual_ips};
 pub use diagnostic::{Diagnostic, Severity, render};
 pub use diff::{Change, ChangeKind, Diff, Item, KeyChange, diff, interruptions};
 pub use imported::{PLACEHOLDER, check_initial_attributes, check_placeholders};

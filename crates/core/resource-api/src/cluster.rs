@@ -2,6 +2,7 @@
 
 use crate::instance::ResourceId;
 use crate::outcome::Role;
+use model::desired::Value;
 use model::{ClusterId, GroupName, TypeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -45,6 +46,38 @@ pub struct Cluster {
     /// Relates the runtime names in this view to the configured names, which messages use.
     #[serde(default, skip_serializing_if = "model::stored::RuntimeNames::is_empty")]
     pub names: std::sync::Arc<model::stored::RuntimeNames>,
+    /// The addresses that must not be started as virtual IPs on this node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reserved_addresses: BTreeMap<std::net::IpAddr, ReservedAddress>,
+}
+
+/// An IP address that belongs to a member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReservedAddress {
+    /// A description of the address, such as `an address of n2`.
+    pub reason: String,
+    /// Where the member has the address.
+    pub location: AddressLocation,
+}
+
+/// Where a member has a reserved address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AddressLocation {
+    /// On another member. It must not be started here, but may be removed here.
+    Remote,
+    /// On this node. It must be neither started nor removed.
+    Local,
+    /// On the loopback interface of this node. As `Local`, unless [`ignores_loopback`] holds for the resource.
+    Loopback,
+}
+
+/// Whether an address resource with these parameters leaves the loopback interface alone. For direct server return,
+/// every node has the virtual IP there permanently.
+#[must_use]
+pub fn ignores_loopback(parameters: &BTreeMap<String, Value>) -> bool {
+    let interface = ["interface", "nic"].into_iter().find_map(|key| parameters.get(key));
+    matches!(interface, Some(Value::Text(name)) if name != "lo") || parameters.contains_key("lvs_support")
 }
 
 /// A use of a block device.
@@ -137,6 +170,7 @@ impl Cluster {
             disk_users: None,
             reservations: None,
             names: Default::default(),
+            reserved_addresses: BTreeMap::new(),
             replication: BTreeMap::new(),
         }
     }
@@ -144,5 +178,6 @@ impl Cluster {
 
 #[cfg(test)]
 crate::golden::formats!(
-    "cluster": Cluster, DiskUser, AttributeStorage, CloneLimits, ClusterNode, ClusterInstance,
+    "cluster": Cluster, DiskUser, AttributeStorage, CloneLimits, ClusterNode, ClusterInstance, ReservedAddress,
+    AddressLocation,
 );

@@ -52,6 +52,7 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "watchdog", running::watchdog::maintain_watchdog);
     tasks::keep_running(node, "sleep prevention", running::sleep_inhibitor::inhibit_sleep);
     tasks::keep_running(node, "address lifetimes", running::lifetimes::apply_extensions);
+    tasks::keep_running(node, "own addresses", running::own_addresses::watch_conflicts);
     tasks::keep_running(node, "stray addresses", running::strays::watch_addresses);
     tasks::keep_running(node, "connection tracking", running::tickle::track_connections);
     tasks::keep_running(node, "link states", running::link_watch::watch_links);

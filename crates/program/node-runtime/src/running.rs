@@ -22,6 +22,7 @@
 //! * `link_watch`: network interfaces that are down.
 //! * `storage`: the storage that programs on this node can write to.
 //! * `start_notes`: the start parameters of resources, saved for the next incarnation of the daemon.
+//! * `own_addresses`: this node's own addresses, which are never treated as virtual IPs.
 //! * `strays`: virtual IPs that were added to this node manually.
 //! * `tickle`: resets the clients of a virtual IP after it has moved.
 //! * `shutdown`: moving and stopping groups when the daemon shuts down.
@@ -46,6 +47,7 @@ mod lost_instances;
 pub mod notes;
 pub mod notify;
 pub mod orders;
+pub mod own_addresses;
 pub(crate) mod probe_ports;
 mod replication;
 pub mod reporting;
@@ -98,6 +100,7 @@ pub struct LocalResources {
     pub(crate) dampened: dampening::DampenedAttributes,
     pub(crate) transitions: crate::hooks::transitions::TransitionSignals,
     pub(crate) runtime_states: runtime_state::RuntimeStates,
+    own_addresses: own_addresses::OwnAddresses,
     busy_probe_ports: probe_ports::BusyProbePorts,
     known_instances: Mutex<lost_instances::KnownInstances>,
     /// Limits the concurrent writes about this node.
@@ -153,6 +156,7 @@ impl LocalResources {
             dampened: dampening::DampenedAttributes::default(),
             transitions: crate::hooks::transitions::TransitionSignals::default(),
             runtime_states: runtime_state::RuntimeStates::default(),
+            own_addresses: own_addresses::OwnAddresses::new(config),
             busy_probe_ports: probe_ports::BusyProbePorts::default(),
             known_instances: Mutex::default(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
@@ -247,6 +251,7 @@ pub fn on_database_applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
         follow_membership(node, cluster.id, id);
         // Update the monitors first: agents that are started below query the cluster state.
         node.monitors.set_secrets(&state.secrets);
+        own_addresses::exempt_from_gate(node, state);
         agents::update_monitors(node);
         notes::follow_database(node, state);
         lost_instances::follow_database(node, &node.runtime_state());

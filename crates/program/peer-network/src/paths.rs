@@ -52,6 +52,9 @@ pub const LOG_SUMMARY: &str = "/peer/v1/log-summary";
 /// Returns how long ago a node or a witness last heard from each node. Response: `liveness::HeartbeatReport`. Since
 /// protocol 4.
 pub const HEARTBEAT_AGES: &str = "/peer/v1/heartbeat-ages";
+/// Returns how the peer uses each of its IP addresses, as a map to `running::own_addresses::AddressUse`. Since
+/// protocol 4.
+pub const ADDRESS_USES: &str = "/peer/v1/address-uses";
 /// Returns the free space for the peer's data directory in bytes, or `null` if it is unknown. Daemons of protocol 2 do
 /// not serve it.
 pub const FREE_SPACE: &str = "/peer/v1/free-space";

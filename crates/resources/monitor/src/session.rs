@@ -289,7 +289,9 @@ impl ResourceTable {
         self.context.cluster_facts().agent_names.insert(id.clone(), instance.agent_name());
         let found = self.types.find(&instance.kind);
         let resource = match found {
-            Some(kind) => kind.open(&instance, &self.context),
+            Some(kind) => (kind.open(&instance, &self.context)).map(|resource| {
+                crate::types::reserved_address::add_guard(resource, &instance, &self.context)
+            }),
             None => {
                 Err(Outcome::failed(Failure::NotInstalled, self.types.unavailable_reason(&instance.kind)))
             }

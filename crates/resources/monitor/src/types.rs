@@ -16,6 +16,7 @@ mod postgresql;
 mod process;
 mod record_channel;
 mod reservation_fence;
+pub(crate) mod reserved_address;
 mod server;
 mod systemd;
 mod web_site;

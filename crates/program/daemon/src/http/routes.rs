@@ -195,6 +195,7 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::WITNESS, post(peers::witness_briefing))
         .route(peer_paths::LOG_SUMMARY, post(peers::log_summary))
         .route(peer_paths::HEARTBEAT_AGES, post(peers::report_heartbeat_ages))
+        .route(peer_paths::ADDRESS_USES, post(apply::addresses::list_address_uses))
         .route(peer_paths::FREE_SPACE, post(peers::free_space))
         .route(peer_paths::TRY_VOTE_PLACE, post(third_vote::test_location))
         .route(peer_paths::EVENTS, post(peers::list_events))

@@ -46,7 +46,7 @@ pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> 
     if request.endpoints.is_empty() || request.endpoints.len() > ENDPOINTS_MAX {
         return Err(reject_malformed(node, from, "the address list is empty or too long"));
     }
-    let warnings = check_reachability(node, from, &request, &csr).await?;
+    let mut warnings = check_reachability(node, from, &request, &csr).await?;
     let state = node.state();
     let Some(cluster) = &state.cluster else {
         return Err(Problem::new(ProblemKind::NoCluster, crate::status::unavailable_reason(node).0));
@@ -55,6 +55,7 @@ pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> 
         let text = "a witness cannot join until all nodes of the cluster are upgraded";
         return Err(Problem::new(ProblemKind::Conflict, text).next("on a member: steadfast cluster upgrade"));
     }
+    warnings.extend(virtual_ip_warnings(&state, &request));
     let ca = CertificateAndKey { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() };
     let tls_error = |error: tls::TlsError| internal("cannot issue a certificate", &error);
     let certificate = authority::issue_node(&ca, &request.node, &csr, request.witness.then_some(cluster.id))
@@ -81,6 +82,18 @@ pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> 
         Outcome::Refused(rejection) => Err(reject_join(node, from, &request, &rejection)),
         other => Err(internal("the admission had an unexpected outcome", &other)),
     }
+}
+
+/// A warning for each virtual IP that is an address of the joining member.
+fn virtual_ip_warnings(state: &ClusterState, request: &JoinRequest) -> Vec<String> {
+    let is_own = |address: &IpAddr| request.endpoints.iter().any(|endpoint| endpoint.0.ip() == *address);
+    let conflicts = declaration::virtual_ips(&state.spec).filter(|(.., address)| is_own(address));
+    let warning = |(id, _, address)| {
+        format!(
+            "{address} is also the virtual IP of {id}, which cannot start until one of the two addresses is changed"
+        )
+    };
+    conflicts.map(warning).collect()
 }
 
 /// The command that admits a node or a witness.

@@ -40,6 +40,7 @@ pub fn update_monitors(node: &Node) {
         reserves_disks,
         disk_users: super::disks::collect_disk_users(&state),
         reservations: node.id().and_then(|me| execution::reservations::build_view(&state, me)),
+        reserved_addresses: super::own_addresses::reserved_addresses(node, &state),
         replication: super::replication::collect_views(node, &state),
         names,
     });

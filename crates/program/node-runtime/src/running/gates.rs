@@ -45,6 +45,8 @@ pub struct Gates {
     images: Option<BTreeMap<String, ImageRecord>>,
     /// The interface of each cluster address, which is reported in the same way.
     interfaces: Option<BTreeMap<IpAddr, String>>,
+    /// This node's own addresses. They are never gated, and get no lifetime.
+    exempt: BTreeSet<IpAddr>,
 }
 
 impl Gates {
@@ -64,6 +66,7 @@ impl Gates {
             storage: None,
             images: None,
             interfaces: None,
+            exempt: BTreeSet::new(),
         }
     }
 
@@ -73,6 +76,14 @@ impl Gates {
 
     pub(super) fn set_interfaces(&mut self, interfaces: BTreeMap<IpAddr, String>) {
         self.interfaces = Some(interfaces);
+    }
+
+    /// Sets the addresses that are never gated, and removes their gates. Returns those that were not exempt before.
+    pub(super) fn set_exempt(&mut self, addresses: BTreeSet<IpAddr>) -> Vec<IpAddr> {
+        let added: Vec<IpAddr> = addresses.difference(&self.exempt).copied().collect();
+        self.exempt = addresses;
+        self.remove(&added.iter().copied().map(Target::Address).collect::<Vec<_>>());
+        added
     }
 
     /// The kernel lifetimes of the virtual IPs.
@@ -170,6 +181,7 @@ impl Gates {
         for target in targets {
             if let Target::Address(address) = target
                 && !still_open.contains(address)
+                && !self.exempt.contains(address)
             {
                 self.close_and_reset(target, *address)?;
             }
@@ -222,7 +234,8 @@ impl Gates {
                 closed.extend(self.deadlines.record_renewal(target, until, clock::moment(), written));
             }
         }
-        self.lifetimes.extend(up, until);
+        let up: Vec<IpAddr> = up.iter().copied().filter(|address| !self.exempt.contains(address)).collect();
+        self.lifetimes.extend(&up, until);
         // A gate that is still closed takes precedence over one that is open again.
         closed.into_iter().min_by_key(|enforcement| (enforcement.by == Enforcer::LateGate, enforcement.at))
     }
@@ -230,7 +243,7 @@ impl Gates {
     /// Whether the kernel blocks a target after its deadline.
     fn is_enforced(&self, target: &Target) -> bool {
         self.gate.as_ref().is_some_and(|gate| match target {
-            Target::Address(_) => true,
+            Target::Address(address) => !self.exempt.contains(address),
             Target::Port(..) => gate.kind() == BackendKind::Nftables || self.cgroups.is_some(),
             Target::Processes(_) => gate.kind() == BackendKind::Bpf && self.cgroups.is_some(),
             Target::Unit(_) => gate.kind() == BackendKind::Bpf && self.units.is_some(),
@@ -329,6 +342,7 @@ impl Gates {
         }
         // The nftables gate covers only addresses and ports.
         match (target, path.filter(|_| gate.kind() == BackendKind::Bpf)) {
+            (Target::Address(address), _) if self.exempt.contains(address) => Ok(()),
             (Target::Address(address), _) => gate.set_deadline(*address, deadline_ns),
             (Target::Port(_, port), None) => gate.set_port_deadline(*port, deadline_ns),
             (Target::Processes(_) | Target::Unit(_) | Target::Port(..), Some(path)) => {

@@ -9,6 +9,7 @@ use crate::node::Node;
 use lease_gate::NetlinkWatch;
 use resource_api::ResourceId;
 use rustix::io::Errno;
+use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -33,10 +34,15 @@ pub async fn watch_addresses(node: Arc<Node>) {
 
 async fn follow_address_changes(node: &Arc<Node>) -> io::Result<()> {
     let changes = Receiver::from_owned_fd_unchecked(NetlinkWatch::open_for_addresses()?.into())?;
+    let mut previous = BTreeSet::new();
     loop {
         let here = scheduling::run_at_low_real_time(lease_gate::list_addresses)
             .await
             .map_err(io::Error::other)??;
+        // A new address may be a static one, which must not be removed. Most changes only renew a lifetime.
+        if std::mem::replace(&mut previous, here.clone()) != here {
+            super::own_addresses::reload_files(node).await;
+        }
         // In protocol 1, a group that is found on two nodes would be stopped on both.
         if node.state().supports_protocol(2) {
             with_runner(node, |runner| runner.probe_stray_addresses(&here));

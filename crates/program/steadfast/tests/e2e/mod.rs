@@ -66,6 +66,7 @@ mod new_addresses;
 mod only_vote;
 mod ordinary_life;
 mod os_update;
+mod own_addresses;
 mod packaged_witness;
 mod planning;
 mod plugins;

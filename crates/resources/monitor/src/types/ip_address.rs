@@ -13,7 +13,8 @@
 //! the ownership generation, which a routed address requires. `probe` verifies the metric if it receives `generation`.
 //!
 //! `offline` removes the address from all interfaces of this node unless `interface` is set, because a node responds
-//! for an address on all its interfaces, wherever it is configured.
+//! for an address on all its interfaces, wherever it is configured. `reserved_address.rs` protects the
+//! node's own addresses.
 //!
 //! The lease gate and the renewal of the address lifetime are deliberately not handled here: both belong to the lease.
 

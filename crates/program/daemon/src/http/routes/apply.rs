@@ -1,5 +1,6 @@
 //! Routes that apply and export the cluster configuration.
 
+pub(super) mod addresses;
 pub(super) mod validation;
 
 use crate::http::body::Body;
@@ -37,13 +38,13 @@ pub async fn apply(
         let (state, here, text) = (state.clone(), cluster.name.clone(), request.text.clone());
         run_off_thread(move || Comparison::new(&state, &here, &agents, parsed, &text, view)).await?
     };
-    let Comparison { cluster, spec, changed, cluster_diagnostics: against, forecast, .. } = compared;
-    if against.iter().any(|found| found.severity == Severity::Error) {
+    let Comparison { cluster, spec, changed, cluster_diagnostics: mut against, forecast, .. } = compared;
+    against.extend(addresses::check_new_addresses(&node, &state, &spec, &request).await?);
+    if has_errors(&against) {
         return Err(reject_invalid(&node, &actor, &request, &against).into());
     }
     let (next, before) = compared.edited.map_err(|rejection| node_runtime::problems::rejected(&rejection))?;
-    let expected = request.if_revision.map(Revision);
-    let writes = changed && !request.dry_run;
+    let (expected, writes) = (request.if_revision.map(Revision), changed && !request.dry_run);
     if let Some(expected) = expected.filter(|expected| has_revision_moved(&state, *expected, writes)) {
         let moved = Rejection::RevisionMoved { expected, current: state.revision };
         return Err(node_runtime::problems::rejected(&moved).into());
@@ -52,7 +53,7 @@ pub async fn apply(
         true => validation::validate_change(&node, &next, &before, &request.text).await?,
         false => Vec::new(),
     };
-    if validated.iter().any(|found| found.severity == Severity::Error) {
+    if has_errors(&validated) {
         return Err(reject_invalid(&node, &actor, &request, &validated).next(validation::NEXT_STEP).into());
     }
     let warnings =
@@ -70,6 +71,10 @@ pub async fn apply(
         forecast.iter().map(|(name, group)| (name.to_string(), to_api::protection_to_api(group))).collect();
     let (revision, diff, interrupts) = (revision.0, compared.diff, compared.interrupts);
     Ok(Json(ApplyResponse { revision, changed, diff, interrupts, takeovers, protection, warnings }))
+}
+
+fn has_errors(diagnostics: &[declaration::Diagnostic]) -> bool {
+    diagnostics.iter().any(|found| found.severity == Severity::Error)
 }
 
 pub(super) fn no_cluster(node: &Node) -> Problem {
@@ -189,6 +194,10 @@ fn check_against_cluster(
         .values()
         .flat_map(|record| record.endpoints.iter().map(move |endpoint| (&record.name, endpoint.0.port())));
     against.extend(declaration::check_probe_ports(parsed, &daemon_ports.collect::<Vec<_>>()));
+    let addresses = state
+        .members()
+        .flat_map(|(_, record)| record.endpoints.iter().map(move |endpoint| (&record.name, endpoint.0.ip())));
+    against.extend(declaration::check_member_addresses(parsed, &addresses.collect::<Vec<_>>()));
     against.extend(declaration::check_initial_attributes(parsed, &state.spec, &members));
     against
 }
