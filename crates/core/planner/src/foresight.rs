@@ -280,16 +280,6 @@ pub fn assume_promotable(group: &mut GroupView, node: &NodeName) {
     }
 }
 
-/// Records a request to move the group to `to`. If the replica there is streaming, the primary will add it to the
-/// in-sync set.
-pub fn assume_move_requested(group: &mut GroupView, to: NodeName) {
-    if group.replication.catching_up.contains(&to) {
-        assume_promotable(group, &to);
-    }
-    group.retry_migration();
-    group.asked = Some(to);
-}
-
 /// Each group in a chain that waits for another group's primary needs one more plan. Real configurations have two or
 /// three.
 const SETTLING_PLANS_MAX: usize = 64;

@@ -13,7 +13,8 @@
 //!
 //! In addition, [`hypothesis`] applies a failure to a view, [`impact`] compares the plans before and after it,
 //! [`foresight`] does that for everything that can fail, [`verdicts`] gives each node's role for a group, [`check`]
-//! verifies plans with independent code, and [`json_output`] is the JSON form of a plan.
+//! verifies plans with independent code, and [`json_output`] is the JSON form of a plan. [`request`] applies an
+//! administrator's request to a view.
 //!
 //! Execution is deliberately not part of this crate. A plan is complete: its executor makes no decisions, and requests
 //! a new plan as soon as one of the plan's assumptions no longer holds.
@@ -36,6 +37,7 @@ mod placement;
 mod plan;
 mod problem;
 mod report;
+pub mod request;
 pub mod resilience;
 mod sequence;
 pub mod verdicts;

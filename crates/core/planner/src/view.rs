@@ -40,6 +40,10 @@ pub struct View {
     /// The groups whose `failback_delay` has elapsed. Other groups with that setting do not fail back.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub failback_due: BTreeSet<GroupName>,
+    /// The nodes that a rollout or their own shutdown drains, whatever an administrator requests. Only
+    /// [`crate::request`] reads this. Since protocol 4.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub imposed_drains: BTreeSet<NodeName>,
     /// The conditions that a failover would meet. Only hypotheses read them.
     #[serde(default, skip_serializing_if = "FailoverConditions::is_unknown")]
     pub conditions: FailoverConditions,

@@ -32,6 +32,7 @@ pub(crate) mod man;
 mod migrations;
 pub(crate) mod node;
 pub(crate) mod notify;
+mod outage;
 pub(crate) mod plan;
 pub(crate) mod preview;
 mod protocol_features;
@@ -44,6 +45,7 @@ pub(crate) mod rollout;
 pub(crate) mod run;
 pub(crate) mod secret;
 pub(crate) mod session;
+mod side_effects;
 pub(crate) mod status;
 pub(crate) mod token;
 pub(crate) mod types;
@@ -62,7 +64,7 @@ use std::time::Duration;
 
 /// Runs a parsed command.
 pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
-    working_dir::check_command(&command, context).await?;
+    side_effects::check_command(&command, context).await?;
     run_command(command, context).await
 }
 

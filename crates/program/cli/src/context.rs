@@ -22,12 +22,14 @@ pub(crate) struct Context<'a> {
     /// The writer for standard output and standard error.
     pub(crate) out: &'a mut Out,
     global: &'a Global,
+    /// The revision on which changes are conditional.
+    if_revision: Option<u64>,
 }
 
 impl<'a> Context<'a> {
     /// Creates the context for a command with the given global options.
     pub(crate) fn new(out: &'a mut Out, global: &'a Global) -> Self {
-        Self { out, global }
+        Self { out, global, if_revision: global.if_revision }
     }
 
     /// Returns the data directory of the local daemon.
@@ -58,9 +60,14 @@ impl<'a> Context<'a> {
         matches!(resolve_target(self.global, &settings::process_env), Ok(Target::Socket(_)))
     }
 
-    /// The value of `--if-revision`.
+    /// Makes the command's changes conditional on `revision`, unless `--if-revision` names another.
+    pub(crate) fn require_revision(&mut self, revision: u64) {
+        self.if_revision.get_or_insert(revision);
+    }
+
+    /// The value of `--if-revision`, or the revision that the command requires.
     pub(crate) fn if_revision(&self) -> Option<u64> {
-        self.global.if_revision
+        self.if_revision
     }
 }
 

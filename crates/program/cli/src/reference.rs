@@ -72,9 +72,9 @@ response of the HTTP API as one indented document. Streaming commands (`events -
 `status --watch`) print one document per line. An error message states what failed, why, and which
 command to run next.
 
-No command asks for confirmation. Only three commands prompt for input, and only on a terminal: `demo`
-offers to keep its cluster running, `join --token -` prompts for the token, and `secret set` for the
-value.
+Commands prompt only on a terminal. Those with the option `--yes` ask for confirmation if they would leave
+a group down as a side effect. `demo` offers to keep its cluster running, `join --token -` prompts for the
+token, and `secret set` for the value.
 
 Secrets on the command line are visible in the process list. Pass the join token on standard input
 (`join --token -`), and keep API tokens in files (`--api-token-file`).

@@ -20,6 +20,10 @@ pub fn page(frame: &Frame, intent: &Intent, preview: &Preview, problem: Option<&
         @if let Some(why) = &preview.refusal {
             (notice(Mark::Bad, "This would be refused", why, &html! { a href="/console/" { "Back to the overview" } }))
         } @else {
+            @if !preview.outages.is_empty() {
+                @let shown = &preview.outages[..preview.outages.len().min(LINES_MAX)];
+                (notice(Mark::Bad, "This causes an outage", &shown.join("\n"), &html! {}))
+            }
             (effects_card(&preview.groups, &preview.notes))
             @if frame.allows(intent.verb) { (confirmation_form(intent, preview)) }
         }

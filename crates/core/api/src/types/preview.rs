@@ -43,6 +43,9 @@ pub struct Preview {
     pub destinations: Vec<Destination>,
     /// The groups that would move, start, stop or restart.
     pub groups: Vec<GroupEffect>,
+    /// A description of each group that would be left down, or without a primary, as a side effect.
+    #[serde(default)]
+    pub outages: Vec<String>,
     /// Human-readable descriptions of other effects.
     pub notes: Vec<String>,
 }

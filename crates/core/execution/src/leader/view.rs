@@ -154,8 +154,20 @@ impl Inputs<'_> {
             witness,
             only_voter,
             unconfirmed_old_nodes: crate::former_members::unconfirmed_old_nodes(state),
+            imposed_drains: self.imposed_drains(),
             ..View::default()
         }
+    }
+
+    /// The nodes that would be draining even if an administrator resumed them.
+    fn imposed_drains(&self) -> BTreeSet<NodeName> {
+        let is_imposed = |id: NodeId| {
+            self.reports.latest(id).is_some_and(|report| report.leaving)
+                || self.state.rollout.as_ref().is_some_and(|rollout| rollout.drains(id))
+        };
+        let nodes =
+            self.state.nodes.iter().filter(|(id, _)| is_imposed(**id) && self.state.supports_protocol(4));
+        nodes.map(|(_, record)| record.name.clone()).collect()
     }
 
     /// The availability of every node.

@@ -248,6 +248,7 @@ pub fn random_view(rng: &mut Rng, spec: &ClusterSpec, kind: ClusterShape) -> Vie
     let mut view = View {
         conditions: Default::default(),
         failback_due: Default::default(),
+        imposed_drains: Default::default(),
         stopped: false,
         only_voter: None,
         unconfirmed_old_nodes: Vec::new(),

@@ -1,6 +1,6 @@
 //! `steadfast cluster stop` and `steadfast cluster start`.
 
-use super::waiting::{Subject, WaitOptions, dry_run, wait};
+use super::waiting::{WaitOptions, dry_run, wait};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -9,6 +9,7 @@ use api::{Changed, GroupState, GroupStatus, PlanInputs, PlanInputsQuery};
 use model::desired::{ClusterSpec, GroupSpec};
 use planner::View;
 use planner::foresight::fully_settled;
+use planner::request::Request;
 use std::collections::BTreeSet;
 
 pub(super) async fn run(
@@ -17,7 +18,8 @@ pub(super) async fn run(
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     if options.dry_run {
-        return dry_run(context, Subject::Cluster, options.format, |view| view.stopped = stopped).await;
+        let request = if stopped { Request::StopCluster } else { Request::StartCluster };
+        return dry_run(context, &request, options.format).await;
     }
     let client = context.client()?;
     let changed = client.set_cluster_stopped(stopped).await?;

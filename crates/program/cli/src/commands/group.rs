@@ -1,6 +1,7 @@
 //! `steadfast group`: groups of resources, which move as a unit.
 
-use super::waiting::{Subject, WaitOptions, dry_run, find_group, wait};
+use super::outage::OutageOptions;
+use super::waiting::{WaitOptions, dry_run, find_group, wait};
 use super::{Format, not_found};
 use crate::context::Context;
 use crate::exit::Exit;
@@ -8,7 +9,7 @@ use crate::failure::CliError;
 use crate::render::groups;
 use api::{Changed, GroupState, GroupStatus, MoveRequest, PromoteRequest};
 use model::{GroupName, NodeName};
-use planner::foresight::{assume_move_requested, assume_promotable};
+use planner::request::Request;
 
 /// The `group` subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -36,10 +37,12 @@ pub(crate) enum Command {
         #[arg(long, value_name = "NODE")]
         to: Option<NodeName>,
         /// Cancel an earlier move request and return the group to normal placement
-        #[arg(long, conflicts_with_all = ["to", "dry_run"])]
+        #[arg(long, conflicts_with_all = ["to", "dry_run", "no_outage"])]
         cancel: bool,
         #[command(flatten)]
         options: WaitOptions,
+        #[command(flatten)]
+        outage: OutageOptions,
     },
     /// Promote a replica that may lack acknowledged writes
     ///
@@ -66,6 +69,8 @@ pub(crate) enum Command {
         name: GroupName,
         #[command(flatten)]
         options: WaitOptions,
+        #[command(flatten)]
+        outage: OutageOptions,
     },
     /// Take a group offline until `steadfast group online` is run
     Offline {
@@ -74,6 +79,8 @@ pub(crate) enum Command {
         name: GroupName,
         #[command(flatten)]
         options: WaitOptions,
+        #[command(flatten)]
+        outage: OutageOptions,
     },
 }
 
@@ -90,8 +97,8 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             let request = PromoteRequest { on, accept_data_loss, dry_run: options.dry_run };
             promote_instance(&name, &request, options, context).await
         }
-        Command::Online { name, options } => set_desired_state(&name, true, options, context).await,
-        Command::Offline { name, options } => set_desired_state(&name, false, options, context).await,
+        Command::Online { name, options, .. } => set_desired_state(&name, true, options, context).await,
+        Command::Offline { name, options, .. } => set_desired_state(&name, false, options, context).await,
         Command::List(format) => list(format, context).await,
         Command::Show { name, format } => show(&name, format, context).await,
     }
@@ -109,8 +116,7 @@ async fn move_group(
     let inputs = client.plan_inputs(&api::PlanInputsQuery::default()).await.ok();
     let data_node = inputs.and_then(|mut inputs| inputs.view.groups.remove(name)?.data_on);
     let changed = client.group_move(name, &request).await?;
-    let to: NodeName =
-        changed.text.parse().map_err(|_| CliError::new("the response has no valid target node"))?;
+    let to = move_target(&changed)?;
     if let Some(data_node) = data_node.filter(|data_node| *data_node != to) {
         context.out.message(&format!(
             "{} the data of group {name} stays on the local disk of {data_node}; {to} has outdated data or none",
@@ -118,10 +124,7 @@ async fn move_group(
         ));
     }
     if options.dry_run {
-        let request_move = |view: &mut planner::View| {
-            assume_move_requested(view.groups.entry(name.clone()).or_default(), to);
-        };
-        return dry_run(context, Subject::Group(name), options.format, request_move).await;
+        return dry_run(context, &Request::Move(name.clone(), to), options.format).await;
     }
     let changed = Changed { text: format!("group {name} will move to {to}"), ..changed };
     options.format.print_change(&changed, context.out)?;
@@ -140,6 +143,11 @@ async fn move_group(
     wait(context, &changed, |group| group.name == name.as_str(), has_moved, Some(&undo)).await
 }
 
+/// The target node in the response to a move request.
+pub(super) fn move_target(response: &Changed) -> Result<NodeName, CliError> {
+    response.text.parse().map_err(|_| CliError::new("the response has no valid target node"))
+}
+
 async fn promote_instance(
     name: &GroupName,
     request: &PromoteRequest,
@@ -149,10 +157,7 @@ async fn promote_instance(
     let changed = context.client()?.promote_group(name, request).await?;
     if options.dry_run {
         context.out.message(&changed.text);
-        let allow = |view: &mut planner::View| {
-            assume_promotable(view.groups.entry(name.clone()).or_default(), &request.on);
-        };
-        return dry_run(context, Subject::Group(name), options.format, allow).await;
+        return dry_run(context, &Request::Promote(name.clone(), request.on.clone()), options.format).await;
     }
     options.format.print_change(&changed, context.out)?;
     if options.no_wait {
@@ -172,10 +177,8 @@ async fn set_desired_state(
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     if options.dry_run {
-        let apply_request = |view: &mut planner::View| {
-            view.groups.entry(name.clone()).or_default().wanted_offline = !online;
-        };
-        return dry_run(context, Subject::Group(name), options.format, apply_request).await;
+        let request = if online { Request::Online } else { Request::Offline };
+        return dry_run(context, &request(name.clone()), options.format).await;
     }
     let changed = context.client()?.set_group_online(name, online).await?;
     options.format.print_change(&changed, context.out)?;

@@ -1,7 +1,8 @@
 //! `steadfast node`: manages the members of the cluster.
 
 use super::Format;
-use super::waiting::{Subject, WaitOptions, dry_run, wait};
+use super::outage::OutageOptions;
+use super::waiting::{WaitOptions, dry_run, wait};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -10,6 +11,7 @@ use crate::render::groups::lacks_primary;
 use crate::render::nodes;
 use api::{GroupState, GroupStatus};
 use model::NodeName;
+use planner::request::Request;
 
 /// The `node` subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -25,12 +27,17 @@ pub(crate) enum Command {
         format: Format,
     },
     /// Move all groups off a node and stop placing groups on it
+    ///
+    /// A group that no other node can run is stopped. On a terminal, the command lists such groups and asks for
+    /// confirmation first.
     Drain {
         /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
         #[command(flatten)]
         options: WaitOptions,
+        #[command(flatten)]
+        outage: OutageOptions,
     },
     /// Stop placing groups on a node, but leave its current groups running
     Pause {
@@ -47,6 +54,8 @@ pub(crate) enum Command {
         name: NodeName,
         #[command(flatten)]
         options: WaitOptions,
+        #[command(flatten)]
+        outage: OutageOptions,
     },
     /// Confirm that a node is down, so that its groups can fail over immediately
     ///
@@ -54,7 +63,8 @@ pub(crate) enum Command {
     /// sure that the node is powered off or disconnected from its disks and networks. If it is still running, its
     /// groups may run on two nodes at once (split brain). If an evicted node of this name still holds groups, the
     /// command applies to that node, even if a new node has joined under the same name. After `steadfast restore`, it
-    /// likewise applies to the old node of this name.
+    /// likewise applies to the old node of this name. The command fails while any reachable node or witness receives
+    /// heartbeats from the node.
     ConfirmDown {
         /// Node name
         #[arg(value_name = "NODE")]
@@ -91,6 +101,8 @@ pub(crate) enum Command {
         timeout: std::time::Duration,
         #[command(flatten)]
         format: Format,
+        #[command(flatten)]
+        outage: OutageOptions,
     },
     /// Permanently remove a node from the cluster
     ///
@@ -102,6 +114,8 @@ pub(crate) enum Command {
         name: NodeName,
         #[command(flatten)]
         format: Format,
+        #[command(flatten)]
+        outage: OutageOptions,
     },
 }
 
@@ -119,14 +133,14 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
                 context.out.data(&nodes::show(&node, width))?;
             }
         }
-        Command::Drain { name, options } => {
-            return change_availability(&name, "drain", options, context).await;
+        Command::Drain { name, options, .. } => {
+            return change_availability(&name, ("drain", Request::Drain), options, context).await;
         }
         Command::Pause { name, options } => {
-            return change_availability(&name, "pause", options, context).await;
+            return change_availability(&name, ("pause", Request::Pause), options, context).await;
         }
-        Command::Resume { name, options } => {
-            return change_availability(&name, "resume", options, context).await;
+        Command::Resume { name, options, .. } => {
+            return change_availability(&name, ("resume", Request::Resume), options, context).await;
         }
         Command::ConfirmDown { name, format } => {
             let done = client.node_action(&name, "confirm-down").await?;
@@ -135,7 +149,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::Discover { addresses, format } => {
             return discover_members(&addresses, format, context).await;
         }
-        Command::Fence { name, device, timeout, format } => {
+        Command::Fence { name, device, timeout, format, .. } => {
             let (device, timeout_s) = (device.map(|path| path.to_string()), Some(timeout.as_secs()));
             context.out.message(&format!(
                 "requesting a fence test of {name}; a successful test includes its reboot"
@@ -143,7 +157,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             let done = client.fence_node(&name, &api::FenceRequest { device, timeout_s }).await?;
             format.print_change(&done, context.out)?;
         }
-        Command::Evict { name, format } => {
+        Command::Evict { name, format, .. } => {
             let done = client.evict(&name).await?;
             format.print_change(&done, context.out)?;
         }
@@ -172,25 +186,12 @@ async fn discover_members(
 
 async fn change_availability(
     name: &NodeName,
-    verb: &str,
+    (verb, request): (&str, fn(NodeName) -> Request),
     options: WaitOptions,
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     if options.dry_run {
-        let availability = match verb {
-            "drain" => planner::NodeAvailability::Draining,
-            "pause" => planner::NodeAvailability::Paused,
-            _ => planner::NodeAvailability::Up,
-        };
-        let change = |view: &mut planner::View| {
-            if let Some(node) = view.nodes.iter_mut().find(|node| node.name == *name) {
-                node.standing = availability;
-            }
-            if verb == "drain" {
-                view.retry_migrations_from(name);
-            }
-        };
-        return dry_run(context, Subject::Node(name), options.format, change).await;
+        return dry_run(context, &request(name.clone()), options.format).await;
     }
     let served = if verb == "drain" { context.groups().await.unwrap_or_default() } else { Vec::new() };
     let changed = context.client()?.node_action(name, verb).await?;

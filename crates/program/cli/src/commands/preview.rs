@@ -48,6 +48,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     let mut lines = vec![format!("{}. {}", preview.title, preview.meaning)];
     lines.extend(preview.groups.iter().map(|effect| format!("* {} {}", effect.group, effect.describe())));
     lines.extend(preview.groups.is_empty().then(|| "* no group moves or stops now".to_owned()));
+    lines.extend(preview.outages.iter().map(|outage| format!("* outage: {outage}")));
     lines.extend(preview.notes.iter().map(|note| format!("* {note}")));
     let width = context.out.width();
     let text: String = lines.iter().map(|line| wrap(&sanitize(line), width, 2) + "\n").collect();

@@ -38,7 +38,8 @@ pub(crate) enum Command {
     /// off the lost nodes, start all other nodes, and run the command on one of them. If another survivor has newer
     /// changes, the command names that node and changes nothing. The lost nodes are evicted and must join again if
     /// they return. If the witness is reachable, it contributes its changes and is then retired. Afterwards, join new
-    /// nodes and a new witness.
+    /// nodes and a new witness. The command fails while a surviving node, the witness or the tiebreaker's record shows
+    /// that a lost node is alive.
     Force {
         /// Comma-separated list of all nodes that are permanently lost and powered off
         #[arg(long, value_name = "NODES", value_delimiter = ',')]

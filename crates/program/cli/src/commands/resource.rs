@@ -6,6 +6,7 @@ use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::render::groups;
 use api::{GroupStatus, ResourceStatus, ResourceVerb};
+use model::{GroupName, ResourceName};
 use serde::Serialize;
 
 /// The `resource` subcommands.
@@ -85,6 +86,18 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         }
     }
     Ok(Exit::Done)
+}
+
+/// Resolves `RESOURCE` or `GROUP/RESOURCE` to a configured resource.
+pub(super) async fn resolve_name(
+    given: &str,
+    context: &Context<'_>,
+) -> Result<(GroupName, ResourceName), CliError> {
+    let groups = context.groups().await?;
+    let all = list_resources(&groups);
+    let found = find_resource(&all, given)?;
+    let names = found.group.parse().ok().zip(found.resource.name.parse().ok());
+    names.ok_or_else(|| CliError::new("the response has no valid resource name"))
 }
 
 async fn send_action(

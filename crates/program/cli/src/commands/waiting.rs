@@ -17,6 +17,7 @@ use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::EventRecord;
 use model::{GroupName, NodeName};
 use planner::json_output::PlanOutput;
+use planner::request::Request;
 use planner::{Action, GroupView, View};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,43 +45,36 @@ pub(crate) struct WaitOptions {
     pub(crate) format: Format,
 }
 
-/// The target of a request.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Subject<'a> {
-    Cluster,
-    Group(&'a GroupName),
-    Node(&'a NodeName),
-}
-
-impl Subject<'_> {
-    fn ensure_exists(self, spec: &ClusterSpec, view: &View) -> Result<(), CliError> {
-        let (kind, name, known): (_, _, Vec<_>) = match self {
-            Self::Cluster => return Ok(()),
-            Self::Group(name) => {
-                ("group", name.as_str(), spec.groups.iter().map(|group| group.name.as_str()).collect())
-            }
-            Self::Node(name) => {
-                ("node", name.as_str(), view.nodes.iter().map(|node| node.name.as_str()).collect())
-            }
-        };
-        if known.contains(&name) {
-            return Ok(());
+/// Fails if the group or node that a dry run names does not exist.
+fn ensure_subject_exists(request: &Request, spec: &ClusterSpec, view: &View) -> Result<(), CliError> {
+    let (kind, name, known): (_, _, Vec<_>) = match request {
+        Request::Move(name, _)
+        | Request::Promote(name, _)
+        | Request::Online(name)
+        | Request::Offline(name) => {
+            ("group", name.as_str(), spec.groups.iter().map(|group| group.name.as_str()).collect())
         }
-        Err(super::not_found(kind, name, known.into_iter(), &format!("steadfast {kind} list")))
+        Request::Drain(name) | Request::Pause(name) | Request::Resume(name) => {
+            ("node", name.as_str(), view.nodes.iter().map(|node| node.name.as_str()).collect())
+        }
+        _ => return Ok(()),
+    };
+    if known.contains(&name) {
+        return Ok(());
     }
+    Err(super::not_found(kind, name, known.into_iter(), &format!("steadfast {kind} list")))
 }
 
-/// Prints the plan that would result from applying `change` to the current view. Fails if `subject` does not exist.
+/// Prints the plan that would result from `request`. Fails if its subject does not exist.
 pub(crate) async fn dry_run(
     context: &mut Context<'_>,
-    subject: Subject<'_>,
+    request: &Request,
     format: Format,
-    change: impl FnOnce(&mut View),
 ) -> Result<Exit, CliError> {
     let inputs = context.client()?.plan_inputs(&PlanInputsQuery::default()).await?;
-    subject.ensure_exists(&inputs.spec, &inputs.view)?;
+    ensure_subject_exists(request, &inputs.spec, &inputs.view)?;
     let mut view = inputs.view;
-    change(&mut view);
+    request.apply(&inputs.spec, &mut view);
     let description = format!("the cluster at revision {} with this request applied", inputs.revision);
     let (start, suppose) = (InitialState::FromNode(description), Vec::new());
     let scenario = Scenario { spec: inputs.spec, view, start, hypotheses: suppose, remarks: String::new() };

@@ -4,107 +4,42 @@
 //! check plans the request locally, as `--dry-run` does. It makes no request unless the directory is on a file system
 //! other than the root, and if a request fails, the command itself reports the cause.
 
-use super::{cluster, group, node, resource};
-use crate::args::Command;
 use crate::context::Context;
 use crate::failure::CliError;
-use api::{MoveRequest, PlanInputsQuery};
+use api::PlanInputsQuery;
 use model::desired::{ClusterSpec, ResourceSpec, Value};
 use model::{GroupName, ResourceName};
-use planner::foresight::{assume_move_requested, assume_promotable};
-use planner::{Action, NodeAvailability, State, Step, View};
+use planner::request::Request;
+use planner::{Action, Step, View};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The maximum number of parent processes that are checked.
 const ANCESTORS_MAX: usize = 32;
 
-/// The effect of a request on the planner's input.
-type Change<'c> = Box<dyn FnOnce(&mut View) + 'c>;
-
 /// The working directory of this process or of one of its ancestors.
-struct WorkingDir {
+pub(super) struct WorkingDir {
     pid: u32,
     path: PathBuf,
     /// The mount points that contain it, except the root.
     mounts: Vec<PathBuf>,
 }
 
-/// Checks a command that changes the placement of groups. Other commands pass.
-pub(super) async fn check_command(command: &Command, context: &mut Context<'_>) -> Result<(), CliError> {
-    let change: Change<'_> = match command {
-        Command::Cluster(cluster::Command::Stop(options)) if !options.dry_run => {
-            Box::new(|view| view.stopped = true)
-        }
-        Command::Node(node::Command::Drain { name, options, .. }) if !options.dry_run => {
-            Box::new(|view| set_availability(view, &[name.to_string()], NodeAvailability::Draining))
-        }
-        Command::Node(node::Command::Resume { name, options, .. }) if !options.dry_run => {
-            Box::new(|view| set_availability(view, &[name.to_string()], NodeAvailability::Up))
-        }
-        Command::Group(group::Command::Offline { name, options, .. }) if !options.dry_run => {
-            Box::new(|view| view.groups.entry(name.clone()).or_default().wanted_offline = true)
-        }
-        Command::Group(group::Command::Move { name, to, cancel: false, options, .. }) if !options.dry_run => {
-            let request = MoveRequest { to: to.clone(), dry_run: true, ..MoveRequest::default() };
-            return check_move(name, &request, context).await;
-        }
-        Command::Group(group::Command::Promote { name, on, accept_data_loss: true, options, .. })
-            if !options.dry_run =>
-        {
-            Box::new(|view| assume_promotable(view.groups.entry(name.clone()).or_default(), on))
-        }
-        Command::Resource(resource::Command::Restart { name, .. } | resource::Command::Fail { name, .. }) => {
-            Box::new(|view| assume_restart(view, name))
-        }
-        _ => return Ok(()),
-    };
-    check_change(&find_working_dirs(), change, context).await
-}
-
 /// Checks a command that drains these nodes, or any node if `nodes` is empty.
 pub(super) async fn check_drain(nodes: &[String], context: &mut Context<'_>) -> Result<(), CliError> {
-    let change = Box::new(|view: &mut View| set_availability(view, nodes, NodeAvailability::Draining));
-    check_change(&find_working_dirs(), change, context).await
+    let drains = |view: &View| {
+        let names = view.nodes.iter().map(|node| &node.name);
+        let drained =
+            names.filter(|name| nodes.is_empty() || nodes.iter().any(|given| given == name.as_str()));
+        drained.cloned().map(Request::Drain).collect()
+    };
+    check_requests(&find_working_dirs(), drains, context).await
 }
 
-async fn check_move(
-    group: &GroupName,
-    request: &MoveRequest,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
-    let dirs = find_working_dirs();
-    if dirs.is_empty() {
-        return Ok(());
-    }
-    let response = context.client()?.group_move(group, request).await?;
-    let Ok(to) = response.text.parse() else { return Ok(()) };
-    let change = |view: &mut View| assume_move_requested(view.groups.entry(group.clone()).or_default(), to);
-    check_change(&dirs, Box::new(change), context).await
-}
-
-fn set_availability(view: &mut View, names: &[String], availability: NodeAvailability) {
-    for node in view.nodes.iter_mut().filter(|node| node.standing.is_available()) {
-        if names.is_empty() || names.iter().any(|name| name == node.name.as_str()) {
-            node.standing = availability;
-        }
-    }
-}
-
-/// `given` is `RESOURCE` or `GROUP/RESOURCE`.
-fn assume_restart(view: &mut View, given: &str) {
-    for (group, known) in &mut view.groups {
-        for (name, state) in known.copies.iter_mut().flat_map(|instance| &mut instance.resources) {
-            if state.is_serving() && (name.as_str() == given || format!("{group}/{name}") == given) {
-                *state = State::Changed;
-            }
-        }
-    }
-}
-
-async fn check_change(
+/// Checks a command that sends the requests that `requests` returns for the current view.
+pub(super) async fn check_requests(
     dirs: &[WorkingDir],
-    change: Change<'_>,
+    requests: impl FnOnce(&View) -> Vec<Request>,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     if dirs.is_empty() {
@@ -118,7 +53,9 @@ async fn check_change(
     }
     // With `--server`, the name of this machine in the cluster is unknown, so a stop on any node counts.
     let here = if context.is_local() { Some(client.status().await?.node) } else { None };
-    change(&mut inputs.view);
+    for request in requests(&inputs.view) {
+        request.apply(&inputs.spec, &mut inputs.view);
+    }
     let plan = planner::plan(&inputs.spec, &inputs.view);
     let is_stop_here = |step: &&Step| {
         step.action == Action::Stop && here.as_ref().is_none_or(|here| here == step.node.as_str())
@@ -168,7 +105,7 @@ fn mount_point(resource: &ResourceSpec) -> Option<&Path> {
 
 /// The working directories outside the root file system, that of this process first. Only `/proc` is read, so that a
 /// failed disk does not block the command.
-fn find_working_dirs() -> Vec<WorkingDir> {
+pub(super) fn find_working_dirs() -> Vec<WorkingDir> {
     let table = String::from_utf8_lossy(&fs::read("/proc/self/mountinfo").unwrap_or_default()).into_owned();
     let lineage = std::iter::successors(Some(std::process::id()), |pid| parent_pid(*pid));
     let dirs = lineage.take(ANCESTORS_MAX).filter_map(|pid| {

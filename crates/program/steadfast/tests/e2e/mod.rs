@@ -93,6 +93,7 @@ mod routed;
 mod rpm_guard;
 mod secrets;
 mod shared_disks;
+mod side_effects;
 mod stalled_monitor;
 mod stalls;
 mod start;

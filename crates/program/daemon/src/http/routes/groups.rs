@@ -6,7 +6,7 @@ use crate::http::problem::ApiResult;
 use api::{Changed, GroupStatus, MaintenanceRequest, MoveRequest, Problem, ProblemKind};
 use axum::Json;
 use axum::extract::{Path, State};
-use model::stored::{Actor, Command, GroupChange, GroupRecord, Rejection};
+use model::stored::{Actor, ClusterState, Command, GroupChange, GroupRecord, Rejection};
 use model::{GroupName, NodeName};
 use node_runtime::Node;
 use node_runtime::planning::moves::move_obstacle;
@@ -39,13 +39,17 @@ pub async fn online(
 
 /// Clears the failure history of a group, so that a request to bring it online is tried at once on any eligible node.
 pub(super) async fn clear_failures(node: &Node, actor: &Actor, group: &GroupName) -> Result<(), Problem> {
-    let state = node.state();
-    let has_failed = |record: &GroupRecord| !record.failures.is_empty() || !record.failovers.is_empty();
-    if state.groups.get(group).is_some_and(has_failed) {
-        let command = Command::ClearFailures { group: group.clone(), resource: None, node: None };
+    if let Some(command) = clear_failures_command(&node.state(), group) {
         node.write(actor.clone(), command).await?;
     }
     Ok(())
+}
+
+/// The command that clears the failure history of a group, if it has one.
+pub(super) fn clear_failures_command(state: &ClusterState, group: &GroupName) -> Option<Command> {
+    let has_failed = |record: &GroupRecord| !record.failures.is_empty() || !record.failovers.is_empty();
+    let clear = || Command::ClearFailures { group: group.clone(), resource: None, node: None };
+    state.groups.get(group).is_some_and(has_failed).then(clear)
 }
 
 /// Requests that a group be taken offline. It stays offline until it is set online again.

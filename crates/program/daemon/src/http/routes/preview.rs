@@ -1,6 +1,8 @@
 //! Previews: the effect that a change would have, and the equivalent command.
 
 pub(super) mod effects;
+#[cfg(test)]
+mod tests;
 
 use super::plan::leader_inputs;
 use super::{baseline, groups, nodes, promotion, rollouts};
@@ -50,6 +52,7 @@ pub async fn preview(
         to: None,
         destinations: Vec::new(),
         groups: Vec::new(),
+        outages: Vec::new(),
         notes: Vec::new(),
     };
     let mut drained = Vec::new();
@@ -149,7 +152,7 @@ async fn other_effects(
             Ok(nodes::require_quorum_after_eviction(node, &parse(&intent.subject)?).map(|()| Vec::new())?)
         }
         Verb::ConfirmDown => {
-            Ok(confirm_down::resolve_target(node, &parse(&intent.subject)?).map(|_| Vec::new())?)
+            Ok(confirm_down::check_target(node, &parse(&intent.subject)?).await.map(|()| Vec::new())?)
         }
         Verb::RolloutPause | Verb::RolloutResume | Verb::RolloutAbort
             if state.rollout.as_ref().is_none_or(|rollout| rollout.has_ended()) =>

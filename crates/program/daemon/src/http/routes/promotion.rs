@@ -13,7 +13,7 @@ use model::stored::{Command, Rejection};
 use model::{GroupName, NodeName};
 use node_runtime::Node;
 use node_runtime::problems::rejected;
-use planner::foresight::assume_promotable;
+use planner::request::Request;
 use std::sync::Arc;
 
 /// Promotes an instance although it may lack acknowledged writes. Fails if the group has a primary, if the instance
@@ -119,7 +119,7 @@ fn check_placement(
     group: &GroupName,
     request: &PromoteRequest,
 ) -> Result<(), Problem> {
-    assume_promotable(inputs.view.groups.entry(group.clone()).or_default(), &request.on);
+    Request::Promote(group.clone(), request.on.clone()).apply(&inputs.spec, &mut inputs.view);
     let report = planner::explain(&inputs.spec, &inputs.view, group);
     let primary = report.iter().flat_map(|report| &report.places).find(|place| place.primary);
     let reason = match primary {

@@ -6,7 +6,7 @@ use crate::http::problem::ApiResult;
 use api::{Changed, Problem, ProblemKind, ResourceVerb};
 use axum::Json;
 use axum::extract::{Path, State};
-use model::stored::{Command, CopyStage};
+use model::stored::{ClusterState, Command, CopyStage};
 use model::{GroupName, NodeId, ResourceName};
 use node_runtime::Node;
 use peer_network::paths;
@@ -45,11 +45,7 @@ pub async fn act(
             .next("steadfast resource list")
     })?;
     if verb == ResourceVerb::Clear {
-        // If the group is down, failures of its other resources may block the next start, so all are cleared.
-        let is_down = state.groups.get(&group).is_some_and(|record| record.copies.is_empty());
-        let scope = (!is_down).then(|| resource.clone());
-        let command = Command::ClearFailures { group: group.clone(), resource: scope, node: None };
-        let written = node.write(actor, command).await?;
+        let written = node.write(actor, clear_command(&state, &group, &resource)).await?;
         let text = format!("the failure history of {group}/{resource} was cleared");
         return Ok(Json(Changed { revision: written.revision.0, text }));
     }
@@ -79,6 +75,17 @@ pub async fn act(
         ResourceVerb::Clear => String::new(),
     };
     Ok(Json(Changed { revision: state.revision.0, text }))
+}
+
+/// The command of `resource clear`. If the group is down, failures of its other resources may block the next start, so
+/// all are cleared.
+pub(super) fn clear_command(state: &ClusterState, group: &GroupName, resource: &ResourceName) -> Command {
+    let is_down = state.groups.get(group).is_some_and(|record| record.copies.is_empty());
+    Command::ClearFailures {
+        group: group.clone(),
+        resource: (!is_down).then(|| resource.clone()),
+        node: None,
+    }
 }
 
 fn owner_nodes(node: &Node, group: &GroupName) -> Vec<NodeId> {

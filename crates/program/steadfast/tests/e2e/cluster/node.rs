@@ -185,6 +185,20 @@ impl<'c> Node<'c> {
         CommandOutput::new(what, child.wait_with_output().unwrap())
     }
 
+    /// Runs the CLI on a pseudo-terminal, on which `input` is typed. All its output is in `stdout`.
+    pub(crate) fn run_on_terminal(self, arguments: &str, input: &str) -> CommandOutput {
+        let line = format!("{PROGRAM} {arguments}");
+        let command = self.host.command("script").env("STEADFAST_CONFIG", CONFIG).env("SHELL", "/bin/sh");
+        let command = command.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        child.stdin.take().expect("standard input is piped").write_all(input.as_bytes()).unwrap();
+        CommandOutput::new(
+            format!("{}$ steadfast {arguments}", self.name()),
+            child.wait_with_output().unwrap(),
+        )
+    }
+
     /// Starts the CLI on the host, with all three standard streams piped.
     pub(crate) fn spawn(self, arguments: &str) -> Child {
         let command = self.host.command(PROGRAM).env("STEADFAST_CONFIG", CONFIG);

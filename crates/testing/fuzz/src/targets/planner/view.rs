@@ -27,6 +27,7 @@ pub(super) fn generate_view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
     let mut view = View {
         conditions: Default::default(),
         failback_due: Default::default(),
+        imposed_drains: Default::default(),
         stopped: false,
         only_voter: None,
         unconfirmed_old_nodes: Vec::new(),

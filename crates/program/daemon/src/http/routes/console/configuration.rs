@@ -12,7 +12,7 @@ use crate::http::routes::apply::{self as applying, current_text};
 use crate::http::routes::config_versions::version_text;
 use crate::http::routes::config_wait::wait_for_change;
 use crate::http::routes::plan::leader_inputs;
-use crate::http::routes::preview::effects::{group_effects, mark_changed};
+use crate::http::routes::preview::effects::group_effects;
 use crate::http::routes::{notifications, types};
 use api::{ApplyRequest, GroupEffect, PlanInputs, Problem, ProblemKind, TypeQuery, WaitRequest};
 use axum::Json;
@@ -289,7 +289,8 @@ fn file_effects(
             if old.is_some_and(|old| {
                 old.kind != new.kind || old.parameters != new.parameters || !old.runs_like(new)
             }) {
-                mark_changed(&mut view, &group.name, new.name.as_str());
+                planner::request::Request::Restart(group.name.clone(), new.name.clone())
+                    .apply(&after, &mut view);
             }
         }
     }

@@ -8,9 +8,8 @@ use model::GroupName;
 use model::desired::ClusterSpec;
 use model::stored::ClusterState;
 use node_runtime::planning::moves::move_obstacle;
-use planner::foresight::{assume_move_requested, assume_promotable};
-use planner::hypothesis::Hypothesis;
-use planner::{Action, GroupReport, NodeAvailability, Outcome, Plan, State, Step, Takeover, View};
+use planner::request::Request;
+use planner::{Action, GroupReport, Outcome, Plan, Step, View};
 use std::collections::BTreeMap;
 
 /// Adds the group effects to a preview. `drained` lists the nodes that a rollout would drain, one at a time.
@@ -22,36 +21,84 @@ pub(super) fn with_group_effects(
     drained: &[String],
 ) -> Preview {
     let PlanInputs { spec, mut view, .. } = inputs;
-    let group = intent.subject.split('/').next().unwrap_or_default();
     if intent.verb == Verb::Move
-        && let Err(problem) = choose_destination(&mut preview, &spec, &mut view, intent)
+        && let Err(problem) = choose_destination(&mut preview, &spec, &view, intent)
     {
         preview.refusal.get_or_insert(problem.message);
     }
-    if intent.verb == Verb::Promote
-        && let (Ok(group), Ok(on)) = (group.parse(), intent.to.parse())
-    {
-        assume_promotable(view.groups.entry(group).or_default(), &on);
+    let request = to_request(state, intent, preview.to.as_deref().unwrap_or(&intent.to));
+    if let Some(Request::Promote(_, on)) = &request {
         preview.title += &format!(" on {on}");
         preview.command += &format!(" --on {on}");
         preview.to = Some(on.to_string());
     }
-    view.stopped = intent.verb == Verb::ClusterStop || (view.stopped && intent.verb != Verb::ClusterStart);
-    simulate_group_change(state, &spec, &mut view, intent);
-    simulate_node_change(&spec, &mut view, intent.verb, &intent.subject);
+    if let Some(request) = request.filter(|_| intent.verb != Verb::Move || preview.to.is_some()) {
+        preview.outages = describe_outages(&request, &spec, &view);
+        request.apply(&spec, &mut view);
+    }
+    let group = intent.subject.split('/').next().unwrap_or_default();
     preview.groups = group_effects(&spec, &view, |name| name.as_str() == group);
-    for node in drained {
+    for drain in drained.iter().filter_map(|node| node.parse().ok()).map(Request::Drain) {
         let mut drained_view = view.clone();
-        simulate_node_change(&spec, &mut drained_view, Verb::Drain, node);
+        drain.apply(&spec, &mut drained_view);
         preview.groups.extend(group_effects(&spec, &drained_view, |_| false));
     }
     preview
 }
 
+/// The planner's form of an intent whose target node is `to`. `None` if the verb does not affect placement itself, or
+/// if a name is invalid.
+pub(super) fn to_request(state: &ClusterState, intent: &Intent, to: &str) -> Option<Request> {
+    let (name, resource) = intent.subject.split_once('/').unwrap_or((&intent.subject, ""));
+    let (group, node) = (|| name.parse::<GroupName>().ok(), || name.parse().ok());
+    Some(match intent.verb {
+        Verb::Move => Request::Move(group()?, to.parse().ok()?),
+        Verb::Promote => Request::Promote(group()?, to.parse().ok()?),
+        Verb::Online => Request::Online(group()?),
+        Verb::Offline => Request::Offline(group()?),
+        Verb::MaintenanceOn => Request::BeginMaintenance(group()),
+        Verb::MaintenanceOff => {
+            let remains = |other: &&GroupName| {
+                let is_set = state.groups.get(*other).is_some_and(|record| record.maintenance);
+                (is_set && other.as_str() != name) || (state.maintenance && !name.is_empty())
+            };
+            let names = state.spec.groups.iter().map(|group| &group.name);
+            Request::EndMaintenance { remaining: names.filter(remains).cloned().collect() }
+        }
+        Verb::ClusterStop => Request::StopCluster,
+        Verb::ClusterStart => Request::StartCluster,
+        Verb::Clear => Request::Clear(group()?, resource.parse().ok()?),
+        Verb::Restart => Request::Restart(group()?, resource.parse().ok()?),
+        Verb::Fail => Request::Fail(group()?, resource.parse().ok()?),
+        Verb::Drain => Request::Drain(node()?),
+        Verb::Pause => Request::Pause(node()?),
+        Verb::Resume => Request::Resume(node()?),
+        Verb::ConfirmDown => Request::ConfirmDown(node()?),
+        Verb::Evict => Request::Evict(node()?),
+        Verb::Repair
+        | Verb::RolloutPause
+        | Verb::RolloutResume
+        | Verb::RolloutAbort
+        | Verb::Capture
+        | Verb::Raise
+        | Verb::Waive
+        | Verb::Rollback
+        | Verb::SetThirdVote
+        | Verb::ClearThirdVote
+        | Verb::Revoke
+        | Verb::EndSessions => return None,
+    })
+}
+
+fn describe_outages(request: &Request, spec: &ClusterSpec, view: &View) -> Vec<String> {
+    let outages = request.find_outages(spec, view).into_iter();
+    outages.map(|outage| format!("group {} would be down: {}", outage.group, outage.reason)).collect()
+}
+
 fn choose_destination(
     preview: &mut Preview,
     spec: &ClusterSpec,
-    view: &mut View,
+    view: &View,
     intent: &Intent,
 ) -> Result<(), Problem> {
     let group: GroupName = parse(&intent.subject)?;
@@ -74,73 +121,7 @@ fn choose_destination(
     preview.title += &format!(" to {to}");
     preview.command += &format!(" --to {to}");
     preview.to = Some(to.to_string());
-    assume_move_requested(view.groups.entry(group).or_default(), to);
     Ok(())
-}
-
-fn simulate_group_change(state: &ClusterState, spec: &ClusterSpec, view: &mut View, intent: &Intent) {
-    let (name, resource) = intent.subject.split_once('/').unwrap_or((&intent.subject, ""));
-    for group in spec.groups.iter().filter(|group| name.is_empty() || group.name.as_str() == name) {
-        let known = view.groups.entry(group.name.clone()).or_default();
-        match intent.verb {
-            Verb::Online => (known.wanted_offline, known.failures, known.failovers) = Default::default(),
-            Verb::Offline => known.wanted_offline = true,
-            Verb::MaintenanceOn => known.maintenance = true,
-            // Maintenance mode is turned off separately for the cluster and for each group.
-            Verb::MaintenanceOff if name.is_empty() => {
-                known.maintenance = state.groups.get(&group.name).is_some_and(|record| record.maintenance);
-            }
-            Verb::MaintenanceOff => known.maintenance = state.maintenance,
-            Verb::Clear => {
-                known.retry_migration();
-                let runs = known.copies.iter().any(|instance| instance.owned);
-                known.failures.retain(|failure| runs && failure.resource.as_str() != resource);
-            }
-            Verb::Restart => mark_changed(view, &group.name, resource),
-            Verb::Fail => {
-                let failure =
-                    resource.parse().map(|name| Hypothesis::Resource(Some(group.name.clone()), name));
-                let _ = failure.map(|failure| failure.apply(spec, view));
-            }
-            _ => {}
-        }
-    }
-}
-
-/// Marks a resource as changed, so that the planner restarts it wherever it runs.
-pub(crate) fn mark_changed(view: &mut View, group: &GroupName, resource: &str) {
-    let instances = view.groups.get_mut(group).into_iter().flat_map(|known| &mut known.copies);
-    for (name, state) in instances.flat_map(|instance| &mut instance.resources) {
-        if name.as_str() == resource && *state == State::Online {
-            *state = State::Changed;
-        }
-    }
-}
-
-fn simulate_node_change(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &str) {
-    if verb == Verb::ConfirmDown {
-        view.unconfirmed_old_nodes.retain(|old| old.as_str() != name);
-        let instances = view.groups.values_mut().flat_map(|group| &mut group.copies);
-        instances
-            .filter(|instance| instance.node.as_str() == name)
-            .for_each(|instance| instance.takeover = Takeover::Now);
-    }
-    let Some(node) = view.nodes.iter_mut().find(|node| node.name.as_str() == name) else { return };
-    match verb {
-        _ if node.standing == NodeAvailability::Down => {}
-        Verb::Drain => {
-            let _ = Hypothesis::Node(node.name.clone(), NodeAvailability::Draining).apply(spec, view);
-        }
-        Verb::Pause => node.standing = NodeAvailability::Paused,
-        Verb::Resume => node.standing = NodeAvailability::Up,
-        Verb::Evict => {
-            let lost = Hypothesis::Node(node.name.clone(), NodeAvailability::Down);
-            // Eviction also removes the vote, so the others keep quorum. Without networks, no node is seen as isolated.
-            view.nodes.iter_mut().for_each(|node| node.networks.clear());
-            let _ = lost.apply(spec, view);
-        }
-        _ => {}
-    }
 }
 
 /// Returns the effects on the groups that the plan changes. A group that is already down and stays down is included
