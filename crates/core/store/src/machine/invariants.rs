@@ -157,14 +157,14 @@ mod tests {
         };
         assert_detected("decreased", |state| state["last_generation"] = json!(1));
         assert_detected("not advanced", |state| {
-            (state["groups"], state["owned_as_of"]) = (json!({}), json!(8))
+            (state["groups"], state["owned_as_of"]) = (json!({}), json!(8));
         });
         assert_detected("not a member", |state| state["nodes"] = json!({}));
         assert_detected("held again", |state| state["groups"]["web"]["copies"]["2"]["stage"] = json!("held"));
         assert_detected("another node", |state| state["groups"]["db"]["copies"]["2"] = ownership(3, "held"));
         assert_detected("the limit", |state| state["groups"]["db"]["copies"]["1"]["primary"] = json!(true));
         assert_detected("former disk", |state| {
-            state["groups"]["db"]["copies"]["1"] = ownership(1, "revoked")
+            state["groups"]["db"]["copies"]["1"] = ownership(1, "revoked");
         });
     }
 }
