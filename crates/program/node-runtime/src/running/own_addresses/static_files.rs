@@ -22,8 +22,11 @@ pub(super) type StaticAddresses = BTreeMap<IpAddr, Source>;
 /// Returns the addresses in the text of a file, each with whether it is on the loopback interface.
 type Parser = fn(&str) -> Vec<(IpAddr, bool)>;
 
+/// Selects files by name.
+type NameFilter = fn(&str) -> bool;
+
 /// The directories below the root, the names of the files that are in effect there, and their format.
-const LOCATIONS: [(&str, fn(&str) -> bool, Parser); 8] = [
+const LOCATIONS: [(&str, NameFilter, Parser); 8] = [
     ("etc/network", |name| name == "interfaces", parse_ifupdown),
     ("etc/network/interfaces.d", |name| !is_backup(name), parse_ifupdown),
     ("etc/systemd/network", is_networkd_file, parse_networkd),
@@ -71,7 +74,7 @@ pub(super) fn read(root: &Path) -> StaticAddresses {
     found
 }
 
-fn list_files(dir: &Path, is_selected: fn(&str) -> bool) -> Vec<PathBuf> {
+fn list_files(dir: &Path, is_selected: NameFilter) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let selected = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_selected));
     let mut files: Vec<PathBuf> = selected.map(|entry| entry.path()).collect();
