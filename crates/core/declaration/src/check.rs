@@ -30,9 +30,25 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fmt::Display;
 
+/// Runs all checks. Returns the result of [`check_groups`].
+pub(crate) fn sections(
+    settings: Option<&LocatedCluster>,
+    groups: &[LocatedGroup],
+    members: &[LocatedNode],
+    plugins: &[LocatedType],
+    checks: &[model::desired::CheckSpec],
+    findings: &mut Findings<'_>,
+) -> Vec<claims::GroupIndexPair> {
+    let apart = check_groups(groups, members, checks, findings);
+    nodes(members, findings);
+    types(plugins, findings);
+    cluster(settings, groups, findings);
+    apart
+}
+
 /// Runs all checks within and between groups. Returns the pairs of groups that claim the same node-local item
 /// and should therefore be placed on different nodes.
-pub(crate) fn groups(
+fn check_groups(
     groups: &[LocatedGroup],
     nodes: &[LocatedNode],
     checks: &[model::desired::CheckSpec],
@@ -65,21 +81,17 @@ pub(crate) fn groups(
 }
 
 /// Checks that node names are unique.
-pub(crate) fn nodes(nodes: &[LocatedNode], findings: &mut Findings<'_>) {
+fn nodes(nodes: &[LocatedNode], findings: &mut Findings<'_>) {
     check_unique(nodes.iter().map(|node| &node.name), "node", "in the file", findings);
 }
 
 /// Checks that plug-in type names are unique.
-pub(crate) fn types(types: &[LocatedType], findings: &mut Findings<'_>) {
+fn types(types: &[LocatedType], findings: &mut Findings<'_>) {
     check_unique(types.iter().filter_map(|plugin| plugin.name.as_ref()), "type", "in the file", findings);
 }
 
 /// Checks the references to groups in `[cluster]`.
-pub(crate) fn cluster(
-    cluster: Option<&LocatedCluster>,
-    groups: &[LocatedGroup],
-    findings: &mut Findings<'_>,
-) {
+fn cluster(cluster: Option<&LocatedCluster>, groups: &[LocatedGroup], findings: &mut Findings<'_>) {
     if let Some(cluster) = cluster {
         turns::check(cluster, groups, findings);
     }

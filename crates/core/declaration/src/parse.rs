@@ -146,13 +146,10 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
     let groups = read::groups(&root, &registered, findings);
     let mut check_nodes = Vec::new();
     let checks = read::checks(&root, &mut check_nodes, findings);
-    let apart = check::groups(&groups, &nodes, &checks, findings);
-    check::nodes(&nodes, findings);
-    check::types(&types, findings);
-    check::cluster(cluster.as_ref(), &groups, findings);
+    let apart = check::sections(cluster.as_ref(), &groups, &nodes, &types, &checks, findings);
     let notify = read::notify(&root, &groups, findings);
-    let (mentions, former_names) =
-        (node_references(&nodes, &groups, &check_nodes), check::former_names::locate_keys(&groups));
+    let mentions = node_references(&nodes, &groups, &check_nodes);
+    let former_names = check::former_names::locate_keys(&groups);
     let agents = groups.iter().flat_map(|group| &group.resources).filter_map(|it| it.agent.clone()).collect();
     let roles = groups.iter().filter_map(LocatedRoles::from_group).collect();
     let synchronous_replicas = read::find_synchronous_replicas(&groups);

@@ -84,6 +84,11 @@ pub fn service_unit(kind: &TypeName) -> Option<String> {
 /// The runtime names of a group and one of its resources.
 pub type RuntimeId<'n> = (&'n GroupName, &'n ResourceName);
 
+/// The names under which a node reports a service.
+fn runtime_id<'n>(state: &'n ClusterState, group: &'n GroupName, name: &'n ResourceName) -> RuntimeId<'n> {
+    (state.runtime_names.runtime_group(group), state.runtime_names.runtime_resource(group, name))
+}
+
 /// Why the gate does not cover a systemd service on its node: the service is socket-activated, or the node has not
 /// reported it as being in its slice.
 #[must_use]
@@ -241,9 +246,7 @@ pub fn compute_takeover_bound<'s>(
     let is_real = copy.generation.0 > 0;
     let record = state.groups.get(group).filter(|_| is_real);
     let gap = |spec: &ResourceSpec| {
-        // The node reports its services under their runtime names.
-        let names = &state.runtime_names;
-        let id = (names.runtime_group(group), names.runtime_resource(group, &spec.name));
+        let id = runtime_id(state, group, &spec.name);
         let unit = unit_gap(means, id, spec).filter(|gap| is_real || *gap == GateGap::Socket);
         let is_unconfirmed = |_: &GateGap| is_real || !confirms_new_servers(state, means);
         unit.or_else(|| shared_storage.clone()).or(session_gap(means, id, spec).filter(is_unconfirmed))

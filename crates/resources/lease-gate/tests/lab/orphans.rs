@@ -1,5 +1,7 @@
 //! The data that a process wrote behind a closed gate is not delivered when the gate is removed or opened again.
 
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
+
 use crate::common::*;
 use lab::{Host, Network};
 use lease_gate::{BackendChoice, Gate};
