@@ -238,8 +238,7 @@ pub fn compute_takeover_bound<'s>(
     spec_of: impl Fn(&ResourceName) -> Option<&'s ResourceSpec>,
 ) -> Bound {
     let empty = NodeMeans::default();
-    let member = state.nodes.get(&owner).map(|member| &member.means);
-    let means = member.or_else(|| state.evicted.get(&owner).map(|node| &node.means)).unwrap_or(&empty);
+    let means = recorded_means(state, owner).unwrap_or(&empty);
     let reservations = InstanceReservations { state, group, generation: copy.generation };
     let shared_storage = LazyCell::new(|| reservations.unfenced_storage(owner).map(GateGap::Storage));
     // A hypothetical instance has generation 0, and its units are assumed to be in their slices.
@@ -279,6 +278,12 @@ pub fn compute_takeover_bound<'s>(
         Some(_) => bound.with_restart_grace(RestartGrace::PERIOD),
         None => bound,
     }
+}
+
+/// The protection mechanisms of a current or former member.
+fn recorded_means(state: &ClusterState, node: NodeId) -> Option<&NodeMeans> {
+    let member = state.nodes.get(&node).map(|member| &member.means);
+    member.or_else(|| state.evicted.get(&node).map(|evicted| &evicted.means))
 }
 
 /// The bound for the requirements of an instance, with the remedies that are specific to the instance listed first.

@@ -29,7 +29,7 @@ const PREVIOUS_MONITOR_STOP_TIME: Duration = Duration::from_millis(5_500);
 pub struct Enforcement {
     /// When the service was interrupted, on CLOCK_BOOTTIME.
     pub at: Moment,
-    /// What interrupted it.
+    /// The component that interrupted it.
     pub by: Enforcer,
 }
 
@@ -72,7 +72,7 @@ pub struct MonitorState {
     pub failed: BTreeMap<ResourceId, Outcome>,
 }
 
-/// What has been enforced since a group was last opened.
+/// The deadlines that have been enforced since a group was last opened.
 #[derive(Debug, Default)]
 pub(super) struct EnforcementLog {
     /// When the group was opened. Anything earlier concerns an earlier opening.

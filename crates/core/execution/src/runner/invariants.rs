@@ -11,7 +11,7 @@ use planner::State;
 use resource_api::{ResourceId, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the checks remember between inputs. It stays empty without debug assertions.
+/// The state that the checks keep between inputs. It stays empty without debug assertions.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     /// The groups that have changed since the last check.
