@@ -47,9 +47,21 @@ pub struct Inbox {
     pub reports: Reports,
     /// Increases with every change. Increasing it forces a new plan.
     pub version: u64,
+    /// The Raft term in which the reports were received.
+    term: u64,
 }
 
 impl Inbox {
+    /// Discards the reports of earlier Raft terms. Call it before a report is stored, and before the reports are read.
+    ///
+    /// Nodes keep reporting to a leader that has lost its quorum. Another leader may promote or start an instance after
+    /// that, which those reports would show as not running when this node leads again.
+    pub fn enter_term(&mut self, term: u64) {
+        if term > self.term {
+            *self = Self { reports: Reports::default(), version: self.version + 1, term };
+        }
+    }
+
     /// Stores a report, and returns the acknowledgement for its sender.
     pub fn receive(&mut self, report: Report) -> ReportAck {
         let node = report.node;
@@ -271,6 +283,29 @@ fn wall_clock_was_stepped(earlier: Clock, now: Clock) -> bool {
 mod tests {
     use super::*;
     use model::Timestamp;
+
+    #[test]
+    fn reports_of_an_earlier_term_are_discarded() {
+        let (node, incarnation, revision) = (NodeId(2), Incarnation([1; 8]), Revision(1));
+        let report = |number, since| Report {
+            node,
+            incarnation,
+            number,
+            since,
+            revision,
+            leaving: false,
+            groups: BTreeMap::new(),
+        };
+        let mut inbox = Inbox::default();
+        inbox.enter_term(3);
+        inbox.receive(report(4, 0));
+        inbox.enter_term(3);
+        assert!(inbox.reports.latest(node).is_some());
+        let version = inbox.version;
+        inbox.enter_term(5);
+        assert!(inbox.reports.latest(node).is_none() && inbox.version > version);
+        assert_eq!(inbox.receive(report(5, 4)), ReportAck::SendAll);
+    }
 
     #[test]
     fn wall_clock_step_is_detected_and_normal_progress_is_not() {

@@ -110,8 +110,9 @@ impl LeaderState {
         self.lock().plan.clone()
     }
 
-    /// Stores the report of a node, and returns the acknowledgement.
-    pub fn receive_report(&self, report: Report) -> ReportAck {
+    /// Stores the report of a node, and returns the acknowledgement. `term` is this node's current Raft term.
+    pub fn receive_report(&self, term: u64, report: Report) -> ReportAck {
+        self.lock().inbox.enter_term(term);
         self.reachability().record_report(report.node, report.revision);
         let ack = self.lock().inbox.receive(report);
         self.wake();
@@ -212,6 +213,7 @@ impl LeaderLoop {
         for (key, result) in results {
             self.leader.step_finished(clock::moment(), &key, result);
         }
+        node.leading.lock().inbox.enter_term(node.raft_term());
         // The reports are read first, so that the database is at least as new as they are.
         let (reports, version) = node.leading.runtime_reports();
         let state = node.state();

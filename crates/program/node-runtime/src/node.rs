@@ -302,6 +302,12 @@ impl Node {
         self.engine().map(|engine| engine.raft_status())
     }
 
+    /// The current Raft term; 0 while the engine is stopped.
+    #[must_use]
+    pub fn raft_term(&self) -> u64 {
+        self.engine().map_or(0, |engine| engine.term())
+    }
+
     /// The active timers.
     #[must_use]
     pub fn timers(&self) -> Timers {

@@ -40,7 +40,7 @@ async fn leader_changed(node: &Node, leader: Option<NodeId>) {
 
 async fn send_report(node: &Node, leader: NodeId, report: Report) -> Option<ReportAck> {
     if Some(leader) == node.id() {
-        return Some(node.leading.receive_report(report));
+        return Some(node.leading.receive_report(node.raft_term(), report));
     }
     let response = node.call_json(leader, paths::REPORT, &report, REPORT_TIMEOUT).await;
     response.inspect_err(|error| tracing::debug!(%error, "could not send a report to the leader")).ok()

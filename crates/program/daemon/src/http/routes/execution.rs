@@ -41,7 +41,7 @@ pub(super) async fn handle_report(
     Body(report): Body<Report>,
 ) -> ApiResult<ReportAck> {
     require_same_node(&peer, report.node)?;
-    Ok(Json(node.leading.receive_report(report)))
+    Ok(Json(node.leading.receive_report(node.raft_term(), report)))
 }
 
 /// Handles the leader's link probe. The probe passes the same checks as an order.
