@@ -4,6 +4,7 @@
 
 use resource_api::ToMonitor;
 use resource_api::frame::Decoder;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::VecDeque;
 use std::io;
 use tokio::io::AsyncReadExt as _;
@@ -54,6 +55,12 @@ impl Inbox {
             unread = if count == 0 { 0 } else { unread.saturating_sub(count as u64) };
         }
         Ok(queued > 0)
+    }
+
+    /// Whether the daemon has closed the socket. Messages that it sent before may still be unread.
+    pub(crate) fn is_daemon_gone(&self) -> bool {
+        let mut socket = [PollFd::new(self.socket.as_ref(), PollFlags::empty())];
+        poll(&mut socket, Some(&Timespec::default())).is_ok() && socket[0].revents().contains(PollFlags::HUP)
     }
 
     /// Waits for more data, and reads it. Returns `false` at `limit` and at end of file.

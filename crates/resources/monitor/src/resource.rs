@@ -23,6 +23,8 @@ pub(crate) enum ResourceCommand {
     Call(u64, Request),
     /// Cancels the call with this ID.
     Cancel(u64),
+    /// Drops the queued calls that would make the resource active, because the daemon has exited.
+    DropQueuedStarts,
     /// Turns health checks on or off.
     Watch(bool),
     /// The lease has expired: stops the resource gracefully until this instant, then by force.
@@ -202,6 +204,9 @@ impl RunningResource {
             ResourceCommand::Kill(until, done) => {
                 self.interrupt_for_expiry();
                 self.running = Some(self.create_kill(until, done));
+            }
+            ResourceCommand::DropQueuedStarts => {
+                self.waiting.retain(|(_, request)| !crate::session::needs_lease(request.verb));
             }
             ResourceCommand::Watch(true) => {
                 let checks = self.instance.checks;

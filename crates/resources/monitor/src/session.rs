@@ -105,6 +105,10 @@ impl ResourceTable {
                     {
                         self.enforce_deadlines(inbox, Some(&id.group)).await?;
                     }
+                    // The next daemon may already have found the resource stopped, and released its group.
+                    if matches!(&message, ToMonitor::Call { verb, .. } if needs_lease(*verb)) && inbox.is_daemon_gone() {
+                        continue;
+                    }
                     if !self.handle_message(message) {
                         return Ok(SessionEnd::Quit);
                     }
@@ -158,6 +162,7 @@ impl ResourceTable {
         // The next monitor runs the health checks; this one must not react to the changes that it makes.
         for resource in self.open.values() {
             let _ = resource.send(ResourceCommand::Watch(false));
+            let _ = resource.send(ResourceCommand::DropQueuedStarts);
         }
         while !self.deadlines.is_empty() {
             tokio::time::sleep(self.deadlines.poll_delay()).await;
@@ -266,21 +271,18 @@ impl ResourceTable {
 
     /// Passes a call to its resource. Fails it if the resource is not open, or would start after its lease has expired.
     fn call(&mut self, call: u64, id: &ResourceId, request: Request) {
-        let outcome =
-            if matches!(request.verb, Verb::Online | Verb::Promote | Verb::MigrateTo | Verb::MigrateFrom)
-                && self.deadlines.has_expired(&id.group)
-            {
-                Outcome::failed(Failure::Cancelled, format!("the lease of group {} has expired", id.group))
-            } else if self.open.contains_key(id) {
-                self.calls.insert(call, id.clone());
-                if self.calls.len() > CALLS_MAX {
-                    self.calls.pop_first();
-                }
-                self.send_command(id, ResourceCommand::Call(call, request));
-                return;
-            } else {
-                Outcome::failed(Failure::Undefined, format!("{id} was not opened"))
-            };
+        let outcome = if needs_lease(request.verb) && self.deadlines.has_expired(&id.group) {
+            Outcome::failed(Failure::Cancelled, format!("the lease of group {} has expired", id.group))
+        } else if self.open.contains_key(id) {
+            self.calls.insert(call, id.clone());
+            if self.calls.len() > CALLS_MAX {
+                self.calls.pop_first();
+            }
+            self.send_command(id, ResourceCommand::Call(call, request));
+            return;
+        } else {
+            Outcome::failed(Failure::Undefined, format!("{id} was not opened"))
+        };
         self.context.send(FromMonitor::Answer { call, outcome, took_us: 0 });
     }
 
@@ -318,6 +320,11 @@ impl ResourceTable {
             let _ = resource.send(order);
         }
     }
+}
+
+/// Whether a verb makes a resource active. It is refused after the deadline of its group, and after the daemon's exit.
+pub(crate) fn needs_lease(verb: Verb) -> bool {
+    matches!(verb, Verb::Online | Verb::Promote | Verb::MigrateTo | Verb::MigrateFrom)
 }
 
 /// Runs all futures concurrently and waits for them.

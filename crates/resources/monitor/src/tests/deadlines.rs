@@ -96,3 +96,17 @@ fn stop_that_the_expiry_interrupts_is_repeated_and_does_not_fail() {
         assert_eq!(daemon.wait_for_outcome(stop).await, Outcome::done());
     });
 }
+
+#[test]
+fn start_that_is_read_after_the_daemon_has_exited_is_dropped() {
+    let script = Arc::new(Script::default());
+    with_monitor(registry(&script), async |mut daemon| {
+        daemon.open("a", "scripted", Checks::default()).await;
+        daemon.send(&lease(now_ns() + 500_000_000)).await;
+        // The monitor runs on this thread, so it reads nothing before the socket is closed.
+        daemon.start_call("a", Verb::Online, Duration::from_secs(60)).await;
+        drop(daemon);
+        script.wait_for_start(Verb::Offline).await;
+        assert!(!script.log().contains("+online"), "{}", script.log());
+    });
+}
