@@ -249,3 +249,16 @@ fn only_dependents_of_changed_resource_are_restarted() {
     assert!(changed("[[group]]\nname = \"web\"", one_more).is_empty(), "a new resource interrupts nothing");
     assert!(changed("start_after", "restarts = \"never\"\nstart_after").is_empty(), "nor does a new policy");
 }
+
+#[test]
+fn dependent_group_restarts_only_if_its_prerequisite_goes_down() {
+    let changed = |from: &str, to: &str| interruptions(&spec(STACK), &spec(&STACK.replace(from, to)));
+    let address = "[[group.resource]]\nname = \"ip\"\ntype = \"ip-address\"\naddress = \"10.99.0.100/24\"\n";
+    assert_eq!(changed(address, ""), ["db/ip is stopped: it was removed from the configuration"]);
+    let web = "name = \"web\"\nstart_after = [\"db\"]";
+    let cache = "name = \"cache\"\n[[group.resource]]\nname = \"c\"\ntype = \"dummy\"\n[[group]]\n";
+    assert_eq!(
+        changed(web, &format!("{cache}{}", web.replace("db", "cache"))),
+        ["web/site is restarted: its group starts after cache"]
+    );
+}

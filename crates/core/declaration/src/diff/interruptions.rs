@@ -96,6 +96,14 @@ fn find_stopped_dependency(
     broken.and_then(|any| any.first().map(|name| (*name).clone()))
 }
 
+/// Whether a group does not count as running at some point after the change: it is new, one of its resources restarts,
+/// or none of them remains. The removal of some resources leaves the group running.
+fn is_prerequisite_down(old: Option<&GroupSpec>, stopped: Option<&Stopped>) -> bool {
+    let Some((old, stopped)) = old.zip(stopped) else { return true };
+    stopped.values().any(|reason| *reason != StopReason::Removed)
+        || (!stopped.is_empty() && stopped.len() == old.resources.len())
+}
+
 /// Restarts every group whose `start_after` prerequisite is interrupted, transitively.
 fn stop_dependent_groups<'b>(
     before: &'b ClusterSpec,
@@ -106,8 +114,8 @@ fn stop_dependent_groups<'b>(
         let next = before.groups.iter().find_map(|old| {
             let new = after.group(&old.name)?;
             let broken = new.policy.start_after.iter().find(|any| {
-                let is_stopped = |group| stopped.get(group).is_some_and(|stopped| !stopped.is_empty());
-                !any.names().is_empty() && any.names().iter().all(|target| is_stopped(&target.group))
+                let is_down = |group| is_prerequisite_down(before.group(group), stopped.get(group));
+                !any.names().is_empty() && any.names().iter().all(|target| is_down(&target.group))
             })?;
             let still_running =
                 old.resources.iter().any(|resource| !stopped[&old.name].contains_key(&resource.name));
