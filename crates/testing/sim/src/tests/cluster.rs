@@ -22,8 +22,9 @@
 //!
 //! `cases` runs the seeds. `mutations` injects known bugs, one at a time, and expects the oracle to detect each.
 //!
-//! Not simulated: members that join or leave, clones with primaries, and the simultaneous failure of several protection
-//! mechanisms (a monitor crashes only while nothing else delays its replacement).
+//! These runs have a fixed set of groups, and a monitor that crashes only while nothing else delays its replacement.
+//! `swarm` runs the same daemons with random configurations and edits, changes of membership, clones with primaries,
+//! application data, and monitors that fail independently.
 
 mod cases;
 mod clock;
@@ -47,6 +48,7 @@ mod nftables;
 mod oracle;
 mod reservations;
 mod specification;
+mod swarm;
 mod watchdog;
 mod world;
 mod writers;

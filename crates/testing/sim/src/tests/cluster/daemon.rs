@@ -8,9 +8,11 @@ use crate::tests::cluster::net::{Message, NETWORKS};
 use crate::tests::cluster::specification::{id, index};
 use crate::tests::cluster::world::{Event, World};
 use execution::member::{self, ORDER_REVISION_TIMEOUT, OutgoingReport, Reporter};
+use execution::takeover_wait::settings_of;
 use execution::{Effect, Order, ReportAck, Runner};
-use lease::Voter;
+use lease::{Settings, Voter};
 use membership::peers::PeerTable;
+use membership::timers::Timers;
 use model::stored::{Actor, ClusterState, Command, Heartbeat, LeaseGrant, Outcome, Proposal};
 use model::{Generation, GroupName, Incarnation, Moment, RequestId, Revision};
 use planner::Action;
@@ -50,6 +52,9 @@ pub(crate) struct Daemon {
     pub(crate) incarnation: u64,
     pub(crate) up: bool,
     pub(crate) frozen_until_us: u64,
+    pub(crate) timers: Timers,
+    /// After a change of profile: the previous timers, and the time until which other members may still use them.
+    pub(crate) previous_timers: Option<(Timers, Moment)>,
     /// The database engine, while the database is open.
     pub(crate) engine: Option<SimEngine>,
     /// The applied state, and the term of its last entry.
@@ -107,51 +112,71 @@ impl Daemon {
         self.is_writing(|command| matches!(command, Command::ReportMeans { .. }))
     }
 
-    pub(crate) fn new(node: usize, nodes: usize, world: &World) -> Self {
-        let now = world.machines[node].clock.now(world.now_us);
-        let mut peers = PeerTable::new(world.timers.silence);
+    /// Makes the members up to index `nodes` known to the daemon of `node`.
+    pub(crate) fn set_member_count(&mut self, node: usize, nodes: usize) {
         let others = (0..nodes).filter(|other| *other != node).map(|other| (id(other), NETWORKS));
-        peers.set_members(&others.collect());
-        Self {
+        self.peers.set_members(&others.collect());
+        self.peer_incarnations.resize(nodes, 0);
+        self.requester_incarnations.resize(nodes, 0);
+    }
+
+    pub(crate) fn new(node: usize, nodes: usize, timers: Timers, world: &World) -> Self {
+        let now = world.machines[node].clock.now(world.now_us);
+        let mut daemon = Self {
             incarnation: 1,
             up: true,
             frozen_until_us: 0,
+            timers,
+            previous_timers: None,
             engine: None,
             state: Arc::default(),
             entry_term: 0,
             held: Default::default(),
             voter: Voter::new(now),
-            runner: Runner::new(id(node), incarnation_id(1), world.settings, now),
+            runner: Runner::new(id(node), incarnation_id(1), world.lease_settings(&timers), now),
             fed_until: Moment::default(),
             has_fed: false,
             next_scan: now,
-            peers,
+            peers: PeerTable::new(timers.silence),
             clocks: lease::PeerClocks::new(lease::settings::DRIFT_PPM),
             leading: LeaderState::default(),
             keepalives: Default::default(),
             pending_proposals: PendingProposals::new(),
-            peer_incarnations: vec![0; nodes],
-            requester_incarnations: vec![0; nodes],
+            peer_incarnations: Vec::new(),
+            requester_incarnations: Vec::new(),
             sequence: 0,
             last_tick: now,
             decided_at: now,
             reporter: Reporter::default(),
             writes: Vec::new(),
             orders: Vec::new(),
-        }
+        };
+        daemon.set_member_count(node, nodes);
+        daemon
     }
 }
 
 impl World {
+    pub(crate) fn lease_settings(&self, timers: &Timers) -> Settings {
+        settings_of(timers, self.spec.stall_policy, None)
+    }
+
+    /// Returns whether `node` accepts messages from `peer`, whose certificate an eviction revokes.
+    pub(crate) fn accepts_peer(&self, node: usize, peer: usize) -> bool {
+        !self.machines[peer].is_retired && !self.daemons[node].state.evicted.contains_key(&id(peer))
+    }
+
     /// Starts a daemon incarnation from the state on its machine.
     pub(crate) fn init_daemon(&mut self, node: usize) {
         let now = self.now(node);
         let (mutation, current) = (self.mutation, self.daemons[node].incarnation);
         let incarnation = if mutation == Mutation::SameIncarnation { 1 } else { current };
+        let settings = self.lease_settings(&self.daemons[node].timers);
         let daemon = &mut self.daemons[node];
-        daemon.runner = Runner::new(id(node), incarnation_id(incarnation), self.settings, now);
+        daemon.runner = Runner::new(id(node), incarnation_id(incarnation), settings, now);
         daemon.runner.load_start_notes(self.machines[node].start_notes.clone());
         daemon.last_tick = now;
+        self.start_monitor(node);
         self.schedule_first_scan(node);
         self.begin_feeding(node);
         self.on_database_opened(node);
@@ -162,11 +187,13 @@ impl World {
     /// Runs one iteration of the heartbeat loop.
     pub(crate) fn tick(&mut self, node: usize) {
         let now = self.now(node);
-        let heartbeat_us = u64::try_from(self.timers.heartbeat.as_micros()).unwrap();
+        let timers = self.heartbeat_timers(node);
+        let heartbeat_us = u64::try_from(timers.heartbeat.as_micros()).unwrap();
         let next = self.now_us + heartbeat_us + self.rng.within(0, heartbeat_us / 50);
         self.push_daemon(next, node, Event::Tick);
         let daemon = &mut self.daemons[node];
-        if now.since(daemon.last_tick) > self.timers.heartbeat * 2 {
+        daemon.peers.set_silence(timers.silence);
+        if now.since(daemon.last_tick) > timers.heartbeat * 2 {
             // This daemon was stalled, so the silence does not mean that its peers are down.
             daemon.peers.restart_timeouts(now);
         }
@@ -185,6 +212,9 @@ impl World {
         self.send_heartbeats(node, heartbeat);
         self.tick_keepalives(node);
         self.daemons[node].peers.tick(now);
+        if self.machines[node].is_witness {
+            return self.tick_witness(node);
+        }
         self.apply_to_grantor(node);
         self.issue_grants(node);
         self.report_capabilities(node);
@@ -194,6 +224,11 @@ impl World {
         self.check_reachability(node);
         self.drive_fencing(node);
         self.poll_leader(node);
+        if self.swarm.is_enabled {
+            self.reconcile_members(node);
+            self.settle_profile(node);
+            self.continue_shutdown(node);
+        }
     }
 
     /// Calls `update` on the runner and executes the resulting effects. The daemon may freeze between the two.
@@ -249,6 +284,7 @@ impl World {
         ) {
             self.log(node, || format!("{effect:?}"));
         }
+        let Some(effect) = self.execute_on_host(node, effect) else { return };
         match effect {
             Effect::RegisterResource(_) | Effect::UnregisterResource(_) | Effect::StrayAddress(..) => {}
             Effect::UpdateStopOrder { .. } | Effect::Notify(_) => {}
@@ -364,13 +400,14 @@ impl World {
     }
 
     /// Submits an administrator's command on this node.
-    pub(crate) fn submit_admin_command(&mut self, node: usize, command: Command) {
+    pub(crate) fn submit_admin_command(&mut self, node: usize, command: Command) -> RequestId {
         let at = self.clock(node).wall;
         let mut proposal = (*self.proposal(node, command, at)).clone();
         proposal.actor = Actor::Local { node: format!("n{}", node + 1).parse().unwrap(), uid: 0 };
-        let proposal = Arc::new(proposal);
+        let (request, proposal) = (proposal.request, Arc::new(proposal));
         self.daemons[node].writes.push(PendingWrite { proposal, failure: None, retry_at: Moment::default() });
         self.send_pending_writes(node);
+        request
     }
 
     /// Sends the pending writes that are due to the leader.
@@ -389,6 +426,7 @@ impl World {
     }
 
     fn on_write_decided(&mut self, node: usize, request: RequestId, outcome: Option<&Outcome>) {
+        outcome.inspect(|outcome| self.on_admin_outcome(node, request, outcome));
         let now = self.now(node);
         let writes = &mut self.daemons[node].writes;
         let Some(position) = writes.iter().position(|write| write.proposal.request == request) else {
@@ -412,7 +450,7 @@ impl World {
 
     /// Handles a change of the local database.
     pub(crate) fn on_database_changed(&mut self, node: usize) {
-        if !self.is_formed {
+        if !self.is_formed || self.machines[node].is_witness {
             return;
         }
         let clock = self.clock(node);
@@ -488,7 +526,9 @@ impl World {
         let response = self.with_runner(node, |runner| runner.execute_order(clock, &order));
         self.log(node, || format!("order {order:?}: {response:?}"));
         let report = response.ok()?;
-        self.oracle.check_order(self.now_us, ordered, held, stops);
+        if !self.swarm.is_enabled {
+            self.oracle.check_order(self.now_us, ordered, held, stops);
+        }
         Some((incarnation_id(self.daemons[node].incarnation), report))
     }
 
@@ -526,7 +566,9 @@ impl World {
     ) {
         let is_misaddressed =
             to_incarnation.is_some_and(|incarnation| incarnation != self.daemons[node].incarnation);
-        if is_misaddressed || !self.accept_incarnation(node, from, incarnation) {
+        let is_datagram = matches!(message, Message::Heartbeat(_) | Message::Keepalive(_));
+        let is_accepted = self.accepts_peer(node, from) && (is_datagram || !self.machines[node].is_witness);
+        if is_misaddressed || !is_accepted || !self.accept_incarnation(node, from, incarnation) {
             return;
         }
         self.daemons[node].requester_incarnations[from] = incarnation;

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::engine::{
     BoxFuture, DiskExecutor, Engine, EngineSettings, LeaseHooks, NoticeSink, OpenError, Role, StartError,
-    Transport, TransportError, open_backend,
+    Transport, TransportError, WitnessLog, force_quorum, open_backend,
 };
 
 pub(crate) type SimEngine = Engine<FaultRuntime>;
@@ -31,6 +31,16 @@ pub(crate) type PendingProposals = BTreeMap<RequestId, crate::tests::cluster::da
 
 /// The range of the delay before a daemon reopens its database after a disk error.
 const REOPEN_DELAY_US: (u64, u64) = (100_000, 600_000);
+
+/// The delay between a change of profile and the restart of the engine, as in the daemon.
+const PROFILE_SWITCH_DELAY_US: u64 = 50_000;
+
+/// The reason why a daemon no longer follows its engine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum EngineExit {
+    Stopped,
+    ProfileChanged,
+}
 
 /// Spawns a detached task, which belongs to the current process.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
@@ -69,7 +79,7 @@ impl World {
 
     /// Returns whether this node is, or follows, a leader with a quorum.
     pub(crate) fn has_quorum(&self, node: usize) -> bool {
-        let max_age = self.timers.election_max * 2;
+        let max_age = self.daemons[node].timers.election_max * 2;
         self.engine(node).is_some_and(|engine| engine.raft_status().has_quorum_within(max_age))
     }
 
@@ -121,7 +131,10 @@ impl World {
 
     /// Passes a node's published state to the oracle.
     fn observe_state(&mut self, node: usize, state: &ClusterState) {
-        self.oracle.check_state(state);
+        if !self.swarm.is_enabled {
+            // These checks follow groups by name.
+            self.oracle.check_state(state);
+        }
         self.log(node, || {
             let describe_instance = |(owner, describe_instance): (&NodeId, &model::stored::CopyRecord)| {
                 let stage = if describe_instance.stage == CopyStage::Held { "" } else { "-" };
@@ -137,11 +150,18 @@ impl World {
     }
 }
 
-/// Runs the database of one daemon incarnation, and reopens it whenever a disk error stops it.
+/// Runs the database of one daemon incarnation, and reopens it after a disk error or a change of profile.
 async fn run(handle: Handle, node: usize) {
     loop {
         let Some((engine, power)) = start(&handle, node).await else { return };
-        follow_engine(&handle, node, &engine).await;
+        if follow_engine(&handle, node, &engine).await == EngineExit::ProfileChanged {
+            sleep_us(PROFILE_SWITCH_DELAY_US).await;
+            handle.get().inspect(|world| world.lock().daemons[node].engine = None);
+            engine.shutdown().await;
+            power.cut();
+            handle.get().inspect(|world| world.lock().switch_timers(node));
+            continue;
+        }
         let Some(world) = handle.get() else { return };
         let wait_us = {
             let mut world = world.lock();
@@ -165,7 +185,7 @@ async fn start(handle: &Handle, node: usize) -> Option<(SimEngine, Power)> {
             let world = handle.get()?;
             let world = world.lock();
             let (file, power) = world.machines[node].disk.open();
-            (file, power, world.engine_settings())
+            (file, power, world.engine_settings(node))
         };
         match open(handle, node, file, settings).await {
             Ok(engine) => {
@@ -203,6 +223,19 @@ async fn open(
         error => Some(error.to_string()),
     })?;
     let executor = Arc::new(SimDiskExecutor { handle: handle.clone(), node });
+    let world = handle.get().ok_or(None)?;
+    let (is_witness, distrust) = {
+        let world = world.lock();
+        (world.machines[node].is_witness, world.pending_forced_quorum(node))
+    };
+    if distrust.is_some() {
+        force_quorum(store, WitnessLog::default(), distrust, executor).await.map_err(|_| None)?;
+        world.lock().on_quorum_forced(node);
+        // The caller opens the rewritten database.
+        return Err(None);
+    }
+    drop(world);
+    let store = if is_witness { store.for_witness() } else { store };
     let transport = Arc::new(SimTransport { handle: handle.clone(), node });
     let hooks = Arc::new(Hooks { handle: handle.clone(), node });
     let started =
@@ -213,14 +246,14 @@ async fn open(
     })
 }
 
-/// Forwards the engine's state and quorum changes to the daemon, until the engine stops.
-async fn follow_engine(handle: &Handle, node: usize, engine: &SimEngine) {
+/// Forwards the engine's state and quorum changes to the daemon, until the engine stops or needs other timers.
+async fn follow_engine(handle: &Handle, node: usize, engine: &SimEngine) -> EngineExit {
     let (mut changes, mut quorum_changes) = (engine.changes(), engine.watch_quorum());
     let heartbeat = {
-        let Some(world) = handle.get() else { return };
+        let Some(world) = handle.get() else { return EngineExit::Stopped };
         let mut world = world.lock();
         world.update_leadership(node);
-        world.timers.heartbeat
+        world.daemons[node].timers.heartbeat
     };
     loop {
         let moved = {
@@ -228,20 +261,25 @@ async fn follow_engine(handle: &Handle, node: usize, engine: &SimEngine) {
                 (changes.next(), quorum_changes.next(), FaultRuntime::sleep(heartbeat));
             let (change, moved, late) = (pin!(change), pin!(moved), pin!(late));
             match select(change, select(moved, late)).await {
-                Either::Left((None, _)) | Either::Right((Either::Left((None, _)), _)) => return,
+                Either::Left((None, _)) | Either::Right((Either::Left((None, _)), _)) => {
+                    return EngineExit::Stopped;
+                }
                 Either::Left((Some(state), _)) => Some(state),
                 Either::Right(_) => None,
             }
         };
         if engine.raft_status().role == Role::Stopped {
-            return;
+            return EngineExit::Stopped;
         }
-        let Some(world) = handle.get() else { return };
+        let Some(world) = handle.get() else { return EngineExit::Stopped };
         let mut world = world.lock();
         world.update_leadership(node);
         if let Some(state) = moved {
             world.observe_state(node, &state);
             world.on_database_changed(node);
+        }
+        if world.changed_timers(node).is_some() {
+            return EngineExit::ProfileChanged;
         }
     }
 }
@@ -384,7 +422,7 @@ impl World {
         message: Vec<u8>,
     ) -> Option<oneshot::Receiver<Result<Vec<u8>, String>>> {
         let daemon = &self.daemons[to];
-        let engine = daemon.engine.clone().filter(|_| daemon.up)?;
+        let engine = daemon.engine.clone().filter(|_| daemon.up && self.accepts_peer(to, from))?;
         let (sender, receiver) = oneshot::channel();
         self.process(to).enter(|| {
             spawn(async move {
@@ -396,8 +434,8 @@ impl World {
         Some(receiver)
     }
 
-    fn engine_settings(&self) -> EngineSettings {
-        let timers = &self.timers;
+    fn engine_settings(&self, node: usize) -> EngineSettings {
+        let timers = &self.daemons[node].timers;
         EngineSettings {
             // Frequent enough that every run takes snapshots.
             snapshot_every: 60,

@@ -45,6 +45,8 @@ pub(crate) struct Equipment {
     pub(crate) attached: BTreeSet<SharedStorage>,
     /// The result of the daemon's last storage scan. `None` if this incarnation has not scanned yet.
     last_scan: Option<StorageReach>,
+    /// The systemd services that the last scan found behind a gate. `None` on a machine without systemd.
+    units: Option<BTreeSet<String>>,
 }
 
 impl Equipment {
@@ -70,9 +72,14 @@ impl Equipment {
         let mut machine = || {
             let configured: BTreeSet<_> = shared.iter().copied().filter(|_| rng.per_mille(750)).collect();
             let (has_gate, has_watchdog) = (rng.per_mille(800), rng.per_mille(500));
-            Self { has_gate, has_watchdog, attached: configured.clone(), configured, last_scan: None }
+            Self { has_gate, has_watchdog, attached: configured.clone(), configured, ..Self::default() }
         };
         (0..kind.nodes).map(|_| machine()).collect()
+    }
+
+    /// Returns the equipment of a machine with gates and with storage that is always attached.
+    pub(crate) fn with_storage(has_watchdog: bool, attached: BTreeSet<SharedStorage>) -> Self {
+        Self { has_gate: true, has_watchdog, attached, ..Self::default() }
     }
 
     /// Returns what a storage scan of the machine would find.
@@ -94,13 +101,14 @@ impl World {
     pub(crate) fn capabilities(&self, node: usize) -> NodeMeans {
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap();
         let watchdog = WatchdogRecord { timeout_ms: ms(TIMEOUT), granularity_ms: ms(GRANULARITY) };
-        let Equipment { has_gate, has_watchdog, last_scan, .. } = &self.machines[node].equipment;
+        let Equipment { has_gate, has_watchdog, last_scan, units, .. } = &self.machines[node].equipment;
         let is_promised = *has_watchdog && (!self.default_gate || self.daemons[node].has_fed);
         NodeMeans {
             gate: has_gate.then_some(if self.nftables { GateKind::Nftables } else { GateKind::Bpf }),
             cgroup_gate: *has_gate && !self.nftables,
             watchdog: is_promised.then_some(watchdog),
             storage: last_scan.clone(),
+            units: units.clone(),
             ..NodeMeans::default()
         }
     }
@@ -113,6 +121,7 @@ impl World {
         let is_late = self.is_fault_phase() && self.rng.per_mille(200);
         let first_us = self.rng.within(1_000, if is_late { 2_000_000 } else { 50_000 });
         self.machines[node].equipment.last_scan = None;
+        self.machines[node].equipment.units = self.gated_units(node);
         self.daemons[node].next_scan = self.now(node).plus(Duration::from_micros(first_us));
     }
 
@@ -132,7 +141,9 @@ impl World {
         if !self.default_gate || now < self.daemons[node].next_scan {
             return;
         }
+        let units = self.gated_units(node);
         let equipment = &mut self.machines[node].equipment;
+        equipment.units = units;
         equipment.last_scan = Some(equipment.scan_storage());
         let (state, capabilities) = (self.daemons[node].state.clone(), self.capabilities(node));
         let Some(member) = state.nodes.get(&id(node)) else { return };

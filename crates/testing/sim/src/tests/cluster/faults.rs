@@ -173,7 +173,7 @@ impl World {
         Process::freeze(node as u64, Duration::from_micros(until_us));
     }
 
-    fn partition(&mut self, node: usize) {
+    pub(crate) fn partition(&mut self, node: usize) {
         let nodes = self.daemons.len();
         let networks = self.net.cut.len();
         match self.rng.within(0, 6) {
@@ -202,7 +202,7 @@ impl World {
         }
     }
 
-    fn block_link(&mut self, node: usize) {
+    pub(crate) fn block_link(&mut self, node: usize) {
         let protocol = [Protocol::Heartbeats, Protocol::Requests][self.rng.index(2)];
         let other = self.random_node();
         match self.rng.within(0, 3) {
@@ -234,11 +234,12 @@ impl World {
         self.close_watchdog(node);
         self.machines[node].disk.kill();
         self.machines[node].monitor.on_daemon_exit();
+        self.orphan_monitor(node);
         if self.may_outlast_monitors(node) && self.rng.per_mille(300) {
             // The monitor dies too, so its resources keep running without a deadline.
             self.machines[node].monitor.forget_deadlines();
         }
-        let restart_us = self.now_us + self.rng.within(5_000, 2_500_000);
+        let restart_us = self.now_us + self.rng.within(5_000, self.restart_delay_max_us);
         self.push_daemon_start(restart_us, node);
     }
 
@@ -265,11 +266,12 @@ impl World {
         self.machines[node].lose_power();
         self.san.iter_mut().for_each(|san| san.lose_power(node));
         self.oracle.record_power_loss(node);
+        self.clear_kernel(node);
     }
 
     pub(crate) fn start_machine(&mut self, node: usize) {
-        if self.machines[node].up {
-            // Its fence device has already powered it on.
+        if self.machines[node].up || self.machines[node].is_retired {
+            // Its fence device has already powered it on, or it has left the cluster.
             return;
         }
         self.machines[node].up = true;
@@ -283,7 +285,7 @@ impl World {
 
     fn start_incarnation(&mut self, node: usize) {
         let nodes = self.daemons.len();
-        let fresh = Daemon::new(node, nodes, self);
+        let fresh = Daemon::new(node, nodes, self.daemons[node].timers, self);
         let before = std::mem::replace(&mut self.daemons[node], fresh);
         self.daemons[node].incarnation = before.incarnation;
         self.start_database(node);
@@ -328,6 +330,14 @@ impl World {
 
     /// Repairs all faults and reverts the administrator's commands. Nodes that are down restart as scheduled.
     pub(crate) fn heal(&mut self) {
+        self.repair_hardware();
+        self.revert_commands();
+        // Revert the commands again once all nodes that are down now have restarted.
+        self.push(self.healed_us + 4_500_000, 0, Scope::World, Event::Fault);
+    }
+
+    /// Repairs the network and the disks, and lets all processes be killed again.
+    pub(crate) fn repair_hardware(&mut self) {
         self.net.heal();
         for node in 0..self.daemons.len() {
             self.machines[node].disk_latency_us = DISK_LATENCY_US;
@@ -336,9 +346,6 @@ impl World {
             // A frozen or stalled node resumes as scheduled. It first executes the effects that it had already decided,
             // and then handles the messages that arrived in the meantime.
         }
-        self.revert_commands();
-        // Revert the commands again once all nodes that are down now have restarted.
-        self.push(self.healed_us + 4_500_000, 0, Scope::World, Event::Fault);
     }
 
     fn revert_commands(&mut self) {

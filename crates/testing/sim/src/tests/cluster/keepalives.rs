@@ -90,7 +90,10 @@ impl World {
     }
 
     fn due_request(&mut self, node: usize) -> Option<LeaseRequest> {
-        let (clock, lease) = (self.clock(node), self.timers.lease);
+        if self.machines[node].is_witness {
+            return None;
+        }
+        let (clock, lease) = (self.clock(node), self.daemons[node].timers.lease);
         self.with_runner(node, |runner| member::on_heartbeat(runner, clock, lease))
     }
 

@@ -1,6 +1,6 @@
 //! Drives the state machines of `execution::leader`: supplies their inputs, and delivers their requests.
 
-use crate::tests::cluster::daemon::{Proposer, WRITE_TIMEOUT};
+use crate::tests::cluster::daemon::{Daemon, Proposer, WRITE_TIMEOUT};
 use crate::tests::cluster::database::{required_revocations, spawn};
 use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::{Message, NETWORKS};
@@ -72,6 +72,9 @@ impl Environment for NodeEnvironment<'_> {
 impl World {
     /// Updates the grantor after a change of the term, the quorum mark or the database.
     pub(crate) fn update_leadership(&mut self, node: usize) {
+        if self.machines[node].is_witness {
+            return;
+        }
         let won = if self.mutation == Mutation::EvidenceIgnored { Moment::default() } else { self.now(node) };
         let (term, electorates) = (self.leading_term(node), self.electorates(node));
         let daemon = &mut self.daemons[node];
@@ -138,7 +141,8 @@ impl World {
 
     /// Handles a node's report.
     pub(crate) fn on_report(&mut self, node: usize, from: usize, report: Report, number: u64) {
-        let leading = &mut self.daemons[node].leading;
+        let Daemon { leading, engine, .. } = &mut self.daemons[node];
+        leading.inbox.enter_term(engine.as_ref().map_or(0, |engine| engine.term()));
         leading.reachability.record_report(report.node, report.revision);
         let ack = leading.inbox.receive(report);
         self.send(node, from, Message::ReportAck { sequel: ack, number });
@@ -157,11 +161,11 @@ impl World {
         let ages = status.peers.iter().filter_map(|(id, peer)| Some((*id, peer.response_age?)));
         let actions = daemon.leading.reachability.tick(&Tick {
             now,
-            interval: self.timers.heartbeat,
+            interval: daemon.timers.heartbeat,
             me: id(node),
             term: status.term,
             has_raft_quorum,
-            timers: &self.timers,
+            timers: &daemon.timers,
             state: &daemon.state,
             voters: &status.voters,
             reachable: &daemon.peers.up_nodes().collect(),
@@ -186,7 +190,8 @@ impl World {
     /// Responds to the leader's probe. The real daemon detects failing connections through its greetings, which are not
     /// simulated.
     pub(crate) fn on_probe(&mut self, node: usize, from: usize) {
-        let others = || (0..self.daemons.len()).filter(|other| *other != node);
+        let others =
+            || (0..self.daemons.len()).filter(|other| *other != node && self.accepts_peer(node, *other));
         let links = BrokenLinks {
             no_heartbeats: others().map(id).filter(|other| !self.daemons[node].peers.is_up(*other)).collect(),
             no_answers: others().filter(|other| !self.net.can_request(node, *other)).map(id).collect(),
@@ -233,9 +238,12 @@ impl World {
         term.is_some() && self.daemons[node].leading.grantor.known_term() == term
     }
 
-    fn has_majority(&self, node: usize) -> bool {
-        let present = 1 + self.daemons[node].peers.up_nodes().count();
-        present > self.daemons.len() / 2 && self.has_quorum(node)
+    pub(crate) fn has_majority(&self, node: usize) -> bool {
+        let Daemon { engine: Some(engine), peers, timers, .. } = &self.daemons[node] else { return false };
+        let status = engine.raft_status();
+        let present =
+            status.voters.iter().filter(|voter| **voter == id(node) || peers.is_up(**voter)).count();
+        present > status.voters.len() / 2 && status.has_quorum_within(timers.election_max * 2)
     }
 
     /// Polls the leader's loop, and sends its requests.
@@ -251,6 +259,7 @@ impl World {
         if term.is_none() || leading.grantor.known_term() != term {
             return;
         }
+        leading.inbox.enter_term(term.unwrap_or(0));
         for (_, (_, key)) in leading.in_flight.extract_if(.., |_, (deadline, _)| *deadline <= clock.boot) {
             leading.leader.step_finished(clock.boot, &key, StepResult::Refused);
         }

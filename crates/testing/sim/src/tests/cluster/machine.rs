@@ -19,6 +19,10 @@ const DRIFT_PPM: u64 = 500;
 
 pub(crate) struct Machine {
     pub(crate) up: bool,
+    /// Whether the machine runs a witness instead of a daemon.
+    pub(crate) is_witness: bool,
+    /// Whether the member's identity was wiped. It never starts again.
+    pub(crate) is_retired: bool,
     /// The boot counter.
     pub(crate) boot: u64,
     pub(crate) clock: Clock,
@@ -58,6 +62,8 @@ impl Machine {
         power.cut();
         Self {
             up: true,
+            is_witness: false,
+            is_retired: false,
             boot: 1,
             clock: Clock::new(rng.within(1, 100) * 1_000_000_000, rate, offset_ms),
             stalled_until_us: 0,

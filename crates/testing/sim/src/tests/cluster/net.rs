@@ -98,6 +98,14 @@ impl Network {
         }
     }
 
+    /// Connects one more node.
+    pub(crate) fn add_node(&mut self) {
+        for cut in &mut self.cut {
+            cut.push(vec![false; cut.len()]);
+            cut.iter_mut().for_each(|row| row.push(false));
+        }
+    }
+
     pub(crate) fn heal(&mut self) {
         self.cut.iter_mut().flatten().flatten().for_each(|cut| *cut = false);
         self.blocked.clear();
@@ -131,7 +139,8 @@ impl Network {
     }
 
     fn is_open(&self, from: usize, to: usize) -> bool {
-        self.cut.iter().any(|cut| !cut[from][to])
+        // A member that was just admitted may not have a machine yet.
+        self.cut.iter().any(|cut| cut[from].get(to) == Some(&false))
     }
 }
 
@@ -176,7 +185,11 @@ impl World {
     /// Sends a heartbeat to every other node on every network.
     pub(crate) fn send_heartbeats(&mut self, node: usize, heartbeat: Heartbeat) {
         for to in (0..self.daemons.len()).filter(|to| *to != node) {
-            self.send_datagram(node, to, |network| Message::Heartbeat(Heartbeat { network, ..heartbeat }));
+            if !self.machines[to].is_retired {
+                self.send_datagram(node, to, |network| {
+                    Message::Heartbeat(Heartbeat { network, ..heartbeat })
+                });
+            }
         }
     }
 

@@ -114,16 +114,21 @@ pub(crate) fn configure_command(spec: ClusterSpec) -> Command {
     Command::Configure { cluster: "c".parse().unwrap(), spec, text: String::new(), if_revision: None }
 }
 
-/// Returns the commands that form the cluster, join all nodes, report their capabilities and apply the configuration.
-pub(crate) fn setup_commands(spec: ClusterSpec, capabilities: &[NodeMeans]) -> Vec<Command> {
-    let cluster = ClusterRecord {
-        id: ClusterId([7; 16]),
+/// Returns the identity of a cluster. Different numbers give different cluster IDs.
+pub(crate) fn cluster_record(number: u8) -> ClusterRecord {
+    ClusterRecord {
+        id: ClusterId([number; 16]),
         name: "c".parse().unwrap(),
         formed: Timestamp::from_unix_ms(1_000),
         ca_certificate: "certificate".to_owned(),
         ca_key: Secret::new("key"),
         heartbeat_key: Secret::new("key"),
-    };
+    }
+}
+
+/// Returns the commands that form the cluster, join all nodes, report their capabilities and apply the configuration.
+pub(crate) fn setup_commands(spec: ClusterSpec, capabilities: &[NodeMeans]) -> Vec<Command> {
+    let cluster = cluster_record(7);
     // Live migration needs an upgraded cluster.
     let is_upgraded = spec.groups.iter().any(|group| group.migratable_resource().is_some());
     let protocol = ProtocolRange { min: if is_upgraded { PROTOCOL.max } else { PROTOCOL.min }, ..PROTOCOL };

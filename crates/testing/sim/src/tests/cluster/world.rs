@@ -15,11 +15,11 @@ use crate::tests::cluster::nftables::GateWrite;
 use crate::tests::cluster::oracle::Oracle;
 use crate::tests::cluster::reservations::{self, DiskEvent, DiskResource, San};
 use crate::tests::cluster::specification;
+use crate::tests::cluster::swarm::{Swarm, SwarmEvent};
 use execution::Effect;
 use futures::StreamExt as _;
 use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 use futures::future::select;
-use lease::Settings;
 use membership::timers::Timers;
 use model::Moment;
 use model::desired::{ClusterSpec, Profile};
@@ -81,6 +81,7 @@ pub(crate) enum Event {
     Fault,
     Fence(FenceEvent),
     Disk(DiskEvent),
+    Swarm(SwarmEvent),
 }
 
 /// The component that must be running for an event to be delivered.
@@ -98,8 +99,8 @@ pub(crate) struct World {
     pub(crate) mutation: Mutation,
     pub(crate) rng: Rng,
     pub(crate) now_us: u64,
+    /// The timers with which the daemons first start.
     pub(crate) timers: Timers,
-    pub(crate) settings: Settings,
     pub(crate) spec: Arc<ClusterSpec>,
     pub(crate) machines: Vec<Machine>,
     pub(crate) daemons: Vec<Daemon>,
@@ -119,6 +120,9 @@ pub(crate) struct World {
     pub(crate) san: Option<San>,
     pub(crate) guest: Option<Guest>,
     pub(crate) hypervisors: Hypervisors,
+    pub(crate) swarm: Swarm,
+    /// The maximum time until a killed daemon is restarted.
+    pub(crate) restart_delay_max_us: u64,
     /// Whether the gates use nftables.
     pub(crate) nftables: bool,
     /// Whether the run has no fault phase.
@@ -381,10 +385,7 @@ impl World {
         kind: Parameters,
         mutation: Mutation,
     ) -> (Shared, UnboundedReceiver<()>) {
-        let (wakeups, receiver) = unbounded();
-        let world =
-            Arc::new_cyclic(|me| Mutex::new(Self::new(seed, kind, mutation, Handle(me.clone()), wakeups)));
-        let shared = Shared(world);
+        let (shared, receiver) = Self::create(seed, kind, mutation);
         for node in 0..kind.nodes {
             shared.lock().start_database(node);
         }
@@ -404,6 +405,14 @@ impl World {
         (shared, receiver)
     }
 
+    /// Creates a world in which nothing runs yet.
+    pub(crate) fn create(seed: u64, kind: Parameters, mutation: Mutation) -> (Shared, UnboundedReceiver<()>) {
+        let (wakeups, receiver) = unbounded();
+        let world =
+            Arc::new_cyclic(|me| Mutex::new(Self::new(seed, kind, mutation, Handle(me.clone()), wakeups)));
+        (Shared(world), receiver)
+    }
+
     fn new(
         seed: u64,
         kind: Parameters,
@@ -414,14 +423,6 @@ impl World {
         let Parameters { nodes, assumes_stall_max, nftables, default_gate, quiet, .. } = kind;
         let spec = Arc::new(kind.spec());
         let timers = Timers::for_profile(kind.profile);
-        let config = execution::protection::lease_config(
-            timers.heartbeat,
-            timers.election_max,
-            timers.lease,
-            timers.in_flight,
-            spec.stall_policy,
-            None,
-        );
         let mut rng = Rng(seed);
         let disk_rng = crate::rng::SharedRng::new(seed);
         let mut machines: Vec<Machine> =
@@ -432,7 +433,6 @@ impl World {
             rng,
             now_us: 0,
             timers,
-            settings: Settings::new(config).unwrap(),
             machines,
             daemons: Vec::new(),
             net: Network::new(nodes),
@@ -446,6 +446,8 @@ impl World {
             guest: kind.guest,
             hypervisors: Hypervisors::default(),
             san: kind.reserved_disk.map(|behavior| San::new(behavior, nodes)),
+            swarm: Swarm::default(),
+            restart_delay_max_us: 2_500_000,
             link_alarms: 0,
             nftables,
             quiet,
@@ -461,7 +463,7 @@ impl World {
             wakeups,
         };
         for node in 0..nodes {
-            let daemon = Daemon::new(node, nodes, &world);
+            let daemon = Daemon::new(node, nodes, timers, &world);
             world.daemons.push(daemon);
         }
         world
@@ -494,7 +496,7 @@ impl World {
         self.push(at_us, node, Scope::Machine(self.machines[node].boot), event);
     }
 
-    fn has_no_violations(&self) -> bool {
+    pub(crate) fn has_no_violations(&self) -> bool {
         self.oracle.violations.is_empty()
     }
 
@@ -553,6 +555,7 @@ impl World {
             Event::Fault => self.inject_fault(),
             Event::Fence(event) => self.fence_event(node, event),
             Event::Disk(event) => self.disk_event(node, event),
+            Event::Swarm(event) => self.swarm_event(node, event),
         }
     }
 
@@ -598,5 +601,6 @@ fn event_code(event: &Event) -> u64 {
         Event::WriteGate(_) => 14,
         Event::Fence(_) => 15,
         Event::Disk(_) => 20,
+        Event::Swarm(_) => 21,
     }
 }
