@@ -210,7 +210,7 @@ impl World {
             SwarmEvent::StartMonitor => self.start_monitor(node),
             SwarmEvent::CheckMonitor => self.kill_hung_monitor(node),
             SwarmEvent::PromotionScore(id) => {
-                self.with_runner(node, |it| it.set_promotion_score(&id, Some(5)))
+                self.with_runner(node, |it| it.set_promotion_score(&id, Some(5)));
             }
             SwarmEvent::Replication(id, message) => self.on_replication_message(node, &id, *message),
         }

@@ -120,7 +120,7 @@ impl Editor<'_> {
     fn apply(&mut self, config: &mut Config, edit: Edit) -> Option<()> {
         if edit == Edit::AddGroup {
             let resource = self.new_resource(config)?;
-            return self.add_group(config, resource);
+            return self.add_group(config, &resource);
         }
         let ((group, index), (other_group, other_index)) = (self.position(config)?, self.position(config)?);
         match edit {
@@ -128,8 +128,8 @@ impl Editor<'_> {
             Edit::MoveResource => {
                 let resource = config.groups[group].resources.remove(index);
                 match other_group == group {
-                    true => self.add_group(config, resource)?,
-                    false => self.insert(&mut config.groups[other_group], resource)?,
+                    true => self.add_group(config, &resource)?,
+                    false => self.insert(&mut config.groups[other_group], &resource)?,
                 }
             }
             Edit::SwapAssets => {
@@ -142,7 +142,7 @@ impl Editor<'_> {
                 let old = config.groups[group].resources[index].clone();
                 config.groups[group].resources[index].asset = self.unused_asset(config, old.asset.kind)?;
                 if other_group != group && self.rng.per_mille(600) {
-                    self.insert(&mut config.groups[other_group], old)?;
+                    self.insert(&mut config.groups[other_group], &old)?;
                 }
             }
             Edit::ChangeParameter => {
@@ -151,7 +151,7 @@ impl Editor<'_> {
             }
             Edit::AddResource => {
                 let resource = self.new_resource(config)?;
-                self.insert(&mut config.groups[group], resource)?;
+                self.insert(&mut config.groups[group], &resource)?;
             }
             Edit::RemoveResource => drop(config.groups[group].resources.remove(index)),
             Edit::RemoveGroup => config.groups[group].resources.clear(),
@@ -232,21 +232,21 @@ impl Editor<'_> {
         Some(Resource { name, renamed_from: None, asset, is_variant: false })
     }
 
-    fn add_group(&mut self, config: &mut Config, resource: Resource) -> Option<()> {
+    fn add_group(&mut self, config: &mut Config, resource: &Resource) -> Option<()> {
         let name = self.unused_name(&GROUP_NAMES, |name| config.group(name).is_some())?;
         let previous = config.groups.last().filter(|_| self.rng.per_mille(self.features.chain_per_mille));
         let (follows, preferred_host) = (previous.map(|group| group.name), self.preferred_host());
-        let resources = vec![Resource { renamed_from: None, ..resource }];
+        let resources = vec![Resource { renamed_from: None, ..*resource }];
         config.groups.push(Group { name, renamed_from: None, follows, preferred_host, resources });
         Some(())
     }
 
     /// Adds a resource to a group, under another name if its own is taken.
-    fn insert(&mut self, group: &mut Group, resource: Resource) -> Option<()> {
+    fn insert(&mut self, group: &mut Group, resource: &Resource) -> Option<()> {
         let is_used = |name: Name| group.resources.iter().any(|other| other.name == name);
         let name =
             if is_used(resource.name) { self.unused_name(&RESOURCE_NAMES, is_used)? } else { resource.name };
-        group.resources.push(Resource { name, renamed_from: None, ..resource });
+        group.resources.push(Resource { name, renamed_from: None, ..*resource });
         Some(())
     }
 }

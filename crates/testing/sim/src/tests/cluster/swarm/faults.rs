@@ -109,9 +109,9 @@ impl World {
             Fault::PowerLossEverywhere => (0..self.machines.len()).for_each(|node| self.kill_machine(node)),
             Fault::Partition | Fault::BlockLink => {
                 if fault == Fault::Partition {
-                    self.partition(node)
+                    self.partition(node);
                 } else {
-                    self.block_link(node)
+                    self.block_link(node);
                 }
                 let heals_us = (until_us + duration_us).min(self.healed_us);
                 self.push(heals_us, node, Scope::World, Event::Swarm(SwarmEvent::HealNetwork));
@@ -122,7 +122,7 @@ impl World {
             Fault::FailedSync => self.machines[node].disk.fail_next_sync(),
             Fault::ClockJump => self.step_wall_clock(node),
             Fault::ResourceCrash | Fault::BreakService => {
-                self.crash_resource(node, fault == Fault::BreakService)?
+                self.crash_resource(node, fault == Fault::BreakService)?;
             }
         }
         Some(())

@@ -258,7 +258,7 @@ async fn commit(handle: &Handle, command: Command) -> Option<()> {
             Ok(Outcome::Done { .. }) => return Some(()),
             Ok(outcome) => {
                 return with_world(handle, |world| {
-                    world.fail("available", &format!("{proposal}: {outcome}"))
+                    world.fail("available", &format!("{proposal}: {outcome}"));
                 });
             }
             Err(_) => sleep_us(POLL_INTERVAL_US).await,

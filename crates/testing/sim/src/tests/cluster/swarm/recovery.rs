@@ -46,7 +46,7 @@ pub(super) async fn await_recovery(world: &Shared, wakeups: &mut UnboundedReceiv
         match world.check_recovery(began_us) {
             Ok(leader) => return Some(leader),
             Err(problem) if world.now_us > began_us + RECOVERY_TIMEOUT_US => {
-                world.fail("available", &problem)
+                world.fail("available", &problem);
             }
             Err(_) => {}
         }

@@ -57,10 +57,10 @@ impl Supervisor {
             Request::Watch(id, true) => drop(self.watched.insert(id.clone())),
             Request::Watch(id, false) => drop(self.watched.remove(id)),
             Request::Lease(group, until, order) => {
-                drop(self.leases.insert(group.clone(), (*until, order.clone())))
+                drop(self.leases.insert(group.clone(), (*until, order.clone())));
             }
             Request::Renew(group, until) => {
-                self.leases.get_mut(group).into_iter().for_each(|it| it.0 = *until)
+                self.leases.get_mut(group).into_iter().for_each(|it| it.0 = *until);
             }
             Request::Unlease(group) => {
                 self.leases.remove(group);
