@@ -404,8 +404,8 @@ fn outages_are_the_groups_that_go_down_as_a_side_effect() {
     let mut cluster = Cluster::new();
     cluster.configure(&[group("app", &[], &json!({"start_after": ["only-n1"]}))]);
     cluster.own("app", 2);
-    assert_eq!(cluster.outages(&Request::Drain(name("n1"))), ["only-n1", "app"]);
-    assert_eq!(cluster.outages(&Request::Evict(name("n1"))), ["only-n1", "app"]);
+    assert_eq!(cluster.outages(&Request::Drain(name("n1"))), ["app", "only-n1"]);
+    assert_eq!(cluster.outages(&Request::Evict(name("n1"))), ["app", "only-n1"]);
     assert_eq!(cluster.outages(&Request::Offline(name("only-n1"))), ["app"]);
     for harmless in [Request::Drain(name("n2")), Request::Pause(name("n1")), Request::StopCluster] {
         assert_eq!(cluster.outages(&harmless), [""; 0], "{harmless:?}");
