@@ -46,9 +46,9 @@ mod tests {
         for (resource, expected) in [
             ("type = 'ip-address'\naddress = '10.0.0.2/24'", Some("10.0.0.2")),
             ("type = 'ip-address'\naddress = 'fd00:0::0002/128'", Some("fd00::2")),
-            ("type = 'ocf:heartbeat:IPaddr2'\nip = '10.0.0.2'", Some("10.0.0.2")),
-            ("type = 'ocf:heartbeat:IPaddr'\nip = '10.0.0.2'", Some("10.0.0.2")),
-            ("type = 'ocf:heartbeat:IPv6addr'\nipv6addr = 'fd00::2'", Some("fd00::2")),
+            ("type = 'ocf:heartbeat:IPaddr2'\nparameters = { ip = '10.0.0.2' }", Some("10.0.0.2")),
+            ("type = 'ocf:heartbeat:IPaddr'\nparameters = { ip = '10.0.0.2' }", Some("10.0.0.2")),
+            ("type = 'ocf:heartbeat:IPv6addr'\nparameters = { ipv6addr = 'fd00::2' }", Some("fd00::2")),
             ("type = 'ip-address'\naddress = '10.0.0.20/24'", None),
         ] {
             let text = format!(
