@@ -267,6 +267,7 @@ impl Runner {
             }
             Verb::Online if outcome.is_success() => {
                 resource.begin_probation(clock.boot);
+                self.finish_address_restore(clock, group, name);
                 self.mark_online(group, name, None, outcome);
                 self.finish_recovery(group, name);
             }

@@ -5,16 +5,18 @@
 //!
 //! The runner then does what it does at its own expiry: it stops the rest of the group and releases the ownership, and
 //! the leader starts the group again. No resource has failed, so nothing counts against a restart limit. A gate that
-//! was only closed for a moment has stopped nothing, and is recorded as an outage without a restart.
+//! was only closed for a moment, or an expired address, has stopped no service: the address is added again, and the
+//! outage is recorded without a restart.
 //!
 //! Every input here may be repeated or arrive late.
 
+use super::calls::resource_id;
 use super::local::{LocalGroup, Phase, gate_target};
 use super::{Clock, Effect, Notice, Runner, Target};
 use crate::protection::{GateScope, Requirement};
 use model::desired::{Exclusive, ResourceSpec};
 use model::{GroupName, Moment, ResourceName};
-use resource_api::{Outcome, ResourceId};
+use resource_api::{Outcome, ResourceId, Verb};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
@@ -81,6 +83,10 @@ pub(super) struct EnforcementLog {
     pub(super) stop: Option<Enforcement>,
     /// The latest interruption that has ended without a restart, and the number of the report that followed it.
     pub(super) gap: Option<(Enforcement, u64)>,
+    /// The expired addresses that are being added again.
+    expired_addresses: BTreeMap<ResourceName, Enforcement>,
+    /// When each address was last added again. An expiry that was observed earlier is outdated.
+    restored_at: BTreeMap<ResourceName, Moment>,
     /// Until when the monitor of a previous daemon may still be stopping the group.
     previous_monitor_until: Option<Moment>,
 }
@@ -94,6 +100,16 @@ impl EnforcementLog {
 impl LocalGroup {
     pub(super) fn is_closing(&self) -> bool {
         self.opened.is_some_and(|opened| opened.phase == Phase::Closing)
+    }
+
+    /// The expiry of an address that has not been added again yet.
+    pub(super) fn address_expiry(&self) -> Option<&Enforcement> {
+        let is_being_added = |name| {
+            self.resources.get(name).is_some_and(|resource| {
+                resource.state.is_serving() && matches!(resource.call, Some((_, Verb::Online)))
+            })
+        };
+        self.enforcement.expired_addresses.iter().find(|(name, _)| is_being_added(*name)).map(|(_, it)| it)
     }
 }
 
@@ -121,18 +137,43 @@ impl Runner {
         self.stop_and_close(group);
     }
 
-    /// Processes the removal of an address whose lifetime was overdue.
+    /// Adds an address again that the kernel had removed at `at`, because its lifetime was overdue. The resource stays
+    /// online, so that the services that depend on it keep running.
     pub fn on_address_expired(&mut self, clock: Clock, address: IpAddr, at: Moment) {
-        let holder = self
-            .groups
-            .values()
-            .find(|local| local.opened.is_some() && local.addresses_up().contains(&address));
-        if let Some(group) = holder.map(|local| local.name.clone()) {
-            self.on_deadline_enforced(
-                clock,
-                &group,
-                Enforcement { at, by: Enforcer::AddressLifetime(address) },
-            );
+        self.stop_expired_groups(clock);
+        let is_holder = |local: &&mut LocalGroup| {
+            local.opened.is_some_and(|opened| opened.phase == Phase::Open)
+                && local.addresses_up().contains(&address)
+        };
+        let Some(local) = self.groups.values_mut().find(is_holder) else { return };
+        let group = local.name.clone();
+        let Some((name, resource)) = local.resources.iter().find(|(_, resource)| {
+            resource.state.is_serving()
+                && gate_target(&group, &resource.spec) == Some(Target::Address(address))
+        }) else {
+            return;
+        };
+        let log = &mut local.enforcement;
+        if at < log.opened_at || log.restored_at.get(name).is_some_and(|restored| at < *restored) {
+            return;
+        }
+        let (name, by) = (name.clone(), Enforcer::AddressLifetime(address));
+        log.expired_addresses.insert(name.clone(), Enforcement { at, by: by.clone() });
+        self.effects.extend(resource.call.map(|(call, _)| Effect::CancelCall(call)));
+        self.effects.push(Effect::Notify(Notice::DeadlineMissed(group.clone(), by)));
+        self.effects.push(Effect::SetHealthChecks(resource_id(&group, &name), false));
+        self.call_monitor(&group, &name, Verb::Online);
+        self.mark_changed(&group);
+    }
+
+    /// Ends the outage of an expired address, if the resource that has just been started is one. Call it before the
+    /// resource is marked as online.
+    pub(super) fn finish_address_restore(&mut self, clock: Clock, group: &GroupName, name: &ResourceName) {
+        let Some(local) = self.groups.get_mut(group) else { return };
+        let is_restore = local.resources.get(name).is_some_and(|resource| resource.state.is_serving());
+        if let Some(expiry) = local.enforcement.expired_addresses.remove(name).filter(|_| is_restore) {
+            local.enforcement.restored_at.insert(name.clone(), clock.boot);
+            local.enforcement.gap = Some((expiry, self.report_number + 1));
         }
     }
 

@@ -130,6 +130,9 @@ impl Runner {
                 None => Interruption::LeaseExpired(Duration::ZERO),
             });
         }
+        if let Some(expiry) = local.address_expiry() {
+            return Some(Interruption::from_enforcement(clock, expiry));
+        }
         let failure = local.required_resources().find_map(|resource| {
             let has_failed = matches!(resource.state, State::Failed | State::StopFailed)
                 || resource.is_start_blocked(clock);

@@ -17,7 +17,19 @@ impl TestNode {
             (Moment(self.clock.boot.0 - Duration::from_millis(ago_ms)), self.runner.report_number());
         self.runner.on_deadline_enforced(self.clock, &group("web"), Enforcement { at, by });
         self.execute_effects();
-        self.runner.service_changes(self.clock, since).map(|status| status.interruption).collect()
+        self.interruptions_since(since)
+    }
+
+    /// Like [`Self::enforce`], for the lifetime of an address.
+    fn expire_address(&mut self, address: IpAddr, at: Moment) -> Vec<Option<Interruption>> {
+        let since = self.runner.report_number();
+        self.runner.on_address_expired(self.clock, address, at);
+        self.execute_effects();
+        self.interruptions_since(since)
+    }
+
+    fn interruptions_since(&self, report: u64) -> Vec<Option<Interruption>> {
+        self.runner.service_changes(self.clock, report).map(|status| status.interruption).collect()
     }
 
     fn compare(&mut self, state: &MonitorState) {
@@ -68,12 +80,44 @@ fn gate_that_was_renewed_late_is_an_outage_without_a_restart() {
 }
 
 #[test]
-fn expired_address_stops_its_group() {
+fn expired_address_is_added_again_and_is_an_outage_without_a_restart() {
     let mut node = web();
-    node.runner.on_address_expired(node.clock, "10.0.0.8".parse().unwrap(), node.clock.boot);
-    assert_eq!(node.state("d"), State::Online);
-    node.runner.on_address_expired(node.clock, node.runner.address_of(&id("ip")).unwrap(), node.clock.boot);
-    assert_eq!(node.state("d"), State::Stopping);
+    node.advance_ms(300);
+    let (address, at) = (node.runner.address_of(&id("ip")).unwrap(), node.clock.boot);
+    let missed =
+        |ms| Interruption::DeadlineMissed(Duration::from_millis(ms), Enforcer::AddressLifetime(address));
+    assert_eq!(node.expire_address("10.0.0.8".parse().unwrap(), at), [], "it is not a virtual IP");
+    assert_eq!(node.expire_address(address, at), [Some(missed(0))]);
+    node.runner.on_monitor_event(node.clock, &id("ip"), &Outcome::not_running());
+
+    node.advance_ms(20);
+    let since = node.runner.report_number();
+    assert_eq!(node.finish_call(&Outcome::done()), "online ip");
+    assert_eq!(node.interruptions_since(since), [Some(missed(20)), None]);
+    assert_eq!(node.finish_call(&Outcome::running()), "probe ip");
+    assert_eq!(node.expire_address(address, at), [], "a repeated report changes nothing");
+    assert_eq!((node.state("ip"), node.state("d")), (State::Online, State::Online));
+    assert_eq!((node.calls.len(), node.actions.len()), (0, 0));
+}
+
+#[test]
+fn expired_address_that_cannot_be_added_again_has_failed() {
+    let mut node = web();
+    node.expire_address(node.runner.address_of(&id("ip")).unwrap(), node.clock.boot);
+    assert_eq!(node.finish_call(&Outcome::failed(Failure::Generic, "no such interface")), "online ip");
+    while !node.calls.is_empty() {
+        node.finish_call(&Outcome::done());
+    }
+    assert_eq!(node.state("ip"), State::Failed);
+}
+
+#[test]
+fn expired_address_is_not_added_again_after_the_lease() {
+    let mut node = web();
+    node.clock.boot = node.clock.boot.plus(Duration::from_secs(60));
+    node.expire_address(node.runner.address_of(&id("ip")).unwrap(), node.clock.boot);
+    assert_eq!(node.finish_call(&Outcome::done()), "offline d");
+    assert_eq!(node.finish_call(&Outcome::done()), "offline ip");
 }
 
 #[test]
