@@ -41,6 +41,7 @@ pub fn group_views(
             kept_if_lost: BTreeMap::new(),
             data_on: data_node(state, spec, record),
             added: sources.added_resources(spec, record),
+            occupied: BTreeSet::new(),
             replication: planner::ReplicaFacts::default(),
             migration: None,
         };

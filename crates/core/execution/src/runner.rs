@@ -262,6 +262,8 @@ pub struct Runner {
     protection_matches_record: bool,
     /// Whether processes on this node cannot write to any storage that is shared with other machines.
     has_own_storage: bool,
+    /// The leader's wall clock minus this node's.
+    leader_clock_offset_ms: i64,
     effects: Vec<Effect>,
     checker: invariants::Checker,
 }
@@ -325,6 +327,7 @@ impl Runner {
             leaving: false,
             protection_matches_record: true,
             has_own_storage: false,
+            leader_clock_offset_ms: 0,
             effects: Vec::new(),
             checker: invariants::Checker::default(),
         }
@@ -344,6 +347,12 @@ impl Runner {
     /// Replaces the lease settings after the timers have changed.
     pub fn set_settings(&mut self, settings: Settings) {
         self.holder.set_settings(settings);
+    }
+
+    /// Sets how far the leader's wall clock is ahead of this node's. Failures are recorded in the leader's time, because
+    /// the leader decides when they expire.
+    pub fn set_leader_clock_offset(&mut self, offset_ms: i64) {
+        self.leader_clock_offset_ms = offset_ms;
     }
 
     /// Takes the pending effects. Call it after every other method, and execute the effects in order.

@@ -9,8 +9,8 @@ use model::{NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A larger wall-clock difference is reported. Wall clocks affect only event timestamps and token expiry, and a
-/// difference of 10 s is harmless for both.
+/// A larger wall-clock difference is reported. Wall clocks affect only event timestamps and the expiry of tokens
+/// and failures, for which a difference of 10 s is harmless.
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(10);
 
 /// How long clocks must differ, or agree again, before the change is reported. A machine that has stalled reads a
@@ -46,6 +46,8 @@ struct Peer {
     sequence: Option<(model::Incarnation, u64)>,
     up: bool,
     clock_differs: bool,
+    /// The node's wall clock minus ours while `clock_differs` is confirmed, and otherwise zero.
+    clock_offset_ms: i64,
     /// The time since which the observed clock has contradicted `clock_differs`.
     clock_change_since: Option<Moment>,
 }
@@ -122,6 +124,9 @@ impl PeerTable {
                 PeerChange::ClockAgrees(beat.node)
             });
         }
+        if differs == peer.clock_differs {
+            peer.clock_offset_ms = if differs { offset_ms } else { 0 };
+        }
         changes
     }
 
@@ -193,6 +198,12 @@ impl PeerTable {
     pub fn clock_differs(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.clock_differs)
     }
+
+    /// Returns how far a node's wall clock is ahead of the local one. Zero unless [`Self::clock_differs`].
+    #[must_use]
+    pub fn clock_offset_ms(&self, node: NodeId) -> i64 {
+        self.peers.get(&node).map_or(0, |peer| peer.clock_offset_ms)
+    }
 }
 
 #[cfg(test)]
@@ -262,9 +273,11 @@ mod tests {
         assert_eq!(deliver(&mut table, 0, off), [PeerChange::NodeUp(N2)]);
         assert_eq!(deliver(&mut table, 1999, off), []);
         assert_eq!(deliver(&mut table, 2000, off), [PeerChange::ClockDiffers(N2, -86_400_000)]);
+        assert_eq!(table.clock_offset_ms(N2), -86_400_000);
         assert_eq!(deliver(&mut table, 4100, off), []);
         assert_eq!(deliver(&mut table, 5000, beat(0, 3)), []);
         assert_eq!(deliver(&mut table, 7000, beat(0, 4)), [PeerChange::ClockAgrees(N2)]);
+        assert_eq!(table.clock_offset_ms(N2), 0);
     }
 
     #[test]

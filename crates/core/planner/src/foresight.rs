@@ -231,6 +231,7 @@ pub(crate) fn view_after_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> V
         let stays = report.outcome == Outcome::Stays;
         known.migration.take_if(|migration| *migration != crate::Migration::Unavailable && !stays);
         known.added.clear();
+        known.occupied.clear();
     }
     result
 }

@@ -176,6 +176,13 @@ pub struct NotReady {
 }
 
 impl NotReady {
+    /// The group and the resource, if the problem is restricted to one.
+    #[must_use]
+    pub fn resource_names(&self) -> Option<(GroupName, ResourceName)> {
+        let (group, resource) = self.resource.as_ref()?.split_once('/')?;
+        Some((group.parse().ok()?, resource.parse().ok()?))
+    }
+
     /// Whether the problem applies to this resource of a group.
     pub(crate) fn applies_to(&self, group: &GroupName, resource: &ResourceSpec) -> bool {
         match &self.resource {
@@ -236,6 +243,9 @@ pub struct GroupView {
     /// For each node: the resources that were added while the group ran there, and have not run yet.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub added: BTreeMap<NodeName, BTreeSet<ResourceName>>,
+    /// The resources that cannot start until another group has released their address, disk, unit or data.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub occupied: BTreeSet<ResourceName>,
     /// The state of replication, if the cluster tracks the group's replicas.
     #[serde(skip_serializing_if = "ReplicaFacts::is_empty")]
     pub replication: ReplicaFacts,

@@ -97,6 +97,18 @@ fn past_failures_of_a_running_or_unprobed_service_move_nothing() {
 }
 
 #[test]
+fn service_that_waits_for_another_group_does_not_pull_the_chain_to_its_node() {
+    let facts = "service on n2: app changed\nservice occupied app\n\
+                 node n1 not ready: process service/app its data is still held\n\
+                 node n2 not ready: process service/app its data is still held";
+    for chain in chains() {
+        let case = parse_case(&chain.text("", facts));
+        let plan = planner::plan(&case.spec, &case.view);
+        assert!(plan.steps.iter().all(|step| step.group.as_str() == "service"), "{}", plan_text(&plan));
+    }
+}
+
+#[test]
 fn service_that_cannot_run_on_the_node_moves_the_whole_chain() {
     let rule = "[[group.rule]]\nnode = { zone = \"dmz\" }\nthen = \"never\"";
     for (keys, facts) in [

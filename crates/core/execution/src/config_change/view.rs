@@ -47,6 +47,7 @@ pub fn describe_moves_to_data(next: &ClusterState) -> Vec<String> {
 fn rename_resources(known: &mut GroupView, group: &GroupName, names: &NameMap) {
     known.copies.iter_mut().for_each(|instance| names.rename_resources(group, &mut instance.resources));
     known.added.values_mut().for_each(|added| *added = names.map_resources(group, added));
+    known.occupied = names.map_resources(group, &known.occupied);
     for failure in &mut known.failures {
         failure.resource = names.map_resource(group, &failure.resource);
     }

@@ -143,7 +143,10 @@ impl Inputs<'_> {
                 takeover => takeover,
             }
         };
-        let groups = overview::group_views(state, reports, &standings, takeover);
+        let mut groups = overview::group_views(state, reports, &standings, takeover);
+        for (group, resource) in occupied.iter().filter_map(NotReady::resource_names) {
+            groups.entry(group).or_default().occupied.insert(resource);
+        }
         let (witness, only_voter) = (self.witness_networks(), self.only_voter());
         View {
             now: environment.local_time(),

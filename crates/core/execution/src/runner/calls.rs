@@ -12,7 +12,7 @@ use super::{
 use crate::order::{ObservedFailure, RECOVERY_ARGUMENT, newcomer_failure_reason};
 use lease::GroupGeneration;
 use model::desired::ResourceSpec;
-use model::{GroupName, ResourceName};
+use model::{GroupName, ResourceName, Timestamp};
 use planner::State;
 use resource_api::outcome::{Role, Verdict};
 use resource_api::{Checks, Outcome, ResourceId, Verb};
@@ -487,7 +487,9 @@ impl Runner {
             }
             None => reason,
         };
-        let failure = ObservedFailure { resource: name.clone(), at: clock.wall, at_start, reason };
+        let at =
+            Timestamp::from_unix_ms(clock.wall.unix_ms().saturating_add_signed(self.leader_clock_offset_ms));
+        let failure = ObservedFailure { resource: name.clone(), at, at_start, reason };
         local.failures.push(failure.clone());
         self.effects.push(Effect::RecordFailure(group.clone(), failure));
     }

@@ -132,9 +132,11 @@ fn worst_readiness_problem(
     for resource in &group.resources {
         let path = format!("{}/{}", group.name, resource.name);
         let runs = resource_state(&known, &node.name, &resource.name).is_serving();
-        // An added resource may wait on the node where its group runs.
-        let is_added = known.added.get(&node.name).is_some_and(|added| added.contains(&resource.name));
-        if resource.policy.unmanaged || ((runs || is_added || resource.policy.optional) && !as_if_nowhere) {
+        // An added or occupied resource may wait on the node where its group runs.
+        let may_wait = known.added.get(&node.name).is_some_and(|added| added.contains(&resource.name))
+            || (known.occupied.contains(&resource.name)
+                && known.copies.iter().any(|it| it.node == node.name));
+        if resource.policy.unmanaged || ((runs || may_wait || resource.policy.optional) && !as_if_nowhere) {
             continue;
         }
         for reason in &node.not_ready {

@@ -3,7 +3,7 @@
 //! A *follower* of a group names it in `runs_with`, directly or through a chain of other groups. It can run only where
 //! that group runs, so it influences its own placement only through the placement of that group.
 
-use super::constraints::{self, Presence};
+use super::constraints::{self, Exclusion, Presence};
 use super::pass::PlacementPass;
 use crate::ids::{GroupIx, NodeIx};
 use crate::problem::{GroupTarget, Instance, is_retried};
@@ -111,8 +111,17 @@ impl<'a, 'p> Followers<'a, 'p> {
 
     fn is_eligible(&self, ix: GroupIx, node: NodeIx) -> bool {
         let is_here = self.pass.is_currently_on(ix, node);
-        constraints::static_exclusion(self.pass.problem, ix, node, is_here).is_none()
-            || self.is_unknown(ix, node)
+        let group = &self.pass.problem.groups[ix];
+        match constraints::static_exclusion(self.pass.problem, ix, node, is_here) {
+            None => true,
+            // The wait for another group is the same on every node, so it is no reason to move the head.
+            Some(Exclusion::NotReady(resource, _))
+                if group.view.occupied.contains(&group.resource(resource).name) =>
+            {
+                true
+            }
+            Some(_) => self.is_unknown(ix, node),
+        }
     }
 
     fn needs_retry(&self, ix: GroupIx, node: NodeIx) -> bool {

@@ -1,11 +1,12 @@
-//! Resources added to a running group that its node cannot run. They wait, and the group is not stopped for them.
+//! Resources that an edit has added to a running group and its node cannot run, or has changed to something that
+//! another group still holds. They wait, and the group is not stopped for them.
 
 use super::{Group, Problem};
 use crate::ids::{NodeIx, ResourceIx};
 use crate::view::{Degree, NotReady};
 use std::collections::BTreeSet;
 
-/// The readiness problem that blocks an added resource on a node. `None` if there is none, or if the rest of the group
+/// The readiness problem that blocks such a resource on a node. `None` if there is none, or if the rest of the group
 /// is not running there either.
 pub(crate) fn blocking_problem<'a>(
     problem: &Problem<'a>,
@@ -13,12 +14,16 @@ pub(crate) fn blocking_problem<'a>(
     resource: ResourceIx,
     node: NodeIx,
 ) -> Option<&'a NotReady> {
-    let (added, instance) = (group.view.added.get(problem.nodes[node].name)?, group.instance_on(node)?);
-    let spec = group.resource(resource);
-    let mut earlier = group.resources().filter(|(_, other)| !added.contains(&other.name));
-    let is_running =
-        earlier.all(|(ix, _)| super::is_acceptable(problem, group, ix, node, instance.states[ix]));
-    if !is_running || !added.contains(&spec.name) || instance.states[resource].is_serving() {
+    let (instance, spec) = (group.instance_on(node)?, group.resource(resource));
+    let is_added = group.view.added.get(problem.nodes[node].name).is_some_and(|added| {
+        let mut earlier = group.resources().filter(|(_, other)| !added.contains(&other.name));
+        added.contains(&spec.name)
+            && earlier.all(|(ix, _)| super::is_acceptable(problem, group, ix, node, instance.states[ix]))
+    });
+    // The same edit may restart other resources of the group.
+    let is_occupied =
+        group.view.occupied.contains(&spec.name) && instance.states.values().any(|state| state.is_serving());
+    if !(is_added || is_occupied) || instance.states[resource].is_serving() {
         return None;
     }
     let mut reasons = problem.nodes[node].not_ready.iter();

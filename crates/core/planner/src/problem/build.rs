@@ -28,6 +28,7 @@ static EMPTY_GROUP_VIEW: GroupView = GroupView {
     kept_if_lost: BTreeMap::new(),
     data_on: None,
     added: BTreeMap::new(),
+    occupied: std::collections::BTreeSet::new(),
     replication: crate::ReplicaFacts::EMPTY,
     migration: None,
 };

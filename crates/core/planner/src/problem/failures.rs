@@ -23,6 +23,9 @@ const RETRY_DELAY_RANGE_MS: (u64, u64) = (2_000, 300_000);
 /// The maximum retry delay of a replicated database. No other node can replace the instance: it may hold the only
 /// current data, or be the only replica.
 const REPLICATED_RETRY_DELAY_MAX_MS: u64 = 10_000;
+/// A failure further in the future was recorded by a clock that was ahead. It delays no retry, which would otherwise wait
+/// for as long as the clocks differ.
+const CLOCK_SKEW_MAX_MS: u64 = 15_000;
 
 /// The number of unexpired failures of a resource on a node, and the expiry time of the oldest.
 fn count_unexpired(
@@ -132,7 +135,8 @@ fn next_retry_ms(problem: &Problem<'_>, group: &Group<'_>, resource: ResourceIx,
     let (name, node) = (&group.resource(resource).name, problem.nodes[node].name);
     let matching =
         group.view.failures.iter().filter(|failure| failure.resource == *name && failure.node == *node);
-    let mut times: Vec<u64> = matching.map(|failure| failure.at_ms).collect();
+    let is_past = |at_ms: &u64| *at_ms <= problem.now.unix_ms.saturating_add(CLOCK_SKEW_MAX_MS);
+    let mut times: Vec<u64> = matching.map(|failure| failure.at_ms).filter(is_past).collect();
     times.sort_unstable();
     let last = times.last().copied().unwrap_or_default();
     // A gap of more than twice the maximum delay starts a new series of failures.

@@ -17,9 +17,10 @@
 //! web on n1 until +5s                    takeover is allowed in 5 s
 //! web on n1 held: why                    takeover is blocked indefinitely
 //! web offline, web maintenance, web asked n2
-//! web failed ip n1 4 times               one second ago; `at start` or `20s ago` may follow
+//! web failed ip n1 4 times               one second ago; `at start`, `20s ago` or `20s ahead` may follow
 //! web failovers 2
 //! web added n1 cache                     added while the group ran there
+//! web occupied ip                        another group still holds its address or disk
 //! if node:n1=down                        a hypothesis
 //! explain web                            report the verdict on every node
 //! ```
@@ -132,16 +133,19 @@ fn parse_group_line(
                 resources.iter().map(|name| name.parse().ok()).collect::<Option<_>>()?,
             );
         }
+        ["occupied", resource] => drop(known.occupied.insert(resource.parse().ok()?)),
         ["failovers", count] => known.failovers = vec![NOW_MS - 1_000; count.parse().ok()?],
         ["failed", resource, node, count, "times" | "time", when @ ..] => {
-            let ago_s: u64 = match when {
-                [span, "ago"] => span.strip_suffix('s')?.parse().ok()?,
-                _ => 1,
+            let ms = |span: &str| Some(span.strip_suffix('s')?.parse::<u64>().ok()? * 1_000);
+            let at_ms = match when {
+                [span, "ago"] => NOW_MS - ms(span)?,
+                [span, "ahead"] => NOW_MS + ms(span)?,
+                _ => NOW_MS - 1_000,
             };
             let failure = Failure {
                 resource: resource.parse().ok()?,
                 node: node.parse().ok()?,
-                at_ms: NOW_MS - ago_s * 1_000,
+                at_ms,
                 at_start: when == ["at", "start"],
             };
             known.failures.extend(std::iter::repeat_n(failure, count.parse().ok()?));

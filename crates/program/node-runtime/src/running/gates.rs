@@ -384,7 +384,9 @@ pub async fn maintain_gates(node: Arc<Node>) {
             reported = problems;
         }
         storage.rescan(&node).await;
+        let offset_ms = node.leader().map_or(0, |leader| node.peers(|peers| peers.clock_offset_ms(leader)));
         let services = super::with_runner(&node, |runner| {
+            runner.set_leader_clock_offset(offset_ms);
             super::enforcement::compare_with_actual_state(&node, runner, &lifetimes);
             runner.services_online()
         });

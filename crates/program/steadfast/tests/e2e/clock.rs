@@ -1,7 +1,7 @@
 //! A wall clock that is wrong by a day is reported, but does not disrupt the cluster.
 
 use crate::e2e::cluster::{Cluster, Node, wait_for};
-use crate::e2e::failover::{FILE, online_on};
+use crate::e2e::failover::{FILE, online_on, wait_until_group_on};
 use events::ClockDiffers;
 
 const DAY_S: i64 = 86_400;
@@ -36,6 +36,21 @@ fn assert_works_with_wrong_clock(cluster: &Cluster, wrong: Node<'_>) {
     wrong.wait_for_event(ClockDiffers::ENTRY);
 }
 
+/// Asserts that a service that keeps failing on the node with the slow clock fails over. By that node's clock, each of
+/// its failures has expired when the leader sees it.
+fn assert_failures_count(observer: Node<'_>, slow: Node<'_>) {
+    let file = format!(
+        "[cluster]\nname = 'shop'\n[[group]]\nname = 'web'\npreferred_owners = ['{}']\n\
+         [[group.resource]]\nname = 'app'\ntype = 'process'\n\
+         command = ['/bin/sh', '-c', 'until test -e /run/broken; do sleep 0.1; done']\n",
+        slow.name()
+    );
+    observer.apply(&file).ok();
+    wait_until_group_on(observer, "web", slow.name());
+    slow.sh("touch /run/broken");
+    wait_for("the failover", || online_on(observer, "web").filter(|owner| owner != slow.name()));
+}
+
 #[test]
 #[ignore = "cargo xtask test"]
 fn node_with_slow_clock_joins_and_is_reported() {
@@ -48,6 +63,7 @@ fn node_with_slow_clock_joins_and_is_reported() {
     n3.start();
     n3.join(n1);
     assert_works_with_wrong_clock(&cluster, n3);
+    assert_failures_count(n1, n3);
     // A token created on a node with a correct clock is valid on the node with the wrong clock.
     n1.ok("node evict n2");
     n2.until("evicted", |status| status.standing.phase == api::Phase::Evicted);

@@ -4,6 +4,7 @@ use super::SwarmEvent;
 use super::asset::Asset;
 use super::monitor::{Call, Monitor, Request};
 use super::statistics::Situation;
+use crate::tests::cluster::specification::id;
 use crate::tests::cluster::world::{Event, World};
 use execution::Effect;
 use execution::runner::{Enforcement, Enforcer, MonitorState};
@@ -146,7 +147,12 @@ impl World {
     pub(super) fn compare_with_monitor(&mut self, node: usize) {
         if self.is_daemon_awake(node) && !self.machines[node].is_witness {
             let (clock, reported) = (self.clock(node), self.swarm.nodes[node].supervisor.reported.clone());
-            self.with_runner(node, |runner| runner.compare_with_monitors(clock, &reported));
+            let offset_ms =
+                self.leader(node).map_or(0, |it| self.daemons[node].peers.clock_offset_ms(id(it)));
+            self.with_runner(node, |runner| {
+                runner.set_leader_clock_offset(offset_ms);
+                runner.compare_with_monitors(clock, &reported);
+            });
         }
     }
 
