@@ -22,6 +22,7 @@ struct Source<'s> {
     home: Option<NodeId>,
     /// No other node has the data.
     is_local: bool,
+    /// The record of a replicated resource. It is the default if the data has never had a primary.
     replicas: Option<ReplicaRecord>,
 }
 
@@ -95,7 +96,7 @@ fn take_sources<'s>(state: &mut ClusterState, group: &'s GroupSpec) -> Vec<Sourc
             user: DataUser::new(&group.name, spec),
             home: if is_local { home.or(owner) } else { owner.or(home) },
             is_local,
-            replicas: is_replicated.then(|| state.replicas.remove(&group.name)).flatten(),
+            replicas: is_replicated.then(|| state.replicas.remove(&group.name).unwrap_or_default()),
         }
     };
     group.resources.iter().filter(|spec| holds_data(spec)).map(to_source).collect()
@@ -117,7 +118,12 @@ fn follow_replicas(
     let targets: Vec<&DataUser<'_>> =
         targets.iter().filter(|user| is_replicated(&state.spec, user)).collect();
     let found = match_data(&sources.iter().map(|source| &source.user).collect::<Vec<_>>(), &targets);
-    for (target, found) in targets.into_iter().zip(found) {
+    let is_blank = |source: &&mut Source<'_>| source.replicas == Some(ReplicaRecord::default());
+    let blank: BTreeSet<usize> = (0..sources.len()).filter(|at| is_blank(&sources[*at])).collect();
+    blank.iter().for_each(|at| sources[*at].replicas = None);
+    for (target, mut found) in targets.into_iter().zip(found) {
+        // Data without a record is matched too, so that its successor does not take the record of other data.
+        found.retain(|at| !blank.contains(at));
         let record = match found[..] {
             [] => continue,
             [only] => sources[only].replicas.take(),

@@ -166,7 +166,13 @@ fn pair_by_key<O: Object>(old: &Index<'_, O>, new: &Index<'_, O>) -> BTreeMap<O:
             namesake.renamed_from() == object.renamed_from()
                 || count_common(*namesake, object) > count_common(*former, object)
         });
-        (!is_applied).then_some((former.name(), object.name()))
+        // The object was renamed again, and the key of its earlier rename now names another object.
+        let is_left_over = old.values().any(|other| {
+            other.renamed_from() == object.renamed_from()
+                && !new.contains_key(other.name())
+                && count_common(*other, object) > count_common(*former, object)
+        });
+        (!is_applied && !is_left_over).then_some((former.name(), object.name()))
     });
     let reverse = old.values().filter_map(|object| {
         let restored = new.get(object.renamed_from()?)?;

@@ -102,6 +102,14 @@ fn one_replica_record_follows_the_data() {
 }
 
 #[test]
+fn record_does_not_pass_to_data_that_had_no_primary_yet() {
+    let mut database = with_replicas();
+    database.edit("db: data=pg:/pg; new: data=pg:/other");
+    assert!(database.edit("db: data=pg:/other").0.replicas.is_empty());
+    assert_eq!(database.edit("old: data=pg:/pg; db: data=pg:/other").0.replicas[&name("old")], record(3));
+}
+
+#[test]
 fn record_does_not_pass_to_other_data_under_the_same_name() {
     let mut database = with_replicas();
     assert!(database.edit("").edit("db: data=pg:/other").0.replicas.is_empty());

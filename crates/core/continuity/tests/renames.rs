@@ -58,6 +58,11 @@ fn key_decides_once_and_its_rollback_renames_back() {
 }
 
 #[test]
+fn key_of_an_earlier_rename_does_not_divert_the_next_one() {
+    assert_eq!(renames("b<a: x=ip:1; a: x=ip:2", "c<a: x=ip:1; a: x=ip:2"), "b>c");
+}
+
+#[test]
 fn rename_moves_every_record_and_displaces_a_removed_namesake() {
     let mut database = Database::new("a: x=ip:1; b: x=ip:2");
     database.run_on("a", 1).run_on("b", 2).record("a").wanted_offline = true;

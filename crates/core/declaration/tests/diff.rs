@@ -259,6 +259,6 @@ fn dependent_group_restarts_only_if_its_prerequisite_goes_down() {
     let cache = "name = \"cache\"\n[[group.resource]]\nname = \"c\"\ntype = \"dummy\"\n[[group]]\n";
     assert_eq!(
         changed(web, &format!("{cache}{}", web.replace("db", "cache"))),
-        ["web/site is restarted: its group starts after cache"]
+        ["web/site may be restarted: its group starts after cache"]
     );
 }

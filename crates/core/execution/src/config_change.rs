@@ -10,7 +10,7 @@ mod tests;
 mod view;
 
 pub use progress::{Progress, ProgressQuery, ProgressTracker, Stage};
-pub use view::{describe_moves_to_data, follow_edit_in_view};
+pub use view::{describe_moves_to_data, describe_outages, follow_edit_in_view};
 
 use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
 use model::{GroupName, ResourceName};

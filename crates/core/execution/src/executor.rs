@@ -416,7 +416,12 @@ impl ExecutorInputs<'_> {
         } else if step.action == Action::Migrate {
             return Some((key, migration::dispatch_begin(self.state, record, step, node)?));
         }
+        let report = self.reports.latest(node).and_then(|report| report.groups.get(&step.group));
         if step.action == Action::Acquire {
+            // Before protocol 4, the new ownership ends the designation of a primary that may still be running.
+            if record.copies.get(&node).is_some_and(|copy| copy.primary) && report.is_some_and(is_unprobed) {
+                return None;
+            }
             let failover = failed_elsewhere(record, node);
             let (group, if_generation) = (step.group.clone(), record.generation);
             return Some((key, Dispatch::Own { group, node, if_generation, failover }));
@@ -427,7 +432,6 @@ impl ExecutorInputs<'_> {
             let group = step.group.clone();
             return Some((key, Dispatch::SetPrimary { group, node, generation, primary: true }));
         }
-        let report = self.reports.latest(node).and_then(|report| report.groups.get(&step.group));
         let is_primary = report.is_some_and(|copy| copy.primary || copy.promoting);
         if step.action == Action::Demote && copy.is_some_and(|copy| copy.primary) && !is_primary {
             if report.is_some_and(is_unprobed) {

@@ -36,6 +36,7 @@ mod migration;
 pub mod occupied;
 pub mod order;
 pub mod overview;
+mod primaries;
 pub mod protection;
 pub mod replicas;
 pub mod reservations;

@@ -4,7 +4,7 @@
 //! Resources are matched by what they control, not by name. The new group waits until the old resource has certainly
 //! stopped: its node reports that, or the takeover wait has elapsed.
 
-use crate::order::{CopyReport, Reports};
+use crate::order::Reports;
 use crate::overview::node_name;
 use model::stored::{ClusterState, FormerResource};
 use model::{GroupName, NodeId, ResourceName};
@@ -67,6 +67,9 @@ fn held_former_resources<'a>(
                 continue;
             }
             let status = match is_up(node) {
+                true if reported_state(reports, group, node, former) == State::StopFailed => {
+                    "which has failed to stop it".to_owned()
+                }
                 true => "which is stopping it".to_owned(),
                 false => match takeover(group, node, &former.spec.name) {
                     Takeover::Now => continue,
@@ -86,6 +89,11 @@ fn held_former_resources<'a>(
     held
 }
 
+fn reported_state(reports: &Reports, group: &GroupName, node: NodeId, former: &FormerResource) -> State {
+    let resource = reports.latest(node).and_then(|it| it.groups.get(group)?.resources.get(&former.spec.name));
+    resource.map_or(State::Offline, |resource| resource.state)
+}
+
 /// Whether a node has applied the configuration change and reports that the former resource is no longer running.
 fn is_confirmed_stopped(
     state: &ClusterState,
@@ -94,11 +102,10 @@ fn is_confirmed_stopped(
     node: NodeId,
     former: &FormerResource,
 ) -> bool {
-    let Some(report) = reports.latest(node).filter(|report| report.revision >= former.as_of) else {
+    if reports.latest(node).is_none_or(|report| report.revision < former.as_of) {
         return false;
-    };
-    let state_of = |copy: &CopyReport| copy.resources.get(&former.spec.name).map(|resource| resource.state);
-    let current = report.groups.get(group).and_then(state_of).unwrap_or(State::Offline);
+    }
+    let current = reported_state(reports, group, node, former);
     let spec = state.spec.group(group);
     // A resource with earlier parameters is reported as changed, but only once its start has finished.
     let runs_new_config = spec
@@ -110,7 +117,7 @@ fn is_confirmed_stopped(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::order::{Report, ResourceReport};
+    use crate::order::{CopyReport, Report, ResourceReport};
     use model::stored::{CopyRecord, CopyStage, EvictedRecord, GroupRecord};
     use model::{Generation, Incarnation, Revision, Timestamp};
 
@@ -183,7 +190,7 @@ mod tests {
             "the change is not applied yet"
         );
         assert_eq!(blocking_reason(7, State::Stopping).as_deref(), Some(reason));
-        assert_eq!(blocking_reason(7, State::StopFailed).as_deref(), Some(reason));
+        assert!(blocking_reason(7, State::StopFailed).unwrap().ends_with("which has failed to stop it"));
         assert_eq!(blocking_reason(7, State::Offline), None);
     }
 

@@ -50,6 +50,7 @@ pub fn group_views(
         if let Some(group) = ReplicatedGroup::new(state, spec, reports, |node| sources.is_up(node)) {
             group.restrict_promotions(&mut view);
         }
+        view.replication.vetoes.extend(sources.superseded_primaries(spec, record));
         (spec.name.clone(), view)
     });
     views.collect()
@@ -169,6 +170,20 @@ impl Sources<'_> {
             Some((node_name(self.state, *node).filter(|_| !added.is_empty())?, added))
         };
         record.copies.keys().filter_map(of_node).collect()
+    }
+
+    /// A veto for each primary that runs outside a current ownership, and whose role has gone to another node.
+    fn superseded_primaries(&self, spec: &GroupSpec, record: &GroupRecord) -> Vec<(NodeName, String)> {
+        let veto = |report: &crate::Report| {
+            let copy = report.groups.get(&spec.name).filter(|copy| copy.primary)?;
+            let is_open = copy.open.is_some() && !self.is_stale(spec, copy, record.copies.get(&report.node));
+            let name = node_name(self.state, report.node)
+                .filter(|_| !is_open && crate::primaries::is_superseded(self.state, spec, report.node))?;
+            let reason = format!("{name} still runs a primary that was replaced");
+            Some((name, reason))
+        };
+        let reports = self.reports.iter().filter(|report| spec.has_primaries() && self.is_up(report.node));
+        reports.filter_map(veto).collect()
     }
 
     /// The nodes that own the group, have it open or may be running it, in the order in which they joined.

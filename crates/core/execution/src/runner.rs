@@ -435,8 +435,10 @@ impl Runner {
     /// Fails if the ownership, the lease or the current state does not permit the order.
     pub fn execute_order(&mut self, clock: Clock, order: &Order) -> Result<u64, OrderError> {
         let held = self.held.get(&order.group).copied();
-        let needs_no_ownership = matches!(order.action, Action::Stop | Action::Probe);
-        // A group that this node does not own may be stopped or probed. One that it owns in another generation may not.
+        let is_closed = self.groups.get(&order.group).is_some_and(|local| local.opened.is_none());
+        let needs_no_ownership = matches!(order.action, Action::Stop | Action::Probe)
+            || (order.action == Action::Demote && is_closed);
+        // An ownership is not needed to end or probe something. An order for another generation is out of date.
         if held != Some(order.generation) && !(needs_no_ownership && held.is_none()) {
             let (group, ordered) = (order.group.clone(), order.generation);
             return Err(OrderError::WrongGeneration { group, ordered, held });

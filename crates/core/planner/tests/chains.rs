@@ -89,6 +89,16 @@ fn move_of_the_chain_continues_when_a_retry_becomes_due() {
 }
 
 #[test]
+fn chain_does_not_move_for_a_retry_on_a_node_where_the_service_has_failed_too() {
+    let facts = "service failed app n1 4 times\nservice failed app n2 4 times 60s ago";
+    for chain in chains() {
+        let case = parse_case(&chain.text("", facts));
+        let plan = planner::plan(&case.spec, &case.view);
+        assert!(plan.steps.is_empty(), "{}", plan_text(&plan));
+    }
+}
+
+#[test]
 fn past_failures_of_a_running_or_unprobed_service_move_nothing() {
     for instance in ["service on n1", "service on n1: app unknown"] {
         let facts = format!("{instance}\nservice failed app n1 4 times 60s ago");

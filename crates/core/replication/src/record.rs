@@ -96,6 +96,18 @@ pub fn apply_request(
     Ok(())
 }
 
+/// The position with which `node`, whose log ends at `end`, requests its promotion.
+///
+/// If an administrator has chosen among data that the record does not know, as after the restore of an earlier backup,
+/// the other nodes may have used the next timelines. Those are skipped, because replicas compare timelines by number.
+#[must_use]
+pub fn promotion_position(record: &ReplicaRecord, node: NodeId, end: LogPosition) -> LogPosition {
+    match record.identity.is_none() && record.consent == Some(node) {
+        true => LogPosition { timeline: end.timeline.saturating_add(FORCED_QUORUM_EPOCH_GAP), ..end },
+        false => end,
+    }
+}
+
 /// The in-sync set is kept, so that another member can be promoted if this promotion fails.
 fn begin_epoch(
     record: &mut ReplicaRecord,

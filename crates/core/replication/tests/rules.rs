@@ -6,7 +6,9 @@ use model::stored::{
 };
 use model::{Moment, NodeId};
 use replication::eligibility::{Candidate, Veto, check_candidate, rank_stale_replicas};
-use replication::record::{RecordError, allow_promotion, apply_request, check_node, distrust};
+use replication::record::{
+    RecordError, allow_promotion, apply_request, check_node, distrust, promotion_position,
+};
 use replication::repair::{Repair, choose_repair};
 use replication::selection::{ADDITION_LAG_MAX_BYTES, Replica, Selector};
 use std::collections::BTreeSet;
@@ -208,4 +210,17 @@ fn better_replica_joins_before_a_member_leaves() {
     assert_eq!(select(&[second, unfit], &[N3], 0), [N2, N3]);
     assert_eq!(select(&[second, unfit], &[N2, N3], 0), [N2]);
     assert_eq!(select(&[second], &[], ADDITION_LAG_MAX_BYTES + 1), []);
+}
+
+#[test]
+fn choice_among_unrecorded_data_skips_the_timelines_that_other_nodes_may_have() {
+    let (mut record, own, other) = (ReplicaRecord::default(), position(2, 100), position(3, 100));
+    assert_eq!(promotion_position(&record, N1, own), own, "the only data needs no gap");
+    allow_promotion(&mut record, N1);
+    let position = Some(promotion_position(&record, N1, own));
+    let change = ReplicaChange::Promote { identity: identity("a"), position };
+    let request = ReplicaRequest { if_version: record.version, token: 1, change };
+    apply_request(&mut record, N1, &request, false).unwrap();
+    record.lineage = Some(Lineage { timeline: record.epoch, forks: vec![own] });
+    assert_eq!(choose_repair(&record, N2, other), Repair::SetAside);
 }

@@ -196,3 +196,13 @@ fn record_outlives_its_group() {
     assert_eq!(database.record(), before);
     assert_rejected(database.request(1, update(&[])), "db");
 }
+
+#[test]
+fn revoked_primary_that_gets_its_instance_back_stays_designated() {
+    let mut database = Database::replicating(false);
+    database.state.nodes.values_mut().for_each(|member| member.protocol = model::stored::PROTOCOL.newest());
+    database.apply(Command::Revoke { node: NodeId(1), copies: vec![(db(), Generation(1))] }).unwrap();
+    let if_generation = database.state.last_generation;
+    database.apply(Command::Own { group: db(), node: NodeId(1), if_generation, failover: false }).unwrap();
+    assert_rejected(database.designate(2, true), "the limit of primaries is reached");
+}

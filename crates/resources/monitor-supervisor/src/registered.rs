@@ -56,10 +56,14 @@ impl Monitors {
     }
 
     /// Replaces the mapping from types to libraries. Starts a monitor for each new library, and stops the monitor of
-    /// each library that is no longer named; resources keep running. Idempotent. Must be called within a Tokio runtime.
+    /// each library that is no longer named. A type stays until a call finds no open resource of it, because only its
+    /// library can stop those. Idempotent. Must be called within a Tokio runtime.
     pub fn register(&self, types: &[TypeSpec]) {
-        let types: BTreeMap<TypeName, AbsolutePath> =
+        let mut types: BTreeMap<TypeName, AbsolutePath> =
             types.iter().map(|spec| (spec.name.clone(), spec.library.clone())).collect();
+        let mut removed = self.registered().types.clone();
+        removed.retain(|kind, _| !types.contains_key(kind) && self.has_open_resource(kind));
+        types.append(&mut removed);
         let mut registered = self.registered();
         let has_dead_task = registered.libraries.values().any(|entry| entry.task.is_finished());
         if registered.types == types && !has_dead_task {
@@ -86,6 +90,11 @@ impl Monitors {
             });
         }
         self.0.shared.availability_changed.send_modify(|changes| *changes += 1);
+    }
+
+    fn has_open_resource(&self, kind: &TypeName) -> bool {
+        let resources = self.0.resources.lock().unwrap_or_else(PoisonError::into_inner);
+        resources.iter().any(|(id, slot)| slot.kind_of(id).as_ref() == Some(kind))
     }
 
     fn spawn_library_slot(&self, library: &AbsolutePath, types: BTreeSet<TypeName>) -> SupervisedSlot {

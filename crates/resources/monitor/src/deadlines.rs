@@ -19,6 +19,7 @@
 use model::{GroupName, Moment, ResourceName};
 use resource_api::ResourceId;
 use resource_api::deadline::enforcement_time;
+use rustix::process::{Pid, getppid};
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -39,6 +40,8 @@ const CLOSED: &str = "closed";
 #[derive(Debug)]
 pub(crate) struct Deadlines {
     guard_dir: PathBuf,
+    /// The parent of this process at its start.
+    daemon: Option<Pid>,
     own_identity: String,
     groups: BTreeMap<GroupName, Deadline>,
 }
@@ -74,6 +77,7 @@ impl Deadlines {
     pub(crate) fn new(run_dir: &Path) -> Self {
         Self {
             guard_dir: run_dir.join("guards"),
+            daemon: getppid(),
             own_identity: process_identity(std::process::id()),
             groups: BTreeMap::new(),
         }
@@ -148,6 +152,10 @@ impl Deadlines {
     /// Returns the groups that must be stopped at `now`. Each expiry is returned only once. `called` is a group whose
     /// state a call is about to change; its deadline is not rounded up.
     pub(crate) fn take_expired(&mut self, now: Moment, called: Option<&GroupName>) -> Vec<ExpiredGroup> {
+        if getppid() != self.daemon {
+            // A monitor that resumes after a stall has not read the end of its session yet.
+            self.drop_groups_of_successor();
+        }
         let due =
             self.groups.iter_mut().filter(|(group, deadline)| deadline.is_due(now, called == Some(group)));
         let passed = due.map(|(group, deadline)| {
@@ -161,14 +169,18 @@ impl Deadlines {
     /// over, and forgets the groups that it returns.
     pub(crate) fn take_expired_as_orphan(&mut self) -> Vec<ExpiredGroup> {
         // Not only at the deadline: after a restart grace period, the successor may be long done with the group.
+        self.drop_groups_of_successor();
+        let passed = self.take_expired(now(), None);
+        self.groups.retain(|_, deadline| !deadline.expired);
+        passed
+    }
+
+    fn drop_groups_of_successor(&mut self) {
         let taken: Vec<GroupName> =
             self.groups.keys().filter(|group| self.has_successor(group)).cloned().collect();
         for group in taken {
             self.groups.remove(&group);
         }
-        let passed = self.take_expired(now(), None);
-        self.groups.retain(|_, deadline| !deadline.expired);
-        passed
     }
 
     /// Whether the guard file names another running monitor, or marks the group as closed.
@@ -249,6 +261,15 @@ mod tests {
         sleeper.wait().unwrap();
         assert_eq!(stopped, [group("abandoned"), group("kept")]);
         assert!(orphan.is_empty());
+    }
+
+    #[test]
+    fn monitor_that_has_not_noticed_the_exit_of_its_daemon_leaves_the_group_to_its_successor() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut stalled = Deadlines { daemon: Pid::from_raw(1 << 22), ..Deadlines::new(dir.path()) };
+        stalled.set_lease(group("a"), 0, StopPlan::default());
+        std::fs::write(dir.path().join("guards/a"), CLOSED).unwrap();
+        assert!(stalled.take_expired(now(), None).is_empty());
     }
 
     #[test]

@@ -117,7 +117,9 @@ fn leader_that_can_send_but_not_receive_is_replaced() {
 fn minority_partition_with_leader_has_no_quorum() {
     run_situation(|simulation| async move {
         let first = leader(&simulation).unwrap();
-        let mut voters = first.raft_status().voters;
+        let status = first.raft_status();
+        assert!(status.is_caught_up(status.node), "a leader could not confirm its own join");
+        let mut voters = status.voters;
         for _ in 0..2 {
             let node = simulation.add_machine();
             simulation.start(node).await;

@@ -12,6 +12,8 @@ enum StopReason {
     Changed,
     DependsOn(ResourceName),
     RunsAfter(GroupName),
+    /// The prerequisite is a new group, or waits for one. That may be up before this resource's stop is due.
+    Awaits(GroupName),
 }
 
 impl StopReason {
@@ -22,6 +24,7 @@ impl StopReason {
             Self::Changed => "is restarted: its type or parameters change".to_owned(),
             Self::DependsOn(other) => format!("is restarted: it depends on {other}"),
             Self::RunsAfter(group) => format!("is restarted: its group starts after {group}"),
+            Self::Awaits(group) => format!("may be restarted: its group starts after {group}"),
         }
     }
 }
@@ -122,9 +125,12 @@ fn stop_dependent_groups<'b>(
             still_running.then(|| (old, broken.names()[0].group.clone()))
         });
         let Some((group, after)) = next else { return };
+        let awaits = |reason: &StopReason| matches!(reason, StopReason::Awaits(_));
+        let is_certain = stopped.get(&after).is_some_and(|reasons| !reasons.values().any(awaits));
+        let reason = if is_certain { StopReason::RunsAfter(after) } else { StopReason::Awaits(after) };
         let stopped = stopped.entry(&group.name).or_default();
         for resource in &group.resources {
-            stopped.entry(resource.name.clone()).or_insert_with(|| StopReason::RunsAfter(after.clone()));
+            stopped.entry(resource.name.clone()).or_insert_with(|| reason.clone());
         }
     }
 }

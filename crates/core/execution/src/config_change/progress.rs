@@ -191,7 +191,10 @@ impl Observed<'_> {
             }
             let planned = self.plan.report.groups.iter().find(|report| report.group == spec.name);
             let reason = planned.map_or("the group is not running", |report| &report.reason);
-            return (Stage::Blocked, format!("{reason}{}", self.messages(spec, reason)));
+            // The wait for another group's stop needs no step of this group, but it ends.
+            let is_waiting = self.view.groups.get(&spec.name).is_some_and(|it| !it.occupied.is_empty());
+            let stage = if is_waiting { Stage::Pending } else { Stage::Blocked };
+            return (stage, format!("{reason}{}", self.messages(spec, reason)));
         }
         let problem = self.nodes.iter().find_map(|(node, report)| {
             Some((node, report.groups.get(&spec.name)?.replication.as_ref()?.problem.as_ref()?))

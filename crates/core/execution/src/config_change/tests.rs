@@ -63,6 +63,10 @@ fn evaluate(state: &ClusterState, revision: u64, app: &str) -> Progress {
 }
 
 fn evaluate_report(state: &ClusterState, revision: u64, groups: Value) -> Progress {
+    evaluate_view(state, revision, groups, |_| {})
+}
+
+fn evaluate_view(state: &ClusterState, revision: u64, groups: Value, adapt: impl Fn(&mut View)) -> Progress {
     let groups = from_value(groups).unwrap();
     let (node, incarnation, revision) = (NodeId(1), Incarnation([1; 8]), Revision(revision));
     let mut reports = Reports::default();
@@ -71,7 +75,8 @@ fn evaluate_report(state: &ClusterState, revision: u64, groups: Value) -> Progre
     let groups = crate::overview::group_views(state, &reports, &availabilities, |_, _, _| Takeover::Now);
     let not_ready = crate::overview::not_ready(state, &reports, node);
     let nodes = vec![NodeView { not_ready, ..NodeView::new("n1".parse().unwrap(), NodeAvailability::Up) }];
-    let view = View { now: planner::Now::at(2_000, 0), nodes, groups, ..View::default() };
+    let mut view = View { now: planner::Now::at(2_000, 0), nodes, groups, ..View::default() };
+    adapt(&mut view);
     let groups = from_value(json!({"web": ["app"]})).unwrap();
     let query = ProgressQuery { revision: Revision(5), since: Timestamp::from_unix_ms(1_000), groups };
     query.evaluate(state, &reports, &view, &planner::plan(&state.spec, &view)).remove(0)
@@ -121,6 +126,18 @@ fn group_that_cannot_start_is_blocked_unless_it_is_offline_or_in_maintenance() {
     assert_eq!(stopped.reason, "not validated or started: the cluster is stopped");
     state.groups.values_mut().for_each(|record| record.wanted_offline = true);
     assert_eq!(released(&state).stage, Stage::Done);
+}
+
+#[test]
+fn group_that_waits_for_the_stop_of_another_is_pending() {
+    let mut state = database();
+    state.groups.values_mut().for_each(|record| record.copies.clear());
+    let progress = evaluate_view(&state, 5, json!({}), |view| {
+        let held = json!({"type": "dummy", "resource": "web/app", "reason": "it is still held by group old"});
+        view.nodes[0].not_ready.push(from_value(held).unwrap());
+        view.groups.values_mut().for_each(|group| group.occupied = ["app".parse().unwrap()].into());
+    });
+    assert!(progress.stage == Stage::Pending && progress.reason.contains("still held"), "{progress:?}");
 }
 
 #[test]

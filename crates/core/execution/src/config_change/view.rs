@@ -44,6 +44,16 @@ pub fn describe_moves_to_data(next: &ClusterState) -> Vec<String> {
     moves.flatten().collect()
 }
 
+/// One line for each group that is stopped because it cannot run with the new configuration. `view` is the leader's.
+#[must_use]
+pub fn describe_outages(mut view: View, edit: &Edit, next: &ClusterState) -> Vec<String> {
+    follow_edit_in_view(&mut view, edit, next);
+    let reports = planner::plan(&next.spec, &view).report.groups.into_iter();
+    let stopped =
+        reports.filter(|it| it.outcome == planner::Outcome::Stops && !next.is_wanted_offline(&it.group));
+    stopped.map(|report| format!("group {} is stopped: {}", report.group, report.reason)).collect()
+}
+
 fn rename_resources(known: &mut GroupView, group: &GroupName, names: &NameMap) {
     known.copies.iter_mut().for_each(|instance| names.rename_resources(group, &mut instance.resources));
     known.added.values_mut().for_each(|added| *added = names.map_resources(group, added));

@@ -88,6 +88,8 @@ pub(super) struct LocalResource {
     pub(super) probation: Option<(Newcomer, Moment)>,
     /// The resource was added to a running group and has not run yet, so no running resource uses it.
     pub(super) is_added: bool,
+    /// The resource was added from another group, so clients miss it until it has started here.
+    pub(super) is_moved: bool,
     /// The resource had a gate while it was running. That gate is renewed until the resource stops, even if the
     /// configuration no longer requires one, because it would otherwise close.
     pub(super) keeps_gate: bool,
@@ -129,6 +131,7 @@ impl LocalResource {
             newcomer: None,
             probation: None,
             is_added: false,
+            is_moved: false,
             keeps_gate: false,
             stop_reason: None,
             implicit_dependencies: Vec::new(),

@@ -5,6 +5,7 @@ use super::local::{self, LocalGroup, OpenOwnership, Phase};
 use super::{Clock, Effect, Notice, OrderError, RELEASE_RETRY_DELAY, Runner, Target};
 use lease::GroupGeneration;
 use model::{Generation, GroupName};
+use planner::State;
 
 impl Runner {
     /// Determines, at this incarnation's first lease, which ownerships previous incarnations may have held. Every
@@ -46,7 +47,10 @@ impl Runner {
         let found: Vec<GroupGeneration> =
             self.held.iter().filter(|(name, _)| self.is_found_running(name)).map(to_ownership).collect();
         for ownership in found {
-            if self.open_group(clock, &ownership, true).is_err() {
+            if self.runs_superseded_primary(&ownership.group) && !self.lease_remaining(clock).is_zero() {
+                // Without a lease, the local database may be out of date. This deadline has passed, so the group stops.
+                self.holder.adopt_gate(clock.boot, ownership, clock.boot);
+            } else if self.open_group(clock, &ownership, true).is_err() {
                 // Only the monitor or the gate may know the group's actual deadline. Adopt the group with the latest
                 // deadline that a previous incarnation can have set.
                 let deadline = self.previous_lease_bound.plus(self.restart_grace(&ownership.group));
@@ -79,7 +83,20 @@ impl Runner {
 
     fn is_found_running(&self, name: &GroupName) -> bool {
         let Some(local) = self.groups.get(name) else { return false };
-        local.opened.is_none() && local.resources.values().any(|resource| resource.state.is_serving())
+        let states = || local.resources.values().map(|resource| resource.state);
+        // The role is known only when every resource has been probed.
+        let awaits_role = self.must_be_replica(name) && states().any(|state| state == State::Unknown);
+        local.opened.is_none() && states().any(State::is_serving) && !awaits_role
+    }
+
+    /// Whether the group may not be opened with a running primary. In maintenance mode, the administrator decides.
+    fn must_be_replica(&self, name: &GroupName) -> bool {
+        self.records.instances.get(name).is_some_and(|record| record.is_superseded && !record.in_maintenance)
+    }
+
+    fn runs_superseded_primary(&self, name: &GroupName) -> bool {
+        self.must_be_replica(name)
+            && self.groups.get(name).is_some_and(|local| local.primary && local.opened.is_none())
     }
 
     /// Closes the gates of the groups whose lease has expired or whose ownership has ended, and stops these groups.
@@ -113,6 +130,12 @@ impl Runner {
         ownership: &GroupGeneration,
         found_running: bool,
     ) -> Result<bool, OrderError> {
+        if self.runs_superseded_primary(&ownership.group) {
+            return Err(OrderError::InvalidState(format!(
+                "a former primary of {} still runs",
+                ownership.group
+            )));
+        }
         let local = self.local_group(&ownership.group)?;
         let current = ownership.generation;
         match local.opened {

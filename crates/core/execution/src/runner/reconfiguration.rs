@@ -7,7 +7,7 @@ use super::local::{LocalGroup, LocalResource, Phase};
 use super::newcomers::Newcomer;
 use super::{Effect, Runner};
 use crate::protection::is_gated;
-use model::desired::{ClusterSpec, GroupSpec};
+use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
 use model::{GroupName, ResourceName};
 use planner::State;
 use resource_api::Verb;
@@ -16,10 +16,10 @@ use std::sync::Arc;
 
 impl Runner {
     pub(super) fn apply_configuration(&mut self, spec: &Arc<ClusterSpec>) {
-        self.spec = Arc::clone(spec);
+        let before = std::mem::replace(&mut self.spec, Arc::clone(spec));
         for group in &spec.groups {
             if self.groups.get(&group.name).is_none_or(|local| !local.has_spec(group)) {
-                self.configure_group(group);
+                self.configure_group(group, &before);
             }
         }
         let known: BTreeSet<&GroupName> = spec.groups.iter().map(|group| &group.name).collect();
@@ -31,8 +31,8 @@ impl Runner {
         self.released_generations.retain(|name, _| known.contains(name) || self.held.contains_key(name));
     }
 
-    /// Applies the configuration of a new or changed group.
-    fn configure_group(&mut self, spec: &GroupSpec) {
+    /// Applies the configuration of a new or changed group. `before` is the previous cluster configuration.
+    fn configure_group(&mut self, spec: &GroupSpec, before: &ClusterSpec) {
         let gates = self.installed_gates(&spec.name);
         let local = self.groups.entry(spec.name.clone()).or_insert_with(|| LocalGroup::new(spec.clone()));
         local.spec = Some(spec.clone());
@@ -46,6 +46,7 @@ impl Runner {
                         Self::new_resource(&mut self.start_notes, &resource_id(&spec.name, &item.name), item);
                     resource.newcomer = local.runs_other_than(&item.name).then(Newcomer::default);
                     resource.is_added = resource.newcomer.is_some();
+                    resource.is_moved = resource.is_added && was_configured(before, item);
                     resource.needs_dirsync = needs_dirsync;
                     self.effects.push(Effect::RegisterResource(resource.to_instance(&spec.name)));
                     local.resources.insert(item.name.clone(), resource);
@@ -68,13 +69,7 @@ impl Runner {
             }
         }
         set_implicit_dependencies(local, spec);
-        let removed = local
-            .resources
-            .iter_mut()
-            .filter(|(name, _)| !spec.resources.iter().any(|item| item.name == **name));
-        for (_, resource) in removed {
-            resource.pending_spec = Some(None);
-        }
+        mark_removed_resources(local, spec);
         self.drop_removed_resources(&spec.name);
         self.remove_unused_gates(&spec.name, gates);
         for name in unknown {
@@ -121,6 +116,20 @@ impl Runner {
             self.effects.push(Effect::UnregisterResource(resource_id(name, &removed)));
         }
         // The group's entry stays even if it is empty, so that an incremental report tells the leader of the removal.
+    }
+}
+
+/// Whether any resource of `before` controls the same thing as `item`.
+fn was_configured(before: &ClusterSpec, item: &ResourceSpec) -> bool {
+    let mut resources = before.groups.iter().flat_map(|group| &group.resources);
+    resources.any(|earlier| continuity::control_the_same(earlier, item))
+}
+
+fn mark_removed_resources(local: &mut LocalGroup, spec: &GroupSpec) {
+    for (name, resource) in &mut local.resources {
+        if spec.resources.iter().all(|item| item.name != *name) {
+            resource.pending_spec = Some(None);
+        }
     }
 }
 

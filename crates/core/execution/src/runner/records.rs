@@ -32,6 +32,8 @@ pub(super) struct InstanceState {
     pub(super) in_maintenance: bool,
     /// The incarnation that requested the instance's restart grace period, if there is one.
     pub(super) grace_for: Option<Incarnation>,
+    /// The instance may not be a primary; see [`crate::primaries`].
+    pub(super) is_superseded: bool,
     awaits_confirmation: bool,
 }
 
@@ -68,6 +70,7 @@ impl Runner {
                 stage: copy.stage,
                 in_maintenance: all_in_maintenance || group.maintenance || spec.policy.unmanaged,
                 grace_for: group.restart_grace_of(self.me, copy.generation).map(|grace| grace.incarnation),
+                is_superseded: crate::primaries::is_superseded(state, spec, self.me),
                 awaits_confirmation: can_confirm && awaits_confirmation(spec, group, self.me, copy),
             };
             Some((spec.name.clone(), record))

@@ -57,11 +57,11 @@ impl LocalResource {
 }
 
 impl LocalGroup {
-    /// The resources that clients depend on: not the optional ones, and not those that are being added or removed.
+    /// The resources that clients depend on: not the optional ones, and not those that are new or being removed.
     fn required_resources(&self) -> impl Iterator<Item = &LocalResource> {
         self.resources.values().filter(|resource| {
             let is_removed = self.spec.is_some() && matches!(resource.pending_spec, Some(None));
-            !resource.spec.policy.optional && !resource.is_added && !is_removed
+            !resource.spec.policy.optional && (!resource.is_added || resource.is_moved) && !is_removed
         })
     }
 
@@ -143,7 +143,9 @@ impl Runner {
         let stopping = local.required_resources().find(|resource| resource.state == State::Stopping);
         let reason = match stopping {
             Some(resource) => Some(resource.stop_reason.clone().unwrap_or_default()),
-            None => local.has_call(Verb::Demote).then(|| "the primary was demoted".to_owned()),
+            None if local.has_call(Verb::Demote) => Some("the primary was demoted".to_owned()),
+            None => (local.required_resources().find(|resource| resource.is_added))
+                .map(|resource| format!("{} is being moved from another group", resource.spec.name)),
         };
         let to_interruption =
             |reason| if self.leaving { Interruption::Shutdown } else { Interruption::Ordered(reason) };

@@ -21,6 +21,8 @@ pub(crate) struct RetainedInstance {
     stop_causes: IndexVec<ResourceIx, Option<StepCause>>,
     /// The instance is a primary and remains one.
     primary: bool,
+    /// The primary runs without an ownership, so it is promoted again after it has acquired one.
+    is_promoted_again: bool,
     /// All resources are running, and none is stopped.
     pub(super) keeps_running: bool,
     /// No running resource is stopped, although others, such as a newly added one, may still have to start.
@@ -65,7 +67,8 @@ impl Continuity {
         any_of: &[GroupTarget],
         node: NodeIx,
     ) -> bool {
-        self.has_enough_instances(problem, group, any_of, node, |retained| retained.keeps_running)
+        let qualifies = |retained: &RetainedInstance| retained.keeps_running && !retained.is_promoted_again;
+        self.has_enough_instances(problem, group, any_of, node, qualifies)
     }
 
     /// Whether at least one alternative has as many qualifying instances as the group's instance on `node` requires.
@@ -117,6 +120,7 @@ pub(super) fn compute_continuity(
                 node,
                 stop_causes,
                 primary: false,
+                is_promoted_again: false,
                 keeps_running: true,
                 is_uninterrupted: true,
             }];
@@ -161,6 +165,7 @@ fn retain_frozen(group: &Group<'_>, instance: &Instance<'_>) -> RetainedInstance
         node: instance.node,
         stop_causes: IndexVec::new(Vec::new()),
         primary: instance.view.primary,
+        is_promoted_again: false,
         keeps_running: group.is_frozen_instance_serving(instance),
         is_uninterrupted: false,
     }
@@ -195,6 +200,7 @@ fn retain_instance(
     RetainedInstance {
         node: instance.node,
         primary: instance.view.primary && place.primary,
+        is_promoted_again: place.primary && !instance.view.owned,
         keeps_running: stopped.len() == 0 && instance.states.iter().all(is_well),
         is_uninterrupted: stopped.len() == 0
             && instance.view.owned

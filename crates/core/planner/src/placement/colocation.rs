@@ -12,10 +12,20 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of followers that are compared individually, in order of priority. Any others are only counted.
-const RANKED_MAX: usize = 40;
+const RANKED_MAX: usize = 20;
 
-/// The number of bits for the count of the other followers.
-const COUNT_BITS: u32 = 21;
+/// The number of bits for the sum of the other followers' prospects.
+const COUNT_BITS: u32 = 22;
+
+/// The prospect of a follower on a node. Lower is better.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Prospect {
+    Runs = 0,
+    /// It has exceeded its restart limit there, and is retried now or later. The two rank alike, because the head would
+    /// otherwise move for every retry.
+    IsRetried = 1,
+    CannotRun = 2,
+}
 
 /// The followers that influence a placement decision: those that are neither frozen nor required to be offline.
 pub(super) struct Followers<'a, 'p> {
@@ -68,9 +78,8 @@ impl<'a, 'p> Followers<'a, 'p> {
 
     /// The penalty for the followers that could not run on a node; zero if all can. Lower is better.
     ///
-    /// From the most significant bit: one bit for each follower in order of priority, the count of the followers beyond
-    /// [`RANKED_MAX`], and whether a follower would be retried after exceeding its restart limit on the node. Without
-    /// that last bit, a move would be abandoned whenever it takes longer than the retry delay.
+    /// From the most significant bit: the [`Prospect`] of each follower in order of priority, and the sum of those beyond
+    /// [`RANKED_MAX`].
     pub(super) fn penalty(&self, node: NodeIx) -> i64 {
         if self.groups.is_empty() {
             return 0;
@@ -80,10 +89,13 @@ impl<'a, 'p> Followers<'a, 'p> {
         by_priority
             .sort_unstable_by_key(|ix| (Reverse(self.pass.problem.groups[*ix].spec.policy.priority), *ix));
         let (ranked, others) = by_priority.split_at(by_priority.len().min(RANKED_MAX));
-        let mask = ranked.iter().fold(0, |mask, ix| mask << 1 | i64::from(!can_run[ix]));
-        let count = others.iter().filter(|ix| !can_run[*ix]).take((1 << COUNT_BITS) - 1).count() as i64;
-        let has_retry = self.groups.iter().any(|ix| can_run[ix] && self.needs_retry(*ix, node));
-        (mask << COUNT_BITS | count) << 1 | i64::from(has_retry)
+        let prospect = |ix: &GroupIx| match can_run[ix] {
+            false => Prospect::CannotRun as i64,
+            true if self.needs_retry(*ix, node) => Prospect::IsRetried as i64,
+            true => Prospect::Runs as i64,
+        };
+        let mask = ranked.iter().fold(0, |mask, ix| mask << 2 | prospect(ix));
+        mask << COUNT_BITS | others.iter().map(prospect).sum::<i64>().min((1 << COUNT_BITS) - 1)
     }
 
     /// For each follower: whether it could run on the node together with the head and the followers before it.
@@ -114,6 +126,7 @@ impl<'a, 'p> Followers<'a, 'p> {
         let group = &self.pass.problem.groups[ix];
         match constraints::static_exclusion(self.pass.problem, ix, node, is_here) {
             None => true,
+            Some(Exclusion::RestartLimit(exceeded)) if exceeded.is_retry => true,
             // The wait for another group is the same on every node, so it is no reason to move the head.
             Some(Exclusion::NotReady(resource, _))
                 if group.view.occupied.contains(&group.resource(resource).name) =>

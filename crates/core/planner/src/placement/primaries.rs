@@ -63,8 +63,12 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
     }
 }
 
-/// The promotion score of an instance. One that is only a last resort has its rank among those instead.
+/// The promotion score of an instance. One that is only a last resort has its rank among those instead. A primary has a
+/// veto only if it was replaced.
 fn reported_score(group: &GroupView, instance: &InstanceView) -> Option<(Option<usize>, i32)> {
+    if instance.primary && group.replication.vetoes.contains_key(&instance.node) {
+        return None;
+    }
     match instance.promotion.filter(|score| *score >= 0).or(instance.primary.then_some(0)) {
         Some(score) => Some((None, score)),
         None => {

@@ -21,6 +21,7 @@
 //! web failovers 2
 //! web added n1 cache                     added while the group ran there
 //! web occupied ip                        another group still holds its address or disk
+//! web veto n1 why                        the instance may not be promoted, or stay a primary
 //! if node:n1=down                        a hypothesis
 //! explain web                            report the verdict on every node
 //! ```
@@ -134,6 +135,7 @@ fn parse_group_line(
             );
         }
         ["occupied", resource] => drop(known.occupied.insert(resource.parse().ok()?)),
+        ["veto", node, why @ ..] => drop(known.replication.vetoes.insert(node.parse().ok()?, why.join(" "))),
         ["failovers", count] => known.failovers = vec![NOW_MS - 1_000; count.parse().ok()?],
         ["failed", resource, node, count, "times" | "time", when @ ..] => {
             let ms = |span: &str| Some(span.strip_suffix('s')?.parse::<u64>().ok()? * 1_000);

@@ -105,12 +105,14 @@ impl RaftStatus {
     }
 
     /// Returns, on the leader, whether `learner` has nearly the whole log, so that promoting it does not stall commits.
+    /// The leader itself has: a node can be elected before its join is confirmed.
     #[must_use]
     pub fn is_caught_up(&self, learner: NodeId) -> bool {
         /// The number of entries that may still be in flight.
         const LAG_MAX: u64 = 10;
         let matched = self.peers.get(&learner).and_then(|peer| peer.matched);
-        matched.is_some_and(|matched| matched + LAG_MAX >= self.last_log.unwrap_or(0))
+        (learner == self.node && self.role == Role::Leader)
+            || matched.is_some_and(|matched| matched + LAG_MAX >= self.last_log.unwrap_or(0))
     }
 }
 

@@ -94,7 +94,10 @@ impl Ownerships {
         }
         let primaries = || record.copies.values().filter(|other| other.primary).count();
         let limit = || clones().map_or(0, |clones| clones.primaries as usize);
-        if copy.primary && !self.primaries.contains(&id) && primaries() > limit() {
+        let was_primary = self.primaries.contains(&id)
+            || (is_new
+                && self.primaries.iter().any(|earlier| earlier.0 == node && self.revoked.contains(earlier)));
+        if copy.primary && !was_primary && primaries() > limit() {
             return Err("became a primary beyond the limit");
         }
         Ok(())

@@ -82,6 +82,10 @@ fn assign(state: &mut ClusterState, ctx: &CommandContext, new: &NewOwner) -> Opt
     let needs = needs::configured_needs(spec);
     let keeps_data = spec.local_database().is_some() && state.supports_protocol(2);
     let has_container = spec.resources.iter().any(model::desired::ResourceSpec::is_container);
+    // A revoked primary that gets its instance back may still be running. It stays designated until it reports otherwise.
+    let previous = state.groups.get(group).and_then(|record| record.copies.get(node));
+    let primary =
+        state.supports_protocol(4) && spec.has_primaries() && previous.is_some_and(|copy| copy.primary);
     let generation = state.last_generation.max(*if_generation).next();
     state.last_generation = generation;
     let record = state.groups.entry(group.clone()).or_default();
@@ -92,8 +96,7 @@ fn assign(state: &mut ClusterState, ctx: &CommandContext, new: &NewOwner) -> Opt
             record.asked = None;
         }
     }
-    let copy =
-        CopyRecord { generation, stage: CopyStage::Held, primary: false, needs, since: ctx.at, follows };
+    let copy = CopyRecord { generation, stage: CopyStage::Held, primary, needs, since: ctx.at, follows };
     record.generation = generation;
     record.failed_migration = None;
     record.copies.insert(*node, copy);

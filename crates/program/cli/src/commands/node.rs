@@ -215,7 +215,22 @@ async fn change_availability(
         let reason = sanitize(&group.reason);
         context.out.message(&format!("warning: group {} is down: {reason}. To undo: `{undo}`", group.name));
     }
+    if exit == Exit::Done {
+        check_no_unstopped_resource(name, context).await?;
+    }
     Ok(exit)
+}
+
+/// Fails if a resource that is in no group any more may still be running on the node.
+async fn check_no_unstopped_resource(name: &NodeName, context: &Context<'_>) -> Result<(), CliError> {
+    let Ok(status) = context.client()?.status().await else { return Ok(()) };
+    let mut alarms = status.alarms.iter().filter(|alarm| alarm.node == name.as_str());
+    match alarms.find(|alarm| alarm.event == events::ResourceFailed::ENTRY.id) {
+        Some(alarm) => Err(CliError::new(format!("{name} is not drained completely"))
+            .because(sanitize(&alarm.text))
+            .next("steadfast events --id 1069")),
+        None => Ok(()),
+    }
 }
 
 /// Whether a group provided its service before the drain, and no longer does.

@@ -231,6 +231,30 @@ pub(super) fn unsafe_takeover_alarms(node: &Node) -> Vec<Alarm> {
     concerns::unsafe_takeovers(node, &node.state()).into_iter().map(alarm).collect()
 }
 
+/// The alarms for resources that have left the configuration, but that a node cannot stop. No group shows them.
+pub(super) fn unstopped_resource_alarms(state: &ClusterState, report: &execution::Report) -> Vec<Alarm> {
+    let Some(member) = state.nodes.get(&report.node) else { return Vec::new() };
+    let mut alarms = Vec::new();
+    for (group, copy) in &report.groups {
+        for (name, resource) in copy.resources.iter().filter(|(_, it)| it.state == planner::State::StopFailed)
+        {
+            if state.spec.group(group).is_none_or(|spec| spec.resources.iter().all(|it| it.name != *name)) {
+                let text = format!(
+                    "{group}/{name} was removed from the configuration, but may still be running: {}; stop it by hand, \
+                     or restart the machine",
+                    resource.text
+                );
+                alarms.push(Alarm {
+                    event: events::ResourceFailed::ENTRY.id,
+                    node: member.name.to_string(),
+                    text,
+                });
+            }
+        }
+    }
+    alarms
+}
+
 /// The alarm for a witness whose heartbeats arrive but whose Raft responses are too late. Only the leader knows it.
 pub(crate) fn slow_witness_alarm(node: &Node) -> Option<Alarm> {
     let (state, timers) = (node.state(), node.timers());

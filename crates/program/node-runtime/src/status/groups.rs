@@ -27,6 +27,9 @@ const LEADER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Shown instead of the planner's reason if no plan is available.
 const NO_PLAN_REASON: &str = "no leader with a plan is reachable; showing only this node's local state";
 
+/// The reason of a resource that still runs with its previous parameters, for example in maintenance mode.
+const RESTART_PENDING: &str = "a restart is pending; it still runs with the parameters of its last start";
+
 /// The groups as one node knows them, in the form that is sent to other nodes.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ClusterGroups {
@@ -64,6 +67,7 @@ pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
         let reports = current_reports(&here, &state);
         for report in live_reports(&here, &state, &reports) {
             alarms.extend(crate::running::probe_ports::busy_port_alarms(&state, report));
+            alarms.extend(super::alarms::unstopped_resource_alarms(&state, report));
         }
         let statuses = map_groups(&here, &state, &reports, |known, spec, record| {
             (known.group_status(spec, record, forecast.get(&spec.name)), known.failed_node(spec, record))
@@ -219,6 +223,8 @@ impl GroupInputs<'_> {
                     false => format!("on {}: {}", self.node.members.name(node), report.text),
                 }
             });
+            let is_outdated = reported.is_some_and(|(_, report)| report.state == State::Changed);
+            let reason = if is_outdated { Some(RESTART_PENDING.to_owned()) } else { reason };
             ResourceStatus { name: resource.name.to_string(), kind: resource.kind.to_string(), state, reason }
         });
         statuses.collect()

@@ -54,6 +54,11 @@ fn local_data_stays_on_its_node_through_renames_moves_and_rollbacks() {
     wait_for_stored_value(n1);
     wait_until_group_on(n3, "cache", "n1");
 
+    let excluded = [HEAD, &group("cache", "possible_owners = [\"n2\"]", &[IP, REDIS])].concat();
+    n3.write_file("/tmp/excluded.toml", excluded);
+    let announced = n3.run("apply --dry-run -f /tmp/excluded.toml").stdout;
+    assert!(announced.contains("! group cache is stopped: the group is restricted to n2"), "{announced}");
+
     let server = || n1.sh("redis-cli info server | grep run_id");
     let (before, renamed) = (server(), REDIS.replace("\"redis\"", "\"store\""));
     let applied = n3.apply(&[HEAD, &group("sessions", on_n2, &[IP, &renamed])].concat()).ok();
@@ -84,7 +89,7 @@ fn local_data_stays_on_its_node_through_renames_moves_and_rollbacks() {
 }
 
 /// Uses the volume from the beginning of its start until the end of its stop. Each action waits while its hold file
-/// exists.
+/// exists, and fails if its fail file does.
 const VOLUME_AGENT: &str = r#"#!/bin/sh
 used=/run/volume-$OCF_RESKEY_id
 case $1 in
@@ -95,8 +100,14 @@ meta-data) echo '<resource-agent name="Volume"><parameters><parameter name="id">
 </parameters><actions><action name="start"/><action name="stop"/><action name="monitor"/></actions></resource-agent>' ;;
 esac
 while [ -e /run/hold-$1 ]; do touch /run/holding-$1; sleep 0.05; done
+[ -e /run/fail-$1 ] && exit 1
 [ $1 != stop ] || rm -f $used
 "#;
+
+fn install_volume_agent(node: Node<'_>) {
+    node.write_file("/usr/lib/ocf/resource.d/e2e/Volume", VOLUME_AGENT);
+    node.sh("chmod +x /usr/lib/ocf/resource.d/e2e/Volume");
+}
 
 fn volume_group(name: &str, node: &str, volume: &str) -> String {
     let resource = format!(
@@ -126,10 +137,7 @@ fn assert_handover(from: Node<'_>, action: &str, to: Node<'_>, group: &str) {
 fn volume_is_not_given_to_another_group_during_a_slow_start_or_a_stop_without_daemon() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    for node in cluster.nodes() {
-        node.write_file("/usr/lib/ocf/resource.d/e2e/Volume", VOLUME_AGENT);
-        node.sh("chmod +x /usr/lib/ocf/resource.d/e2e/Volume");
-    }
+    cluster.nodes().for_each(install_volume_agent);
     let head = format!("{HEAD}profile = \"patient\"\n");
     n2.sh("touch /run/hold-start");
     n1.apply(&[head.as_str(), &volume_group("a", "n2", "X")].concat()).ok();
@@ -145,6 +153,31 @@ fn volume_is_not_given_to_another_group_during_a_slow_start_or_a_stop_without_da
     n3.start();
     cluster.wait_until_settled(&[n1, n2, n3]);
     assert_handover(n3, "stop", n2, "a");
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn deferred_restart_and_failed_stop_of_a_removed_group_are_shown() {
+    let cluster = formed!(3);
+    let [n1, n2, _] = cluster.all();
+    cluster.nodes().for_each(install_volume_agent);
+    n1.apply(&[HEAD, &volume_group("a", "n2", "X")].concat()).ok();
+    wait_until_group_on(n1, "a", "n2");
+
+    n1.ok("maintenance on a");
+    let applied = n1.apply(&[HEAD, &volume_group("a", "n2", "Y")].concat()).ok();
+    assert!(applied.contains("(deferred until maintenance mode ends)"), "{applied}");
+    eventually("the pending restart to be shown", || n1.ok("group show a").contains("a restart is pending"));
+
+    n2.sh("touch /run/fail-stop");
+    n1.apply(HEAD).ok();
+    let has_alarm = |status: &api::Status| {
+        status.alarms.iter().any(|alarm| alarm.node == "n2" && alarm.text.contains("a/volume was removed"))
+    };
+    n1.until("an alarm about the removed resource", has_alarm);
+    n1.run("node drain n2").refused(&["n2 is not drained completely", "may still be running"]);
+    n2.sh("rm /run/volume-X");
+    n1.until("the alarm to clear", |status| !has_alarm(status));
 }
 
 #[test]

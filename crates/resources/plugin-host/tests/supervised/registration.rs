@@ -78,9 +78,13 @@ fn resource_is_adopted_when_its_type_changes_library() {
         harness.register(&[("flag-file", &second)]);
         let adopted = wait_for_change(&mut changes, |change| matches!(change, Change::Adopted { .. })).await;
         assert_eq!(adopted, Change::Adopted { id: id("a"), outcome: Outcome::running() });
-        assert_eq!(harness.call("a", Verb::Offline).await, Outcome::done());
-        // After the type is unregistered, no monitor provides it.
+        // The change that removes the type also removes its resource, which must still be stopped.
         harness.register(&[]);
+        assert_eq!(harness.call("a", Verb::Offline).await, Outcome::done());
+        assert!(!flag.exists());
+        harness.monitors.close(&id("a"));
+        harness.register(&[]);
+        harness.open("a", "flag-file", &[("path", flag.to_str().unwrap())]);
         let outcome = harness.call_within("a", Verb::Probe, Duration::from_millis(200)).await;
         assert_eq!(failure(&outcome), Some(Failure::NotLoadable), "{outcome}");
     });

@@ -284,3 +284,20 @@ fn disk_is_registered_with_dirsync_while_it_holds_an_nfs_share() {
         assert_eq!(disk.parameters.get("options"), expected.as_ref(), "{protocol} {path}");
     }
 }
+
+#[test]
+fn resource_that_moves_into_a_running_group_is_an_outage_until_it_has_started() {
+    let (running, joined) = (spec(&[("d", "dummy")]), spec(&[("d", "dummy"), ("ip", "ip-address")]));
+    let mut with_source = running.clone();
+    with_source
+        .groups
+        .push(GroupSpec { name: group("old"), ..spec(&[("ip", "ip-address")]).groups.remove(0) });
+    let moved = Interruption::Ordered("ip is being moved from another group".to_owned());
+    for (before, interruption) in [(&running, None), (&with_source, Some(moved))] {
+        let mut node = TestNode::running(&running);
+        node.apply_ownership(3, before, Some(1));
+        node.apply_ownership(4, &joined, Some(1));
+        let web = node.runner.service_changes(node.clock, 0).find(|it| it.group == group("web")).unwrap();
+        assert_eq!((web.serving.is_some(), web.interruption), (interruption.is_none(), interruption));
+    }
+}

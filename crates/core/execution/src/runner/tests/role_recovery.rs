@@ -155,3 +155,51 @@ fn running_instance_of_a_promotable_agent_is_not_probed_for_a_new_leader() {
     node.order(Action::Probe, Some("data"), 1).unwrap();
     assert_eq!(node.finish_all_calls(), "");
 }
+
+/// A restarted daemon that has the group in generation 1 or not at all, while node 2 is its primary.
+fn restarted_beside_a_primary(is_owner: bool) -> TestNode {
+    let mut spec = spec(&[("helper", "dummy"), ("data", "ocf:heartbeat:Stateful")]);
+    spec.groups[0].policy.clones = Some(model::desired::Clones { primaries: 1, ..Default::default() });
+    let mut state = super::reconfiguration::database(1, &spec, &spec);
+    let copies = &mut state.groups.get_mut(&group("web")).unwrap().copies;
+    let primary = model::stored::CopyRecord { primary: true, ..copies[&NodeId(1)].clone() };
+    copies.insert(NodeId(2), primary);
+    copies.retain(|node, _| is_owner || *node == NodeId(2));
+    let mut node = TestNode::restarted();
+    node.apply_database(&state);
+    assert_eq!(node.finish_call(&Outcome::running()), "probe helper");
+    node.heartbeat(1);
+    node
+}
+
+fn running_as(role: resource_api::Role) -> Outcome {
+    Outcome::new(resource_api::Verdict::Running { role })
+}
+
+#[test]
+fn primary_that_was_replaced_is_stopped_behind_its_closed_gate() {
+    let mut node = restarted_beside_a_primary(true);
+    node.finish_call(&running_as(resource_api::Role::Primary));
+    node.heartbeat(1);
+    assert_eq!(node.finish_all_calls(), "offline offline");
+    assert_eq!(node.actions, ["close gate", "closed", "release 1"]);
+    assert!(!node.log.iter().any(|it| matches!(it, Effect::OpenGate { .. } | Effect::ExtendDeadline { .. })));
+}
+
+#[test]
+fn replica_beside_a_primary_is_opened_once_its_role_is_known() {
+    let mut node = restarted_beside_a_primary(true);
+    assert_eq!(node.actions, [""; 0]);
+    node.finish_call(&running_as(resource_api::Role::Replica));
+    node.heartbeat(1);
+    assert!(node.actions[0].starts_with("open 1"), "{:?}", node.actions);
+}
+
+#[test]
+fn primary_without_an_ownership_can_be_demoted() {
+    let mut node = restarted_beside_a_primary(false);
+    node.finish_call(&running_as(resource_api::Role::Primary));
+    node.order(Action::Demote, None, 0).unwrap();
+    assert_eq!(node.finish_all_calls(), "demote demote");
+    assert!(!node.is_primary());
+}

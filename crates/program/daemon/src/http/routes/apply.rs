@@ -149,17 +149,17 @@ impl Comparison {
         // An unchanged text is not written again, even if this version interprets it differently.
         let spec = if changed { &requested_spec } else { &*state.spec };
         let edited = continuity::follow_edit(state, spec);
+        let is_valid = against.iter().all(|found| found.severity != Severity::Error);
         let (mut diff, mut interrupts) = (Vec::new(), Vec::new());
         if let Ok((next, edit)) = &edited {
             diff = declaration::diff(&edit.before, spec, changed).with_renames(&edit.renames).lines();
-            interrupts = declaration::interruptions(&edit.before, spec);
-            // Each line begins with `GROUP/RESOURCE`.
-            interrupts.retain(|line| {
-                line.split_once('/').is_none_or(|(group, _)| !validation::is_stopped_on_request(next, group))
-            });
+            let lines = declaration::interruptions(&edit.before, spec);
+            interrupts = lines.into_iter().filter_map(|line| adapt_interruption(next, line)).collect();
             interrupts.extend(execution::config_change::describe_moves_to_data(next));
+            if changed && is_valid {
+                interrupts.extend(execution::config_change::describe_outages(view.clone(), edit, next));
+            }
         }
-        let is_valid = against.iter().all(|found| found.severity != Severity::Error);
         let forecast = if is_valid { forecast::after_apply(state, view, spec) } else { Default::default() };
         let (given, warnings) = (parsed.cluster, parsed.warnings);
         Self {
@@ -174,6 +174,24 @@ impl Comparison {
             forecast,
         }
     }
+}
+
+/// Adapts a line that begins with `GROUP/RESOURCE` to the state of the group. `None` if nothing is interrupted.
+fn adapt_interruption(state: &ClusterState, line: String) -> Option<String> {
+    let Some((group, _)) = line.split_once('/') else { return Some(line) };
+    if validation::is_stopped_on_request(state, group) {
+        return None;
+    }
+    // A group that is removed stops at once, also in maintenance mode.
+    let Some(spec) = group.parse().ok().and_then(|name| state.spec.group(&name)) else { return Some(line) };
+    let in_maintenance = state.maintenance
+        || state.spec.maintenance
+        || state.groups.get(&spec.name).is_some_and(|record| record.maintenance);
+    Some(match (spec.policy.unmanaged, in_maintenance) {
+        (true, _) => format!("{line} (deferred while the group is unmanaged)"),
+        (false, true) => format!("{line} (deferred until maintenance mode ends)"),
+        (false, false) => line,
+    })
 }
 
 fn check_against_cluster(

@@ -159,3 +159,25 @@ fn port_in_use_and_full_disk_are_reported_and_clear_by_themselves() {
     disk.free().unwrap();
     shop.wait_until_protected();
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn replica_that_is_promoted_by_hand_is_cloned_again() {
+    let Some(shop) = Shop::start(test_name!(), 3, "") else { return };
+    let (primary, in_sync) = shop.wait_until_protected();
+    let spare =
+        shop.instance_nodes().find(|it| ![primary.name(), in_sync.name()].contains(&it.name())).unwrap();
+    shop.assert_no_row_is_lost();
+    primary.ok("maintenance on db");
+    run_as_postgres(primary, &format!("pg_ctl -D {DATA_DIR} stop -m fast"));
+    // It takes the timeline that the cluster gives to its next primary.
+    run_as_postgres(spare, &format!("pg_ctl -D {DATA_DIR} promote --no-wait"));
+    eventually("the promotion to be noticed", || {
+        run_script(spare, &format!("ls {DATA_DIR}")).contains("steadfast.unclaimed-timeline")
+    });
+    primary.run("maintenance off db");
+    shop.assert_no_row_is_lost();
+    let count = |node| shop.query_node(node, "SELECT count(*) FROM paid");
+    eventually("the replica to have all rows", || count(spare).as_deref() == Some("2"));
+    assert!(kept_dirs(spare).contains("replaced"));
+}

@@ -3,6 +3,8 @@
 use super::{DATA_DIR, Shop, configuration, kept_dirs, power_off, power_on, run_script};
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::components::shelf::not_ready;
+use crate::e2e::types::{monitor_pid, signal};
+use rustix::process::Signal;
 
 /// A switchover, then the loss of the new primary. Each former primary must rejoin by itself.
 fn assert_failovers_lose_nothing(shop: &Shop) {
@@ -201,6 +203,25 @@ fn database_outlasts_daemon_restarts_and_a_power_cut_of_all_nodes() {
         [replica, primary].into_iter().for_each(power_on);
     });
     shop.wait_until_protected();
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn primary_that_outlives_its_daemon_and_monitor_returns_as_a_replica() {
+    let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
+    for _ in 0..2 {
+        let (primary, replica) = shop.wait_until_protected();
+        let monitor = monitor_pid(primary).unwrap();
+        signal(monitor, Signal::STOP);
+        primary.kill();
+        signal(monitor, Signal::KILL);
+        shop.wait_until_stale(primary);
+        shop.assert_no_row_is_lost();
+        primary.start();
+        let (next, former) = shop.wait_until_protected();
+        assert_eq!((next.name(), former.name()), (replica.name(), primary.name()));
+        shop.assert_no_row_is_lost();
+    }
 }
 
 #[test]

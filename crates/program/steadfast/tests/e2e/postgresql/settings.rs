@@ -38,6 +38,13 @@ fn settings_are_reloaded_or_rolled_out_replicas_first() {
     // A standby can lower this only after its primary has.
     apply_settings(&shop, "\"max_connections = 40\"");
     wait_for_setting(&shop, "max_connections", "40");
+
+    // After a stop of the group, the next primary too starts as a standby, and so with the previous value.
+    shop.wait_until_protected();
+    shop.cluster.node(1).ok("group offline db");
+    apply_settings(&shop, "\"max_connections = 30\"");
+    shop.cluster.node(1).run("group online db");
+    wait_for_setting(&shop, "max_connections", "30");
     shop.assert_no_row_is_lost();
 }
 

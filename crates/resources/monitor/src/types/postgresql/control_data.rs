@@ -5,7 +5,7 @@ use super::{Attempt, failed};
 use model::stored::{DataIdentity, LogPosition};
 
 /// The settings that a standby needs at least as high as its primary, with their labels in the output.
-const STANDBY_LIMITS: [(&str, &str); 5] = [
+pub(super) const STANDBY_LIMITS: [(&str, &str); 5] = [
     ("max_connections", "max_connections setting"),
     ("max_worker_processes", "max_worker_processes setting"),
     ("max_wal_senders", "max_wal_senders setting"),

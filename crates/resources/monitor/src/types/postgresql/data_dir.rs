@@ -22,6 +22,10 @@ pub(super) const PROTECTED_SETTINGS: [&str; 5] = [
 /// WAL from the primary, and unlike after a base backup, the control file does not say so.
 const REWOUND_MARKER: &str = "steadfast.rewound";
 
+/// A file in the data directory whose server was promoted outside the cluster. The cluster may give the number of its
+/// timeline to another primary, and neither replication nor `pg_rewind` would notice that their data differs.
+const UNCLAIMED_TIMELINE_MARKER: &str = "steadfast.unclaimed-timeline";
+
 /// The contents of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Contents {
@@ -98,7 +102,21 @@ pub(super) fn finish_rewind(dir: &Path) -> io::Result<()> {
     mark_standby(dir)?;
     let marker = dir.join(REWOUND_MARKER);
     File::create(&marker).and_then(|_| sync_parent(&marker))?;
+    mark_timeline_unclaimed(dir, false)?;
     mark_rewinding(dir, false)
+}
+
+pub(super) fn mark_timeline_unclaimed(dir: &Path, is_unclaimed: bool) -> io::Result<()> {
+    let marker = dir.join(UNCLAIMED_TIMELINE_MARKER);
+    if is_unclaimed == marker.try_exists()? {
+        return Ok(());
+    }
+    if is_unclaimed { File::create(&marker).map(drop) } else { fs::remove_file(&marker) }?;
+    sync_parent(&marker)
+}
+
+pub(super) fn has_unclaimed_timeline(dir: &Path) -> io::Result<bool> {
+    dir.join(UNCLAIMED_TIMELINE_MARKER).try_exists()
 }
 
 /// Whether the data was rewound, and its server has not become consistent since.

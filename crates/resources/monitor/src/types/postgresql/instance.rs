@@ -214,11 +214,7 @@ impl Supervised {
         let report = match (is_primary, is_standby) {
             (true, _) => self.step_primary(view).await?,
             (false, true) => self.step_standby(view).await?,
-            (false, false) => {
-                // It was promoted by hand, or the monitor exited during a promotion. It has acknowledged nothing.
-                self.stop_server(RESTART_TIMEOUT).await?;
-                self.create_report(ReplicationState::Recovering)
-            }
+            (false, false) => self.stop_unexpected_primary(view).await?,
         };
         // The upkeep must not delay a failover or a switchover.
         let is_calm = self.phase == Phase::Ready && Instant::now() >= self.fast_until;

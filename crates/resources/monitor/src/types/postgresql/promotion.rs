@@ -32,7 +32,10 @@ impl Supervised {
         let own = self.identify_system().await?;
         let (token, epoch) = self.claim_epoch(own).await?;
         self.host
-            .with_data_dir(move |dir| timelines::reserve_timeline(&dir.join("pg_wal"), own.timeline, epoch))
+            .with_data_dir(move |dir| {
+                data_dir::mark_timeline_unclaimed(dir, false)?;
+                timelines::reserve_timeline(&dir.join("pg_wal"), own.timeline, epoch)
+            })
             .await?;
         // The server replays all WAL that it has received before it leaves recovery.
         self.query_rows("SELECT pg_promote(false)").await?;
@@ -118,6 +121,7 @@ impl Supervised {
             if token == Some(view.record.token) {
                 return Ok((view.record.token, view.record.epoch));
             }
+            let own = replication::record::promotion_position(&view.record, view.me, own);
             // A standby that has streamed since its start was not rolled back, but may still replay an older timeline.
             let position = Some(own).max(view.record.position.filter(|_| self.standby.is_verified));
             let change = ReplicaChange::Promote { identity: identity.clone(), position };

@@ -4,6 +4,7 @@
 //! data directory, and reports the problem. Instances learn of each other's progress through a node attribute.
 
 use super::config::{self, UserConfig};
+use super::control_data::STANDBY_LIMITS;
 use super::host::{TOOL_TIMEOUT, run_tool};
 use super::instance::Supervised;
 use super::server::{RESTART_TIMEOUT, StartOptions};
@@ -59,6 +60,18 @@ impl Rollout {
         };
         self.rejection.as_ref().map(rejected).or_else(|| self.problem.clone())
     }
+}
+
+/// Selects the fingerprint of the loaded configuration, and the settings that need a restart. Those on the command line
+/// are fixed, except for the limits that were raised while a primary was still a standby.
+fn pending_restart_query(wanted: &UserConfig, is_primary: bool) -> String {
+    let limits =
+        STANDBY_LIMITS.iter().map(|(name, _)| *name).filter(|name| is_primary && wanted.0.contains(name));
+    format!(
+        "SELECT current_setting('steadfast.config', true), (SELECT string_agg(name, ', ') FROM pg_settings \
+         WHERE pending_restart AND (source <> 'command line' OR name IN ('{}')))",
+        limits.collect::<Vec<_>>().join("', '")
+    )
 }
 
 impl Supervised {
@@ -154,7 +167,8 @@ impl Supervised {
         }
         self.rollout.problem =
             self.find_hba_error().await?.map(|error| format!("pg_hba.conf has an error: {error}"));
-        if self.read_working_config().await? != wanted
+        let has_raised_limits = is_primary && !self.started_with.raised_limits.is_empty();
+        if (has_raised_limits || self.read_working_config().await? != wanted)
             && !self.finish_config(view, &wanted, is_primary).await?
         {
             return Ok(());
@@ -170,15 +184,18 @@ impl Supervised {
         wanted: &UserConfig,
         is_primary: bool,
     ) -> Attempt<bool> {
-        let sql = "SELECT current_setting('steadfast.config', true), \
-                   (SELECT string_agg(name, ', ') FROM pg_settings WHERE pending_restart AND source <> 'command line')";
-        let row = self.query_row(sql).await?;
+        let row = self.query_row(&pending_restart_query(wanted, is_primary)).await?;
         if row.text_at(0) != wanted.fingerprint() {
             self.reload_server();
             return Ok(false);
         }
-        // A restart cannot apply more than the last one did.
-        if row.text_at(1).is_empty() || self.started_with.config.as_ref() == Some(wanted) {
+        // A restart cannot apply more than the last one did, unless that was a standby's with raised limits.
+        let has_raised_limits = is_primary && !self.started_with.raised_limits.is_empty();
+        let is_applied = self.started_with.config.as_ref() == Some(wanted) && !has_raised_limits;
+        if row.text_at(1).is_empty() || is_applied {
+            if is_primary {
+                self.started_with.raised_limits.clear();
+            }
             let text = wanted.0.clone();
             self.host
                 .with_data_dir(move |dir| data_dir::write_durably(&dir.join(WORKING_CONFIG_FILE), &text))

@@ -153,6 +153,19 @@ impl Supervised {
         Ok(self.create_report(ReplicationState::Recovering))
     }
 
+    /// Stops a server that was promoted by hand, or whose monitor exited during a promotion. It has acknowledged nothing.
+    pub(super) async fn stop_unexpected_primary(
+        &mut self,
+        view: &ReplicationView,
+    ) -> Attempt<ReplicationReport> {
+        let timeline = self.identify_system().await.ok().map(|own| own.timeline);
+        let is_claimed = view.is_primary() && timeline == Some(view.record.epoch);
+        let marked =
+            self.host.with_data_dir(move |dir| data_dir::mark_timeline_unclaimed(dir, !is_claimed)).await;
+        self.stop_server(RESTART_TIMEOUT).await?;
+        marked.map(|()| self.create_report(ReplicationState::Recovering))
+    }
+
     fn source_connection(&self, view: &ReplicationView) -> Option<String> {
         let name = config::standby_name(view.me, view.record.epoch);
         let connection = config::connection_string(&self.host, view.source()?, self.spec.port, &name);
@@ -243,8 +256,15 @@ impl Supervised {
         if view.source().is_none() {
             return Ok(None);
         }
+        // Timelines are compared by number, which shows nothing if the primary's history has the same number.
+        let is_incomparable = view.record.lineage.as_ref().is_some_and(|it| it.timeline >= end.timeline)
+            && self.host.with_data_dir(data_dir::has_unclaimed_timeline).await?;
         match choose_repair(&view.record, view.me, end) {
             _ if view.record.identity != self.identity => self.stop_server(RESTART_TIMEOUT).await?,
+            _ if is_incomparable && self.may_replace_data(view) => {
+                return self.set_data_aside("it was promoted outside the cluster").await.map(Some);
+            }
+            _ if is_incomparable => {}
             Repair::NotNeeded if self.started_with.stays_on_timeline => {
                 self.stop_server(RESTART_TIMEOUT).await?;
             }

@@ -106,7 +106,7 @@ impl Features {
             overlap_per_mille: rng.one_of([0, 300, 800]),
             chain_per_mille,
             breaks_service: rng.per_mille(400),
-            restart_delay_max_us: rng.one_of([50_000, 500_000, 2_500_000]),
+            restart_delay_max_us: rng.one_of([50_000, 500_000, 2_500_000, 7_000_000]),
         };
         if features.needs_upgrade {
             features.actions.extend([Action::Upgrade; 2]);

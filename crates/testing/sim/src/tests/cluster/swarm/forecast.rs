@@ -27,7 +27,8 @@ struct Forecast {
     before: Config,
     after: Config,
     is_pure_rename: bool,
-    announced: BTreeSet<Asset>,
+    /// The assets that `apply` lists, each with whether it calls the interruption certain.
+    announced: BTreeMap<Asset, bool>,
     nodes: BTreeMap<Asset, Option<usize>>,
 }
 
@@ -61,11 +62,13 @@ impl World {
         let (next, edit) = continuity::follow_edit(&self.daemons[leader].state, &spec).ok()?;
         let mut lines = declaration::interruptions(&edit.before, &spec);
         lines.extend(execution::config_change::describe_moves_to_data(&next));
-        let mut announced = BTreeSet::new();
+        let mut announced = BTreeMap::new();
         for group in &edit.before.groups {
-            let is_listed =
-                |name| lines.iter().any(|line| line.starts_with(&format!("{}/{name} ", group.name)));
-            announced.extend(group.resources.iter().filter(|it| is_listed(&it.name)).map(Asset::of_spec));
+            for resource in &group.resources {
+                let path = format!("{}/{} ", group.name, resource.name);
+                let text = lines.iter().find_map(|line| line.strip_prefix(&path));
+                announced.extend(text.map(|text| (Asset::of_spec(resource), !text.starts_with("may be"))));
+            }
         }
         let edits: Vec<Edit> = edits.into_iter().filter(|edit| *edit != Edit::ChangeProfile).collect();
         self.submit_edit(leader, after.clone(), &edits);
@@ -88,12 +91,12 @@ impl World {
         let moved_roots: BTreeSet<_> = moved.filter_map(|(asset, _)| root(asset)).collect();
         let problem = before.assets().find_map(|asset| {
             let has_moved = root(&asset).is_some_and(|root| moved_roots.contains(root));
-            match (self.swarm.interrupted.contains(&asset), announced.contains(&asset)) {
+            match (self.swarm.interrupted.contains(&asset), announced.get(&asset)) {
                 (true, _) if *is_pure_rename => Some(format!("a pure rename has interrupted {asset}")),
-                (true, false) if !has_moved => {
+                (true, None) if !has_moved => {
                     Some(format!("{asset} was interrupted without an announcement"))
                 }
-                (false, true) => Some(format!("the announced interruption of {asset} did not occur")),
+                (false, Some(true)) => Some(format!("the announced interruption of {asset} did not occur")),
                 _ => None,
             }
         });

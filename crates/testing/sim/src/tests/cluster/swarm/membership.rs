@@ -129,7 +129,8 @@ impl World {
         let Some(engine) = daemon.engine.clone().filter(|_| daemon.state.cluster.is_some()) else { return };
         let status = engine.raft_status();
         let Some(change) = self.next_change(node, &status) else {
-            let is_ready = |id: NodeId| daemon.peers.is_up(id) && status.is_caught_up(id);
+            let is_ready =
+                |id: NodeId| (id == status.node || daemon.peers.is_up(id)) && status.is_caught_up(id);
             let joined = daemon.state.members().find(|(id, record)| !record.confirmed && is_ready(*id));
             let is_pending = daemon.is_writing(|command| matches!(command, Command::Confirm { .. }));
             if let Some((joined, _)) = joined.filter(|_| !is_pending) {

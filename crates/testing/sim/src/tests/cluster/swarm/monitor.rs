@@ -276,13 +276,14 @@ impl World {
     /// The deadline of the group in which a resource is `called` is not rounded up.
     fn enforce_deadlines(&mut self, node: usize, monitor: u64, called: Option<&GroupName>) {
         let now = self.now(node);
-        let super::Node { monitors, guards, .. } = &mut self.swarm.nodes[node];
-        if monitors[&monitor].is_orphan {
+        let super::Node { monitors, guards, supervisor, .. } = &mut self.swarm.nodes[node];
+        if supervisor.monitor != Some(monitor) {
             let others: Vec<u64> = monitors.keys().copied().filter(|other| *other != monitor).collect();
-            monitors.get_mut(&monitor).unwrap().deadlines.retain(|group, deadline| match guards.get(group) {
+            let Monitor { deadlines, is_orphan, .. } = monitors.get_mut(&monitor).unwrap();
+            deadlines.retain(|group, deadline| match guards.get(group) {
                 Some(Guard::Closed) => false,
                 Some(Guard::Monitor(other)) if others.contains(other) => false,
-                _ => !deadline.has_expired,
+                _ => !(*is_orphan && deadline.has_expired),
             });
         }
         let mut expired = Vec::new();

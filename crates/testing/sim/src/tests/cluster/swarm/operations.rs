@@ -39,6 +39,12 @@ impl World {
                 self.kernel(node).find(id, asset).unwrap().is_unkillable |= is_unkillable;
                 (self.rng.within(5_000, 50_000), None)
             }
+            Verb::Probe if self.draw(self.swarm.features.slow_per_mille) => {
+                self.swarm.statistics.count(Situation::SlowProbe);
+                let takes_us = self.rng.within(30_000, 800_000);
+                self.extend_disturbance(self.now_us + takes_us);
+                (takes_us, None)
+            }
             // The supervision loop ends the operation once the cluster database has accepted the promotion.
             Verb::Promote if asset.kind == Kind::Replicated => {
                 (timeout_us, Some(Outcome::failed(Failure::Generic, "the promotion was not accepted")))

@@ -60,7 +60,9 @@ impl World {
             |node: usize| self.is_daemon_awake(node) && self.swarm.nodes[node].shutdown.is_none();
         let unhealthy = self.current_members().find(|node| !is_healthy(*node));
         if let Some(node) = unhealthy {
-            self.extend_disturbance(self.now_us);
+            // A node that resumes may still have to stop what it ran.
+            self.extend_disturbance(self.now_us + POLL_INTERVAL_US);
+            self.swarm.changed_us = self.now_us;
             return Err(format!("the daemon of {} does not stay up", self.node_name(node)));
         }
         if self.swarm.is_procedure_running {

@@ -12,6 +12,7 @@ use model::stored::{
     ReplicationState,
 };
 use model::{GroupName, NodeId, Secret};
+use replication::record::promotion_position;
 use replication::repair::{Repair, choose_repair};
 use replication::selection::{Replica, Selector};
 use replication::sync_set::{Awaited, Observation, Step, SyncSet};
@@ -192,7 +193,7 @@ impl World {
             Some(directory) => {
                 let change = ReplicaChange::Promote {
                     identity: identity_of(directory),
-                    position: Some(directory.end()),
+                    position: Some(promotion_position(record, context.view.me, directory.end())),
                 };
                 return self.request_change(context, change);
             }

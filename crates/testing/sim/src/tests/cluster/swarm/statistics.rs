@@ -38,6 +38,7 @@ counted_enum! {
         WitnessJoined,
         SlowStart,
         SlowStop,
+        SlowProbe,
         FailedStart,
         FailedStop,
         EditDuringStartOrStop,

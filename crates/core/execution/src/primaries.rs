@@ -1,0 +1,19 @@
+//! Recognizes a primary that kept running while its role went to another node.
+//!
+//! That happens if its daemon and its monitor are killed together: the gate closes, but nothing stops the service. The
+//! next daemon finds a running primary. The node must not open its gate again, and the leader must not keep it.
+
+use model::NodeId;
+use model::desired::GroupSpec;
+use model::stored::{ClusterState, CopyStage};
+
+/// Whether the instance of a group on `node` may not be a primary, because other nodes have that role or had it last.
+pub(crate) fn is_superseded(state: &ClusterState, spec: &GroupSpec, node: NodeId) -> bool {
+    let Some(clones) = spec.policy.clones.filter(|clones| clones.primaries > 0) else { return false };
+    let copies = state.groups.get(&spec.name).into_iter().flat_map(|record| &record.copies);
+    let (own, others): (Vec<_>, Vec<_>) =
+        copies.filter(|(_, copy)| copy.primary).partition(|(owner, _)| **owner == node);
+    let last_primary = state.replicas.get(&spec.name).and_then(|record| record.primary);
+    own.iter().all(|(_, copy)| copy.stage != CopyStage::Held)
+        && (others.len() >= clones.primaries as usize || last_primary.is_some_and(|last| last != node))
+}
