@@ -118,6 +118,9 @@ fn follow_replicas(
     let targets: Vec<&DataUser<'_>> =
         targets.iter().filter(|user| is_replicated(&state.spec, user)).collect();
     let found = match_data(&sources.iter().map(|source| &source.user).collect::<Vec<_>>(), &targets);
+    let versions: BTreeMap<GroupName, u64> = (sources.iter().filter(|source| !source.user.is_removed))
+        .filter_map(|source| Some((source.user.group.clone(), source.replicas.as_ref()?.version)))
+        .collect();
     let is_blank = |source: &&mut Source<'_>| source.replicas == Some(ReplicaRecord::default());
     let blank: BTreeSet<usize> = (0..sources.len()).filter(|at| is_blank(&sources[*at])).collect();
     blank.iter().for_each(|at| sources[*at].replicas = None);
@@ -129,7 +132,7 @@ fn follow_replicas(
             [only] => sources[only].replicas.take(),
             _ => None,
         };
-        let Some(record) = record else {
+        let Some(mut record) = record else {
             let names: Vec<String> = found.iter().map(|at| path_of(&sources[*at].user)).collect();
             let why = format!(
                 "it is unclear whether `{}` continues {}; set `renamed_from = \"GROUP/RESOURCE\"` on the resource \
@@ -139,6 +142,12 @@ fn follow_replicas(
             );
             return Err(Rejection::DataConflict { group: target.group.clone(), why });
         };
+        let source = &sources[found[0]].user;
+        let is_moved = source.is_removed || source.group != target.group;
+        if let Some(replaced) = versions.get(target.group).filter(|_| is_moved) {
+            // A request for the group's previous record may be in flight, and must not match this one.
+            record.version = record.version.max(replaced + 1);
+        }
         state.replicas.insert(target.group.clone(), record);
     }
     Ok(())

@@ -110,6 +110,14 @@ fn record_does_not_pass_to_data_that_had_no_primary_yet() {
 }
 
 #[test]
+fn exchanged_records_match_no_request_for_their_predecessors() {
+    let mut database = Database::new("a: data=pg:/a; b: data=pg:/b");
+    database.0.replicas = [(name("a"), record(3)), (name("b"), record(4))].into();
+    let replicas = &database.edit("a: data=pg:/b; b: data=pg:/a").0.replicas;
+    assert_eq!(replicas.values().map(|it| (it.epoch, it.version)).collect::<Vec<_>>(), [(4, 1), (3, 1)]);
+}
+
+#[test]
 fn record_does_not_pass_to_other_data_under_the_same_name() {
     let mut database = with_replicas();
     assert!(database.edit("").edit("db: data=pg:/other").0.replicas.is_empty());

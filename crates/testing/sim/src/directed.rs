@@ -11,7 +11,7 @@ use openraft_rt_sim::SimRuntime;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::engine::{EngineSettings, MembershipChangeError, ProposeError, Role, TransferError};
+use store::engine::{EngineSettings, MembershipChangeError, ProposeError, RaftStatus, Role, TransferError};
 
 mod leases;
 mod restored;
@@ -156,6 +156,25 @@ fn slow_fsync_causes_no_election() {
         }
         let after = leader(&simulation).unwrap().raft_status();
         assert_eq!((before.node, before.term), (after.node, after.term), "slow syncs caused an election");
+    });
+}
+
+#[test]
+fn witness_that_leads_ends_an_interrupted_change_of_voters_and_hands_over() {
+    run_situation(|simulation| async move {
+        // Any engine can run the logic of a witness.
+        let witness = leader(&simulation).unwrap();
+        let RaftStatus { node, voters, .. } = witness.raft_status();
+        let fewer = voters.iter().copied().filter(|voter| *voter != node).collect();
+        witness.change_voters(fewer, Duration::from_micros(1)).await.unwrap_err();
+        sleep(lease()).await;
+        assert!(witness.raft_status().changing, "the change must be left in joint consensus");
+        for _ in 0..10 {
+            witness.run_witness_election().await;
+            sleep(lease() / 4).await;
+        }
+        let status = leader(&simulation).unwrap().raft_status();
+        assert!(status.node != node && !status.changing && status.voters == voters, "{status:?}");
     });
 }
 

@@ -135,8 +135,8 @@ impl Runner {
             failed.iter().try_for_each(|failed_name| self.stop(&ownership.group, failed_name))?;
         }
         let local = self.local_group(&ownership.group)?;
-        let runs = |resource: &&LocalResource| resource.state.is_serving();
-        if verb == Verb::Promote && !local.resources.values().all(|resource| runs(&resource)) {
+        // A resource that awaits its restart may still have the data of its previous configuration.
+        if verb == Verb::Promote && local.resources.values().any(|resource| resource.state != State::Online) {
             return Err(OrderError::InvalidState(format!(
                 "cannot promote {} until it is fully online",
                 ownership.group
@@ -246,6 +246,8 @@ impl Runner {
         if !self.on_migration_call_finished(group, call, verb, outcome) {
             self.apply_call_result(clock, &id, verb, outcome);
         }
+        // A stopped resource may have been removed during a check.
+        self.drop_removed_resources_and_gates(group);
         self.mark_changed(group);
         self.continue_closing(group);
         self.advance_migrations(clock);

@@ -94,6 +94,10 @@ impl Runner {
                 let _ = self.stop(name, &resource);
             }
         }
+        self.drop_removed_resources_and_gates(name);
+    }
+
+    pub(super) fn drop_removed_resources_and_gates(&mut self, name: &GroupName) {
         let gates = self.installed_gates(name);
         self.drop_removed_resources(name);
         self.remove_unused_gates(name, gates);

@@ -53,6 +53,18 @@ impl Runner {
         }
     }
 
+    /// Whether a resource runs the data that its group's replica record describes, and so may change that record. An
+    /// edit moves the record with the data, before the resource has restarted.
+    #[must_use]
+    pub fn has_configured_data(&self, id: &resource_api::ResourceId) -> bool {
+        let resource = self.groups.get(&id.group).and_then(|local| local.resources.get(&id.resource));
+        resource.is_some_and(|resource| match &resource.pending_spec {
+            None => true,
+            Some(None) => false,
+            Some(Some(next)) => continuity::control_the_same(&resource.spec, next),
+        })
+    }
+
     /// Reads this node's instances from the database. Call it directly before [`Self::apply_revision`], with the same
     /// state.
     pub fn load_records(&mut self, state: &ClusterState) {

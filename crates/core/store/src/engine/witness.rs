@@ -38,6 +38,11 @@ impl<R: AsyncRuntime> Engine<R> {
         if status.role != Role::Leader {
             return;
         }
+        if status.changing {
+            // Leadership cannot be transferred during joint consensus, which only a leader can end. All voters stay, and
+            // the next leader chooses again. A failure is retried by the next call.
+            let _ = self.change_voters(status.voters.clone(), self.0.settings.election_max).await;
+        }
         for node in status.voters.iter().filter(|node| **node != status.node) {
             if self.transfer_leadership(*node).await.is_ok() {
                 return;

@@ -64,7 +64,11 @@ pub(super) fn handle_message(node: &Arc<Node>, id: &ResourceId, message: Replica
         ReplicationMessage::Report(report) => {
             with_runner(node, |runner| runner.set_replication_report(id, report));
         }
-        ReplicationMessage::Request(request) => propose_request(node, &id.group, request),
+        ReplicationMessage::Request(request) => {
+            if with_runner(node, |runner| runner.has_configured_data(id)) == Some(true) {
+                propose_request(node, &id.group, request);
+            }
+        }
         ReplicationMessage::Reservation(change) => super::reservations::propose_change(node, id, change),
         ReplicationMessage::DataKept { path, reason } => {
             let group = node.state().runtime_names.configured_group(&id.group).clone();

@@ -301,3 +301,32 @@ fn resource_that_moves_into_a_running_group_is_an_outage_until_it_has_started() 
         assert_eq!((web.serving.is_some(), web.interruption), (interruption.is_none(), interruption));
     }
 }
+
+#[test]
+fn stopped_resource_that_is_removed_during_a_check_is_unregistered_afterwards() {
+    let mut node = TestNode::new();
+    node.apply_ownership(1, &spec(&[("old", "dummy")]), None);
+    node.finish_call(&Outcome::not_running());
+    node.runner.call_monitor(&group("web"), &resource("old"), Verb::Validate);
+    node.apply_ownership(2, &spec(&[]), None);
+    assert_eq!(node.finish_call(&Outcome::done()), "validate old");
+    assert!(node.runner.groups[&group("web")].resources.is_empty(), "it would block every promotion");
+}
+
+#[test]
+fn database_with_its_previous_data_is_not_promoted_and_does_not_change_the_record() {
+    let database = |directory: &str, port: u32| {
+        let mut spec = spec(&[("db", "postgresql")]);
+        let parameters = [("data_directory", directory.to_owned()), ("port", port.to_string())];
+        spec.groups[0].resources[0].parameters =
+            parameters.map(|(name, value)| (name.to_owned(), Value::Text(value))).into();
+        spec
+    };
+    let id = ResourceId { group: group("web"), resource: resource("db") };
+    for (next, has_data) in [(database("/a", 2), true), (database("/b", 1), false)] {
+        let mut node = TestNode::running(&database("/a", 1));
+        node.apply_ownership(3, &next, Some(1));
+        assert_eq!(node.runner.has_configured_data(&id), has_data);
+        assert!(node.order(Action::Promote, None, 1).is_err());
+    }
+}

@@ -133,7 +133,8 @@ impl Supervised {
             self.query_rows("SELECT pg_logical_emit_message(true, 'steadfast', '')").await?;
             self.primary.released_under.clone_from(&status.configured);
         }
-        if view.is_primary() {
+        // After an edit, the record describes other data until this server has been restarted.
+        if view.is_primary() && view.record.identity == self.identity {
             self.track_position(view, &status);
             self.advance_sync_set(view, &status, &lineage).await?;
         }

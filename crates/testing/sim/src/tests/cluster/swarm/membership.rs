@@ -14,6 +14,7 @@ use crate::tests::cluster::equipment::{Equipment, SharedStorage};
 use crate::tests::cluster::machine::Machine;
 use crate::tests::cluster::specification::{cluster_record, id};
 use crate::tests::cluster::world::{Handle, World};
+use execution::former_members::held_groups;
 use membership::voters::{Member, Tiebreaker, choose};
 use model::stored::{Command, NewNode, Outcome, PROTOCOL, Proposal, ProtocolRange, SoftwareVersion};
 use model::{NodeId, Timestamp, TokenId};
@@ -329,10 +330,16 @@ pub(super) async fn form_cluster(handle: Handle) {
 async fn evict_and_join(handle: &Handle, node: usize) -> Option<()> {
     let (name, delay_us) =
         with_world(handle, |world| (world.node_name(node), world.rng.within(0, 4_000_000)))?;
-    commit(handle, Command::Evict { node: name.clone() }).await?;
+    commit(handle, Command::Evict { node: name }).await?;
     sleep_us(delay_us).await;
     with_world(handle, |world| world.retire_machine(node))?;
-    commit(handle, Command::ConfirmDown { node: name, incarnation: None }).await?;
+    // As `node confirm-down` does for an evicted node, whose name may have had several IDs.
+    let held = |world: &mut World| {
+        let state = &world.daemons[world.established_leader()?].state;
+        state.evicted.contains_key(&id(node)).then(|| held_groups(state, id(node)))
+    };
+    let copies = wait_for(handle, held).await?;
+    commit(handle, Command::Release { node: id(node), copies }).await?;
     join_remaining_hosts(handle).await
 }
 

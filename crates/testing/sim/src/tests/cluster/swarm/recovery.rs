@@ -69,7 +69,10 @@ impl World {
             self.extend_disturbance(self.now_us);
             return Err("a change of membership does not finish".to_owned());
         }
-        let leader = self.established_leader().ok_or("there is no leader")?;
+        let leader = self.established_leader().ok_or_else(|| {
+            let engines = self.current_members().filter_map(|node| self.daemons[node].engine.as_ref());
+            format!("there is no leader: {:?}", engines.map(|it| it.raft_status()).collect::<Vec<_>>())
+        })?;
         let config = self.config_of(leader).ok_or("there is no configuration")?.clone();
         let is_command =
             |command: &Command| matches!(command, Command::IfUnchanged { .. } | Command::Configure { .. });

@@ -100,6 +100,7 @@ impl World {
         message: ReplicationMessage,
     ) {
         match message {
+            ReplicationMessage::Request(_) if !self.daemons[node].runner.has_configured_data(resource) => {}
             ReplicationMessage::Request(request) => {
                 let state = &self.daemons[node].state;
                 let group = state.runtime_names.configured_group(&resource.group).clone();
@@ -208,7 +209,7 @@ impl World {
         let directory = self.directory(context.node, context.asset).unwrap();
         let (identity, end) = (identity_of(directory), directory.end());
         let lineage = Lineage { timeline: directory.timeline, forks: directory.forks.clone() };
-        if context.view.is_primary() {
+        if context.view.is_primary() && context.view.record.identity.as_ref() == Some(&identity) {
             self.advance_sync_set(context, end.offset, lineage);
         }
         let (state, identity, position) = (ReplicationState::Primary, Some(identity), Some(end));
