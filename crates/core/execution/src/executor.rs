@@ -418,13 +418,7 @@ impl ExecutorInputs<'_> {
         }
         let report = self.reports.latest(node).and_then(|report| report.groups.get(&step.group));
         if step.action == Action::Acquire {
-            // Before protocol 4, the new ownership ends the designation of a primary that may still be running.
-            if record.copies.get(&node).is_some_and(|copy| copy.primary) && report.is_some_and(is_unprobed) {
-                return None;
-            }
-            let failover = failed_elsewhere(record, node);
-            let (group, if_generation) = (step.group.clone(), record.generation);
-            return Some((key, Dispatch::Own { group, node, if_generation, failover }));
+            return Some((key, dispatch_acquire(record, &step.group, node, report)?));
         }
         let copy = record.copies.get(&node);
         let generation = copy.map_or(Generation(0), |copy| copy.generation);
@@ -481,6 +475,21 @@ impl ExecutorInputs<'_> {
             _ => false,
         }
     }
+}
+
+/// The request that gives a group to `node`, whose instance is in the state `report`; `None` if it must wait.
+fn dispatch_acquire(
+    record: &GroupRecord,
+    group: &GroupName,
+    node: NodeId,
+    report: Option<&CopyReport>,
+) -> Option<Dispatch> {
+    // Before protocol 4, the new ownership ends the designation of a primary that may still be running.
+    if record.copies.get(&node).is_some_and(|copy| copy.primary) && report.is_some_and(is_unprobed) {
+        return None;
+    }
+    let (group, if_generation) = (group.clone(), record.generation);
+    Some(Dispatch::Own { group, node, if_generation, failover: failed_elsewhere(record, node) })
 }
 
 /// Whether the plan promotes the instance that `demotion` demotes.

@@ -130,12 +130,7 @@ impl Runner {
         ownership: &GroupGeneration,
         found_running: bool,
     ) -> Result<bool, OrderError> {
-        if self.runs_superseded_primary(&ownership.group) {
-            return Err(OrderError::InvalidState(format!(
-                "a former primary of {} still runs",
-                ownership.group
-            )));
-        }
+        self.ensure_no_superseded_primary(&ownership.group)?;
         let local = self.local_group(&ownership.group)?;
         let current = ownership.generation;
         match local.opened {
@@ -176,6 +171,13 @@ impl Runner {
                 self.mark_changed(&ownership.group);
                 Ok(false)
             }
+        }
+    }
+
+    fn ensure_no_superseded_primary(&self, group: &GroupName) -> Result<(), OrderError> {
+        match self.runs_superseded_primary(group) {
+            true => Err(OrderError::InvalidState(format!("a former primary of {group} still runs"))),
+            false => Ok(()),
         }
     }
 

@@ -42,8 +42,8 @@ pub(crate) async fn reconcile_types(node: Arc<Node>) {
     loop {
         tokio::select! {
             () = clock::next_poll(POLL_INTERVAL) => {}
-            // The sender lives as long as the node.
-            _ = changes.changed() => {}
+            // The sender lives as long as the node. A monitor that is back makes all of its types usable again.
+            _ = changes.changed() => cache.checked_at = None,
         }
         // Without the database the registered types are unknown, so nothing is changed.
         if node.engine().is_none() {
