@@ -166,7 +166,9 @@ fn witness_that_leads_ends_an_interrupted_change_of_voters_and_hands_over() {
         let witness = leader(&simulation).unwrap();
         let RaftStatus { node, voters, .. } = witness.raft_status();
         let fewer = voters.iter().copied().filter(|voter| *voter != node).collect();
-        witness.change_voters(fewer, Duration::from_micros(1)).await.unwrap_err();
+        cut_links(&simulation, |from, _| from == node);
+        witness.change_voters(fewer, lease() / 30).await.unwrap_err();
+        cut_links(&simulation, |_, _| false);
         sleep(lease()).await;
         assert!(witness.raft_status().changing, "the change must be left in joint consensus");
         for _ in 0..10 {
