@@ -108,6 +108,10 @@ impl Features {
             breaks_service: rng.per_mille(400),
             restart_delay_max_us: rng.one_of([50_000, 500_000, 2_500_000, 7_000_000]),
         };
+        if features.kinds.contains(&Kind::Replicated) && density > 100 {
+            // It applies only to a replicated database, and would hardly occur otherwise.
+            features.actions.extend([Action::AcceptDataLoss; 2]);
+        }
         if features.needs_upgrade {
             features.actions.extend([Action::Upgrade; 2]);
             features.weights[1] += 1;
