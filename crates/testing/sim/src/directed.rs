@@ -162,20 +162,24 @@ fn slow_fsync_causes_no_election() {
 #[test]
 fn witness_that_leads_ends_an_interrupted_change_of_voters_and_hands_over() {
     run_situation(|simulation| async move {
-        // Any engine can run the logic of a witness.
-        let witness = leader(&simulation).unwrap();
-        let RaftStatus { node, voters, .. } = witness.raft_status();
-        let fewer = voters.iter().copied().filter(|voter| *voter != node).collect();
-        cut_links(&simulation, |from, _| from == node);
-        witness.change_voters(fewer, lease() / 30).await.unwrap_err();
-        cut_links(&simulation, |_, _| false);
+        let old = leader(&simulation).unwrap();
+        let RaftStatus { node: lost, voters, .. } = old.raft_status();
+        // The followers receive the first step of the change, but the leader never learns that.
+        cut_links(&simulation, |_, to| to == lost);
+        let fewer = voters.iter().copied().filter(|voter| *voter != lost).collect();
+        old.change_voters(fewer, lease() / 3).await.unwrap_err();
+        simulation.process(lost).unwrap().power.cut();
+        wait_until("a new leader", || has_other_leader(&simulation, lost)).await;
         sleep(lease()).await;
-        assert!(witness.raft_status().changing, "the change must be left in joint consensus");
+        // Any engine can run the logic of a witness.
+        let witness = leader_except(&simulation, lost);
+        let RaftStatus { node, changing, .. } = witness.raft_status();
+        assert!(changing, "the change must be left in joint consensus");
         for _ in 0..10 {
             witness.run_witness_election().await;
             sleep(lease() / 4).await;
         }
-        let status = leader(&simulation).unwrap().raft_status();
+        let status = leader_except(&simulation, lost).raft_status();
         assert!(status.node != node && !status.changing && status.voters == voters, "{status:?}");
     });
 }

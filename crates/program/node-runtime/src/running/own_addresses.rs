@@ -1,6 +1,6 @@
 //! This node's own IP addresses, which are never gated, started or removed as virtual IPs.
 //!
-//! They are the daemon's addresses and those in the node's network configuration ([`static_files`]). The kernel's state
+//! They are the daemon's addresses and those in the node's network configuration (`static_files`). The kernel's state
 //! is not used for this: there, a virtual IP that keepalived or Pacemaker added looks like a static address, and a stop
 //! that left a virtual IP in place would put it on two nodes. That state only informs `apply` ([`find_uses`]).
 
