@@ -252,6 +252,8 @@ pub struct Runner {
     configured_as_of: Revision,
     translator: continuity::Translator,
     groups: BTreeMap<GroupName, LocalGroup>,
+    /// Includes every group in which a resource has a pending configuration.
+    outdated_groups: BTreeSet<GroupName>,
     calls: BTreeMap<u64, (ResourceId, Verb)>,
     last_call_id: u64,
     /// The earliest time for the next check of a service that runs on another node.
@@ -320,6 +322,7 @@ impl Runner {
             configured_as_of: Revision(0),
             translator: continuity::Translator::default(),
             groups: BTreeMap::new(),
+            outdated_groups: BTreeSet::new(),
             calls: BTreeMap::new(),
             last_call_id: 0,
             next_service_check: Moment::default(),

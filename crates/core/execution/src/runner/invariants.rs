@@ -128,6 +128,9 @@ impl Runner {
                 ));
             }
         }
+        if local.has_pending_spec() && !self.outdated_groups.contains(group) {
+            return Err(format!("group {group} has a pending configuration, but is not listed as outdated"));
+        }
         for (name, resource) in &local.resources {
             check_resource(local, resource).map_err(|why| format!("{group}/{name} {why}"))?;
         }

@@ -199,6 +199,10 @@ impl LocalGroup {
         self.spec.as_ref() == Some(spec)
     }
 
+    pub(super) fn has_pending_spec(&self) -> bool {
+        self.resources.values().any(|resource| resource.pending_spec.is_some())
+    }
+
     pub(super) fn may_run(&self) -> bool {
         self.resources.values().any(|resource| resource.state.may_run())
     }

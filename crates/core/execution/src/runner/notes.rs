@@ -62,11 +62,12 @@ impl Runner {
     /// A resource that controls the same thing as this one, and may still run here with an earlier configuration.
     pub(super) fn former_holder(&self, group: &GroupName, name: &ResourceName) -> Option<ResourceId> {
         let desired = &self.groups.get(group)?.resources.get(name)?.spec;
-        let known = self.groups.iter().flat_map(|(other, local)| {
-            let outdated =
-                local.resources.values().filter(|it| it.pending_spec.is_some() && it.state.may_run());
-            outdated.map(move |resource| (other, &resource.spec))
-        });
+        let known =
+            self.outdated_groups.iter().filter_map(|other| self.groups.get(other)).flat_map(|local| {
+                let outdated =
+                    local.resources.values().filter(|it| it.pending_spec.is_some() && it.state.may_run());
+                outdated.map(move |resource| (&local.name, &resource.spec))
+            });
         let unprobed = self.start_notes.iter().map(|(id, spec)| (&id.group, spec));
         let mut others = known.chain(unprobed).filter(|(other, spec)| *other != group || spec.name != *name);
         let (other, spec) = others.find(|(_, spec)| continuity::control_the_same(spec, desired))?;
@@ -87,6 +88,7 @@ impl Runner {
             self.effects.push(Effect::RegisterResource(resource.to_instance(&id.group)));
             local.resources.insert(id.resource.clone(), resource);
             local.is_stop_order_outdated = true;
+            self.outdated_groups.insert(id.group.clone());
             self.call_monitor(&id.group, &id.resource, Verb::Probe);
         }
     }

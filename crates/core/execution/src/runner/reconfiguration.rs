@@ -28,6 +28,8 @@ impl Runner {
         for name in removed {
             self.remove_group(&name);
         }
+        let outdated = self.groups.values().filter(|local| local.has_pending_spec());
+        self.outdated_groups = outdated.map(|local| local.name.clone()).collect();
         self.released_generations.retain(|name, _| known.contains(name) || self.held.contains_key(name));
     }
 

@@ -135,6 +135,8 @@ pub(crate) struct Swarm {
     /// The submitted configurations, by text and in order.
     configs: BTreeMap<String, Config>,
     history: Vec<Config>,
+    /// The asset that was edited last.
+    focus: Option<Asset>,
     /// The administrator's undecided commands, each with the events that its success counts as.
     requests: BTreeMap<RequestId, Statistics>,
     backup: Option<Backup>,
@@ -191,7 +193,7 @@ impl World {
                 let members: Vec<usize> = self.current_members().collect();
                 self.rng.pick(&members).inspect(|node| self.disturb(*node));
             }
-            SwarmEvent::Overlap => self.disturb(node),
+            SwarmEvent::Overlap => self.disturb_operation(node),
             SwarmEvent::HealNetwork => {
                 self.record(node, "the network is repaired".to_owned());
                 self.net.heal();
@@ -281,7 +283,7 @@ async fn start_cluster(world: &Shared, wakeups: &mut UnboundedReceiver<()>) -> O
             }
             if world.swarm.requests.is_empty() {
                 let (rng, features) = (&mut world.rng, &world.swarm.features);
-                let config = edits::Editor { rng, features, history: &[] }.initial_config();
+                let config = edits::Editor { rng, features, history: &[], focus: &mut None }.initial_config();
                 world.submit_edit(leader, config, &[]);
             }
         }

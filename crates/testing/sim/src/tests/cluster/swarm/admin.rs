@@ -101,7 +101,7 @@ impl World {
         let allowed: Vec<Edit> =
             allowed.iter().copied().filter(|edit| tracks_identity || edit.keeps_names()).collect();
         let (features, history) = (&self.swarm.features, &self.swarm.history);
-        Editor { rng: &mut self.rng, features, history }.edit(&before, &allowed)
+        Editor { rng: &mut self.rng, features, history, focus: &mut self.swarm.focus }.edit(&before, &allowed)
     }
 
     pub(super) fn submit_edit(&mut self, node: usize, config: Config, edits: &[Edit]) -> RequestId {

@@ -17,9 +17,9 @@ counted_enum! {
         RenameResource,
         RenameResourceWithKey,
         SwapGroupNames,
-SwapGroupNamesWithKeys,
-SwapResourceNames,
-SwapResourceNamesWithKeys,
+        SwapGroupNamesWithKeys,
+        SwapResourceNames,
+        SwapResourceNamesWithKeys,
         MoveResource,
         /// Two resources exchange their volumes, addresses, units, programs or data directories.
         SwapAssets,
@@ -68,6 +68,8 @@ pub(super) struct Editor<'e> {
     pub(super) features: &'e Features,
     /// The configurations that were submitted earlier, oldest first.
     pub(super) history: &'e [Config],
+    /// The asset that was edited last.
+    pub(super) focus: &'e mut Option<Asset>,
 }
 
 impl Editor<'_> {
@@ -93,7 +95,6 @@ impl Editor<'_> {
         for _ in 0..ATTEMPTS {
             let edit = self.rng.pick(allowed)?;
             // After another rename, the key would name a group or resource that the cluster has never seen.
-
             let conflicts =
                 |other: &Edit| other.is_rename() && edit.is_rename() && (other.sets_key() || edit.sets_key());
             if made.len() < count
@@ -122,7 +123,7 @@ impl Editor<'_> {
             let resource = self.new_resource(config)?;
             return self.add_group(config, &resource);
         }
-        let ((group, index), (other_group, other_index)) = (self.position(config)?, self.position(config)?);
+        let ((group, index), (other_group, other_index)) = (self.subject(config)?, self.position(config)?);
         match edit {
             _ if edit.is_rename() => self.rename(config, edit, (group, index), other_group)?,
             Edit::MoveResource => {
@@ -209,6 +210,17 @@ impl Editor<'_> {
     fn position(&mut self, config: &Config) -> Option<(usize, usize)> {
         let group = (!config.groups.is_empty()).then(|| self.rng.index(config.groups.len()))?;
         Some((group, self.rng.index(config.groups[group].resources.len())))
+    }
+
+    /// Returns the position of the resource to edit: that of the previous edit, or a random one.
+    fn subject(&mut self, config: &Config) -> Option<(usize, usize)> {
+        let focus = self.focus.filter(|_| self.rng.per_mille(self.features.focus_per_mille));
+        let mut groups = config.groups.iter().enumerate();
+        let focused =
+            groups.find_map(|(at, group)| Some((at, group.assets().position(|it| Some(it) == focus)?)));
+        let (group, index) = focused.or_else(|| self.position(config))?;
+        *self.focus = Some(config.groups[group].resources[index].asset);
+        Some((group, index))
     }
 
     fn unused_name(&mut self, names: &[Name], is_used: impl Fn(Name) -> bool) -> Option<Name> {

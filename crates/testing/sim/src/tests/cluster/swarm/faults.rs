@@ -68,10 +68,16 @@ impl World {
             self.submit_random_edit();
         } else if draw >= faults {
             self.take_random_action();
-        } else if let Some(fault) =
-            self.rng.pick(&self.swarm.features.faults).filter(|_| self.machines[node].up)
-        {
+        } else if let Some(fault) = self.rng.pick(&self.swarm.features.faults) {
             self.inject_and_count(node, fault);
+        }
+    }
+
+    /// Disturbs a slow operation on `node`.
+    pub(super) fn disturb_operation(&mut self, node: usize) {
+        match self.rng.pick(&self.swarm.features.overlap_faults).filter(|_| self.rng.per_mille(400)) {
+            Some(fault) => self.inject_and_count(node, fault),
+            None => self.disturb(node),
         }
     }
 
@@ -83,7 +89,7 @@ impl World {
 
     fn inject_and_count(&mut self, node: usize, fault: Fault) {
         let duration_us = self.rng.within(10_000, self.lease_us() * 5 / 2);
-        if self.inject(node, fault, duration_us).is_some() {
+        if self.machines[node].up && self.inject(node, fault, duration_us).is_some() {
             self.record(node, format!("FAULT {fault:?} (duration, if any: {} ms)", duration_us / 1_000));
             self.swarm.statistics.count(fault);
         }

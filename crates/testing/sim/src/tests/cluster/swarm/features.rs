@@ -36,6 +36,10 @@ pub(super) struct Features {
     pub(super) failure_per_mille: u64,
     /// The probability that a slow start or stop attracts another fault, action or edit.
     pub(super) overlap_per_mille: u64,
+    /// The faults that coincide with a slow start or stop.
+    pub(super) overlap_faults: Vec<Fault>,
+    /// The probability that an edit concerns the same asset as the previous one.
+    pub(super) focus_per_mille: u64,
     /// The probability that a new group runs with the previous one.
     pub(super) chain_per_mille: u64,
     /// Whether a service breaks permanently on one host, when the other faults end.
@@ -104,6 +108,8 @@ impl Features {
             slow_per_mille: rng.one_of([0, 100, 300, 700]),
             failure_per_mille: rng.one_of([0, 0, 20, 100]),
             overlap_per_mille: rng.one_of([0, 300, 800]),
+            overlap_faults: rng.weighted_subset(Fault::ALL, 100),
+            focus_per_mille: rng.one_of([0, 500, 900]),
             chain_per_mille,
             breaks_service: rng.per_mille(400),
             restart_delay_max_us: rng.one_of([50_000, 500_000, 2_500_000, 7_000_000]),
@@ -111,6 +117,13 @@ impl Features {
         if features.kinds.contains(&Kind::Replicated) && density > 100 {
             // It applies only to a replicated database, and would hardly occur otherwise.
             features.actions.extend([Action::AcceptDataLoss; 2]);
+        }
+        if rng.per_mille(500) {
+            // Only this fault leaves an operation running that no daemon knows of.
+            features.overlap_faults.extend([Fault::KillDaemon; 6]);
+        }
+        if features.edits.iter().any(|edit| edit.is_rename()) && rng.per_mille(400) {
+            features.edits.extend([Edit::Rollback; 3]);
         }
         if features.needs_upgrade {
             features.actions.extend([Action::Upgrade; 2]);
