@@ -125,6 +125,25 @@ fn instance_keeps_its_needs_until_its_node_confirms() {
 }
 
 #[test]
+fn revoked_owner_that_regains_its_group_may_still_run_the_earlier_configuration() {
+    for is_clone in [false, true] {
+        let mut database = Database::new(&[APP, DISK]);
+        database.state.nodes.values_mut().for_each(|node| node.protocol = model::stored::PROTOCOL.newest());
+        assert!(database.revoke());
+        assert!(database.apply_as_node(Command::Release { node: NodeId(2), copies: copy(2) }));
+        database.configure(&[APP]);
+        if !is_clone {
+            std::sync::Arc::make_mut(&mut database.state.spec).groups[0].policy.clones = None;
+        }
+        database.own(1);
+        assert_eq!(database.needs(1), ["app process", "disk process"]);
+        assert_eq!(database.record().former[0].spec.name.as_str(), "disk");
+        assert!(database.confirm(1, 3, database.state.revision));
+        assert_eq!((database.needs(1), database.record().former.len()), (vec!["app process".to_owned()], 0));
+    }
+}
+
+#[test]
 fn late_confirmation_is_rejected_even_if_configuration_was_restored() {
     let mut database = Database::new(&[APP, DISK]);
     database.configure(&[APP]);

@@ -79,19 +79,21 @@ fn assign(state: &mut ClusterState, ctx: &CommandContext, new: &NewOwner) -> Opt
     let (spec, name) = (state.spec.group(group)?, state.nodes.get(node)?.name.clone());
     let is_clone = spec.policy.clones.is_some();
     let follows = state.groups.get(group).is_some_and(|record| follows_clean_ownership(record, ctx.at));
-    let needs = needs::configured_needs(spec);
     let keeps_data = spec.local_database().is_some() && state.supports_protocol(2);
     let has_container = spec.resources.iter().any(model::desired::ResourceSpec::is_container);
-    // A revoked primary that gets its instance back may still be running. It stays designated until it reports otherwise.
+    // A revoked owner that gets its instance back may still run it as a primary, or with an earlier configuration. Its
+    // role, needs and former resources remain until it reports otherwise.
     let previous = state.groups.get(group).and_then(|record| record.copies.get(node));
-    let primary =
-        state.supports_protocol(4) && spec.has_primaries() && previous.is_some_and(|copy| copy.primary);
+    let previous = previous.filter(|_| state.supports_protocol(4));
+    let primary = spec.has_primaries() && previous.is_some_and(|copy| copy.primary);
+    let needs = previous.map_or_else(|| needs::configured_needs(spec), |copy| copy.needs.clone());
+    let is_regained = previous.is_some();
     let generation = state.last_generation.max(*if_generation).next();
     state.last_generation = generation;
     let record = state.groups.entry(group.clone()).or_default();
     if !is_clone {
         record.copies.clear();
-        record.former.clear();
+        record.former.retain(|former| is_regained && !former.stopped_on.contains(node));
         if record.asked.is_some_and(|target| target != *node) {
             record.asked = None;
         }
