@@ -72,7 +72,9 @@ impl Grantor {
 
     /// Passes the locally applied database to the authority. `entry_term` is the term of its latest entry.
     pub fn apply_database(&mut self, state: &ClusterState, entry_term: u64) {
-        let Some(term) = &mut self.0 else { return };
+        // Before the cluster exists, its profile is unknown. A lease of the default profile would outlast the takeover
+        // wait of a backup with a faster one.
+        let Some(term) = self.0.as_mut().filter(|_| state.cluster.is_some()) else { return };
         let latest = (entry_term, state.revision);
         if term.applied.replace(latest) != Some(latest) {
             let lease = Timers::for_profile(state.spec.profile).lease;
@@ -147,4 +149,36 @@ fn iter_ownerships(state: &ClusterState) -> impl Iterator<Item = (InstanceKey, O
             ((group.clone(), *node), Ownership { owner: *node, generation: copy.generation, stage })
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::stored::ClusterRecord;
+    use model::{ClusterId, Incarnation, Secret, Timestamp};
+
+    #[test]
+    fn no_lease_is_granted_before_the_cluster_exists() {
+        let (me, now) = (NodeId(1), Moment(Duration::ZERO));
+        let (mut grantor, mut voter) = (Grantor::default(), Voter::new(now));
+        grantor.begin_term(now, me, 1, vec![[me].into()], &mut voter);
+        let mut grant_with = |state: &ClusterState, round| {
+            grantor.apply_database(state, 1);
+            let request = LeaseRequest { node: me, incarnation: Incarnation([1; 8]), number: round };
+            grantor.queue_request(now, RoundMark(round), request);
+            grantor.grant(now, RoundMark(round + 1), &mut voter).last().map(|grant| grant.lease_ns)
+        };
+        assert_eq!(grant_with(&ClusterState::default(), 1), None);
+        let cluster = ClusterRecord {
+            id: ClusterId([1; 16]),
+            name: "shop".parse().unwrap(),
+            formed: Timestamp::default(),
+            ca_certificate: String::new(),
+            ca_key: Secret::new(""),
+            heartbeat_key: Secret::new(""),
+        };
+        let spec = serde_json::from_str(r#"{"profile": "fast", "groups": []}"#).unwrap();
+        let restored = ClusterState { cluster: Some(cluster), spec, ..ClusterState::default() };
+        assert_eq!(grant_with(&restored, 2), Some(300_000_000));
+    }
 }
