@@ -20,7 +20,7 @@
 //!
 //! The caller supplies the time, the events and the database, and executes the resulting [`Effect`]s in order.
 //!
-//! * `local`: one group on this node. `opening`: opening and closing it under the lease.
+//! * `local`: one group on this node. `opening`: opening and closing it under the lease. `gates`: its gates.
 //! * `calls`: calls to monitors and their results. `obstacles`: external causes that keep a resource from running here.
 //! * `reconfiguration`: changes of the configuration. `newcomers`: resources that are new in a running group.
 //! * `names`: the runner knows only runtime names, and translates the effects that go to the database or the event log.
@@ -35,6 +35,7 @@
 mod activity;
 mod calls;
 mod enforcement;
+mod gates;
 mod invariants;
 mod local;
 mod maintenance;
@@ -408,6 +409,7 @@ impl Runner {
         self.retry_newcomers(clock);
         self.retry_releases(clock);
         self.update_records(clock);
+        self.outdated_groups.retain(|name| self.groups.get(name).is_some_and(LocalGroup::has_pending_spec));
         self.checker.record_heartbeat(clock.boot);
         self.holder.create_request(clock.boot)
     }

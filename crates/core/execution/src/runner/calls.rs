@@ -84,14 +84,9 @@ impl Runner {
         if let Some((ownership, until)) =
             self.holder.extend_deadlines(clock.boot).into_iter().find(|(other, _)| other == ownership)
         {
-            let local = self.local_group(&ownership.group)?;
-            let (targets, up) = (local.gate_targets(), local.addresses_up());
-            self.effects.push(Effect::ExtendDeadline {
-                group: ownership.group,
-                targets,
-                addresses_up: up,
-                until,
-            });
+            let addresses_up = self.local_group(&ownership.group)?.addresses_up();
+            let (targets, group) = (self.gate_targets(&ownership.group), ownership.group);
+            self.effects.push(Effect::ExtendDeadline { group, targets, addresses_up, until });
         }
         Ok(())
     }

@@ -218,10 +218,10 @@ impl LocalGroup {
         Some(i32::try_from(worst.clamp(i64::from(i32::MIN), i64::from(i32::MAX))).unwrap_or(0))
     }
 
-    /// The targets of all of the group's gates.
-    pub(super) fn gate_targets(&self) -> Vec<Target> {
+    /// The gated resources, each with the target of its gate.
+    pub(super) fn gates(&self) -> impl Iterator<Item = (&LocalResource, Target)> {
         let gated = self.resources.values().filter(|resource| resource.has_gate());
-        gated.filter_map(|resource| gate_target(&self.name, &resource.spec)).collect()
+        gated.filter_map(|resource| Some((resource, gate_target(&self.name, &resource.spec)?)))
     }
 
     /// The gated addresses that are online and have at most a read-only call in progress, and so are not being removed.

@@ -59,19 +59,29 @@ impl Runner {
         }
     }
 
-    /// A resource that controls the same thing as this one, and may still run here with an earlier configuration.
+    /// The other resources that control the same thing as `desired` of `group`, and may still run here with an earlier
+    /// configuration.
+    pub(super) fn former_holders<'r>(
+        &'r self,
+        group: &'r GroupName,
+        desired: &'r ResourceSpec,
+    ) -> impl Iterator<Item = (&'r GroupName, &'r ResourceSpec)> {
+        let groups = self.outdated_groups.iter().filter_map(|other| self.groups.get(other));
+        let known = groups.flat_map(|local| {
+            let outdated =
+                local.resources.values().filter(|it| it.pending_spec.is_some() && it.state.may_run());
+            outdated.map(move |resource| (&local.name, &resource.spec))
+        });
+        let unprobed = self.start_notes.iter().map(|(id, spec)| (&id.group, spec));
+        known.chain(unprobed).filter(move |(other, spec)| {
+            (*other != group || spec.name != desired.name) && continuity::control_the_same(spec, desired)
+        })
+    }
+
+    /// The first of the [former holders](Self::former_holders) of a resource.
     pub(super) fn former_holder(&self, group: &GroupName, name: &ResourceName) -> Option<ResourceId> {
         let desired = &self.groups.get(group)?.resources.get(name)?.spec;
-        let known =
-            self.outdated_groups.iter().filter_map(|other| self.groups.get(other)).flat_map(|local| {
-                let outdated =
-                    local.resources.values().filter(|it| it.pending_spec.is_some() && it.state.may_run());
-                outdated.map(move |resource| (&local.name, &resource.spec))
-            });
-        let unprobed = self.start_notes.iter().map(|(id, spec)| (&id.group, spec));
-        let mut others = known.chain(unprobed).filter(|(other, spec)| *other != group || spec.name != *name);
-        let (other, spec) = others.find(|(_, spec)| continuity::control_the_same(spec, desired))?;
-        Some(resource_id(other, &spec.name))
+        self.former_holders(group, desired).next().map(|(other, spec)| resource_id(other, &spec.name))
     }
 
     /// Probes the resources that have a start note but are no longer configured. Waits for the first lease, because the

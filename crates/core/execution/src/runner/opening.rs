@@ -2,7 +2,7 @@
 
 use super::enforcement::EnforcementLog;
 use super::local::{self, LocalGroup, OpenOwnership, Phase};
-use super::{Clock, Effect, Notice, OrderError, RELEASE_RETRY_DELAY, Runner, Target};
+use super::{Clock, Effect, Notice, OrderError, RELEASE_RETRY_DELAY, Runner};
 use lease::GroupGeneration;
 use model::{Generation, GroupName};
 use planner::State;
@@ -61,6 +61,7 @@ impl Runner {
             // An adopted deadline may include a grace period that has ended since.
             let until = until
                 .min(self.holder.lease_expiry().unwrap_or(until).plus(self.restart_grace(&ownership.group)));
+            let targets = self.gate_targets(&ownership.group);
             let Some(local) = self.groups.get_mut(&ownership.group) else { continue };
             if local.opened.is_some() && std::mem::take(&mut local.is_stop_order_outdated) {
                 self.effects.push(Effect::UpdateStopOrder {
@@ -69,13 +70,8 @@ impl Runner {
                     stop_order: local.stop_order(),
                 });
             }
-            let (targets, up) = (local.gate_targets(), local.addresses_up());
-            self.effects.push(Effect::ExtendDeadline {
-                group: ownership.group,
-                targets,
-                addresses_up: up,
-                until,
-            });
+            let (group, addresses_up) = (ownership.group, local.addresses_up());
+            self.effects.push(Effect::ExtendDeadline { group, targets, addresses_up, until });
         }
         self.retry_releases(clock);
         self.advance_migrations(clock);
@@ -112,8 +108,7 @@ impl Runner {
                     if opened.generation == ownership.generation && opened.phase != Phase::Closing {
                         opened.phase = Phase::Closing;
                         local.pending_starts.clear();
-                        let targets = local.gate_targets();
-                        self.effects.push(Effect::CloseGate(targets));
+                        self.effects.push(Effect::CloseGate(self.gate_targets(&ownership.group)));
                         self.effects.push(Effect::Notify(Notice::LeaseExpired(ownership.group.clone())));
                         self.mark_changed(&ownership.group);
                     }
@@ -147,7 +142,7 @@ impl Runner {
             // The group is closed, or open with nothing running. An open group is opened again, because its deadline
             // may have passed in the monitors while this process stalled, and an expired deadline cannot be extended.
             opened => {
-                let (targets, stop_order) = (local.gate_targets(), local.stop_order());
+                let (stop_order, targets) = (local.stop_order(), self.gate_targets(&ownership.group));
                 self.ensure_protection_recorded()?;
                 if opened.is_none() {
                     self.ensure_not_released(ownership, found_running)?;
@@ -213,19 +208,16 @@ impl Runner {
 
     /// Closes a group and releases its ownership. None of its resources may be running.
     pub(super) fn close_and_release(&mut self, ownership: &GroupGeneration) {
-        let targets = match self.groups.get_mut(&ownership.group) {
-            Some(local) => {
-                local.opened = None;
-                local.enforcement.stop = None;
-                local
-                    .resources
-                    .values_mut()
-                    .for_each(|resource| (resource.has_run, resource.stop_reason) = (false, None));
-                local.primary = false;
-                local.gate_targets()
-            }
-            None => Vec::new(),
-        };
+        if let Some(local) = self.groups.get_mut(&ownership.group) {
+            local.opened = None;
+            local.enforcement.stop = None;
+            local
+                .resources
+                .values_mut()
+                .for_each(|resource| (resource.has_run, resource.stop_reason) = (false, None));
+            local.primary = false;
+        }
+        let targets = self.gate_targets(&ownership.group);
         self.holder.confirm_closed(ownership);
         let released = self.released_generations.entry(ownership.group.clone()).or_default();
         *released = ownership.generation.max(*released);
@@ -270,27 +262,6 @@ impl Runner {
         for name in next {
             // Cannot fail: the resource exists.
             let _ = self.stop(group, &name);
-        }
-    }
-
-    /// The gates that are installed for a group; empty unless the group is open.
-    pub(super) fn installed_gates(&self, group: &GroupName) -> Vec<Target> {
-        self.groups
-            .get(group)
-            .filter(|local| local.opened.is_some())
-            .map(LocalGroup::gate_targets)
-            .unwrap_or_default()
-    }
-
-    /// Removes those of `gates` that no open group uses any longer. Left in place, the gate of a removed address would
-    /// close and block this node's traffic to the next user of the address.
-    pub(super) fn remove_unused_gates(&mut self, group: &GroupName, mut gates: Vec<Target>) {
-        let own = self.installed_gates(group);
-        gates.retain(|gate| {
-            !own.contains(gate) && !self.groups.keys().any(|other| self.installed_gates(other).contains(gate))
-        });
-        if !gates.is_empty() {
-            self.effects.push(Effect::RemoveGates(gates));
         }
     }
 }
