@@ -3,7 +3,8 @@
 //! The same rules apply to the groups of a configuration, and to the resources of a group:
 //!
 //! 1. `renamed_from` decides. It has no effect once it is applied, so it can stay in the file.
-//! 2. An edit that removes such a key together with its rename, as a rollback does, is the reverse rename.
+//! 2. An edit that removes such a key together with its rename, as a rollback does, is the reverse rename, unless one of
+//!    the two objects has a closer counterpart.
 //! 3. Otherwise an object that keeps its name is the same object.
 //! 4. A removed and an added object are the same if they are defined alike, or else control the same thing, and
 //!    neither has another such counterpart.
@@ -181,7 +182,13 @@ fn pair_by_key<O: Object>(old: &Index<'_, O>, new: &Index<'_, O>) -> BTreeMap<O:
         let is_reversed = own.is_none_or(|own| {
             own.renamed_from() != object.renamed_from() && count_common(*object, own) < common
         }) && rival.is_none_or(|rival| count_common(*rival, restored) < common);
-        is_reversed.then_some((object.name(), restored.name()))
+        let is_diverted = || {
+            has_closer_counterpart(*object, common, new, old)
+                || has_closer_counterpart(*restored, common, old, new)
+        };
+        // The search is linear, and a plain rollback does not need it.
+        let is_certain = || definitions(*object) == definitions(*restored) || !is_diverted();
+        (is_reversed && is_certain()).then_some((object.name(), restored.name()))
     });
     let (mut pairs, mut targets) = (BTreeMap::new(), BTreeSet::new());
     for (from, to) in forward.chain(reverse) {
@@ -190,6 +197,16 @@ fn pair_by_key<O: Object>(old: &Index<'_, O>, new: &Index<'_, O>) -> BTreeMap<O:
         }
     }
     pairs
+}
+
+/// Whether an object that only `others` names has more than `common` in common with `object`, which is one of `own`.
+fn has_closer_counterpart<O: Object>(
+    object: &O,
+    common: usize,
+    others: &Index<'_, O>,
+    own: &Index<'_, O>,
+) -> bool {
+    others.values().any(|other| !own.contains_key(other.name()) && count_common(object, other) > common)
 }
 
 /// Rule 4: pairs the removed and added objects that share a key only with each other.

@@ -60,6 +60,9 @@ fn key_decides_once_and_its_rollback_renames_back() {
 #[test]
 fn key_of_an_earlier_rename_does_not_divert_the_next_one() {
     assert_eq!(renames("b<a: x=ip:1; a: x=ip:2", "c<a: x=ip:1; a: x=ip:2"), "b>c");
+    assert_eq!(renames("b<a: x=ip:1; e: x=ip:2", "c: x=ip:1; a: x=ip:2"), "b>c e>a");
+    assert_eq!(renames("b<a: x=ip:1", "c: x=ip:1; a: x=ip:2"), "b>c");
+    assert_eq!(renames("b<a: x=ip:1; e: x=ip:2", "a: x=ip:2"), "e>a");
 }
 
 #[test]

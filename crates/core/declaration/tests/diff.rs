@@ -261,4 +261,9 @@ fn dependent_group_restarts_only_if_its_prerequisite_goes_down() {
         changed(web, &format!("{cache}{}", web.replace("db", "cache"))),
         ["web/site may be restarted: its group starts after cache"]
     );
+    let (_, rest) = STACK.split_once("[[group]]\nname = \"web\"").unwrap();
+    let (head, _) = STACK.split_once("[[group]]").unwrap();
+    let replaced = format!("{head}[[group]]\n{}name = \"web\"{rest}", cache.replace("cache", "db"));
+    let lines = interruptions(&spec(STACK), &spec(&replaced));
+    assert_eq!(lines.last().unwrap(), "web/site may be restarted: its group starts after db");
 }

@@ -12,7 +12,7 @@ enum StopReason {
     Changed,
     DependsOn(ResourceName),
     RunsAfter(GroupName),
-    /// The prerequisite is a new group, or waits for one. That may be up before this resource's stop is due.
+    /// The prerequisite has only new resources, or waits for such a group. It may be up before this resource's stop is due.
     Awaits(GroupName),
 }
 
@@ -126,7 +126,9 @@ fn stop_dependent_groups<'b>(
         });
         let Some((group, after)) = next else { return };
         let awaits = |reason: &StopReason| matches!(reason, StopReason::Awaits(_));
-        let is_certain = stopped.get(&after).is_some_and(|reasons| !reasons.values().any(awaits));
+        let is_certain = stopped.get(&after).is_some_and(|reasons| {
+            reasons.values().any(|reason| *reason != StopReason::Removed) && !reasons.values().any(awaits)
+        });
         let reason = if is_certain { StopReason::RunsAfter(after) } else { StopReason::Awaits(after) };
         let stopped = stopped.entry(&group.name).or_default();
         for resource in &group.resources {
