@@ -124,6 +124,16 @@ impl Request {
             .map(|report| AffectedGroup { group: report.group, reason: report.reason })
             .collect()
     }
+
+    /// A warning if the request moves a group away from its local data.
+    #[must_use]
+    pub fn describe_data_left_behind(&self, view: &View) -> Option<String> {
+        let Self::Move(group, to) = self else { return None };
+        let home = view.groups.get(group)?.data_on.as_ref().filter(|home| *home != to)?;
+        Some(format!(
+            "the data of group {group} stays on the local disk of {home}; {to} has outdated data or none"
+        ))
+    }
 }
 
 /// Whether the group runs on an available node, and has a primary there if it has roles.

@@ -114,17 +114,16 @@ async fn move_group(
     let request = MoveRequest { to, dry_run: options.dry_run, ..MoveRequest::default() };
     // Read first, because the move changes it. If the read fails, so does the move, with a more specific error.
     let inputs = client.plan_inputs(&api::PlanInputsQuery::default()).await.ok();
-    let data_node = inputs.and_then(|mut inputs| inputs.view.groups.remove(name)?.data_on);
     let changed = client.group_move(name, &request).await?;
     let to = move_target(&changed)?;
-    if let Some(data_node) = data_node.filter(|data_node| *data_node != to) {
-        context.out.message(&format!(
-            "{} the data of group {name} stays on the local disk of {data_node}; {to} has outdated data or none",
-            crate::paint::tone("warning:", crate::paint::Tone::Warning)
-        ));
+    let request = Request::Move(name.clone(), to.clone());
+    if let Some(warning) = inputs.and_then(|inputs| request.describe_data_left_behind(&inputs.view)) {
+        context
+            .out
+            .message(&format!("{} {warning}", crate::paint::tone("warning:", crate::paint::Tone::Warning)));
     }
     if options.dry_run {
-        return dry_run(context, &Request::Move(name.clone(), to), options.format).await;
+        return dry_run(context, &request, options.format).await;
     }
     let changed = Changed { text: format!("group {name} will move to {to}"), ..changed };
     options.format.print_change(&changed, context.out)?;

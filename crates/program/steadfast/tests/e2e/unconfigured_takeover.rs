@@ -119,6 +119,8 @@ fn database_stays_with_its_data_until_an_administrator_moves_it() {
         Some(db.reason).filter(|reason| reason.contains("does not have the group's data, which is on n3"))
     });
     assert!(reason.contains("`steadfast group move db --to NODE`"), "{reason}");
+    let preview = n1.run("preview move db --to n2");
+    assert!(preview.stdout.contains("stays on the local disk of n3"), "{}", preview.stdout);
     let moved = n1.run("group move db --to n2");
     assert!(moved.stderr.contains("stays on the local disk of n3"), "{}", moved.stderr);
     moved.ok();

@@ -34,6 +34,7 @@ pub(super) fn with_group_effects(
     }
     if let Some(request) = request.filter(|_| intent.verb != Verb::Move || preview.to.is_some()) {
         preview.outages = describe_outages(&request, &spec, &view);
+        preview.notes.extend(request.describe_data_left_behind(&view));
         request.apply(&spec, &mut view);
     }
     let group = intent.subject.split('/').next().unwrap_or_default();
