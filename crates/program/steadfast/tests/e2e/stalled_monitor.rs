@@ -1,7 +1,7 @@
 //! A resource monitor that stalls or falls behind while the lease of its daemon is valid.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
-use crate::e2e::failover::{ADDRESS, online_on, wait_until_group_on};
+use crate::e2e::failover::{ADDRESS, wait_until_group_on};
 use crate::e2e::history::wait_for_incident;
 use crate::e2e::reconfiguration::starts;
 use crate::e2e::types::{monitor_pid, signal};
@@ -91,18 +91,4 @@ fn stalled_monitor_stops_a_group_only_without_renewals_and_the_group_returns() {
     eventually("the service to be back", || starts(n3) == 2 && has_address(n3));
     n3.wait_for_event(GroupDeadlineMissed::ENTRY);
     assert_eq!(n3.events_with_id(ResourceFailed::ENTRY.id), []);
-}
-
-#[test]
-#[ignore = "cargo xtask test --full"]
-fn applying_thousands_of_other_groups_interrupts_nothing() {
-    let cluster = formed!(3);
-    let [n1, _, n3] = start_web(&cluster);
-    let group = |number| {
-        format!("[[group]]\nname = \"g{number}\"\n[[group.resource]]\nname = \"r\"\ntype = \"dummy\"\n")
-    };
-    let others: String = (0..3_000).map(group).collect();
-    n1.apply(&format!("{FILE}{others}")).ok();
-    wait_for("the last group to be online", || online_on(n1, "g2999"));
-    assert_uninterrupted(n3);
 }

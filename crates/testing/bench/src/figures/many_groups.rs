@@ -1,5 +1,5 @@
 //! Time from one `apply` until many groups are online, and leader changes during that time. Then measures the
-//! failover of the third of the groups that one node owns.
+//! failover of the third of the groups that one node owns, and whether a large `apply` interrupts a running group.
 
 use crate::cluster::{BenchSettings, Cluster};
 use crate::problem::{BenchError, ErrorContext as _};
@@ -10,6 +10,9 @@ use std::time::{Duration, Instant};
 
 /// Number of groups in each round. The first is the reference for the others.
 const SIZES: [usize; 3] = [100, 400, 1_000];
+
+/// Number of groups that are added beside a running one.
+const ADDED_GROUPS: usize = 3_000;
 
 /// Timeout for all groups to come online.
 const ONLINE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -23,14 +26,10 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
     let mut least: Option<f64> = None;
     for size in SIZES {
         let mut cluster = Cluster::form(place).await?;
-        let (time, leaders) = match all_online(&mut cluster, size).await? {
+        let (time, leaders) = match all_online(&mut cluster, file(size), size).await? {
             Measured::Online(time, leaders) => (time, leaders),
             Measured::Late(online, leaders) => {
-                #[expect(clippy::cast_precision_loss, reason = "there are a thousand groups")]
-                let (online, size) = (online as f64, size as f64);
-                let name = format!("of {size} groups online after {} s", ONLINE_TIMEOUT.as_secs());
-                let note = format!("{leaders} changes of the leader seen");
-                figures.push(Figure::number(name, online, "").against(Target::AtLeast(size)).note(note));
+                figures.push(late_figure(size, online, leaders));
                 break;
             }
         };
@@ -43,7 +42,38 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
             figures.push(taken_over(&mut cluster, size).await?);
         }
     }
+    figures.extend(added_beside_running_group(place).await?);
     Ok(figures)
+}
+
+/// Adds many groups to a cluster that runs a program, which counts its own starts.
+async fn added_beside_running_group(place: &BenchSettings) -> Result<[Figure; 2], BenchError> {
+    let mut cluster = Cluster::form(place).await?;
+    let starts = cluster.dir.join("starts");
+    let program = format!(
+        "[[group]]\nname = \"running\"\n[[group.resource]]\nname = \"app\"\ntype = \"process\"\n\
+         exclusive = \"process\"\ncommand = [\"/bin/sh\", \"-c\", 'echo >>\"$0\"; exec sleep 1000', {:?}]\n",
+        starts.display().to_string()
+    );
+    all_online(&mut cluster, file(0) + &program, 1).await?;
+    let time = match all_online(&mut cluster, file(ADDED_GROUPS) + &program, 1 + ADDED_GROUPS).await? {
+        Measured::Online(time, leaders) => Figure::time(format!("{ADDED_GROUPS} more groups online"), time)
+            .note(format!("{leaders} changes of the leader seen")),
+        Measured::Late(online, leaders) => late_figure(1 + ADDED_GROUPS, online, leaders),
+    };
+    let starts = std::fs::read(&starts).with_context(|| format!("read {}", starts.display()))?;
+    #[expect(clippy::cast_precision_loss, reason = "there are few starts")]
+    let restarts = Figure::number("restarts of a running program meanwhile", starts.len() as f64 - 1.0, "");
+    Ok([time, restarts.against(Target::AtMost(0.0))])
+}
+
+/// The result of a round in which only `online` groups came online.
+fn late_figure(size: usize, online: usize, leaders: usize) -> Figure {
+    #[expect(clippy::cast_precision_loss, reason = "there are a few thousand groups")]
+    let (online, size) = (online as f64, size as f64);
+    let name = format!("of {size} groups online after {} s", ONLINE_TIMEOUT.as_secs());
+    let note = format!("{leaders} changes of the leader seen");
+    Figure::number(name, online, "").against(Target::AtLeast(size)).note(note)
 }
 
 /// A result, with the number of leader changes.
@@ -55,12 +85,12 @@ enum Measured {
 }
 
 /// Applies a configuration with `size` groups, and waits until they are online.
-async fn all_online(cluster: &mut Cluster, size: usize) -> Result<Measured, BenchError> {
+async fn all_online(cluster: &mut Cluster, text: String, size: usize) -> Result<Measured, BenchError> {
     let first = cluster.wait_until_healthy().await?;
     let mut leader = Some(cluster.daemons[first].name.clone());
     let client = cluster.daemons[0].client();
     let begun = Instant::now();
-    let request = ApplyRequest { text: file(size), ..ApplyRequest::default() };
+    let request = ApplyRequest { text, ..ApplyRequest::default() };
     client.apply(&request).await.with_context(|| format!("applying {size} groups"))?;
     let mut changes = 0;
     loop {
