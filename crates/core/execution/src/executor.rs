@@ -287,9 +287,14 @@ fn promoted_instance(key: &RequestKey) -> Option<(GroupName, NodeId)> {
     }
 }
 
-/// Whether the role of an instance is unknown, as after a restart of its daemon.
-fn is_unprobed(instance: &CopyReport) -> bool {
-    instance.resources.values().any(|resource| resource.state == State::Unknown)
+fn has_resource_in(instance: &CopyReport, states: &[State]) -> bool {
+    instance.resources.values().any(|resource| states.contains(&resource.state))
+}
+
+/// Whether an instance may be a primary although it does not report that role. A restarted daemon has yet to probe it,
+/// or its probe or its promotion has failed, and it has not stopped since.
+fn has_unknown_role(instance: &CopyReport) -> bool {
+    has_resource_in(instance, &[State::Unknown, State::Failed, State::Stopping, State::StopFailed])
 }
 
 impl ExecutorInputs<'_> {
@@ -355,8 +360,8 @@ impl ExecutorInputs<'_> {
         })
     }
 
-    /// Withdraws the designation of instances that are primary in the database, but that report being neither primary
-    /// nor promoting, and that the plan does not promote.
+    /// Withdraws the designation of instances that are primary in the database, but that are known to be neither
+    /// primary nor promoting, and that the plan does not promote.
     fn withdraw_primaries(&self, plan: &Plan) -> Vec<(RequestKey, Dispatch)> {
         let mut dispatches = Vec::new();
         for (group, record) in &self.state.groups {
@@ -374,7 +379,7 @@ impl ExecutorInputs<'_> {
                 let may_be_primary = report
                     .groups
                     .get(group)
-                    .is_some_and(|copy| copy.primary || copy.promoting || is_unprobed(copy));
+                    .is_some_and(|copy| copy.primary || copy.promoting || has_unknown_role(copy));
                 if !may_be_primary && !plan.steps.iter().any(promotes) {
                     let (group, node, generation) = (group.clone(), *node, copy.generation);
                     let key = RequestKey::Demoted(group.clone(), node);
@@ -426,9 +431,11 @@ impl ExecutorInputs<'_> {
             let group = step.group.clone();
             return Some((key, Dispatch::SetPrimary { group, node, generation, primary: true }));
         }
-        let is_primary = report.is_some_and(|copy| copy.primary || copy.promoting);
+        // A demotion stops a failed resource, whatever its role.
+        let is_primary = report
+            .is_some_and(|copy| copy.primary || copy.promoting || has_resource_in(copy, &[State::Failed]));
         if step.action == Action::Demote && copy.is_some_and(|copy| copy.primary) && !is_primary {
-            if report.is_some_and(is_unprobed) {
+            if report.is_some_and(has_unknown_role) {
                 return None;
             }
             // The instance was designated as primary, but its promotion has not begun.
@@ -485,7 +492,8 @@ fn dispatch_acquire(
     report: Option<&CopyReport>,
 ) -> Option<Dispatch> {
     // Before protocol 4, the new ownership ends the designation of a primary that may still be running.
-    if record.copies.get(&node).is_some_and(|copy| copy.primary) && report.is_some_and(is_unprobed) {
+    let is_unprobed = report.is_some_and(|copy| has_resource_in(copy, &[State::Unknown]));
+    if record.copies.get(&node).is_some_and(|copy| copy.primary) && is_unprobed {
         return None;
     }
     let (group, if_generation) = (group.clone(), record.generation);

@@ -313,6 +313,30 @@ fn primary_keeps_its_designation_while_a_restarted_daemon_probes_it() {
 }
 
 #[test]
+fn instance_whose_probe_or_promotion_failed_keeps_its_designation_until_it_has_stopped() {
+    for open in [None, Some(Generation(3))] {
+        let mut world = PromotionFixture::with_promotion_ordered();
+        let mut requests_with = |state| {
+            let mut report = world.reports.latest(NodeId(1)).unwrap().clone();
+            report.number += 1;
+            let instance = report.groups.values_mut().next().unwrap();
+            (instance.open, instance.promotion) = (open, None);
+            instance.resources.values_mut().next().unwrap().state = state;
+            world.reports.merge(report);
+            world.executor = Executor::default();
+            world.dispatch().into_iter().map(|(_, summary)| summary).collect::<Vec<_>>()
+        };
+        let withdrawal = "write 1 false".to_owned();
+        let requests = requests_with(State::Failed);
+        assert!(requests.iter().any(|it| it == "stop 1" || it == "demote 1"), "{requests:?}");
+        for state in [State::Failed, State::Stopping, State::StopFailed] {
+            assert!(!requests_with(state).contains(&withdrawal), "{state:?}");
+        }
+        assert!(requests_with(State::Offline).contains(&withdrawal));
+    }
+}
+
+#[test]
 fn running_primary_of_a_replica_record_is_designated_again() {
     let mut world = PromotionFixture::new();
     let record = model::stored::ReplicaRecord { primary: Some(NodeId(1)), ..Default::default() };

@@ -45,6 +45,16 @@ impl World {
                 self.extend_disturbance(self.now_us + takes_us);
                 (takes_us, None)
             }
+            Verb::Probe if is_present && self.draw(self.swarm.features.failure_per_mille) => {
+                self.swarm.statistics.count(Situation::FailedProbe);
+                (self.rng.within(500, 30_000), Some(Outcome::failed(Failure::Generic, "the probe fails")))
+            }
+            Verb::Promote | Verb::Demote
+                if asset.kind == Kind::Promotable && self.draw(self.swarm.features.failure_per_mille) =>
+            {
+                self.swarm.statistics.count(Situation::FailedRoleChange);
+                (self.rng.within(500, 30_000), Some(Outcome::failed(Failure::Generic, "the agent fails")))
+            }
             // The supervision loop ends the operation once the cluster database has accepted the promotion.
             Verb::Promote if asset.kind == Kind::Replicated => {
                 (timeout_us, Some(Outcome::failed(Failure::Generic, "the promotion was not accepted")))
@@ -116,6 +126,12 @@ impl World {
     ) -> Outcome {
         let asset = operation.asset;
         if let Some(failure) = &operation.failure {
+            // The worst case: a failed promotion has taken effect, and a failed demotion has not.
+            if (operation.call.verb, asset.kind) == (Verb::Promote, Kind::Promotable)
+                && self.probe_asset(node, id, asset).is_success()
+            {
+                self.set_primary(node, asset, true);
+            }
             return failure.clone();
         }
         match operation.call.verb {

@@ -41,6 +41,8 @@ counted_enum! {
         SlowProbe,
         FailedStart,
         FailedStop,
+        FailedProbe,
+        FailedRoleChange,
         EditDuringStartOrStop,
         EditWithNodeDown,
         /// An asset became active on another host.
