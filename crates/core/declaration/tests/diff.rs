@@ -267,3 +267,17 @@ fn dependent_group_restarts_only_if_its_prerequisite_goes_down() {
     let lines = interruptions(&spec(STACK), &spec(&replaced));
     assert_eq!(lines.last().unwrap(), "web/site may be restarted: its group starts after db");
 }
+
+#[test]
+fn dependent_of_a_group_that_becomes_a_clone_may_keep_running() {
+    let file = |policy: &str, program: &str| {
+        format!(
+            "[cluster]\nname = \"shop\"\n[[group]]\nname = \"db\"\n{policy}\n\
+             [[group.resource]]\nname = \"server\"\ntype = \"process\"\ncommand = [\"{program}\"]\n\
+             [[group]]\nname = \"web\"\nstart_after = [\"db\"]\n\
+             [[group.resource]]\nname = \"site\"\ntype = \"dummy\"\n"
+        )
+    };
+    let lines = interruptions(&spec(&file("", "/bin/old")), &spec(&file("clones = {}", "/bin/new")));
+    assert_eq!(lines[1], "web/site may be restarted: its group starts after db");
+}

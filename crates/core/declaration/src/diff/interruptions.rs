@@ -12,7 +12,8 @@ enum StopReason {
     Changed,
     DependsOn(ResourceName),
     RunsAfter(GroupName),
-    /// The prerequisite has only new resources, or waits for such a group. It may be up before this resource's stop is due.
+    /// The prerequisite has new instances or only new resources, or waits for such a group. It may be up before this
+    /// resource's stop is due.
     Awaits(GroupName),
 }
 
@@ -124,12 +125,14 @@ fn stop_dependent_groups<'b>(
                 old.resources.iter().any(|resource| !stopped[&old.name].contains_key(&resource.name));
             still_running.then(|| (old, broken.names()[0].group.clone()))
         });
-        let Some((group, after)) = next else { return };
+        let Some((group, needed)) = next else { return };
         let awaits = |reason: &StopReason| matches!(reason, StopReason::Awaits(_));
-        let is_certain = stopped.get(&after).is_some_and(|reasons| {
-            reasons.values().any(|reason| *reason != StopReason::Removed) && !reasons.values().any(awaits)
-        });
-        let reason = if is_certain { StopReason::RunsAfter(after) } else { StopReason::Awaits(after) };
+        let clones = |spec: &ClusterSpec| spec.group(&needed).map(|group| group.policy.clones);
+        let is_certain = clones(before) == clones(after)
+            && stopped.get(&needed).is_some_and(|reasons| {
+                reasons.values().any(|reason| *reason != StopReason::Removed) && !reasons.values().any(awaits)
+            });
+        let reason = if is_certain { StopReason::RunsAfter(needed) } else { StopReason::Awaits(needed) };
         let stopped = stopped.entry(&group.name).or_default();
         for resource in &group.resources {
             stopped.entry(resource.name.clone()).or_insert_with(|| reason.clone());
