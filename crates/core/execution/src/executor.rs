@@ -10,7 +10,8 @@
 
 use crate::migration;
 use crate::order::{CopyReport, Order, Reports, is_newcomer_failure};
-use model::stored::{ClusterState, Command, CopyStage, GroupRecord};
+use crate::primaries::{is_superseded, would_lose_designation};
+use model::stored::{ClusterState, Command, CopyRecord, CopyStage, GroupRecord};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, ResourceName, Revision};
 use planner::{Action, NodeAvailability, Plan, State, Step};
 use std::collections::{BTreeMap, BTreeSet};
@@ -181,7 +182,7 @@ impl Executor {
         let desired = inputs
             .revoke_or_release()
             .chain(inputs.withdraw_primaries(plan))
-            .chain(inputs.restore_primaries())
+            .chain(inputs.designate_running_primaries())
             .chain(plan.steps.iter().filter_map(|step| inputs.dispatch_for_step(plan, step)));
         for (key, dispatch) in desired {
             // A node that was ordered to promote may be promoting although it has not reported that yet.
@@ -390,20 +391,24 @@ impl ExecutorInputs<'_> {
         dispatches
     }
 
-    /// Designates the primary of a replica record again if it still runs as primary and its group has no designated
-    /// one. Without the designation, it cannot change the in-sync set, and no replica follows it.
-    fn restore_primaries(&self) -> impl Iterator<Item = (RequestKey, Dispatch)> + '_ {
-        self.state.replicas.iter().filter_map(|(group, record)| {
-            let (node, instances) = (record.primary?, &self.state.groups.get(group)?.copies);
-            let generation = instances.get(&node).filter(|own| own.stage == CopyStage::Held)?.generation;
-            let report = self.reports.latest(node)?.groups.get(group)?;
-            let is_missing = report.primary
-                && report.open == Some(generation)
-                && instances.values().all(|any| !any.primary);
-            is_missing.then(|| {
-                let key = RequestKey::Step(Action::Promote, group.clone(), None, node);
-                (key, Dispatch::SetPrimary { group: group.clone(), node, generation, primary: true })
-            })
+    /// Designates each running primary that lacks the designation, such as one that ran before it was configured.
+    /// Without it, another instance could be promoted without a takeover wait, and the primary of a replica record could
+    /// not change the in-sync set.
+    fn designate_running_primaries(&self) -> impl Iterator<Item = (RequestKey, Dispatch)> + '_ {
+        self.state.spec.groups.iter().filter(|spec| spec.has_primaries()).filter_map(|spec| {
+            let (group, instances) = (&spec.name, &self.state.groups.get(&spec.name)?.copies);
+            let replicas = self.state.replicas.get(group);
+            let is_missing = |(node, instance): &(&NodeId, &CopyRecord)| {
+                let report = self.reports.latest(**node).and_then(|report| report.groups.get(group));
+                !instance.primary
+                    && instance.stage == CopyStage::Held
+                    && report.is_some_and(|it| it.primary && it.open == Some(instance.generation))
+                    && replicas.is_none_or(|record| record.primary == Some(**node))
+                    && !is_superseded(self.state, spec, **node)
+            };
+            let (&node, &CopyRecord { generation, .. }) = instances.iter().find(is_missing)?;
+            let key = RequestKey::Step(Action::Promote, group.clone(), None, node);
+            Some((key, Dispatch::SetPrimary { group: group.clone(), node, generation, primary: true }))
         })
     }
 
@@ -423,7 +428,7 @@ impl ExecutorInputs<'_> {
         }
         let report = self.reports.latest(node).and_then(|report| report.groups.get(&step.group));
         if step.action == Action::Acquire {
-            return Some((key, dispatch_acquire(record, &step.group, node, report)?));
+            return Some((key, dispatch_acquire(self.state, record, &step.group, node, report)?));
         }
         let copy = record.copies.get(&node);
         let generation = copy.map_or(Generation(0), |copy| copy.generation);
@@ -486,14 +491,14 @@ impl ExecutorInputs<'_> {
 
 /// The request that gives a group to `node`, whose instance is in the state `report`; `None` if it must wait.
 fn dispatch_acquire(
+    state: &ClusterState,
     record: &GroupRecord,
     group: &GroupName,
     node: NodeId,
     report: Option<&CopyReport>,
 ) -> Option<Dispatch> {
-    // Before protocol 4, the new ownership ends the designation of a primary that may still be running.
-    let is_unprobed = report.is_some_and(|copy| has_resource_in(copy, &[State::Unknown]));
-    if record.copies.get(&node).is_some_and(|copy| copy.primary) && is_unprobed {
+    let may_be_primary = |copy: &CopyReport| copy.primary || copy.promoting || has_unknown_role(copy);
+    if would_lose_designation(state, group, node) && report.is_some_and(may_be_primary) {
         return None;
     }
     let (group, if_generation) = (group.clone(), record.generation);

@@ -5,6 +5,7 @@
 //! not reported yet, its resources are in an unknown state, and the planner orders a probe.
 
 use crate::order::{CopyReport, Reports, is_newcomer_failure};
+use crate::primaries::{is_superseded, would_lose_designation};
 use crate::replicas::ReplicatedGroup;
 use model::desired::{GroupSpec, ResourceSpec, WhenNoneReady};
 use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord};
@@ -172,14 +173,19 @@ impl Sources<'_> {
         record.copies.keys().filter_map(of_node).collect()
     }
 
-    /// A veto for each primary that runs outside a current ownership, and whose role has gone to another node.
+    /// A veto for each primary that runs outside a current ownership, and that cannot keep its role.
     fn superseded_primaries(&self, spec: &GroupSpec, record: &GroupRecord) -> Vec<(NodeName, String)> {
         let veto = |report: &crate::Report| {
             let copy = report.groups.get(&spec.name).filter(|copy| copy.primary)?;
             let is_open = copy.open.is_some() && !self.is_stale(spec, copy, record.copies.get(&report.node));
-            let name = node_name(self.state, report.node)
-                .filter(|_| !is_open && crate::primaries::is_superseded(self.state, spec, report.node))?;
-            let reason = format!("{name} still runs a primary that was replaced");
+            let name = node_name(self.state, report.node).filter(|_| !is_open)?;
+            let reason = if is_superseded(self.state, spec, report.node) {
+                format!("{name} still runs a primary that was replaced")
+            } else if would_lose_designation(self.state, &spec.name, report.node) {
+                format!("{name} still runs a primary whose ownership was revoked")
+            } else {
+                return None;
+            };
             Some((name, reason))
         };
         let reports = self.reports.iter().filter(|report| spec.has_primaries() && self.is_up(report.node));

@@ -22,7 +22,7 @@
 //!   grant.
 //! * An expired ownership is never extended. It must be closed and opened again, because the monitors have already
 //!   started to stop the group and their progress is unknown.
-//! * A generation is opened only after every older generation of the group on this node is closed.
+//! * A generation is opened or extended only after every older generation of the group on this node is closed.
 //! * A group that was running before a daemon restart keeps its deadline. Only a grant for the current incarnation
 //!   extends it, and only in the same generation.
 //! * If the local clock was paused for longer than the takeover wait allows for, the node closes all gates before it
@@ -33,7 +33,7 @@ use crate::pause::{Exchange, PauseDetector};
 use crate::settings::{LEASE_MAX, Settings};
 use model::stored::{LeaseGrant, LeaseRequest};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, Revision};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The lease state of a node during one incarnation of its daemon.
@@ -208,10 +208,13 @@ impl LeaseHolder {
     pub fn extend_deadlines(&mut self, now: Moment) -> Vec<(GroupGeneration, Moment)> {
         let Some(until) = self.lease_expiry.filter(|until| *until > now) else { return Vec::new() };
         let Some((_, owned)) = &self.owned else { return Vec::new() };
-        let is_extendable = |(ownership, gate): &(&GroupGeneration, &mut OpenGate)| {
-            !gate.closing && gate.deadline > now && owned.get(&ownership.group) == Some(&ownership.generation)
+        let must_close = |(ownership, gate): &(&GroupGeneration, &OpenGate)| {
+            gate.closing || gate.deadline <= now || owned.get(&ownership.group) != Some(&ownership.generation)
         };
-        let extendable = self.gates.iter_mut().filter(is_extendable);
+        // A restarted daemon may adopt two generations of a group, and the kernel has one gate for both.
+        let closing: BTreeSet<GroupName> =
+            self.gates.iter().filter(must_close).map(|(ownership, _)| ownership.group.clone()).collect();
+        let extendable = self.gates.iter_mut().filter(|(ownership, _)| !closing.contains(&ownership.group));
         extendable
             .map(|(ownership, gate)| {
                 gate.deadline = gate.deadline.max(until);

@@ -39,6 +39,9 @@ const CONTEST_MIN: Duration = Duration::from_millis(100);
 /// The minimum of [`Timers::leader_wait`]. It covers a restart of the database engine and an election on slow disks.
 const LEADER_WAIT_MIN: Duration = Duration::from_millis(1_200);
 
+/// The time in which the other members learn that a change of profile is committed.
+const SWITCH_DELAY_MIN: Duration = Duration::from_millis(50);
+
 /// The number of sparse heartbeats that must fit into [`Timers::silence`].
 const SPARSE_HEARTBEATS_MIN: u32 = 7;
 
@@ -101,6 +104,16 @@ impl Timers {
             silence: self.silence.max(previous.silence.min(previous.heartbeat * 3)),
             ..self
         }
+    }
+
+    /// Returns the delay between a change of profile and the restart of the database engine with the timers `next`.
+    ///
+    /// The restart causes an election. Under a slower profile it can outlast the current lease, so every node must
+    /// have renewed by then. Under a faster one, the rest of the current lease must cover it.
+    #[must_use]
+    pub fn switch_delay(&self, next: &Self) -> Duration {
+        let renewal = if next.lease > self.lease { self.heartbeat * 3 } else { Duration::ZERO };
+        renewal.max(SWITCH_DELAY_MIN)
     }
 
     /// Whether the followers of a quiescent cluster may omit every second heartbeat to each other. Enough must remain

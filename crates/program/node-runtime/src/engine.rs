@@ -31,10 +31,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The delay before another attempt to open a database that could not be opened.
 const OPEN_RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// The delay between a profile change and the restart of the engine. It is long enough to renew the lease under a slower
-/// profile, and leaves most of the old lease for the restart and the election under a faster one.
-const PROFILE_SWITCH_DELAY: Duration = Duration::from_millis(50);
-
 /// Forwards the events of applied database entries to the event log.
 struct EventLogSink(node_data::EventLog);
 
@@ -283,7 +279,7 @@ async fn check_engine(node: &Arc<Node>, engine: &NodeEngine) {
     }
     if let Some(timers) = changed_timers(node, engine) {
         tracing::info!(profile = %engine.state().spec.profile, "the profile changed; restarting the database engine");
-        tokio::time::sleep(PROFILE_SWITCH_DELAY).await;
+        tokio::time::sleep(node.timers().switch_delay(&timers)).await;
         stop(node).await;
         // Existing grants remain valid.
         switch_timers(node, timers, true);

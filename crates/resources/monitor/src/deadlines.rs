@@ -11,8 +11,7 @@
 //! If the daemon exits while there are deadlines, this process keeps running until the last of them. A daemon that
 //! restarts before then has its own monitor, which receives the deadlines from the first grant on. That monitor records
 //! its PID and start time in `guards/GROUP` in the runtime directory. The old monitor reads this file before it stops
-//! anything, and leaves the group to its successor. A successor that finds the group stopped writes `closed` to the
-//! file instead.
+//! anything, and leaves the group to its successor. Once the group has stopped, the file says `closed`.
 //!
 //! This module does not handle lease gates: the kernel closes those by itself.
 
@@ -33,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// a second beyond the lease, so a slower graceful stop would finish too late.
 pub(crate) const GRACEFUL_STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// In a guard file: a later daemon has confirmed that the group is stopped.
+/// In a guard file: a daemon has confirmed that the group is stopped.
 const CLOSED: &str = "closed";
 
 /// The deadlines of the groups on this node.
@@ -107,9 +106,10 @@ impl Deadlines {
     pub(crate) fn remove_lease(&mut self, group: &GroupName) {
         self.groups.remove(group);
         let file = self.guard_dir.join(group.as_str());
-        if self.is_own_guard_file(&file) {
-            let _ = std::fs::remove_file(file);
-        } else if file.exists() {
+        // The file is kept, because a predecessor may not have seen this process in it. An orphan that reads this
+        // request late must not overwrite the entry of its successor.
+        let is_outdated = getppid() != self.daemon && self.has_successor(group);
+        if file.exists() && !is_outdated {
             // If this fails, a predecessor stops the group once more.
             let _ = std::fs::write(file, CLOSED);
         }
@@ -191,10 +191,6 @@ impl Deadlines {
         guard == CLOSED
             || (guard != self.own_identity && pid.is_some_and(|pid| process_identity(pid) == guard))
     }
-
-    fn is_own_guard_file(&self, file: &Path) -> bool {
-        std::fs::read_to_string(file).is_ok_and(|guard| guard == self.own_identity)
-    }
 }
 
 /// Identifies a process by PID and start time, so that a reused PID does not match.
@@ -270,6 +266,30 @@ mod tests {
         stalled.set_lease(group("a"), 0, StopPlan::default());
         std::fs::write(dir.path().join("guards/a"), CLOSED).unwrap();
         assert!(stalled.take_expired(now(), None).is_empty());
+    }
+
+    #[test]
+    fn orphan_drops_group_that_its_successor_opened_and_closed_between_two_polls() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut orphan = Deadlines::new(dir.path());
+        orphan.set_lease(group("a"), 0, StopPlan::default());
+        let mut successor = Deadlines { own_identity: "successor".to_owned(), ..Deadlines::new(dir.path()) };
+        successor.set_lease(group("a"), u64::MAX, StopPlan::default());
+        successor.remove_lease(&group("a"));
+        assert_eq!(orphan.take_expired_as_orphan(), []);
+    }
+
+    #[test]
+    fn late_removal_by_an_orphan_keeps_the_deadline_of_its_successor() {
+        let dir = tempfile::tempdir().unwrap();
+        let own_identity = "orphan".to_owned();
+        let mut orphan =
+            Deadlines { own_identity, daemon: Pid::from_raw(i32::MAX), ..Deadlines::new(dir.path()) };
+        orphan.set_lease(group("a"), u64::MAX, StopPlan::default());
+        let mut successor = Deadlines::new(dir.path());
+        successor.set_lease(group("a"), 0, StopPlan::default());
+        orphan.remove_lease(&group("a"));
+        assert_eq!(successor.take_expired_as_orphan(), [(group("a"), StopPlan::default())]);
     }
 
     #[test]

@@ -346,6 +346,28 @@ fn running_primary_of_a_replica_record_is_designated_again() {
 }
 
 #[test]
+fn primary_that_ran_before_it_was_configured_is_designated() {
+    let mut world = PromotionFixture::new();
+    world.receive_report(2, 2, "10", "primary");
+    world.expect_request("write 2 true");
+}
+
+#[test]
+fn revoked_primary_is_demoted_before_it_regains_its_group_below_protocol_4() {
+    let mut world = PromotionFixture::with_promotion_ordered();
+    world.receive_report(1, 2, "10", "primary");
+    let mut report = world.reports.latest(NodeId(1)).unwrap().clone();
+    report.number += 1;
+    report.groups.values_mut().next().unwrap().open = None;
+    world.reports.merge(report);
+    let record = world.state.groups.values_mut().next().unwrap();
+    record.copies.get_mut(&NodeId(1)).unwrap().stage = CopyStage::Revoked;
+    world.executor = Executor::default();
+    assert!(!world.state.supports_protocol(4));
+    world.expect_request("demote 1");
+}
+
+#[test]
 fn response_arriving_after_its_result_triggers_next_step() {
     let mut world = PromotionFixture::new();
     let key = world.expect_request("write 1 true");

@@ -61,6 +61,10 @@ impl Runner {
             // An adopted deadline may include a grace period that has ended since.
             let until = until
                 .min(self.holder.lease_expiry().unwrap_or(until).plus(self.restart_grace(&ownership.group)));
+            // The group may have been adopted before this node learned that it must be a replica.
+            if self.awaits_role(&ownership.group) {
+                continue;
+            }
             let targets = self.gate_targets(&ownership.group);
             let Some(local) = self.groups.get_mut(&ownership.group) else { continue };
             if local.opened.is_some() && std::mem::take(&mut local.is_stop_order_outdated) {
@@ -79,10 +83,17 @@ impl Runner {
 
     fn is_found_running(&self, name: &GroupName) -> bool {
         let Some(local) = self.groups.get(name) else { return false };
-        let states = || local.resources.values().map(|resource| resource.state);
-        // The role is known only when every resource has been probed.
-        let awaits_role = self.must_be_replica(name) && states().any(|state| state == State::Unknown);
-        local.opened.is_none() && states().any(State::is_serving) && !awaits_role
+        let is_serving = local.resources.values().any(|resource| resource.state.is_serving());
+        local.opened.is_none() && is_serving && !self.awaits_role(name)
+    }
+
+    /// Whether a closed group must be a replica, and has a resource that has not been probed yet.
+    fn awaits_role(&self, name: &GroupName) -> bool {
+        let is_unprobed = |local: &LocalGroup| {
+            local.opened.is_none()
+                && local.resources.values().any(|resource| resource.state == State::Unknown)
+        };
+        self.must_be_replica(name) && self.groups.get(name).is_some_and(is_unprobed)
     }
 
     /// Whether the group may not be opened with a running primary. In maintenance mode, the administrator decides.

@@ -211,6 +211,19 @@ fn adopted_gate_is_extended_only_by_grant_for_new_incarnation() {
 }
 
 #[test]
+fn adopted_gate_is_not_extended_while_an_older_generation_is_closing() {
+    let mut node = Node::new();
+    let (older, newer) = (group_generation("db", 1), group_generation("db", 2));
+    node.0.adopt_gate(at(1_500), older.clone(), at(2_400));
+    node.0.adopt_gate(at(1_510), newer.clone(), at(2_400));
+    node.apply(20, std::slice::from_ref(&newer));
+    node.renew(1_520, 20);
+    assert_eq!(node.0.extend_deadlines(at(1_530)), []);
+    node.0.confirm_closed(&older);
+    assert_eq!(node.0.extend_deadlines(at(1_540)), [(newer, at(2_920))]);
+}
+
+#[test]
 fn adopted_gate_expires_at_its_deadline() {
     let mut node = Node::new();
     node.0.adopt_gate(at(1_500), group_generation("web", 7), at(2_400));

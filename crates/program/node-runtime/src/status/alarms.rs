@@ -196,13 +196,14 @@ fn rollout_alarm(state: &ClusterState) -> Option<Alarm> {
 /// One alarm for all components of a node that differ from the baseline, because one installation changes many files.
 fn component_alarm(record: &NodeRecord) -> Option<Alarm> {
     let (readiness, node) = (&record.readiness, record.name.to_string());
-    let generation = readiness.generation.map_or(0, |generation| generation.0);
     if readiness.maintenance {
-        let text = format!(
-            "the node runs no groups because {} of its components differ from baseline {generation}; see \
-             `steadfast component diff {node}`",
-            readiness.count
-        );
+        let reason = match readiness.generation {
+            Some(generation) => {
+                format!("because {} of its components differ from baseline {}", readiness.count, generation.0)
+            }
+            None => "until its components have been compared with the baseline".to_owned(),
+        };
+        let text = format!("the node runs no groups {reason}; see `steadfast component diff {node}`");
         return Some(Alarm { event: events::NodeInMaintenance::ENTRY.id, node, text });
     }
     let excludes =

@@ -151,14 +151,14 @@ fn restore_keeps_the_baseline_and_takes_over_the_tiebreaker_only_after_confirmat
     );
     n1.wait_for_event(events::ClusterRestored::ENTRY);
     n1.wait_for_event(events::NodeMatchesBaseline::ENTRY);
-    assert_eq!(n1.status().baseline.generation, Some(1));
+    eventually("the node uses baseline 1", || n1.status().baseline.generation == Some(1));
     n1.run("quorum set dir:/steadfast/vote").refused(&["the old cluster"]);
     n1.ok("node confirm-down n1");
     n1.ok("quorum set dir:/steadfast/vote");
     wait_until_group_on(n1, "web", "n1");
     n1.apply(&FILE.replace("/bin/sh", "/bin/bash")).ok();
     n1.ok("baseline capture --reason shell");
-    assert_eq!(n1.status().baseline.generation, Some(2));
+    eventually("the node uses baseline 2", || n1.status().baseline.generation == Some(2));
 }
 
 #[test]

@@ -71,7 +71,7 @@ fn bundle_upgrades_all_nodes_and_older_bundle_is_rejected() {
             findings_on(n2, node.name()).is_empty() && not_ready(n2, node.name()).is_empty()
         });
     }
-    assert_eq!(n3.status().baseline.generation, Some(2));
+    eventually("the node uses baseline 2", || n3.status().baseline.generation == Some(2));
     eventually("db to run", || online_on(n3, "db").is_some());
     assert!(n1.events_with_id(events::ResourceFailed::ENTRY.id).is_empty(), "the resource must not fail");
 
@@ -108,7 +108,7 @@ fn untrusted_downgrading_or_damaged_bundle_changes_nothing() {
     sh(n1, &cut);
     n1.run(&format!("bundle verify {SHELF}/cut")).refused(&["the file is truncated"]);
     n1.run(&format!("bundle verify {SHELF}/changed")).refused(&["was rejected"]);
-    assert_eq!(n2.status().baseline.generation, Some(1));
+    eventually("the node uses baseline 1", || n2.status().baseline.generation == Some(1));
     assert_eq!(n2.read_file(LIBRARY), n2.read_file("/steadfast/shelf/libhelper.so.4.0"));
     assert_eq!(findings_on(n1, "n2"), []);
 }
@@ -329,5 +329,5 @@ fn rpm_package_is_rejected_without_rpm_database() {
     for node in [n1, n2, n3] {
         sh(node, "test ! -e /opt/tool -a ! -e /opt/pack");
     }
-    assert_eq!(n2.status().baseline.generation, Some(1));
+    eventually("the node uses baseline 1", || n2.status().baseline.generation == Some(1));
 }

@@ -170,7 +170,7 @@ fn backup_of_protocol_3_is_restored_and_its_groups_start() {
     assert_eq!(restored.unconfirmed, ["h1-former-1", "h2", "h3"]);
     assert_eq!(h1.ok("export"), read("export.toml"));
     assert_eq!(json_of(h1, "config history"), read_response::<Value>(released.path(), "versions.json"));
-    assert_eq!(h1.status().baseline.generation, Some(1));
+    eventually("the node has verified the baseline", || h1.status().baseline.generation == Some(1));
     // The files of this machine need not be those of the machine that took the backup.
     eventually("the machine is accepted", || {
         h1.run("baseline capture --node h1 --reason restored").code == Some(0)

@@ -183,7 +183,7 @@ fn rollback_restores_the_previous_files_on_all_nodes() {
     raise_baseline(&cluster);
     n1.run("baseline rollback --reason broken --soak 1s").exited(0);
     wait_until_repaired(n3, &[n1, n2, n3]);
-    assert_eq!(n2.status().baseline.generation, Some(3));
+    eventually("the node uses baseline 3", || n2.status().baseline.generation == Some(3));
     assert_dpkg_version(n2, "4.0-1");
     eventually("db is online", || online_on(n3, "db").is_some());
 }

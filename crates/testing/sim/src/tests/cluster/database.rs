@@ -32,14 +32,12 @@ pub(crate) type PendingProposals = BTreeMap<RequestId, crate::tests::cluster::da
 /// The range of the delay before a daemon reopens its database after a disk error.
 const REOPEN_DELAY_US: (u64, u64) = (100_000, 600_000);
 
-/// The delay between a change of profile and the restart of the engine, as in the daemon.
-const PROFILE_SWITCH_DELAY_US: u64 = 50_000;
-
 /// The reason why a daemon no longer follows its engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum EngineExit {
     Stopped,
-    ProfileChanged,
+    /// The engine is restarted after this delay.
+    ProfileChanged(Duration),
 }
 
 /// Spawns a detached task, which belongs to the current process.
@@ -154,8 +152,8 @@ impl World {
 async fn run(handle: Handle, node: usize) {
     loop {
         let Some((engine, power)) = start(&handle, node).await else { return };
-        if follow_engine(&handle, node, &engine).await == EngineExit::ProfileChanged {
-            sleep_us(PROFILE_SWITCH_DELAY_US).await;
+        if let EngineExit::ProfileChanged(delay) = follow_engine(&handle, node, &engine).await {
+            sleep_us(u64::try_from(delay.as_micros()).unwrap()).await;
             handle.get().inspect(|world| world.lock().daemons[node].engine = None);
             engine.shutdown().await;
             power.cut();
@@ -278,8 +276,8 @@ async fn follow_engine(handle: &Handle, node: usize, engine: &SimEngine) -> Engi
             world.observe_state(node, &state);
             world.on_database_changed(node);
         }
-        if world.changed_timers(node).is_some() {
-            return EngineExit::ProfileChanged;
+        if let Some(next) = world.changed_timers(node) {
+            return EngineExit::ProfileChanged(world.daemons[node].timers.switch_delay(&next));
         }
     }
 }

@@ -72,9 +72,6 @@ const STATUS_INTERVAL_US: u64 = 1_000_000;
 /// The time within which a cluster must be formed.
 const FORMATION_TIMEOUT_US: u64 = 60_000_000;
 
-/// The runner retries a failed termination within this time.
-const TERMINATE_RETRY_US: u64 = 11_000_000;
-
 /// The number of edits whose forecast is checked in each run.
 const FORECAST_EDITS: usize = 2;
 
@@ -253,12 +250,7 @@ impl World {
         self.swarm.timeline.push((self.now_us, 0, "END OF THE FAULT PHASE".to_owned()));
         self.repair_hardware();
         let activations = self.swarm.nodes.iter_mut().flat_map(|node| &mut node.kernel.activations);
-        let unkillable =
-            activations.map(|it| std::mem::take(&mut it.is_unkillable)).filter(|was| *was).count();
-        if unkillable > 0 {
-            // Such an asset still serves clients, until its termination is retried.
-            self.extend_disturbance(self.now_us + TERMINATE_RETRY_US);
-        }
+        activations.for_each(|activation| activation.is_unkillable = false);
         // Messages and disk writes that are already delayed take up to 2 s more.
         self.extend_disturbance(self.now_us + 2_000_000);
     }

@@ -54,9 +54,7 @@ impl World {
         let allowed: Vec<Edit> =
             Edit::ALL.iter().copied().filter(|edit| !only_renames || edit.is_rename()).collect();
         let before = self.config_of(leader)?.clone();
-        let (mut after, edits) = self.generate_edit(leader, &allowed)?;
-        // A change of profile restarts the database engines, which is a disturbance of its own.
-        after.profile = before.profile;
+        let (after, edits) = self.generate_edit(leader, &allowed)?;
         let spec = declaration::parse(&after.to_toml()).unwrap().spec;
         // `apply` rejects an edit that would need local data from two nodes.
         let (next, edit) = continuity::follow_edit(&self.daemons[leader].state, &spec).ok()?;
@@ -70,7 +68,6 @@ impl World {
                 announced.extend(text.map(|text| (Asset::of_spec(resource), !text.starts_with("may be"))));
             }
         }
-        let edits: Vec<Edit> = edits.into_iter().filter(|edit| *edit != Edit::ChangeProfile).collect();
         self.submit_edit(leader, after.clone(), &edits);
         self.record(leader, format!("FORECAST {lines:?}"));
         self.swarm.interrupted.clear();

@@ -271,7 +271,12 @@ async fn commit(handle: &Handle, command: Command) -> Option<()> {
 /// Forms a cluster on the first host with this command.
 async fn found_cluster(handle: &Handle, command: Command) -> Option<()> {
     let node = with_world(handle, |world| world.add_machine(0))?;
-    while wait_for(handle, |world| world.daemons[node].engine.clone()).await?.initialize().await.is_err() {
+    // A power loss can undo the initialization. The daemon then repeats it.
+    loop {
+        let result = wait_for(handle, |world| world.daemons[node].engine.clone()).await?.initialize().await;
+        if result.is_ok() && with_world(handle, |world| world.leading_term(node).is_some())? {
+            break;
+        }
         sleep_us(POLL_INTERVAL_US).await;
     }
     commit(handle, command).await
@@ -332,6 +337,12 @@ async fn evict_and_join(handle: &Handle, node: usize) -> Option<()> {
         with_world(handle, |world| (world.node_name(node), world.rng.within(0, 4_000_000)))?;
     commit(handle, Command::Evict { node: name }).await?;
     sleep_us(delay_us).await;
+    // One of two voters is needed for its own removal.
+    let is_dispensable = |world: &mut World| {
+        let status = world.daemons[world.established_leader()?].engine.as_ref()?.raft_status();
+        (!status.changing && (status.voters.len() > 2 || !status.voters.contains(&id(node)))).then_some(())
+    };
+    wait_for(handle, is_dispensable).await?;
     with_world(handle, |world| world.retire_machine(node))?;
     // As `node confirm-down` does for an evicted node, whose name may have had several IDs.
     let held = |world: &mut World| {

@@ -116,7 +116,10 @@ impl World {
         let due_us = now_us + if now_us < state.lags_until_us { state.lag_us } else { 0 };
         state.inbox.push_back((due_us, request));
         match due_us > now_us {
-            true => self.wake_monitor(node, monitor, due_us),
+            true => {
+                self.extend_disturbance(due_us + EXPIRY_STOP_US);
+                self.wake_monitor(node, monitor, due_us);
+            }
             false => self.poll_monitor(node, monitor),
         }
     }
@@ -148,7 +151,7 @@ impl World {
     }
 
     fn handle_request(&mut self, node: usize, monitor: u64, request: Request) {
-        let super::Node { monitors, guards, .. } = &mut self.swarm.nodes[node];
+        let super::Node { monitors, guards, supervisor, .. } = &mut self.swarm.nodes[node];
         let state = monitors.get_mut(&monitor).unwrap();
         match request {
             Request::Open(id, asset) => {
@@ -174,9 +177,9 @@ impl World {
             }
             Request::Unlease(group) => {
                 state.deadlines.remove(&group);
-                if guards.remove(&group).is_some_and(|guard| guard != Guard::Monitor(monitor)) {
-                    guards.insert(group, Guard::Closed);
-                }
+                let is_current = supervisor.monitor == Some(monitor);
+                let guard = guards.get_mut(&group).filter(|it| is_current || **it == Guard::Monitor(monitor));
+                guard.into_iter().for_each(|guard| *guard = Guard::Closed);
             }
             Request::Call(id, call) => self.accept_call(node, monitor, &id, call),
             Request::Cancel(number) => {

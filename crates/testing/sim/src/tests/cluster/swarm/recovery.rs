@@ -85,6 +85,13 @@ impl World {
         }
         self.help_if_permitted(leader, &config);
         self.check_assets(&config)?;
+        // Such a resource still serves clients, until its termination is retried.
+        let view = self.with_inputs(leader, |inputs| inputs.build_view());
+        let mut instances = view.groups.values().flat_map(|group| &group.copies);
+        if let Some(it) = instances.find(|it| it.resources.values().any(|state| *state == State::StopFailed))
+        {
+            return Err(format!("a resource cannot be stopped on {}", it.node));
+        }
         match self.now_us >= self.swarm.changed_us.max(began_us) + STABLE_US {
             true => Ok(leader),
             false => Err("resources keep starting and stopping".to_owned()),

@@ -122,7 +122,15 @@ impl World {
         let now_us = self.now_us;
         let activation =
             self.kernel(node).find(id, asset).filter(|it| it.ready_us.is_some_and(|at| at < now_us));
-        let Some((asset, is_primary)) = activation.map(|it| (it.asset, it.is_primary)) else { return };
+        let Some((asset, is_primary)) = activation.map(|it| (it.asset, it.is_primary)) else {
+            // The promotion of a server that has exited fails without waiting for its timeout.
+            let operation = self.monitor(node, monitor).resources.get_mut(id).unwrap().operation.as_mut();
+            operation
+                .filter(|it| it.call.verb == Verb::Promote)
+                .into_iter()
+                .for_each(|it| it.ends_us = now_us);
+            return;
+        };
         let is_connected =
             self.swarm.nodes[node].supervisor.monitor == Some(monitor) && self.is_daemon_awake(node);
         let is_current = is_connected && self.monitor(node, monitor).lags_until_us <= now_us;
