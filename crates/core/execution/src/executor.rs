@@ -179,6 +179,9 @@ impl Executor {
         let mut current = self.unreported_promotions(inputs);
         let to_promote: BTreeSet<(GroupName, NodeId)> =
             current.iter().filter_map(promoted_instance).collect();
+        let withdrawals = self.watch_withdrawals(inputs.state.revision);
+        let to_withdraw: BTreeSet<_> = withdrawals.iter().filter_map(demoted_instance).collect();
+        current.extend(withdrawals);
         let desired = inputs
             .revoke_or_release()
             .chain(inputs.withdraw_primaries(plan))
@@ -188,7 +191,9 @@ impl Executor {
             // A node that was ordered to promote may be promoting although it has not reported that yet.
             let withdraws_promotion = matches!(&dispatch, Dispatch::SetPrimary { group, node, primary: false, .. }
                 if to_promote.contains(&(group.clone(), *node)));
-            if withdraws_promotion {
+            // The designation that permits this promotion may already have been withdrawn.
+            let promotes_withdrawn = promoted_instance(&key).is_some_and(|it| to_withdraw.contains(&it));
+            if withdraws_promotion || promotes_withdrawn {
                 continue;
             }
             current.insert(key.clone());
@@ -261,6 +266,21 @@ impl Executor {
         self.requests.iter().filter(is_unreported).map(|(key, _)| key.clone()).collect()
     }
 
+    /// Returns the requests that may withdraw a designation, and whose result is not in the database at `applied`.
+    /// Their responses will trigger a new plan, because a promotion may wait for them.
+    fn watch_withdrawals(&mut self, applied: Revision) -> Vec<RequestKey> {
+        let mut unapplied = Vec::new();
+        for (key, request) in self.requests.iter_mut().filter(|(key, _)| demoted_instance(key).is_some()) {
+            match request {
+                RequestState::Sent { requested_again } => *requested_again = true,
+                RequestState::Committed(revision) if applied < *revision => {}
+                _ => continue,
+            }
+            unapplied.push(key.clone());
+        }
+        unapplied
+    }
+
     fn is_outstanding(&self, inputs: &ExecutorInputs<'_>, key: &RequestKey) -> bool {
         match self.requests.get(key) {
             None | Some(RequestState::Blocked(_)) => false,
@@ -284,6 +304,16 @@ impl Executor {
 fn promoted_instance(key: &RequestKey) -> Option<(GroupName, NodeId)> {
     match key {
         RequestKey::Step(Action::Promote, group, _, node) => Some((group.clone(), *node)),
+        _ => None,
+    }
+}
+
+/// The group and node of a demotion step or a withdrawal; `None` for any other key.
+fn demoted_instance(key: &RequestKey) -> Option<(GroupName, NodeId)> {
+    match key {
+        RequestKey::Step(Action::Demote, group, _, node) | RequestKey::Demoted(group, node) => {
+            Some((group.clone(), *node))
+        }
         _ => None,
     }
 }

@@ -301,6 +301,22 @@ fn designated_primary_without_score_is_replaced() {
 }
 
 #[test]
+fn instance_is_not_promoted_while_its_designation_is_being_withdrawn() {
+    let mut world = PromotionFixture::with_promotion_ordered();
+    world.receive_report(1, 2, "", "");
+    let key = world.expect_request("write 1 false");
+    world.receive_report(1, 3, "10", "");
+    assert_eq!(world.dispatch(), [], "the withdrawal has no response yet");
+    world.executor.record_committed(&key, Revision(8));
+    assert_eq!(world.dispatch(), [], "the withdrawal is not applied yet");
+    assert_eq!(world.dispatch(), [], "the withdrawal is not forgotten");
+    world.state.revision = Revision(8);
+    let record = world.state.groups.values_mut().next().unwrap();
+    record.copies.get_mut(&NodeId(1)).unwrap().primary = false;
+    world.expect_request("write 1 true");
+}
+
+#[test]
 fn primary_keeps_its_designation_while_a_restarted_daemon_probes_it() {
     let mut world = PromotionFixture::with_promotion_ordered();
     let mut report = world.reports.latest(NodeId(1)).unwrap().clone();
