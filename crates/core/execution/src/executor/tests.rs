@@ -304,10 +304,13 @@ fn designated_primary_without_score_is_replaced() {
 fn instance_is_not_promoted_while_its_designation_is_being_withdrawn() {
     let mut world = PromotionFixture::with_promotion_ordered();
     world.receive_report(1, 2, "", "");
-    let key = world.expect_request("write 1 false");
+    let withdrawals = world.dispatch();
+    assert!(!withdrawals.is_empty() && withdrawals.iter().all(|(_, summary)| summary == "write 1 false"));
     world.receive_report(1, 3, "10", "");
     assert_eq!(world.dispatch(), [], "the withdrawal has no response yet");
-    world.executor.record_committed(&key, Revision(8));
+    for (key, _) in &withdrawals {
+        world.executor.record_committed(key, Revision(8));
+    }
     assert_eq!(world.dispatch(), [], "the withdrawal is not applied yet");
     assert_eq!(world.dispatch(), [], "the withdrawal is not forgotten");
     world.state.revision = Revision(8);
