@@ -102,16 +102,18 @@ fn is_confirmed_stopped(
     node: NodeId,
     former: &FormerResource,
 ) -> bool {
-    if reports.latest(node).is_none_or(|report| report.revision < former.as_of) {
+    let Some(report) = reports.latest(node).filter(|report| report.revision >= former.as_of) else {
         return false;
-    }
+    };
+    // A later edit may have reused the name. In a report from before that edit, it still denotes the former resource.
+    let is_current = state.config_versions.last().is_none_or(|version| report.revision >= version.revision);
     let current = reported_state(reports, group, node, former);
     let spec = state.spec.group(group);
     // A resource with earlier parameters is reported as changed, but only once its start has finished.
     let runs_new_config = spec
         .is_some_and(|spec| spec.resources.iter().any(|resource| resource.name == former.spec.name))
         && current == State::Online;
-    current == State::Offline || runs_new_config
+    current == State::Offline || runs_new_config && is_current
 }
 
 #[cfg(test)]
@@ -204,6 +206,20 @@ mod tests {
                 .is_empty()
         };
         assert_eq!([State::Starting, State::Changed, State::Online].map(is_blocked), [true, true, false]);
+    }
+
+    #[test]
+    fn report_from_before_the_reuse_of_a_name_confirms_no_stop() {
+        let mut state = database();
+        let old = r#"{"name": "old", "resources": [{"name": "ip", "type": "dummy", "exclusive": "none"}]}"#;
+        std::sync::Arc::make_mut(&mut state.spec).groups.push(serde_json::from_str(old).unwrap());
+        let version = model::stored::ConfigVersion { revision: Revision(9), ..Default::default() };
+        state.config_versions = vec![version.into()].into();
+        let is_blocked = |revision| {
+            let reports = reports_with(revision, State::Online);
+            !blocked_resources(&state, &reports, |_| true, |_, _, _| Takeover::Now).is_empty()
+        };
+        assert_eq!([8, 9].map(is_blocked), [true, false]);
     }
 
     #[test]
