@@ -1,4 +1,4 @@
-//! Recognizes a primary that kept running while its role went to another node.
+//! Recognizes a running primary that cannot keep its role, usually because the role went to another node.
 //!
 //! That happens if its daemon and its monitor are killed together: the gate closes, but nothing stops the service. The
 //! next daemon finds a running primary. The node must not open its gate again, and the leader must not keep it.
