@@ -108,12 +108,12 @@ impl Timers {
 
     /// Returns the delay between a change of profile and the restart of the database engine with the timers `next`.
     ///
-    /// The restart causes an election. Under a slower profile it can outlast the current lease, so every node must
-    /// have renewed by then. Under a faster one, the rest of the current lease must cover it.
+    /// The restart causes an election. Under a slower profile it can outlast the current lease, so every node must hold
+    /// the longer one by then, which is certain once the current one has expired. Under a faster profile, the rest of
+    /// the current lease must cover the election.
     #[must_use]
     pub fn switch_delay(&self, next: &Self) -> Duration {
-        let renewal = if next.lease > self.lease { self.heartbeat * 3 } else { Duration::ZERO };
-        renewal.max(SWITCH_DELAY_MIN)
+        if next.lease > self.lease { self.lease + SWITCH_DELAY_MIN } else { SWITCH_DELAY_MIN }
     }
 
     /// Whether the followers of a quiescent cluster may omit every second heartbeat to each other. Enough must remain
@@ -152,6 +152,13 @@ impl Timers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn engine_restarts_for_a_slower_profile_only_after_the_shorter_lease_has_expired() {
+        let (fast, patient) = (Timers::for_profile(Profile::Fast), Timers::for_profile(Profile::Patient));
+        assert!(fast.switch_delay(&patient) > fast.lease);
+        assert!(patient.switch_delay(&fast) < patient.heartbeat);
+    }
 
     #[test]
     fn only_dedicated_needs_every_heartbeat() {

@@ -124,8 +124,11 @@ async fn evict_lost_members(
     let lost = || lost.iter().map(|(_, name)| name.clone());
     let fenced = lost().filter(|_| are_fenced).map(|node| Command::ConfirmDown { node, incarnation: None });
     let witnesses = state.witnesses.values().map(|witness| witness.name.clone());
-    let commands: Vec<Command> =
-        fenced.chain(witnesses.chain(lost()).map(|node| Command::Evict { node })).collect();
+    // The last confirmed node cannot be evicted, and the confirmation of a node that had just joined may be lost.
+    let is_unconfirmed = |id: &NodeId| state.nodes.get(id).is_some_and(|record| !record.confirmed);
+    let confirmation = node.id().filter(is_unconfirmed).map(|node| Command::Confirm { node });
+    let evictions = witnesses.chain(lost()).map(|node| Command::Evict { node });
+    let commands: Vec<Command> = confirmation.into_iter().chain(fenced).chain(evictions).collect();
     let mut revision = node.state().revision;
     for command in commands {
         match node.write(actor.clone(), command).await.map_err(Problem::from) {

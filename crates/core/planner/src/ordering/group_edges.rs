@@ -152,7 +152,9 @@ fn add_dependency_edges(
         for (node, step) in draft.bounds[ix].down_last.clone().into_iter().chain(migrated) {
             for target in any_of {
                 for (on, later) in draft.bounds[target.group].down_first.clone() {
-                    if !is_interleaved(problem, ix, *target) || on == node {
+                    let serves_other_nodes = !is_interleaved(problem, ix, *target)
+                        && !is_unowned_replica(&problem.groups[target.group], on);
+                    if serves_other_nodes || on == node {
                         let before = steps_before_demotion(problem, draft, ix, node, later);
                         before
                             .unwrap_or_else(|| vec![step])
@@ -163,6 +165,12 @@ fn add_dependency_edges(
             }
         }
     }
+}
+
+/// Whether the instance of a clone on `node` is neither owned nor a primary. Its gate is closed, so no group on another
+/// node can use it, and status would show it as online for as long as its stop waits.
+fn is_unowned_replica(group: &Group<'_>, node: NodeIx) -> bool {
+    group.clones.is_some() && group.instance_on(node).is_some_and(|it| !it.view.owned && !it.view.primary)
 }
 
 /// Serializes the starts, and the stops, of the instances of a clone with `one_by_one`.

@@ -36,8 +36,7 @@ const REOPEN_DELAY_US: (u64, u64) = (100_000, 600_000);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum EngineExit {
     Stopped,
-    /// The engine is restarted after this delay.
-    ProfileChanged(Duration),
+    ProfileChanged,
 }
 
 /// Spawns a detached task, which belongs to the current process.
@@ -152,8 +151,7 @@ impl World {
 async fn run(handle: Handle, node: usize) {
     loop {
         let Some((engine, power)) = start(&handle, node).await else { return };
-        if let EngineExit::ProfileChanged(delay) = follow_engine(&handle, node, &engine).await {
-            sleep_us(u64::try_from(delay.as_micros()).unwrap()).await;
+        if follow_engine(&handle, node, &engine).await == EngineExit::ProfileChanged {
             handle.get().inspect(|world| world.lock().daemons[node].engine = None);
             engine.shutdown().await;
             power.cut();
@@ -244,7 +242,8 @@ async fn open(
     })
 }
 
-/// Forwards the engine's state and quorum changes to the daemon, until the engine stops or needs other timers.
+/// Forwards the engine's state and quorum changes to the daemon, until the engine stops or is due to restart with other
+/// timers. As in the daemon, the leader grants leases until then.
 async fn follow_engine(handle: &Handle, node: usize, engine: &SimEngine) -> EngineExit {
     let (mut changes, mut quorum_changes) = (engine.changes(), engine.watch_quorum());
     let heartbeat = {
@@ -253,10 +252,10 @@ async fn follow_engine(handle: &Handle, node: usize, engine: &SimEngine) -> Engi
         world.update_leadership(node);
         world.daemons[node].timers.heartbeat
     };
+    let (mut restart_at, mut timeout) = (None, heartbeat);
     loop {
         let moved = {
-            let (change, moved, late) =
-                (changes.next(), quorum_changes.next(), FaultRuntime::sleep(heartbeat));
+            let (change, moved, late) = (changes.next(), quorum_changes.next(), FaultRuntime::sleep(timeout));
             let (change, moved, late) = (pin!(change), pin!(moved), pin!(late));
             match select(change, select(moved, late)).await {
                 Either::Left((None, _)) | Either::Right((Either::Left((None, _)), _)) => {
@@ -276,9 +275,12 @@ async fn follow_engine(handle: &Handle, node: usize, engine: &SimEngine) -> Engi
             world.observe_state(node, &state);
             world.on_database_changed(node);
         }
-        if let Some(next) = world.changed_timers(node) {
-            return EngineExit::ProfileChanged(world.daemons[node].timers.switch_delay(&next));
+        let (now, timers) = (world.now(node), world.daemons[node].timers);
+        restart_at = restart_at.or_else(|| Some(now.plus(timers.switch_delay(&world.changed_timers(node)?))));
+        if restart_at.is_some_and(|at| at <= now) {
+            return EngineExit::ProfileChanged;
         }
+        timeout = restart_at.map_or(heartbeat, |at| at.since(now).min(heartbeat));
     }
 }
 

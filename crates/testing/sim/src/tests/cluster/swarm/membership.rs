@@ -8,6 +8,7 @@ use super::admin::{Action, host_name};
 use super::asset::Kind;
 use super::statistics::Situation;
 use crate::rng::SharedRng;
+use crate::runtime::FaultRuntime;
 use crate::tests::cluster::daemon::Daemon;
 use crate::tests::cluster::database::{SimEngine, sleep_us, spawn};
 use crate::tests::cluster::equipment::{Equipment, SharedStorage};
@@ -15,10 +16,13 @@ use crate::tests::cluster::machine::Machine;
 use crate::tests::cluster::specification::{cluster_record, id};
 use crate::tests::cluster::world::{Handle, World};
 use execution::former_members::held_groups;
+use futures::future::{Either, select};
 use membership::voters::{Member, Tiebreaker, choose};
 use model::stored::{Command, NewNode, Outcome, PROTOCOL, Proposal, ProtocolRange, SoftwareVersion};
 use model::{NodeId, Timestamp, TokenId};
+use openraft::async_runtime::AsyncRuntime;
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 use store::engine::RaftStatus;
 
@@ -271,10 +275,13 @@ async fn commit(handle: &Handle, command: Command) -> Option<()> {
 /// Forms a cluster on the first host with this command.
 async fn found_cluster(handle: &Handle, command: Command) -> Option<()> {
     let node = with_world(handle, |world| world.add_machine(0))?;
-    // A power loss can undo the initialization. The daemon then repeats it.
+    // A power loss can undo the initialization, and a killed engine never responds. The next daemon repeats it.
     loop {
-        let result = wait_for(handle, |world| world.daemons[node].engine.clone()).await?.initialize().await;
-        if result.is_ok() && with_world(handle, |world| world.leading_term(node).is_some())? {
+        let engine = wait_for(handle, |world| world.daemons[node].engine.clone()).await?;
+        let timeout = pin!(FaultRuntime::sleep(TIMEOUT));
+        let is_initialized =
+            matches!(select(pin!(engine.initialize()), timeout).await, Either::Left((Ok(_), _)));
+        if is_initialized && with_world(handle, |world| world.leading_term(node).is_some())? {
             break;
         }
         sleep_us(POLL_INTERVAL_US).await;
@@ -366,6 +373,7 @@ async fn force_quorum(handle: &Handle, survivor: usize) -> Option<()> {
             .collect::<Vec<_>>()
     })?;
     wait_for(handle, |world| world.swarm.forced.is_none().then_some(())).await?;
+    commit(handle, Command::Confirm { node: id(survivor) }).await?;
     for (node, is_witness) in lost {
         if !is_witness {
             commit(handle, Command::ConfirmDown { node: node.clone(), incarnation: None }).await?;

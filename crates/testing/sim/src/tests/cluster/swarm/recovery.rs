@@ -92,6 +92,10 @@ impl World {
         {
             return Err(format!("a resource cannot be stopped on {}", it.node));
         }
+        // Its interruption would be attributed to the next edit.
+        if let Some(node) = self.current_nodes().find(|node| self.daemons[*node].runner.is_stopping()) {
+            return Err(format!("a resource is still stopping on {}", self.node_name(node)));
+        }
         match self.now_us >= self.swarm.changed_us.max(began_us) + STABLE_US {
             true => Ok(leader),
             false => Err("resources keep starting and stopping".to_owned()),
