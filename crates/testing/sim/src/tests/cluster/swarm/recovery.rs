@@ -85,16 +85,14 @@ impl World {
         }
         self.help_if_permitted(leader, &config);
         self.check_assets(&config)?;
-        // Such a resource still serves clients, until its termination is retried.
-        let view = self.with_inputs(leader, |inputs| inputs.build_view());
-        let mut instances = view.groups.values().flat_map(|group| &group.copies);
-        if let Some(it) = instances.find(|it| it.resources.values().any(|state| *state == State::StopFailed))
-        {
-            return Err(format!("a resource cannot be stopped on {}", it.node));
-        }
-        // Its interruption would be attributed to the next edit.
-        if let Some(node) = self.current_nodes().find(|node| self.daemons[*node].runner.is_stopping()) {
-            return Err(format!("a resource is still stopping on {}", self.node_name(node)));
+        // Such a resource still serves clients, until its termination is retried. Its group may have been removed.
+        let has_unstopped = |node: &usize| {
+            let groups = self.daemons[*node].runner.report(0).groups;
+            let mut resources = groups.values().flat_map(|group| group.resources.values());
+            resources.any(|it| matches!(it.state, State::Stopping | State::StopFailed))
+        };
+        if let Some(node) = self.current_nodes().find(has_unstopped) {
+            return Err(format!("a resource cannot be stopped on {}", self.node_name(node)));
         }
         match self.now_us >= self.swarm.changed_us.max(began_us) + STABLE_US {
             true => Ok(leader),
