@@ -18,6 +18,7 @@
 mod calls;
 mod config_versions;
 mod connect;
+mod drills;
 mod error;
 mod exchange;
 mod outgoing;

@@ -88,6 +88,8 @@ pub const BASELINE_DRAFT: &str = "/v1/baseline/draft";
 /// GET: a list of [`crate::SignerInfo`]. POST [`crate::SignerRequest`]: [`crate::Changed`]. DELETE `{name}`:
 /// [`crate::Changed`].
 pub const SIGNERS: &str = "/v1/baseline/signers";
+/// POST [`crate::DrillRequest`]: a list of [`crate::DrillOutcome`].
+pub const DRILLS: &str = "/v1/drills";
 /// GET: [`crate::RolloutStatus`] or null. POST [`crate::RolloutRequest`]: [`crate::RolloutStarted`]. POST
 /// `pause`, `resume` and `abort`: [`crate::Changed`].
 pub const ROLLOUT: &str = "/v1/rollout";

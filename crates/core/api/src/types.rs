@@ -5,6 +5,7 @@ mod apply;
 mod bundles;
 mod components;
 mod config_versions;
+mod drills;
 mod events;
 mod history;
 mod logs;
@@ -40,6 +41,7 @@ pub use config_versions::{
     ChangeResult, ChangeState, ConfigDiff, ConfigDiffQuery, ConfigText, ConfigVersionInfo, GroupProgress,
     RollbackRequest, RollbackResult, WaitRequest,
 };
+pub use drills::{DrillOutcome, DrillRequest, DrillVerdict, Evidence, EvidenceBasis};
 pub use events::{EventQuery, Events, UnresponsiveNode, is_about_node};
 pub use history::{
     GroupCounters, GroupHistory, History, HistoryPeriod, HistoryQuery, Incident, IncidentCause,

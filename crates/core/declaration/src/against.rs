@@ -94,6 +94,11 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
     if version < 3 {
         crate::imported::require_protocol_3(parsed, &mut findings);
     }
+    if version < 4 && spec.groups.iter().any(|group| group.policy.drill != model::desired::DrillPolicy::Start)
+    {
+        let message = "`drill` takes effect with protocol 4, which is when drills begin";
+        findings.warning(&parsed.cluster_span, message);
+    }
     if version < 3 && spec.profile == model::desired::Profile::Dedicated {
         let message = "the profile `dedicated` requires protocol 3; upgrade all nodes, then run `steadfast cluster upgrade`";
         findings.error(&parsed.cluster_span, message);

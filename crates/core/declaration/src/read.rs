@@ -7,6 +7,7 @@ mod clones;
 mod cluster;
 mod container;
 mod defaults;
+mod drill;
 mod group;
 mod group_hooks;
 mod hooks;

@@ -96,6 +96,9 @@ pub struct CopyReport {
     /// The replication state of the running instance, if the cluster tracks the group's replicas. Since protocol 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<model::stored::ReplicationReport>,
+    /// The result of the group's drill, and its last start, on a node that does not own it. Since protocol 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<crate::drill::StandbyReport>,
 }
 
 impl CopyReport {

@@ -82,10 +82,11 @@ pub fn local_data_remedy(spec: &GroupSpec) -> String {
     }
 }
 
-/// The resources that a node cannot run although their types are usable: the node reports an external cause, or their
-/// data is corrupt on that node. Corrupt data blocks the resource until an administrator clears the failure.
+/// The resources that a node cannot run although their types are usable: the node reports an external cause, their
+/// drill has failed, or their data is corrupt on that node. Corrupt data blocks the resource until an administrator clears the failure.
 pub fn not_ready(state: &ClusterState, reports: &Reports, node: NodeId) -> Vec<NotReady> {
-    obstructed_resources(state, reports, node).chain(corrupt_resources(state, node)).collect()
+    let problems = obstructed_resources(state, reports, node).chain(corrupt_resources(state, node));
+    problems.chain(crate::drill::doubts(state, reports, node)).collect()
 }
 
 fn corrupt_resources(state: &ClusterState, node: NodeId) -> impl Iterator<Item = NotReady> + '_ {

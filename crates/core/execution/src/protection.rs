@@ -6,7 +6,7 @@
 mod confined;
 mod reservation;
 
-pub use confined::{CONFINED_AGENTS, GateGap, gate_gap, needs_confirmation};
+pub use confined::{CONFINED_AGENTS, GateGap, gate_gap, is_confined_agent, needs_confirmation};
 
 use lease::bound::Remedy;
 use lease::{Bound, Enforcement, FencingCapabilities, LeaseConfig, ProtectionNeed, Settings, Wait, Watchdog};

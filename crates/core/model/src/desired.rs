@@ -6,6 +6,7 @@
 
 mod container;
 mod device;
+mod drill_policy;
 mod exclusive_claims;
 mod former_name;
 mod group;
@@ -30,6 +31,7 @@ mod volume_groups;
 
 pub use container::{CONTAINER, ContainerValueError, ImageName, PublishedPort, Volume};
 pub use device::device_path;
+pub use drill_policy::DrillPolicy;
 pub use exclusive_claims::{ExclusiveClaim, normalize_path};
 pub use former_name::FormerName;
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};
@@ -136,6 +138,9 @@ impl ClusterSpec {
     /// configuration identically.
     #[must_use]
     pub fn for_protocol(mut self, version: u32) -> Self {
+        if version < 4 {
+            self.groups.iter_mut().for_each(|group| group.policy.drill = DrillPolicy::Start);
+        }
         if version < 2 {
             for resource in self.groups.iter_mut().flat_map(|group| &mut group.resources) {
                 resource.policy.unordered = false;

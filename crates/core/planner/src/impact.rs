@@ -170,7 +170,8 @@ fn find_doubt(spec: &ClusterSpec, view: &View, group: &GroupSpec, node: &NodeNam
     }
     let is_required = |entry: &&NotReady| {
         let mut required = group.resources.iter().filter(|resource| !resource.policy.optional);
-        entry.degree == Degree::NotReady && required.any(|resource| entry.applies_to(&group.name, resource))
+        matches!(entry.degree, Degree::Doubtful | Degree::NotReady)
+            && required.any(|resource| entry.applies_to(&group.name, resource))
     };
     let member = view.nodes.iter().find(|member| member.name == *node)?;
     if let Some(entry) = member.not_ready.iter().find(is_required) {

@@ -198,6 +198,8 @@ impl NotReady {
 pub enum Degree {
     /// The resource can run on the node, but other nodes are preferred.
     Lowered,
+    /// The resource has failed its drill on the node, which is the last choice but is never excluded. Since protocol 4.
+    Doubtful,
     /// The resource's components differ from the baseline. It is not started on the node while another node is ready.
     NotReady,
     /// The resource cannot run on the node.

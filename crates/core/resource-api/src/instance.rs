@@ -99,6 +99,26 @@ pub struct Instance {
 const NAME_PARAMETER: &str = "CRM_meta_instance_name";
 
 impl Instance {
+    /// The instance of a configured resource.
+    #[must_use]
+    pub fn from_spec(group: &GroupName, spec: &ResourceSpec) -> Self {
+        let (policy, defaults) = (&spec.policy, Checks::default());
+        let checks = Checks {
+            looks_alive_ms: policy.looks_alive_ms.unwrap_or(defaults.looks_alive_ms),
+            is_alive_ms: policy.is_alive_ms.unwrap_or(defaults.is_alive_ms),
+            looks_alive_deadline_ms: policy.check_within_ms.unwrap_or(defaults.looks_alive_deadline_ms),
+            is_alive_deadline_ms: policy.check_within_ms.unwrap_or(defaults.is_alive_deadline_ms),
+        };
+        let id = ResourceId { group: group.clone(), resource: spec.name.clone() };
+        Self {
+            id,
+            kind: spec.kind.clone(),
+            parameters: Self::parameters_of(spec),
+            checks,
+            reserved: !policy.unmanaged,
+        }
+    }
+
     /// The parameters that a monitor receives for a resource.
     #[must_use]
     pub fn parameters_of(spec: &ResourceSpec) -> BTreeMap<String, Value> {

@@ -22,6 +22,7 @@ pub mod abi;
 pub mod check;
 pub mod cluster;
 pub mod deadline;
+pub mod drill;
 pub mod frame;
 #[cfg(test)]
 #[path = "../../model/tests/formats/mod.rs"]

@@ -72,6 +72,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Resource(resource::Command),
     Maintenance(maintenance::Args),
+    Drill(crate::commands::drill::Args),
     /// List, set and remove cluster and node attributes
     #[command(subcommand)]
     Attribute(attribute::Command),

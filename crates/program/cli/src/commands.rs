@@ -16,6 +16,7 @@ pub(crate) mod credential;
 pub(crate) mod demo;
 pub(crate) mod doctor;
 pub(crate) mod drbd;
+pub(crate) mod drill;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod export;
@@ -98,6 +99,7 @@ async fn run_command(command: Command, context: &mut Context<'_>) -> Result<Exit
         Command::Import(args) => import::run(&args, context),
         Command::Attribute(command) => attribute::run(command, context).await,
         Command::Secret(command) => secret::run(command, context).await,
+        Command::Drill(args) => drill::run(args, context).await,
         Command::Notify(command) => notify::run(command, context).await,
         Command::Check(args) => check::run(&args, context).await,
         Command::Doctor(args) => doctor::run(args, context).await,

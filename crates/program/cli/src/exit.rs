@@ -12,7 +12,7 @@ pub(crate) enum Exit {
     Failed = 1,
     /// The arguments are invalid; nothing was attempted.
     Usage = 2,
-    /// A dry run found changes, `check` found a failure that would leave a group down, or `doctor` found a
+    /// A dry run found changes, `check` found a failure that would leave a group down, a drill failed, or `doctor` found a
     /// matching article.
     WouldChange = 3,
     /// No node responded.
@@ -27,7 +27,7 @@ impl Exit {
         (Self::Usage, "invalid arguments"),
         (
             Self::WouldChange,
-            "a dry run found changes, `check` found a group that would be down, or `doctor` found a known problem",
+            "a dry run found changes, `check` found a group that would be down, a drill failed, or `doctor` found a known problem",
         ),
         (Self::NoResponse, "no node responded"),
     ];

@@ -19,8 +19,8 @@ const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Inspect",
         &[
-            "status", "console", "history", "events", "logs", "explain", "doctor", "report", "check", "plan",
-            "preview",
+            "status", "console", "history", "events", "logs", "explain", "doctor", "report", "check",
+            "drill", "plan", "preview",
         ],
     ),
     ("Operate", &["group", "resource", "node", "maintenance", "cluster", "backup", "restore"]),

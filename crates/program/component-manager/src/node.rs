@@ -56,6 +56,10 @@ pub trait Workload {
     fn plugin_host(&self) -> PathBuf;
     /// Replaces those of `processes` that are resource monitors, and returns their PIDs. Resources keep running.
     fn replace_monitors(&self, processes: BTreeSet<u32>) -> BoxFuture<'_, BTreeSet<u32>>;
+    /// Records how far the drills of the groups come on this node, before its files are changed.
+    fn drill_before_change(&self) -> BoxFuture<'_, ()>;
+    /// Describes a group whose drill no longer comes that far.
+    fn find_drill_regression(&self) -> BoxFuture<'_, Option<String>>;
     /// The reason why one of these types is not usable here yet; `None` if all are usable.
     fn unusable_type(&self, kinds: BTreeSet<TypeName>) -> BoxFuture<'_, Option<String>>;
 }

@@ -114,6 +114,9 @@ fn takeover_section(group: &GroupStatus, waits: &[ResourceWait]) -> Markup {
                 _ => (Mark::Warning.with_label("unprotected")),
             } }
             ul .plain { @for loss in &forecast.losses { li { (render_inline_code(&loss.reason)) } } }
+            @for evidence in &forecast.evidence {
+                p { "Evidence on " (evidence.node) ": " (render_inline_code(&evidence.description())) "." }
+            }
             @if let Some(command) = &forecast.next { p { "After that loss, run " code { (command) } "." } }
             @if let Some(remedy) = &forecast.remedy { p { "Remedy: " (render_inline_code(remedy)) "." } }
         }

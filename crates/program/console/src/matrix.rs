@@ -178,6 +178,9 @@ fn node_cell(snapshot: &Snapshot, group: &GroupStatus, verdict: &NodeVerdict) ->
     // Shorten `/usr/lib/libpq.so.5 is older: …` to `libpq.so.5 is older`. The node page shows the full reason.
     let cause = verdict.reason.split(": ").next().unwrap_or_default();
     let cause = cause.rsplit_once('/').filter(|_| cause.starts_with('/')).map_or(cause, |(_, rest)| rest);
+    let mut evidence = group.protection.iter().flat_map(|protection| &protection.evidence);
+    let evidence =
+        evidence.find(|it| it.node == verdict.node.as_str() && verdict.part != PlacementRole::Barred);
     let class = [(mark == Mark::Good, "here"), (is_down(snapshot, verdict), "lost")]
         .into_iter()
         .find(|choice| choice.0);
@@ -185,6 +188,7 @@ fn node_cell(snapshot: &Snapshot, group: &GroupStatus, verdict: &NodeVerdict) ->
         td class=[class.map(|choice| choice.1)] data-label=(verdict.node) {
             (mark.with_label(word))
             @if mark == Mark::Warning { a .cause href={ "/console/node/" (verdict.node) } { (cause) } }
+            @else if let Some(evidence) = evidence { span .quiet title=(evidence.description()) { (evidence.label()) } }
         }
     }
 }

@@ -56,6 +56,7 @@ pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&Rollou
     add_nodes(&mut out, status);
     add_groups(&mut out, status, state);
     add_forecast(&mut out, status, state);
+    add_evidence(&mut out, status);
     add_replication(&mut out, status);
     add_components(&mut out, status, state, rollout);
     out.text
@@ -153,6 +154,20 @@ fn add_groups(out: &mut Exposition<'_>, status: &Status, state: &ClusterState) {
     for group in status.groups.iter().filter(|group| group.owner.is_some()) {
         let bound = group.takeover_bound_ms.map_or_else(|| "+Inf".to_owned(), |ms| seconds(ms).to_string());
         out.sample(&[("group", &group.name)], bound);
+    }
+}
+
+fn add_evidence(out: &mut Exposition<'_>, status: &Status) {
+    let forecasts = status.groups.iter().filter_map(|group| Some((&group.name, group.protection.as_ref()?)));
+    let standbys =
+        forecasts.flat_map(|(group, it)| it.evidence.iter().map(move |evidence| (group, evidence)));
+    out.gauge("group_evidence", "1 for the kind of evidence that a standby can take a group over.");
+    for (group, it) in standbys.clone() {
+        out.sample(&[("group", group), ("node", &it.node), ("basis", it.basis.as_str())], 1_u8);
+    }
+    out.gauge("group_drill_age_seconds", "Time since the latest drill of a group on a standby.");
+    for (group, it, age_ms) in standbys.filter_map(|(group, it)| Some((group, it, it.drill_age_ms?))) {
+        out.sample(&[("group", group), ("node", &it.node)], seconds(age_ms));
     }
 }
 

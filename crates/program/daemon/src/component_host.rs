@@ -107,6 +107,14 @@ impl Workload for ComponentHost {
         )
     }
 
+    fn drill_before_change(&self) -> BoxFuture<'_, ()> {
+        Box::pin(node_runtime::drills::changes::drill_before_change(&self.0))
+    }
+
+    fn find_drill_regression(&self) -> BoxFuture<'_, Option<String>> {
+        Box::pin(node_runtime::drills::changes::find_regression(&self.0))
+    }
+
     fn unusable_type(&self, kinds: BTreeSet<TypeName>) -> BoxFuture<'_, Option<String>> {
         Box::pin(async move {
             let state = self.0.state();

@@ -95,6 +95,12 @@ impl DataDir {
         self.path.join("plans.redb")
     }
 
+    /// The path of the file that records how far the drills have come.
+    #[must_use]
+    pub fn drill_history(&self) -> PathBuf {
+        self.path.join("drills.json")
+    }
+
     /// The path of the identity file.
     #[must_use]
     pub fn identity(&self) -> PathBuf {

@@ -28,5 +28,6 @@ pub mod plan_record;
 pub use acknowledged::AcknowledgedFile;
 pub use data_dir::DataDir;
 pub use event_log::EventLog;
+pub use file_store::write_atomic;
 pub use history_file::HistoryFile;
 pub use plan_record::PlanRecord;

@@ -19,6 +19,7 @@ pub mod config;
 pub mod confirm_down;
 pub mod discovery;
 mod disk_watch;
+pub mod drills;
 pub mod engine;
 mod engine_transport;
 pub mod enter;

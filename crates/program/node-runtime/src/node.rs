@@ -61,6 +61,8 @@ pub struct Node {
     pub leading: LeaderState,
     /// The forecast and its alarms.
     pub(crate) forecaster: crate::forecast::Forecaster,
+    /// The drills of the groups for which this node is a standby.
+    pub(crate) drills: crate::drills::Drills,
     /// The open incidents, and the events that wait to be added to them.
     pub(crate) notifier: crate::hooks::incidents::Notifier,
     /// Set once, when a graceful shutdown begins and the groups are to leave this node.
@@ -159,6 +161,7 @@ impl Node {
             leading: LeaderState::default(),
             outages: crate::outages::OutageHistory::default(),
             forecaster: crate::forecast::Forecaster::default(),
+            drills: crate::drills::Drills::default(),
             notifier: crate::hooks::incidents::Notifier::default(),
             is_leaving: AtomicBool::new(false),
             shutdown: crate::running::shutdown::ShutdownProgress::default(),

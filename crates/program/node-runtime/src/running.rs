@@ -405,6 +405,7 @@ async fn call_monitor(
     let is_preparation =
         verb == Verb::Validate && arguments.contains_key(execution::runner::MIGRATION_TARGET_ARGUMENT);
     let unfenced = if verb == Verb::Online || is_preparation { unfence(node).await } else { Ok(()) };
+    let _no_drill = crate::drills::turns::make_way(node, id, verb).await;
     let outcome = match unfenced {
         Ok(()) => notify::call_with_notifications(node, id, verb, within, arguments).await,
         Err(error) => resource_api::Outcome::failed(resource_api::Failure::Generic, error.to_string()),

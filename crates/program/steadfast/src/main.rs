@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    if let Some(exit_code) = monitor::run_probe_responder_if_requested() {
+    if let Some(exit_code) = monitor::run_probe_responder_if_requested().or_else(drill::run_if_requested) {
         return exit_code;
     }
     let mut arguments = std::env::args_os();

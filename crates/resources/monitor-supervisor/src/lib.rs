@@ -295,6 +295,12 @@ impl Monitors {
         self.0.built_in.set_cluster(cluster);
     }
 
+    /// The type of an open resource.
+    #[must_use]
+    pub fn kind_of(&self, id: &ResourceId) -> Option<TypeName> {
+        self.slot(id)?.kind_of(id)
+    }
+
     fn slot(&self, id: &ResourceId) -> Option<Arc<Slot>> {
         self.0.resources.lock().unwrap_or_else(PoisonError::into_inner).get(id).cloned()
     }

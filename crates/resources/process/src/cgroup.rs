@@ -58,6 +58,12 @@ impl Cgroup {
         Ok(Self(path))
     }
 
+    /// Opens an existing cgroup.
+    #[must_use]
+    pub fn open(path: &Path) -> Option<Self> {
+        (path.is_absolute() && path.join("cgroup.procs").exists()).then(|| Self(path.to_owned()))
+    }
+
     /// The cgroup's directory.
     #[must_use]
     pub fn path(&self) -> &Path {

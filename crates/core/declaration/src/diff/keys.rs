@@ -129,8 +129,10 @@ fn policy_keys(policy: &GroupPolicy, keys: &mut Keys) {
         failback_delay_ms: _,
         hooks: _,
         renamed_from,
+        drill,
     } = policy;
     keys.extend(renamed_from.iter().map(|name| key("renamed_from", quoted(name))));
+    keys.extend((*drill != model::desired::DrillPolicy::Start).then(|| key("drill", drill.to_string())));
     keys.extend((*priority != 0).then(|| key("priority", priority.to_string())));
     keys.extend((*stickiness != 0).then(|| key("stickiness", stickiness.to_string())));
     keys.extend(scores.iter().map(|(node, score)| entry("scores", node, score.to_string())));

@@ -11,7 +11,7 @@ use model::desired::{AnyOf, GroupPolicy, MultipleActivePolicy, SCORE_MAX, Score,
 use model::{GroupName, NodeName};
 use std::ops::RangeInclusive;
 
-pub(super) const KEYS: [&str; 20] = [
+pub(super) const KEYS: [&str; 21] = [
     "failback_delay",
     "priority",
     "stickiness",
@@ -29,6 +29,7 @@ pub(super) const KEYS: [&str; 20] = [
     "failovers",
     "found_twice",
     "renamed_from",
+    "drill",
     "clones",
     "hook",
     "resource",
@@ -120,6 +121,7 @@ fn read_scalar_keys(section: &Section<'_>, findings: &mut Findings<'_>) -> Group
         found_twice: section.one_of("found_twice", &found_twice, findings).unwrap_or_default(),
         failback_delay_ms: section.duration("failback_delay", 100..=86_400_000, findings).map(|at| at.value),
         renamed_from: section.parsed("renamed_from", findings).map(|at| at.value),
+        drill: super::drill::read_drill(section, findings),
         ..GroupPolicy::default()
     }
 }

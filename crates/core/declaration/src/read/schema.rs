@@ -166,6 +166,10 @@ fn group_key(key: &str) -> (Value, &'static str) {
         "name" => (string(), "The group's name."),
         "description" => (string(), "A description for administrators."),
         "renamed_from" => (string(), "The group's name in the previous configuration."),
+        "drill" => (
+            json!({ "oneOf": [{ "enum": ["on", "off"] }, table(super::drill::KEYS, &["command"], hook_key)] }),
+            "How standbys verify that they can start the group.",
+        ),
         "preferred_owners" => (names(), "The preferred nodes, best first."),
         "possible_owners" => (names(), "The only nodes on which the group may run."),
         "anti_affinity" => (names(), "Groups to avoid, unless the group would otherwise stay offline."),

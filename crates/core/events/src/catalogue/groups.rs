@@ -61,6 +61,24 @@ catalogue! {
     cause: "The cause of event 20950, 20951 or 20952 has ended, or the group was stopped or reconfigured.",
     remedy: "No action is needed. `steadfast status` shows the current forecast.";
 
+    20954 DrillFailed "DRILL_FAILED" Warning {
+        /// the group
+        group: GroupName,
+        /// the step that failed, the program's error, and the result on another node
+        reason: String,
+    } => "The drill of group {group} failed on this node: {reason}."
+    cause: "This standby started the group's services in an isolated copy of itself, and one of them failed. A takeover \
+            would fail in the same way. The node is now the last choice for the group.",
+    remedy: "Repair what the message names; the node drills again by itself. `steadfast drill GROUP` shows the \
+             program's output. If the service cannot work in a drill, set `drill` in its group.";
+
+    20955 DrillPassedAgain "DRILL_PASSED_AGAIN" Information {
+        /// the group
+        group: GroupName,
+    } => "The drill of group {group} passes again on this node."
+    cause: "The cause of event 20954 has been removed.",
+    remedy: "No action is needed.";
+
     20901 GroupOwned "GROUP_OWNED" Information {
         /// the group
         group: GroupName,

@@ -132,6 +132,12 @@ pub fn gate_gap(spec: &ResourceSpec) -> Option<GateGap> {
     }
 }
 
+/// Whether an OCF agent is known or declared to act only through its own processes.
+#[must_use]
+pub fn is_confined_agent(spec: &ResourceSpec) -> bool {
+    spec.exclusive == model::desired::Exclusive::Gate || gap_of_type(spec).is_none()
+}
+
 fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {
     match spec.kind.as_str() {
         "process" => match spec.parameters.get("command") {

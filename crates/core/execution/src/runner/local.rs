@@ -11,7 +11,7 @@ use model::desired::{GroupSpec, ResourceSpec, Value};
 use model::stored::ReplicationReport;
 use model::{Generation, GroupName, Moment, ResourceName};
 use planner::State;
-use resource_api::{Checks, Instance, ResourceId, Verb};
+use resource_api::{Instance, ResourceId, Verb};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -31,6 +31,8 @@ pub(super) struct LocalGroup {
     pub(super) failures: Vec<ObservedFailure>,
     /// The report number of the group's last change.
     pub(super) changed_at_report: u64,
+    /// The result of the group's drill on this node, which the runner only reports.
+    pub(super) standby: Option<crate::drill::StandbyReport>,
     /// The resources have changed since the monitors received the stop order.
     pub(super) is_stop_order_outdated: bool,
     pub(super) enforcement: EnforcementLog,
@@ -157,20 +159,11 @@ impl LocalResource {
 
     /// The description of the resource that is sent to its monitor.
     pub(super) fn to_instance(&self, group: &GroupName) -> Instance {
-        let ResourceSpec { name, kind, policy, .. } = &self.spec;
-        let defaults = Checks::default();
-        let checks = Checks {
-            looks_alive_ms: policy.looks_alive_ms.unwrap_or(defaults.looks_alive_ms),
-            is_alive_ms: policy.is_alive_ms.unwrap_or(defaults.is_alive_ms),
-            looks_alive_deadline_ms: policy.check_within_ms.unwrap_or(defaults.looks_alive_deadline_ms),
-            is_alive_deadline_ms: policy.check_within_ms.unwrap_or(defaults.is_alive_deadline_ms),
-        };
-        let id = ResourceId { group: group.clone(), resource: name.clone() };
-        let mut parameters = Instance::parameters_of(&self.spec);
+        let mut instance = Instance::from_spec(group, &self.spec);
         if self.needs_dirsync {
-            super::mount_options::add_dirsync(&mut parameters);
+            super::mount_options::add_dirsync(&mut instance.parameters);
         }
-        Instance { id, kind: kind.clone(), parameters, checks, reserved: !policy.unmanaged }
+        instance
     }
 }
 
@@ -190,6 +183,7 @@ impl LocalGroup {
             primary: false,
             failures: Vec::new(),
             changed_at_report: 0,
+            standby: None,
             is_stop_order_outdated: false,
             enforcement: EnforcementLog::default(),
         }
@@ -315,6 +309,7 @@ impl LocalGroup {
             replication: (self.resources.values().filter(|resource| resource.state.is_serving()))
                 .find_map(|resource| resource.replication.clone()),
             added: added.map(|(name, _)| name.clone()).collect(),
+            standby: self.standby.clone().filter(|_| self.spec.is_some()),
         }
     }
 }

@@ -6,6 +6,7 @@
 
 use super::local::{LocalGroup, LocalResource};
 use super::{Clock, Runner};
+use crate::drill::StandbyReport;
 use model::desired::{GroupSpec, ResourceSpec};
 use model::{GroupName, Moment, ResourceName};
 use planner::State;
@@ -21,6 +22,19 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 const CHECK_SPACING: Duration = Duration::from_millis(500);
 
 impl Runner {
+    /// Sets the results of this node's drills, for the next report.
+    pub fn set_standby_reports<'a>(
+        &mut self,
+        reports: impl Iterator<Item = (&'a GroupName, Option<StandbyReport>)>,
+    ) {
+        for (group, report) in reports {
+            if let Some(local) = self.groups.get_mut(group).filter(|local| local.standby != report) {
+                local.standby = report;
+                self.mark_changed(group);
+            }
+        }
+    }
+
     /// Validates the service whose check is most overdue.
     pub(super) fn check_standby_services(&mut self, clock: Clock) {
         if clock.boot < self.next_service_check {

@@ -217,7 +217,9 @@ impl ResourceSpec {
         items.iter().filter_map(|item| item.parse().ok())
     }
 
-    pub(super) fn mounted_directory(&self) -> Option<&Path> {
+    /// The mount point, if the resource mounts a file system.
+    #[must_use]
+    pub fn mounted_directory(&self) -> Option<&Path> {
         let key = match self.kind.as_str() {
             "physical-disk" => "mount_point",
             "ocf:heartbeat:Filesystem" => "directory",

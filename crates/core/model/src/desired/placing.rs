@@ -166,6 +166,9 @@ pub struct GroupPolicy {
     /// The name of the group in the previous configuration. Since protocol 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub renamed_from: Option<GroupName>,
+    /// How standbys verify that they can start the group. Since protocol 4.
+    #[serde(skip_serializing_if = "is_default")]
+    pub drill: super::DrillPolicy,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -104,7 +104,7 @@ fn check_eligibility(
         }
     }
     match worst_readiness_problem(view, group, node, false) {
-        None | Some((Degree::Lowered, _)) => {}
+        None | Some((Degree::Lowered | Degree::Doubtful, _)) => {}
         Some((Degree::NotReady, _))
             if spec.when_none_ready == WhenNoneReady::BestEffort && !has_ready_node(spec, view, group) => {}
         Some((_, what)) => violation(what),
@@ -172,7 +172,7 @@ fn has_ready_node(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
                     || rule.then == Effect::Only && matches == Some(false))
         });
         let unready = worst_readiness_problem(view, group, node, true)
-            .is_some_and(|(degree, _)| degree > Degree::Lowered);
+            .is_some_and(|(degree, _)| degree >= Degree::NotReady);
         node.standing == NodeAvailability::Up && possible && !ruled_out && !unready && !failed_at(node)
     })
 }

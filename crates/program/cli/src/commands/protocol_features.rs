@@ -14,6 +14,7 @@ const FEATURES: [(u32, &[&str]); 3] = [
     (
         4,
         &[
+            "drills: standbys now start each group's services in isolation (`drill = \"off\"` disables that)",
             "a renamed group or resource keeps its records, and the rename interrupts nothing",
             "the location of local data and the replica records follow their resource",
             "a database without a disk in its group stays with its data, even if its node has shared storage",

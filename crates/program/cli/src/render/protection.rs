@@ -2,7 +2,7 @@
 
 use super::{format_duration, wrap};
 use crate::paint::{Tone, sanitize, tone};
-use api::{Protection, ProtectionState};
+use api::{Evidence, EvidenceBasis, Protection, ProtectionState};
 use std::collections::BTreeMap;
 
 /// A line names at most this many groups, and otherwise counts them.
@@ -17,10 +17,19 @@ pub(crate) fn summary<'a>(
     width: Option<u16>,
 ) -> String {
     let mut by_state: BTreeMap<ProtectionState, BTreeMap<&str, (&Protection, Vec<&str>)>> = BTreeMap::new();
+    let mut evidence = BTreeMap::new();
     for (name, protection) in groups.filter(|(_, protection)| protection.state != ProtectionState::Inactive) {
+        evidence.extend(successor_evidence(protection).map(|found| (name, found)));
         let lines = by_state.entry(protection.state).or_default();
         lines.entry(&protection.reason).or_insert((protection, Vec::new())).1.push(name);
     }
+    let evidence_of = |groups: &[&str]| {
+        let found: Vec<_> = groups.iter().filter_map(|name| Some((*name, *evidence.get(name)?))).collect();
+        summarize_evidence(&found)
+            .iter()
+            .map(|line| format!("  {}\n", wrap(line, width, 4)))
+            .collect::<String>()
+    };
     let mut text = String::new();
     for (state, lines) in by_state {
         let mut lines: Vec<_> = lines.into_values().collect();
@@ -32,13 +41,41 @@ pub(crate) fn summary<'a>(
         });
         for (protection, groups) in lines {
             let line = format!("{} {}: {}", subject(&groups), verdict(state), sanitize(&protection.reason));
-            text += &format!("{}\n{}", wrap(&line, width, 2), advice(protection, width));
+            text +=
+                &format!("{}\n{}{}", wrap(&line, width, 2), evidence_of(&groups), advice(protection, width));
         }
         if !hidden.is_empty() {
             text += &format!("{}\n", wrap(&summarize_hidden(state, &hidden), width, 2));
+            text += &evidence_of(&hidden.into_iter().flat_map(|(_, groups)| groups).collect::<Vec<_>>());
         }
     }
     text
+}
+
+/// What "protected" rests on.
+fn successor_evidence(protection: &Protection) -> Option<&Evidence> {
+    let successor =
+        protection.successor.as_ref().filter(|_| protection.state == ProtectionState::Protected)?;
+    protection.evidence.iter().find(|evidence| evidence.node == *successor)
+}
+
+/// One line for each of a few groups, or one that counts the kinds of evidence.
+fn summarize_evidence(groups: &[(&str, &Evidence)]) -> Vec<String> {
+    let count = |bases: &[EvidenceBasis]| groups.iter().filter(|(_, it)| bases.contains(&it.basis)).count();
+    match groups {
+        [(_, only)] => vec![sanitize(&format!("evidence on {}: {}", only.node, only.description()))],
+        few if few.len() <= GROUPS_NAMED_MAX => {
+            let line =
+                |(group, it): &(&str, &Evidence)| format!("evidence for {group}: {}", it.description());
+            few.iter().map(|entry| sanitize(&line(entry))).collect()
+        }
+        _ => vec![format!(
+            "evidence: a drill for {}, a running replica for {}, static checks only for {}",
+            count(&[EvidenceBasis::Drill, EvidenceBasis::PartialDrill]),
+            count(&[EvidenceBasis::Replica]),
+            count(&[EvidenceBasis::Static])
+        )],
+    }
 }
 
 /// Returns the index at which a long list is truncated. Protected groups need no attention, so all are only counted.
@@ -69,7 +106,10 @@ pub(crate) fn details(group: &str, protection: &Protection, width: Option<u16>) 
     let losses =
         protection.losses.iter().map(|loss| format!("  {}\n", wrap(&sanitize(&loss.reason), width, 4)));
     let head = format!("{} {}:", subject(&[group]), verdict(protection.state));
-    format!("{head}\n{}{}", losses.collect::<String>(), advice(protection, width))
+    let evidence =
+        protection.evidence.iter().map(|it| format!("evidence on {}: {}", it.node, it.description()));
+    let evidence = evidence.map(|line| format!("  {}\n", wrap(&sanitize(&line), width, 4)));
+    format!("{head}\n{}{}", losses.chain(evidence).collect::<String>(), advice(protection, width))
 }
 
 fn advice(protection: &Protection, width: Option<u16>) -> String {
@@ -105,6 +145,7 @@ mod tests {
     fn protection(state: ProtectionState, reason: &str) -> Protection {
         let (successor, next, remedy, losses) = Default::default();
         Protection {
+            evidence: Vec::new(),
             state,
             successor,
             after_ms: Some(1_453),

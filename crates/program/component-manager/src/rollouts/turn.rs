@@ -6,7 +6,7 @@
 //! | draining | waits for the groups to move away | a group does not stop |
 //! | applying | replaces files, and rescans all components | a mount, a full disk |
 //! | restarting | replaces resource monitors that still use old files | |
-//! | probing | loads the resource types that were unusable | a plug-in still cannot be loaded |
+//! | probing | loads the resource types that were unusable, and drills the groups | a plug-in cannot be loaded, or a drill no longer passes |
 //! | rolling back | restores the previous files | as for applying |
 //!
 //! The leader then decides whether the node is verified, because it sees the results of the groups it starts there.
@@ -236,7 +236,13 @@ impl Turn {
                 tracing::info!(%why, package = package.name, "no node has the package file");
             }
         }
+        self.drill_before_change().await;
         Ok(StageResult::passed())
+    }
+
+    async fn drill_before_change(&self) {
+        self.set_activity("drilling the groups before the change");
+        self.node.drill_before_change().await;
     }
 
     fn drain(&self) -> StageResult {
@@ -341,7 +347,10 @@ impl Turn {
         let groups = self.state.spec.groups.iter().filter(|group| tries.contains(&group.name));
         let kinds: BTreeSet<TypeName> =
             groups.flat_map(|group| &group.resources).map(|resource| resource.kind.clone()).collect();
-        let Some(why) = self.node.unusable_type(kinds).await else { return Ok(StageResult::passed()) };
+        let Some(why) = self.node.unusable_type(kinds).await else {
+            self.set_activity("drilling the groups");
+            return self.node.find_drill_regression().await.map_or_else(|| Ok(StageResult::passed()), Err);
+        };
         if self.since.elapsed() > PROBE_TIMEOUT {
             return Err(why);
         }

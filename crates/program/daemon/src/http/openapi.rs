@@ -98,6 +98,7 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         assessment::verdicts,
         assessment::check,
         assessment::diagnose,
+        super::routes::drills::drill_group,
         super::routes::logs::show_logs,
         super::routes::report::create_report,
         assessment::changes,

@@ -12,6 +12,7 @@ pub mod config_versions;
 pub mod config_wait;
 pub mod console;
 pub mod credentials;
+pub mod drills;
 pub mod events;
 mod execution;
 pub mod fencing;
@@ -138,6 +139,7 @@ fn operations_routes() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::UPGRADE, get(restarts::programs).post(admin::upgrade))
         .route("/v1/nodes/{name}/restart", post(restarts::restart))
+        .route(paths::DRILLS, post(drills::drill_group))
         .route(paths::CLUSTER_STOP, post(cluster_stop::stop_cluster))
         .route(paths::CLUSTER_START, post(cluster_stop::start_cluster))
         .route("/v1/nodes/{name}/fence", post(fencing::fence_node))
@@ -165,8 +167,15 @@ fn assessment_routes() -> Router<Arc<Node>> {
         .route(paths::OPENAPI, get(status::openapi))
 }
 
-fn peer_routes() -> Router<Arc<Node>> {
+fn drill_peer_routes() -> Router<Arc<Node>> {
     Router::new()
+        .route(peer_paths::DRILL, post(drills::handle_drill))
+        .route(peer_paths::DRILL_CONTROL, post(drills::handle_control))
+        .route(peer_paths::DRILL_EDITS, post(apply::drills::handle_edits))
+}
+
+fn peer_routes() -> Router<Arc<Node>> {
+    drill_peer_routes()
         .route(peer_paths::RAFT, post(peers::handle_raft_message))
         .route(peer_paths::LEASE, post(execution::handle_lease_request))
         .route(peer_paths::REPORT, post(execution::handle_report))

@@ -35,6 +35,7 @@ pub fn protection_to_api(forecast: &GroupForecast) -> Protection {
         next: first.and_then(|loss| loss.next_command.clone()),
         remedy: first.and_then(|loss| loss.remedy.clone()),
         losses: forecast.losses.iter().map(node_loss).collect(),
+        evidence: Vec::new(),
     }
 }
 

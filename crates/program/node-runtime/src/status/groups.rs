@@ -3,6 +3,7 @@
 //! Ownership is in the database, on every node, but resource states are reported only to the leader. A follower
 //! therefore queries the leader, and falls back to its local knowledge if no leader responds.
 
+use crate::drills::evidence;
 use crate::forecast::{self, to_api};
 use crate::leading::concerns;
 use crate::node::Node;
@@ -68,6 +69,7 @@ pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
         for report in live_reports(&here, &state, &reports) {
             alarms.extend(crate::running::probe_ports::busy_port_alarms(&state, report));
             alarms.extend(super::alarms::unstopped_resource_alarms(&state, report));
+            alarms.extend(evidence::drill_alarms(&state, report));
         }
         let statuses = map_groups(&here, &state, &reports, |known, spec, record| {
             (known.group_status(spec, record, forecast.get(&spec.name)), known.failed_node(spec, record))
@@ -263,13 +265,20 @@ impl GroupInputs<'_> {
                 None => self.explain_takeover(&bound, *id),
             }),
             if_lost: forecast.and_then(|forecast| to_api::expected_takeover(&spec.name, forecast)),
-            protection: forecast.map(to_api::protection_to_api),
+            protection: forecast.map(|forecast| self.protection(spec, forecast)),
             degraded: forecast.and_then(|forecast| forecast.health.degradation_reason()).map(str::to_owned),
             primaries: self.primaries(spec),
             replication: super::replication::replica_statuses(state, spec, &self.reports),
             migration: super::migration::migration_status(state, record),
             resources,
         }
+    }
+
+    fn protection(&self, spec: &GroupSpec, forecast: &GroupForecast) -> api::Protection {
+        let protection = to_api::protection_to_api(forecast);
+        let evidence =
+            evidence::collect_evidence(self.state, &self.reports, spec, protection.successor.as_deref());
+        api::Protection { evidence, ..protection }
     }
 
     fn explain_takeover(&self, bound: &lease::Bound, owner: NodeId) -> String {

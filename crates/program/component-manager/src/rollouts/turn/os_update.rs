@@ -76,6 +76,7 @@ impl Turn {
         };
         let can_run = |group: &&GroupSpec| group.resources.iter().all(is_usable);
         let tries = self.state.spec.groups.iter().filter(can_run).map(|group| group.name.clone()).collect();
+        self.drill_before_change().await;
         Ok(StageResult::Passed { tries, remarks: BTreeSet::new() })
     }
 

@@ -1,6 +1,7 @@
 //! Routes that apply and export the cluster configuration.
 
 pub(super) mod addresses;
+pub(super) mod drills;
 pub(super) mod validation;
 
 use crate::http::body::Body;
@@ -27,6 +28,41 @@ pub async fn apply(
     Administrator(actor): Administrator,
     Body(request): Body<ApplyRequest>,
 ) -> ApiResult<ApplyResponse> {
+    let scrutiny = if request.skip_validation { Scrutiny::None } else { Scrutiny::Drill };
+    apply_text(node, actor, request, scrutiny).await
+}
+
+/// How the resources that a change restarts are tested first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scrutiny {
+    None,
+    Validation,
+    /// Validation, and then a drill.
+    Drill,
+}
+
+async fn test_change(
+    node: &Arc<Node>,
+    (next, before): (&ClusterState, &Arc<ClusterSpec>),
+    text: &str,
+    scrutiny: Scrutiny,
+) -> Result<Vec<declaration::Diagnostic>, Problem> {
+    let mut found = Vec::new();
+    if scrutiny != Scrutiny::None {
+        found = validation::validate_change(node, next, before, text).await?;
+    }
+    if scrutiny == Scrutiny::Drill && !has_errors(&found) {
+        found.extend(drills::drill_change(node, next, before, text).await?);
+    }
+    Ok(found)
+}
+
+pub(super) async fn apply_text(
+    node: Arc<Node>,
+    actor: Actor,
+    request: ApplyRequest,
+    scrutiny: Scrutiny,
+) -> ApiResult<ApplyResponse> {
     let state = node.state();
     let cluster = state.cluster.as_ref().ok_or_else(|| no_cluster(&node))?;
     let parsed = parse_configuration(&request.text)
@@ -49,10 +85,8 @@ pub async fn apply(
         let moved = Rejection::RevisionMoved { expected, current: state.revision };
         return Err(node_runtime::problems::rejected(&moved).into());
     }
-    let validated = match changed && !request.skip_validation {
-        true => validation::validate_change(&node, &next, &before, &request.text).await?,
-        false => Vec::new(),
-    };
+    let scrutiny = if changed { scrutiny } else { Scrutiny::None };
+    let validated = test_change(&node, (&next, &before), &request.text, scrutiny).await?;
     if has_errors(&validated) {
         return Err(reject_invalid(&node, &actor, &request, &validated).next(validation::NEXT_STEP).into());
     }
@@ -94,7 +128,8 @@ pub async fn complete_declaration(node: &Node, actor: Actor) -> Result<(), Probl
     let state = node.state();
     let Ok(parsed) = parse_configuration(&state.declaration).await? else { return Ok(()) };
     // If this version interprets the text differently in any other respect, the stored interpretation is kept.
-    let is_same = parsed.spec.clone().for_protocol(1) == *state.spec && parsed.spec != *state.spec;
+    let is_reduced = |version| parsed.spec.clone().for_protocol(version) == *state.spec;
+    let is_same = (is_reduced(1) || is_reduced(3)) && parsed.spec != *state.spec;
     if is_same {
         let (cluster, spec, text) = (parsed.cluster, parsed.spec, state.declaration.to_string());
         let if_revision = Some(state.requested);

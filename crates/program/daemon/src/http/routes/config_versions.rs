@@ -123,7 +123,9 @@ pub async fn roll_back(
     let version = version.map_or_else(|| previous_version(current_version(&state)), Ok)?;
     let request =
         ApplyRequest { text: version_text(&state, version).await?, dry_run, if_revision, skip_validation };
-    apply::apply(State(node), administrator, Body(request)).await.map_err(|mut error| {
+    // A rollback is a repair, and must not wait for a drill.
+    let scrutiny = if skip_validation { apply::Scrutiny::None } else { apply::Scrutiny::Validation };
+    apply::apply_text(node, administrator.0, request, scrutiny).await.map_err(|mut error| {
         for next in error.0.next.iter_mut().filter(|next| *next == apply::validation::NEXT_STEP) {
             "restore another version, or repeat the command with --skip-validation".clone_into(next);
         }

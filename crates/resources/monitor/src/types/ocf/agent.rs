@@ -90,6 +90,9 @@ impl Resource for AgentResource {
                 match request.verb {
                     Verb::Terminate => self.terminate(&request).await,
                     Verb::Validate => self.validate(&request, until).await,
+                    Verb::Probe | Verb::LooksAlive | Verb::IsAlive => {
+                        self.check_without_drill(&request, until).await
+                    }
                     _ => self.run_verb(&request, until).await,
                 }
             };
@@ -122,6 +125,19 @@ impl Resource for AgentResource {
 }
 
 impl AgentResource {
+    /// Repeats a check during which the agent may have seen the processes of a drill.
+    async fn check_without_drill(&self, request: &Request, until: Instant) -> Outcome {
+        loop {
+            let overlap = drill::Overlap::begin(&self.context.place.run_dir);
+            let outcome = self.run_verb(request, until).await;
+            if Instant::now() >= until
+                || !overlap.must_repeat(&self.instance.kind, outcome.is_success()).await
+            {
+                return outcome;
+            }
+        }
+    }
+
     fn agent_instance(&self) -> AgentInstance<'_> {
         let place = &self.context.place;
         AgentInstance { instance: &self.instance, node: &place.node, run_dir: &place.run_dir, clone: &[] }

@@ -1,0 +1,111 @@
+//! Drills, and the evidence that the protection of a group rests on.
+
+use crate::word::word_enum;
+use model::HumanDuration;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// What shows that a node can take a group over.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Evidence {
+    /// The standby.
+    pub node: String,
+    /// The kind of evidence.
+    pub basis: EvidenceBasis,
+    /// Why the drill failed or is incomplete, or why there are only static checks. Otherwise empty.
+    pub reason: String,
+    /// Milliseconds since the latest drill on the node; null if there has been none.
+    pub drill_age_ms: Option<u64>,
+    /// When the group last started on the node, in RFC 3339 format; null if that is not on record.
+    pub last_start: Option<String>,
+}
+
+word_enum! {
+    /// The kind of evidence that a node can take a group over.
+    pub enum EvidenceBasis {
+        /// The node has started the group's services in a drill.
+        Drill = "drill",
+        /// The node has started the first services in a drill, and the others cannot be drilled.
+        PartialDrill = "partial-drill",
+        /// The node runs a replica.
+        Replica = "replica",
+        /// The node has no known obstacle.
+        Static = "static",
+        /// The node could not start the services in a drill.
+        FailedDrill = "failed-drill",
+    }
+}
+
+impl Evidence {
+    /// A few words, such as `drill passed 3 min ago`.
+    #[must_use]
+    pub fn label(&self) -> String {
+        let age = self.drill_age_ms.unwrap_or_default();
+        let unit_ms = if age < 120_000 { 1_000 } else { 60_000 };
+        let age = HumanDuration::from_ms(age - age % unit_ms);
+        match &self.basis {
+            EvidenceBasis::Drill => format!("drill passed {age} ago"),
+            EvidenceBasis::PartialDrill => format!("drill passed in part {age} ago"),
+            EvidenceBasis::FailedDrill => format!("drill failed {age} ago"),
+            EvidenceBasis::Replica => "running replica".to_owned(),
+            EvidenceBasis::Static => "static checks only".to_owned(),
+            EvidenceBasis::Other(word) => word.as_str().to_owned(),
+        }
+    }
+
+    /// The label with the reason, and with the last real start if there is no better evidence.
+    #[must_use]
+    pub fn description(&self) -> String {
+        let start = match (&self.basis, &self.last_start) {
+            (EvidenceBasis::Static, Some(at)) => format!("; last real start there: {at}"),
+            (EvidenceBasis::Static, None) => "; no real start there is on record".to_owned(),
+            _ => String::new(),
+        };
+        match self.reason.as_str() {
+            "" => self.label(),
+            reason => format!("{}: {reason}{start}", self.label()),
+        }
+    }
+}
+
+/// A request to drill a group now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DrillRequest {
+    /// The group.
+    pub group: String,
+    /// The node; by default, every standby that is up.
+    #[serde(default)]
+    pub node: Option<String>,
+}
+
+/// The result of a drill on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DrillOutcome {
+    /// The group.
+    pub group: String,
+    /// The node; null if the group was drilled on none.
+    pub node: Option<String>,
+    /// What the result means.
+    pub verdict: DrillVerdict,
+    /// The step that failed with the program's error, or why there is no result. Empty if the drill passed.
+    pub reason: String,
+    /// The last lines that the services logged.
+    pub output: String,
+}
+
+word_enum! {
+    /// What the result of a drill means.
+    pub enum DrillVerdict {
+        /// All services started and passed their health checks.
+        Passed = "passed",
+        /// The first services did, and the others cannot be drilled.
+        Partial = "partial",
+        /// The node would not start the group.
+        Failed = "failed",
+        /// The drill says nothing about a real start.
+        Inconclusive = "inconclusive",
+        /// The group cannot be drilled, or has no standby.
+        Skipped = "skipped",
+    }
+}

@@ -1,0 +1,298 @@
+//! A node's drill results, and when each group is due again. Groups have their runtime names.
+
+use super::plan::{check_drillable, definition_hash};
+use super::verdict::{Comparison, Progress};
+use super::{Finding, StandbyReport, Verdict};
+use model::desired::{ClusterSpec, GroupSpec};
+use model::stored::ClusterState;
+use model::{GroupName, Moment, NodeId, Timestamp};
+use resource_api::drill::Footprint;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The delay of the first drill after a boot, an edit or a move, during which the cluster settles.
+const FIRST_DELAY: Duration = Duration::from_secs(10);
+
+/// The delay after a change of files, in which the rest of the change arrives.
+const CHANGE_DELAY: Duration = Duration::from_secs(2);
+
+/// The interval without a change of files.
+const INTERVAL: Duration = Duration::from_secs(24 * 3_600);
+
+/// The interval after a failure. The repair may be a file that the drill could not open, and so does not watch.
+const FAILED_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The interval after a drill that proved nothing. It doubles each time, up to [`INTERVAL`].
+const UNPROVEN_INTERVAL: Duration = Duration::from_secs(120);
+
+/// The delay after the cluster has interrupted a drill.
+const INTERRUPTED_DELAY: Duration = Duration::from_secs(3);
+
+/// How long the controls of a failure stay valid, while the drill keeps failing at the same step.
+const COMPARISON_AGE_MAX: Duration = Duration::from_secs(300);
+
+/// A group is considered to read changing data after this many drills in a row that were outdated within this period.
+const BUSY_STREAK: (u32, Duration) = (8, Duration::from_secs(60));
+
+/// The interval of such a group.
+const BUSY_INTERVAL: Duration = Duration::from_secs(900);
+
+/// Drills use at most one part in this many of one CPU, after a burst of this much CPU time.
+const CPU_BUDGET: (u32, Duration) = (33, Duration::from_secs(20));
+
+/// What a node remembers about a group across restarts.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GroupHistory {
+    /// The [`definition_hash`] to which `best` and `before_change` apply.
+    pub definition: u64,
+    /// The furthest that a drill has come.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub best: Option<Progress>,
+    /// How far the drill came before a rollout changed this node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before_change: Option<Progress>,
+    /// When the group last started on this node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_start: Option<Timestamp>,
+}
+
+/// A drill that ran to its end.
+#[derive(Debug, Clone)]
+pub struct Completed {
+    /// How far it came.
+    pub progress: Progress,
+    /// What the result depends on.
+    pub footprint: Arc<Footprint>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    history: GroupHistory,
+    is_owner: bool,
+    finding: Option<Finding>,
+    /// The latest drill, until a path that it used changes.
+    current: Option<Completed>,
+    comparison: Option<(Moment, Progress, Comparison)>,
+    /// `None` while the group is not drilled automatically.
+    due: Option<Moment>,
+    drilled: Moment,
+    outdated_streak: u32,
+    unproven_streak: u32,
+}
+
+/// The drills of one node.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    groups: BTreeMap<GroupName, Entry>,
+    spec: Option<Arc<ClusterSpec>>,
+    /// When the CPU time of all past drills will have been earned.
+    paid_until: Moment,
+}
+
+/// Whether a node may own a group.
+#[must_use]
+pub fn is_possible_owner(state: &ClusterState, group: &GroupSpec, node: NodeId) -> bool {
+    let is_listed = |name| group.possible_owners.is_empty() || group.possible_owners.contains(name);
+    state.nodes.get(&node).is_some_and(|member| member.confirmed && is_listed(&member.name))
+}
+
+impl Ledger {
+    /// Creates the ledger from its [stored part](Self::history).
+    #[must_use]
+    pub fn new(history: BTreeMap<GroupName, GroupHistory>) -> Self {
+        let entries =
+            history.into_iter().map(|(name, history)| (name, Entry { history, ..Entry::default() }));
+        Self { groups: entries.collect(), ..Self::default() }
+    }
+
+    /// The part that must survive a restart.
+    #[must_use]
+    pub fn history(&self) -> BTreeMap<GroupName, GroupHistory> {
+        let known =
+            self.groups.iter().filter(|(_, it)| it.history.best.is_some() || it.history.last_start.is_some());
+        known.map(|(name, entry)| (name.clone(), entry.history.clone())).collect()
+    }
+
+    /// Follows the database. `is_online` tells whether all resources of a group run on this node.
+    pub fn follow(
+        &mut self,
+        now: Moment,
+        state: &ClusterState,
+        me: NodeId,
+        is_online: impl Fn(&GroupSpec) -> bool,
+    ) {
+        let is_edited =
+            self.spec.replace(state.spec.clone()).is_none_or(|known| !Arc::ptr_eq(&known, &state.spec));
+        let mut previous = std::mem::take(&mut self.groups);
+        for group in &state.spec.groups {
+            let mut entry = previous.remove(&group.name).unwrap_or_default();
+            let definition = if is_edited { definition_hash(group) } else { entry.history.definition };
+            let record = state.groups.get(&group.name);
+            let own = record.and_then(|record| record.copies.get(&me));
+            if definition != entry.history.definition {
+                let history =
+                    GroupHistory { definition, last_start: entry.history.last_start, ..Default::default() };
+                entry = Entry { history, ..Entry::default() };
+            }
+            if let Some(own) = own.filter(|_| is_online(group)) {
+                // A real start replaces the verdict.
+                let history = GroupHistory { last_start: Some(own.since), ..entry.history };
+                entry = Entry { history, ..Entry::default() };
+            }
+            // In maintenance mode, an administrator may be changing the service, or running it by hand.
+            let is_managed =
+                |maintenance: bool| !(maintenance || state.maintenance || state.spec.maintenance);
+            let is_standby = own.is_none()
+                && record.is_some_and(|record| !record.copies.is_empty() && is_managed(record.maintenance))
+                && is_possible_owner(state, group, me);
+            let is_drillable = check_drillable(group).is_ok();
+            entry.is_owner = own.is_some();
+            entry.due = (is_standby && is_drillable).then(|| entry.due.unwrap_or(now.plus(FIRST_DELAY)));
+            entry.finding = entry.finding.filter(|_| is_drillable);
+            self.groups.insert(group.name.clone(), entry);
+        }
+    }
+
+    /// What this node reports about each group.
+    pub fn reports(&self) -> impl Iterator<Item = (&GroupName, Option<StandbyReport>)> {
+        self.groups.iter().map(|(name, entry)| {
+            let report =
+                StandbyReport { finding: entry.finding.clone(), last_start: entry.history.last_start };
+            (name, Some(report).filter(|report| !entry.is_owner && *report != StandbyReport::default()))
+        })
+    }
+
+    /// The group to drill now. One whose result has changed comes before those that await their first.
+    #[must_use]
+    pub fn next_due(&self, now: Moment) -> Option<&GroupName> {
+        let (divisor, burst) = CPU_BUDGET;
+        let due = self.groups.iter().filter_map(|(name, entry)| {
+            let is_outdated = entry.finding.as_ref().is_some_and(|it| it.verdict == Verdict::Outdated);
+            Some((!is_outdated, entry.due.filter(|due| *due <= now)?, name))
+        });
+        due.min().map(|(.., name)| name).filter(|_| self.paid_until.since(now) < burst * divisor)
+    }
+
+    /// Counts the CPU time of a drill against the budget.
+    pub fn charge(&mut self, now: Moment, cpu_time: Duration) {
+        self.paid_until = self.paid_until.max(now).plus(cpu_time * CPU_BUDGET.0);
+    }
+
+    /// The history of a group, if it has this definition.
+    pub fn history_of(&mut self, group: &GroupSpec) -> Option<&mut GroupHistory> {
+        self.entry(group).map(|entry| &mut entry.history)
+    }
+
+    fn entry(&mut self, group: &GroupSpec) -> Option<&mut Entry> {
+        self.groups.get_mut(&group.name).filter(|entry| entry.history.definition == definition_hash(group))
+    }
+
+    /// The latest drill of a group, unless a path that it used has changed.
+    pub fn current(&mut self, group: &GroupSpec) -> Option<Completed> {
+        self.entry(group)?.current.clone()
+    }
+
+    /// The comparison of a recent failure at the same step, which makes new controls unnecessary.
+    pub fn recent_comparison(
+        &mut self,
+        now: Moment,
+        group: &GroupSpec,
+        progress: Progress,
+    ) -> Option<Comparison> {
+        let entry = self.entry(group).filter(|entry| entry.current.is_some())?;
+        let (at, compared, comparison) = entry.comparison.as_ref()?;
+        let is_valid = now.since(*at) < COMPARISON_AGE_MAX && comparison.verdict == Verdict::Failed;
+        (is_valid && *compared == progress).then(|| comparison.clone())
+    }
+
+    /// Keeps a comparison for [`Self::recent_comparison`].
+    pub fn record_comparison(
+        &mut self,
+        now: Moment,
+        group: &GroupSpec,
+        progress: Progress,
+        result: Comparison,
+    ) {
+        self.entry(group)
+            .into_iter()
+            .for_each(|entry| entry.comparison = Some((now, progress, result.clone())));
+    }
+
+    /// Records a drill, and returns the previous verdict. `completed` is `None` if the drill has no result.
+    pub fn record(
+        &mut self,
+        now: Moment,
+        group: &GroupSpec,
+        finding: Finding,
+        completed: Option<Completed>,
+    ) -> Option<Verdict> {
+        let entry = self.entry(group)?;
+        let progress = completed.as_ref().map(|completed| completed.progress);
+        // Of equal results the later is kept, because its refusals are the current ones.
+        entry.history.best = entry.history.best.into_iter().chain(progress).max_by_key(|it| it.steps);
+        let is_unproven = matches!(finding.verdict, Verdict::Inconclusive | Verdict::Partial);
+        let interval = match finding.verdict {
+            Verdict::Failed => FAILED_INTERVAL,
+            _ if is_unproven => (UNPROVEN_INTERVAL * (1 << entry.unproven_streak.min(16))).min(INTERVAL),
+            _ => INTERVAL,
+        };
+        entry.unproven_streak = if is_unproven { entry.unproven_streak + 1 } else { 0 };
+        entry.due = entry.due.map(|_| now.plus(interval));
+        (entry.drilled, entry.current) = (now, completed);
+        entry.finding.replace(finding).map(|previous| previous.verdict)
+    }
+
+    /// Schedules another attempt after an interruption. The previous verdict stays.
+    pub fn postpone(&mut self, now: Moment, group: &GroupName) {
+        if let Some(due) = self.groups.get_mut(group).and_then(|entry| entry.due.as_mut()) {
+            *due = now.plus(INTERRUPTED_DELAY);
+        }
+    }
+
+    /// The footprints that must be scanned for changes.
+    #[must_use]
+    pub fn footprints(&self) -> Vec<(GroupName, Arc<Footprint>)> {
+        let watched = self.groups.iter().filter_map(|(name, entry)| Some((name, entry.current.as_ref()?)));
+        watched.map(|(name, current)| (name.clone(), current.footprint.clone())).collect()
+    }
+
+    /// Processes a scan of the footprint. A change voids a pass at once.
+    pub fn observe(&mut self, now: Moment, group: &GroupName, scanned: &Arc<Footprint>, stamp: u64) {
+        let Some(entry) = self.groups.get_mut(group).filter(|_| stamp != scanned.stamp) else { return };
+        if entry.current.take_if(|current| Arc::ptr_eq(&current.footprint, scanned)).is_some() {
+            let (streak_max, period) = BUSY_STREAK;
+            entry.outdated_streak =
+                if now.since(entry.drilled) < period { entry.outdated_streak + 1 } else { 0 };
+            entry.void_pass(now.plus(if entry.outdated_streak > streak_max {
+                BUSY_INTERVAL
+            } else {
+                CHANGE_DELAY
+            }));
+        }
+    }
+
+    /// Voids the result of a group whose input has changed.
+    pub fn invalidate(&mut self, now: Moment, group: &GroupName) {
+        if let Some(entry) = self.groups.get_mut(group) {
+            entry.void_pass(now);
+            entry.current = None;
+        }
+    }
+}
+
+impl Entry {
+    fn void_pass(&mut self, due: Moment) {
+        self.due = self.due.map(|known| known.min(due));
+        if let Some(pass) =
+            self.finding.as_mut().filter(|it| matches!(it.verdict, Verdict::Passed | Verdict::Partial))
+        {
+            pass.verdict = Verdict::Outdated;
+        }
+    }
+}
+
+#[cfg(test)]
+crate::golden::formats!("drill-ledger": GroupHistory);

@@ -1,0 +1,145 @@
+//! Decides whether a group can be drilled, and derives the steps of its drill.
+
+use crate::DEFAULT_ONLINE_TIMEOUT;
+use crate::protection::service_unit;
+use model::desired::{ClusterSpec, DrillPolicy, ExclusiveClaim, GroupSpec, ResourceSpec};
+use model::{ResourceName, TypeName};
+use resource_api::Instance;
+use resource_api::drill::{DrillPlan, DrillStep};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// Why a group is not drilled.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Undrillable {
+    /// The configuration disables drills.
+    #[error("the group has `drill = \"off\"`")]
+    Disabled,
+    /// The cluster does not start the group.
+    #[error("the group is unmanaged")]
+    Unmanaged,
+    /// The instances of the group need each other.
+    #[error("a group with primaries is not drilled")]
+    HasPrimaries,
+    /// The resource needs storage, or acts outside the node.
+    #[error("{0} ({1}) cannot run in a drill")]
+    Resource(ResourceName, TypeName),
+    /// The group has only addresses and the like.
+    #[error("the group has no service")]
+    NoService,
+}
+
+/// How a drill treats a resource.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Treatment {
+    Started,
+    /// The services do not need it, or the copy provides it.
+    Omitted,
+    Unsupported,
+}
+
+fn treatment(resource: &ResourceSpec) -> Treatment {
+    match resource.kind.as_str() {
+        _ if resource.policy.optional || resource.policy.unmanaged => Treatment::Omitted,
+        _ if resource.storage_access().is_some() => Treatment::Unsupported,
+        _ if resource.is_address() || resource.is_load_balancer_probe() => Treatment::Omitted,
+        "dummy" | "network-name" => Treatment::Omitted,
+        "process" | "web-site" | "health-check" => Treatment::Started,
+        _ if service_unit(&resource.kind).is_some() => Treatment::Started,
+        agent if agent.starts_with("ocf:") && crate::protection::is_confined_agent(resource) => {
+            Treatment::Started
+        }
+        _ => Treatment::Unsupported,
+    }
+}
+
+/// Checks that a group can be drilled.
+///
+/// # Errors
+/// The reason why it cannot.
+pub fn check_drillable(group: &GroupSpec) -> Result<(), Undrillable> {
+    let find = |wanted| group.resources.iter().find(|resource| treatment(resource) == wanted);
+    match (&group.policy.drill, find(Treatment::Unsupported)) {
+        (DrillPolicy::Off, _) => Err(Undrillable::Disabled),
+        _ if group.policy.unmanaged => Err(Undrillable::Unmanaged),
+        (DrillPolicy::Command(_), _) => Ok(()),
+        _ if group.has_primaries() => Err(Undrillable::HasPrimaries),
+        (_, Some(resource)) => Err(Undrillable::Resource(resource.name.clone(), resource.kind.clone())),
+        _ => find(Treatment::Started).map(drop).ok_or(Undrillable::NoService),
+    }
+}
+
+/// The drill of a group. `cluster` provides the groups that it runs with, and the disks of all groups.
+///
+/// # Errors
+/// The group cannot be drilled.
+pub fn plan_drill(cluster: &ClusterSpec, group: &GroupSpec) -> Result<DrillPlan, Undrillable> {
+    check_drillable(group)?;
+    let step = |resource: &ResourceSpec| DrillStep::Resource {
+        instance: Instance::from_spec(&group.name, resource),
+        timeout_ms: resource.policy.online_within_ms.unwrap_or(DEFAULT_ONLINE_TIMEOUT.as_secs() * 1_000),
+    };
+    let steps = match &group.policy.drill {
+        DrillPolicy::Command(command) => vec![DrillStep::Command(command.clone())],
+        _ => start_order(group)
+            .into_iter()
+            .filter(|it| treatment(it) == Treatment::Started)
+            .map(step)
+            .collect(),
+    };
+    let resources = cluster.groups.iter().chain([group]).flat_map(|group| &group.resources);
+    Ok(DrillPlan {
+        steps,
+        addresses: virtual_ips(cluster, group),
+        cluster_mounts: resources.filter_map(|it| Some(it.mounted_directory()?.to_owned())).collect(),
+        is_owner: false,
+        is_control: false,
+    })
+}
+
+/// Dependencies come first. A health check waits for its service, so it follows all others that can start.
+fn start_order(group: &GroupSpec) -> Vec<&ResourceSpec> {
+    let mut left: Vec<&ResourceSpec> = group.resources.iter().collect();
+    left.sort_by_key(|resource| resource.kind.as_str() == "health-check");
+    let mut order = Vec::new();
+    while !left.is_empty() {
+        let is_ready = |resource: &&ResourceSpec| {
+            let mut needed = resource.depends_on.iter().flat_map(|any| any.names());
+            !needed.any(|name| left.iter().any(|other| other.name == *name))
+        };
+        order.push(left.remove(left.iter().position(is_ready).unwrap_or(0)));
+    }
+    order
+}
+
+/// The addresses of the group, and of the groups that it runs with, directly or indirectly.
+fn virtual_ips(cluster: &ClusterSpec, group: &GroupSpec) -> BTreeSet<IpAddr> {
+    let (mut pending, mut visited, mut addresses) = (vec![group], BTreeSet::new(), BTreeSet::new());
+    while let Some(next) = pending.pop() {
+        addresses.extend(next.resources.iter().filter_map(|resource| match resource.exclusive_claim()? {
+            (_, ExclusiveClaim::Address(address)) => Some(address),
+            _ => None,
+        }));
+        let unvisited = next.policy.runs_with.iter().filter(|target| visited.insert(&target.group));
+        pending.extend(unvisited.filter_map(|target| cluster.group(&target.group)));
+    }
+    addresses
+}
+
+/// A hash of the settings that decide what a drill starts. Results are comparable only under the same definition.
+#[must_use]
+pub fn definition_hash(group: &GroupSpec) -> u64 {
+    let mut hasher = blake3::Hasher::new();
+    for resource in
+        start_order(group).into_iter().filter(|it| treatment(it) != Treatment::Omitted || it.is_address())
+    {
+        hasher.update(format!("{} {:?}\n", resource.kind, resource.policy.online_within_ms).as_bytes());
+        for (name, value) in &resource.parameters {
+            hasher.update(format!("{name}={value}\n").as_bytes());
+        }
+    }
+    hasher.update(group.policy.drill.to_string().as_bytes());
+    let mut prefix = [0; 8];
+    hasher.finalize_xof().fill(&mut prefix);
+    u64::from_le_bytes(prefix)
+}

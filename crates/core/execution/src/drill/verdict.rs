@@ -1,0 +1,129 @@
+//! Decides what a failed drill means. The isolation itself can cause a failure, so a result is compared with a control.
+
+use super::Verdict;
+use resource_api::drill::{DrillPlan, DrillResult};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// An alarm quotes this many lines of a program's output, each up to this many characters.
+const QUOTED_LINES_MAX: usize = 4;
+const QUOTED_CHARS_MAX: usize = 240;
+
+/// An alarm names this many files that differ.
+const FILES_NAMED_MAX: usize = 3;
+
+/// How far a drill came.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The number of steps that passed.
+    pub steps: usize,
+    /// Whether the isolation refused a connection.
+    pub has_refusals: bool,
+}
+
+impl Progress {
+    /// The progress of a result.
+    #[must_use]
+    pub fn of(plan: &DrillPlan, result: &DrillResult) -> Self {
+        let steps = result.failure.as_ref().map_or(plan.steps.len(), |failure| failure.step);
+        Self { steps, has_refusals: result.has_refusals }
+    }
+
+    /// Whether an earlier drill on the same node came further, and the isolation has refused nothing new since.
+    #[must_use]
+    pub fn is_regression_from(self, earlier: Self) -> bool {
+        self.steps < earlier.steps && (earlier.has_refusals || !self.has_refusals)
+    }
+}
+
+/// The drill of the same group on another node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Control {
+    /// The node.
+    pub node: String,
+    /// The number of steps that passed.
+    pub steps: usize,
+    /// The hashes of the files that it read.
+    pub digests: BTreeMap<PathBuf, String>,
+}
+
+/// The verdict on a failed step, and the clause that justifies it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Comparison {
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The clause.
+    pub clause: String,
+}
+
+/// The evidence about a drill in which a step failed.
+#[derive(Clone, Copy)]
+pub struct FailedDrill<'a> {
+    /// How far it came.
+    pub progress: Progress,
+    /// The hashes of the files that it read.
+    pub digests: &'a BTreeMap<PathBuf, String>,
+    /// The control that came furthest; `None` if no other node could run one.
+    pub control: Option<&'a Control>,
+    /// The furthest that this node has come with the same definition.
+    pub best: Option<Progress>,
+}
+
+impl FailedDrill<'_> {
+    /// Judges the failure. `exists` tells whether this node has a file.
+    #[must_use]
+    pub fn judge(self, exists: impl Fn(&Path) -> bool) -> Comparison {
+        let unproven = if self.progress.steps > 0 { Verdict::Partial } else { Verdict::Inconclusive };
+        let has_regressed = self.best.is_some_and(|best| self.progress.is_regression_from(best));
+        let (verdict, clause) = match self.control {
+            Some(control) if control.steps > self.progress.steps => (
+                Verdict::Failed,
+                format!("it starts on {}{}", control.node, self.differences(control, exists)),
+            ),
+            Some(control) if has_regressed => (
+                Verdict::Failed,
+                format!("it started in an earlier drill, and would now not start on {} either", control.node),
+            ),
+            None if has_regressed => (Verdict::Failed, "it started in an earlier drill".to_owned()),
+            Some(control) => {
+                (unproven, format!("it fails on {} too, so the isolation may be the cause", control.node))
+            }
+            None => (
+                unproven,
+                "no other node could repeat the drill, so the isolation may be the cause".to_owned(),
+            ),
+        };
+        Comparison { verdict, clause }
+    }
+
+    fn differences(self, control: &Control, exists: impl Fn(&Path) -> bool) -> String {
+        let describe = |(path, digest): (&PathBuf, &String)| match self.digests.get(path) {
+            Some(own) => (own != digest).then(|| format!("{} differs", path.display())),
+            None => (!exists(path)).then(|| format!("{} is missing", path.display())),
+        };
+        let mut found: Vec<String> = control.digests.iter().filter_map(describe).collect();
+        let more = found.split_off(found.len().min(FILES_NAMED_MAX)).len();
+        found.extend((more > 0).then(|| format!("and {more} more")));
+        if found.is_empty() { String::new() } else { format!("; here {}", found.join(", ")) }
+    }
+}
+
+/// One line with the reason of a failure and the last lines of the program's output.
+#[must_use]
+pub fn quote_error(reason: &str, output: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for line in output.lines().rev().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")) {
+        let line: String = line.chars().filter(|c| !c.is_control()).take(QUOTED_CHARS_MAX).collect();
+        let is_new =
+            line.chars().any(char::is_alphanumeric) && !lines.contains(&line) && !reason.contains(&line);
+        if is_new && lines.len() < QUOTED_LINES_MAX {
+            lines.insert(0, line);
+        }
+    }
+    let reason: String = reason.chars().filter(|c| !c.is_control()).take(QUOTED_CHARS_MAX * 2).collect();
+    if lines.is_empty() { reason } else { format!("{reason}: \"{}\"", lines.join(" / ")) }
+}
+
+#[cfg(test)]
+crate::golden::formats!("drill-verdict": Progress, Control);

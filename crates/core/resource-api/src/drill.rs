@@ -1,0 +1,80 @@
+//! The input and the result of a drill. They pass between the daemon and a process of the same executable, so their
+//! format may change.
+
+use crate::Instance;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+/// What a drill starts, and in which environment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillPlan {
+    /// The steps, in order.
+    pub steps: Vec<DrillStep>,
+    /// The virtual IPs that the node has when it runs the group.
+    pub addresses: BTreeSet<IpAddr>,
+    /// The mount points of the cluster's disks, which the copy must not keep busy.
+    pub cluster_mounts: BTreeSet<PathBuf>,
+    /// The node runs the group, so its ports are expected to be in use.
+    pub is_owner: bool,
+    /// The result needs [`DrillResult::digests`] even if every step passes.
+    pub is_control: bool,
+}
+
+/// One step of a drill.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DrillStep {
+    /// The resource starts, keeps running, and passes its thorough health check.
+    Resource {
+        /// The resource.
+        instance: Instance,
+        /// Its start timeout.
+        timeout_ms: u64,
+    },
+    /// The command exits with code 0.
+    Command(Vec<String>),
+}
+
+/// The outcome of a drill that ran to its end.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillResult {
+    /// Why a step failed; `None` if all passed.
+    pub failure: Option<DrillFailure>,
+    /// What would make a real start fail although the copy hides it: a port in use, or a full or read-only file system.
+    pub hidden_obstacle: Option<String>,
+    /// Whether the isolation refused a connection.
+    pub has_refusals: bool,
+    /// The last lines that the services logged.
+    pub output: String,
+    /// What the result depends on.
+    pub footprint: Footprint,
+    /// The hashes of the files that were read. Empty unless a step failed or the drill is a control.
+    pub digests: BTreeMap<PathBuf, String>,
+}
+
+/// A step that failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillFailure {
+    /// The index of the step, which is also the number of steps that passed.
+    pub step: usize,
+    /// A one-line reason.
+    pub reason: String,
+    /// Whether the step exceeded its timeout.
+    pub is_timeout: bool,
+}
+
+/// The parts of the node that a drill used.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Footprint {
+    /// The files and directories whose content matters.
+    pub read: Vec<PathBuf>,
+    /// The files and directories of which only the existence, owner and mode matter.
+    pub traversed: Vec<PathBuf>,
+    /// The directories in which files were written.
+    pub written: Vec<PathBuf>,
+    /// The TCP addresses on which the services listened.
+    pub listeners: Vec<SocketAddr>,
+    /// A hash of the state of all these during the drill.
+    pub stamp: u64,
+}

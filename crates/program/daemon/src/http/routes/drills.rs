@@ -1,0 +1,124 @@
+//! The route that drills a group now, and the peer requests for drills.
+
+use crate::http::body::Body;
+use crate::http::caller::{Operator, Peer};
+use crate::http::problem::ApiResult;
+use api::{DrillOutcome, DrillRequest, DrillVerdict, Problem, ProblemKind};
+use axum::Json;
+use axum::extract::State;
+use execution::drill::ledger::is_possible_owner;
+use execution::drill::plan::check_drillable;
+use execution::drill::verdict::Control;
+use execution::drill::{DRILL_PROTOCOL, Verdict};
+use model::desired::GroupSpec;
+use model::stored::{ClusterState, Rejection};
+use model::{GroupName, NodeId};
+use node_runtime::Node;
+use node_runtime::drills::examination::{self, ControlRequest, Examination, Urgency};
+use node_runtime::problems::rejected;
+use peer_network::paths;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time for a drill on another node, with its controls. It is shorter than the client's timeout.
+const PEER_TIMEOUT: Duration = Duration::from_secs(1_200);
+
+/// Drills a group now, on one node or on every standby that is up.
+#[utoipa::path(post, path = "/v1/drills", request_body = DrillRequest,
+    responses((status = 200, body = Vec<DrillOutcome>), (status = "default", body = Problem)))]
+pub async fn drill_group(
+    State(node): State<Arc<Node>>,
+    _: Operator,
+    Body(request): Body<DrillRequest>,
+) -> ApiResult<Vec<DrillOutcome>> {
+    let state = node.state();
+    state.cluster.as_ref().ok_or_else(|| super::apply::no_cluster(&node))?;
+    if !state.supports_protocol(DRILL_PROTOCOL) {
+        let text = format!("drills require protocol {DRILL_PROTOCOL}; upgrade all nodes first");
+        return Err(Problem::new(ProblemKind::Conflict, text).next("steadfast cluster upgrade").into());
+    }
+    let group =
+        state.spec.groups.iter().find(|group| group.name.as_str() == request.group).ok_or_else(|| {
+            let text = format!("the cluster configuration has no group `{}`", request.group);
+            Problem::new(ProblemKind::NotFound, text).next("steadfast group list")
+        })?;
+    let nodes = select_nodes(&node, &state, group, request.node.as_deref())?;
+    let skipped = match check_drillable(group) {
+        Err(why) => why.to_string(),
+        Ok(()) if nodes.is_empty() => "no standby is up; `--node` drills the owner".to_owned(),
+        Ok(()) => {
+            let drills = nodes.into_iter().map(|id| drill_on(&node, &state, &group.name, id));
+            return Ok(Json(futures::future::join_all(drills).await));
+        }
+    };
+    let (group, verdict) = (request.group, DrillVerdict::Skipped);
+    Ok(Json(vec![DrillOutcome { group, node: None, verdict, reason: skipped, output: String::new() }]))
+}
+
+fn select_nodes(
+    node: &Node,
+    state: &ClusterState,
+    group: &GroupSpec,
+    named: Option<&str>,
+) -> Result<Vec<NodeId>, Problem> {
+    let Some(name) = named else {
+        let is_owner =
+            |id: &NodeId| state.groups.get(&group.name).is_some_and(|it| it.copies.contains_key(id));
+        let is_standby =
+            |id: &NodeId| node.is_up(*id) && !is_owner(id) && is_possible_owner(state, group, *id);
+        return Ok(state.nodes.keys().copied().filter(is_standby).collect());
+    };
+    match state.nodes.iter().find(|(_, member)| member.name.as_str() == name) {
+        None => Err(rejected(&Rejection::UnknownNode { name: name.to_owned() })),
+        Some((id, _)) if node.is_up(*id) => Ok(vec![*id]),
+        Some(_) => {
+            Err(Problem::new(ProblemKind::Conflict, format!("node {name} is down")).next("steadfast status"))
+        }
+    }
+}
+
+async fn drill_on(node: &Arc<Node>, state: &ClusterState, group: &GroupName, id: NodeId) -> DrillOutcome {
+    let runtime_name = state.runtime_names.runtime_group(group);
+    let examined = match node.id() == Some(id) {
+        true => Ok(examine_locally(node, runtime_name).await),
+        false => node.call_json(id, paths::DRILL, runtime_name, PEER_TIMEOUT).await,
+    };
+    let inconclusive = |reason: String| (DrillVerdict::Inconclusive, reason, String::new());
+    let (verdict, reason, output) = match examined {
+        Ok(Some(Examination { finding, output })) => {
+            let verdict = match finding.verdict {
+                Verdict::Passed => DrillVerdict::Passed,
+                Verdict::Partial => DrillVerdict::Partial,
+                Verdict::Failed => DrillVerdict::Failed,
+                Verdict::Inconclusive | Verdict::Outdated => DrillVerdict::Inconclusive,
+            };
+            (verdict, finding.reason, output)
+        }
+        Ok(None) => inconclusive("the node has not received the group's configuration yet".to_owned()),
+        Err(error) => inconclusive(format!("the node did not respond: {error}")),
+    };
+    DrillOutcome { group: group.to_string(), node: Some(node.members.name(id)), verdict, reason, output }
+}
+
+async fn examine_locally(node: &Arc<Node>, runtime_name: &GroupName) -> Option<Examination> {
+    let group = node.runtime_state().spec.group(runtime_name)?.clone();
+    Some(examination::examine(node, &group, Urgency::Requested).await)
+}
+
+/// Drills a group for another node.
+pub(super) async fn handle_drill(
+    State(node): State<Arc<Node>>,
+    _: Peer,
+    Body(runtime_name): Body<GroupName>,
+) -> Json<Option<Examination>> {
+    Json(examine_locally(&node, &runtime_name).await)
+}
+
+/// Repeats a drill that has failed on another node.
+pub(super) async fn handle_control(
+    State(node): State<Arc<Node>>,
+    _: Peer,
+    Body(request): Body<ControlRequest>,
+) -> Json<Option<Control>> {
+    Json(examination::run_control(&node, &request).await)
+}

@@ -1,0 +1,180 @@
+//! Drills the groups for which this node is a standby. `execution::drill` makes the decisions, and the crate `drill`
+//! provides the isolation.
+//!
+//! * `turns`: runs one drill at a time, and ends it when production needs the node.
+//! * `examination`: repeats a failed drill, asks other nodes for controls, and records the verdict.
+//! * `changes`: drills before and after an edit or a rollout.
+//! * `evidence`: what `status` shows.
+
+pub mod changes;
+pub(crate) mod evidence;
+pub mod examination;
+pub(crate) mod turns;
+
+use crate::node::Node;
+use crate::running::with_runner;
+use execution::drill::DRILL_PROTOCOL;
+use execution::drill::ledger::{GroupHistory, Ledger};
+use model::desired::GroupSpec;
+use model::stored::{ClusterState, Secrets};
+use model::{GroupName, NodeId};
+use node_data::clock;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+/// The interval at which the database and the schedule are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The files that the drills used are scanned at every this many polls.
+const POLLS_PER_SCAN: u32 = 3;
+
+/// The drills of this node.
+#[derive(Default)]
+pub(crate) struct Drills {
+    books: Arc<Mutex<Books>>,
+    turns: turns::Turns,
+}
+
+#[derive(Default)]
+struct Books {
+    ledger: Ledger,
+    /// The content of the history file; `None` until it has been read.
+    saved: Option<BTreeMap<GroupName, GroupHistory>>,
+    /// The database and the number of the runner's report that the ledger has followed.
+    followed: Option<(Arc<ClusterState>, u64)>,
+}
+
+/// Locks the ledger, after bringing it up to date. Call [`publish`] after changing a result.
+async fn open_books(node: &Arc<Node>) -> OwnedMutexGuard<Books> {
+    let mut books = node.drills.books.clone().lock_owned().await;
+    let (state, number) = (node.state(), *node.running.changes.borrow());
+    let is_known = |known: &(Arc<ClusterState>, u64)| known.0.revision == state.revision && known.1 == number;
+    let is_needed = state.supports_protocol(DRILL_PROTOCOL) && !books.followed.as_ref().is_some_and(is_known);
+    let Some(me) = node.id().filter(|_| is_needed) else { return books };
+    let here = node.clone();
+    let books = off_thread(move || {
+        let secrets = books.followed.replace((state, number)).map(|(known, _)| known.secrets.clone());
+        books.follow(&here, me, secrets.as_deref());
+        books
+    });
+    publish(node, books.await).await
+}
+
+impl Books {
+    fn follow(&mut self, node: &Node, me: NodeId, previous_secrets: Option<&Secrets>) {
+        if self.saved.is_none() {
+            // Without the file, a failure on all nodes is inconclusive until a drill has passed again.
+            let stored = std::fs::read(node.dir.drill_history()).ok();
+            let history = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+            self.ledger = Ledger::new(self.saved.insert(history.unwrap_or_default()).clone());
+        }
+        let (now, state, report) = (clock::moment(), node.runtime_state(), node.running.report(0));
+        let is_online = |group: &GroupSpec| {
+            let copy = report.as_ref().and_then(|report| report.groups.get(&group.name));
+            let mut required = group.resources.iter().filter(|resource| !resource.policy.optional);
+            required.all(|it| {
+                copy.and_then(|copy| copy.resources.get(&it.name)).is_some_and(|it| it.state.is_serving())
+            })
+        };
+        self.ledger.follow(now, &state, me, is_online);
+        let is_changed =
+            |name| previous_secrets.is_some_and(|known| known.get(name) != state.secrets.get(name));
+        for group in &state.spec.groups {
+            let values = group.resources.iter().flat_map(|resource| resource.parameters.values());
+            if values.flat_map(|value| value.secret_names()).any(is_changed) {
+                self.ledger.invalidate(now, &group.name);
+            }
+        }
+    }
+
+    fn save(&mut self, path: &Path) {
+        let history = self.ledger.history();
+        if self.saved.as_ref().is_some_and(|saved| *saved != history) {
+            let written = serde_json::to_vec(&history).map_err(std::io::Error::other);
+            match written.and_then(|bytes| node_data::write_atomic(path, &bytes)) {
+                Ok(()) => self.saved = Some(history),
+                Err(error) => tracing::warn!(%error, "could not save the results of the drills"),
+            }
+        }
+    }
+}
+
+/// Passes the results to the runner, which reports them to the leader, and saves them.
+async fn publish(node: &Arc<Node>, mut books: OwnedMutexGuard<Books>) -> OwnedMutexGuard<Books> {
+    with_runner(node, |runner| runner.set_standby_reports(books.ledger.reports()));
+    let path = node.dir.drill_history();
+    off_thread(move || {
+        books.save(&path);
+        books
+    })
+    .await
+}
+
+/// Runs work that is slow or may block on a disk, below real-time priority.
+async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match scheduling::run_at_normal_priority(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // Only the shutdown of the runtime cancels the task.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+/// Runs the drills that are due. Never returns.
+pub(crate) async fn run_due_drills(node: Arc<Node>) {
+    loop {
+        let due = open_books(&node).await.ledger.next_due(clock::moment()).cloned();
+        let group = due.and_then(|name| node.runtime_state().spec.group(&name).cloned());
+        match group {
+            Some(group) if !is_being_changed(&node).await => {
+                examination::examine(&node, &group, turns::Urgency::Background).await;
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            _ => clock::next_tick(POLL_INTERVAL).await,
+        }
+    }
+}
+
+/// Whether a package manager or a rollout is replacing files, or the daemon is shutting down.
+async fn is_being_changed(node: &Node) -> bool {
+    let state = node.state();
+    let turn = state.rollout.as_ref().filter(|rollout| !rollout.has_ended()).and_then(|it| it.turn.as_ref());
+    let is_replacing = |turn: &model::stored::RolloutTurn| {
+        Some(turn.node) == node.id() && turn.stage != model::stored::RolloutStage::Soaking
+    };
+    turn.is_some_and(is_replacing)
+        || node.is_leaving.load(std::sync::atomic::Ordering::Relaxed)
+        || off_thread(|| packages::lock::find_holder(Path::new("/")).is_some()).await
+}
+
+/// Voids the results whose files have changed, also while a slow drill runs. Never returns.
+pub(crate) async fn watch_footprints(node: Arc<Node>) {
+    loop {
+        clock::next_tick(POLL_INTERVAL * POLLS_PER_SCAN).await;
+        scan_footprints(&node).await;
+    }
+}
+
+async fn scan_footprints(node: &Arc<Node>) {
+    let footprints = open_books(node).await.ledger.footprints();
+    if footprints.is_empty() {
+        return;
+    }
+    let changed: Vec<_> = off_thread(move || {
+        let mut scan = drill::Scan::default();
+        let stamped =
+            footprints.into_iter().map(|(group, footprint)| (scan.stamp(&footprint), group, footprint));
+        stamped.filter(|(stamp, _, footprint)| *stamp != footprint.stamp).collect()
+    })
+    .await;
+    if !changed.is_empty() {
+        let mut books = open_books(node).await;
+        for (stamp, group, footprint) in &changed {
+            books.ledger.observe(clock::moment(), group, footprint, *stamp);
+        }
+        publish(node, books).await;
+    }
+}

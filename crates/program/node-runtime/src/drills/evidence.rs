@@ -1,0 +1,82 @@
+//! What the protection of a group rests on, and the alarms of failed drills, as `status` shows them.
+
+use api::{Alarm, Evidence, EvidenceBasis};
+use execution::Report;
+use execution::drill::ledger::is_possible_owner;
+use execution::drill::plan::check_drillable;
+use execution::drill::{DRILL_PROTOCOL, Verdict, failed_drills};
+use model::NodeId;
+use model::desired::GroupSpec;
+use model::stored::ClusterState;
+use node_data::clock;
+
+/// In a larger cluster, only the successor and the nodes whose drill has failed are listed.
+const NODES_LISTED_MAX: usize = 8;
+
+/// The evidence for each node that could take a group over. `live` are the reports of the nodes that are not down.
+pub(crate) fn collect_evidence(
+    state: &ClusterState,
+    live: &[&Report],
+    group: &GroupSpec,
+    successor: Option<&str>,
+) -> Vec<Evidence> {
+    let record = state.groups.get(&group.name);
+    let serves = |id: NodeId| {
+        let copy = record.and_then(|record| record.copies.get(&id));
+        copy.is_some_and(|copy| copy.primary || !group.has_primaries())
+    };
+    let standbys =
+        live.iter().filter(|report| !serves(report.node) && is_possible_owner(state, group, report.node));
+    let is_listed = |evidence: &Evidence| {
+        state.nodes.len() <= NODES_LISTED_MAX
+            || Some(evidence.node.as_str()) == successor
+            || evidence.basis == EvidenceBasis::FailedDrill
+    };
+    standbys.filter_map(|report| evidence_of(state, report, group)).filter(is_listed).collect()
+}
+
+fn evidence_of(state: &ClusterState, report: &Report, group: &GroupSpec) -> Option<Evidence> {
+    let standby = report.groups.get(&group.name).and_then(|copy| copy.standby.as_ref());
+    let finding = standby.and_then(|standby| standby.finding.as_ref());
+    let runs_replica = report.groups.get(&group.name).is_some_and(|copy| {
+        copy.open.is_some()
+            && !copy.resources.is_empty()
+            && copy.resources.values().all(|it| it.state.is_serving())
+    });
+    let only_static = |reason: &str| (EvidenceBasis::Static, reason.to_owned());
+    let (basis, reason) =
+        match (finding.map(|finding| (finding.verdict, &finding.reason)), check_drillable(group)) {
+            _ if runs_replica => (EvidenceBasis::Replica, String::new()),
+            (_, Err(why)) => only_static(&why.to_string()),
+            _ if !state.supports_protocol(DRILL_PROTOCOL) => {
+                only_static("drills begin with `steadfast cluster upgrade`")
+            }
+            (None, _) => only_static("the first drill is pending"),
+            (Some((Verdict::Passed, _)), _) => (EvidenceBasis::Drill, String::new()),
+            (Some((Verdict::Partial, reason)), _) => (EvidenceBasis::PartialDrill, reason.clone()),
+            (Some((Verdict::Failed, reason)), _) => (EvidenceBasis::FailedDrill, reason.clone()),
+            (Some((Verdict::Inconclusive, reason)), _) => {
+                only_static(&format!("the drill is inconclusive: {reason}"))
+            }
+            (Some((Verdict::Outdated, _)), _) => only_static("files have changed since the last drill"),
+        };
+    Some(Evidence {
+        node: state.nodes.get(&report.node)?.name.to_string(),
+        basis,
+        reason,
+        drill_age_ms: finding
+            .map(|it| u64::try_from(clock::wall().since(it.at).as_millis()).unwrap_or(u64::MAX)),
+        last_start: standby.and_then(|standby| standby.last_start).map(|at| at.to_string()),
+    })
+}
+
+/// One alarm for each group whose drill has failed on a node.
+pub(crate) fn drill_alarms(state: &ClusterState, report: &Report) -> Vec<Alarm> {
+    let Some(member) = state.nodes.get(&report.node) else { return Vec::new() };
+    let alarm = |(group, reason): (&GroupSpec, &str)| Alarm {
+        event: events::DrillFailed::ENTRY.id,
+        node: member.name.to_string(),
+        text: format!("the drill of group {} failed: {reason}", group.name),
+    };
+    failed_drills(state, report).map(alarm).collect()
+}

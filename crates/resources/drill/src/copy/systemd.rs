@@ -1,0 +1,102 @@
+//! A systemd of its own for the copy, which gives a unit its exact meaning and starts no other service of the node.
+
+use crate::error::{Context as _, DrillError};
+use resource_api::drill::{DrillPlan, DrillStep};
+use std::fs;
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// The drill's own units, which take precedence over those of the node.
+const UNIT_DIR: &str = "/run/steadfast-drill/units";
+
+/// The search path of systemd, if `SYSTEMD_UNIT_PATH` does not replace it. The copy runs no generators, so the output
+/// of the node's is included.
+const DEFAULT_UNIT_PATH: &str = "/etc/systemd/system.control:/etc/systemd/system:/run/systemd/system:\
+    /run/steadfast-drill/generated:/usr/local/lib/systemd/system:/lib/systemd/system:/usr/lib/systemd/system";
+
+const GENERATED_DIR: &str = "/run/steadfast-drill/generated";
+
+/// The targets that the node has already reached. They are empty in the copy.
+const TARGETS: [&str; 13] = [
+    "steadfast-drill",
+    "sysinit",
+    "basic",
+    "sockets",
+    "multi-user",
+    "local-fs",
+    "remote-fs",
+    "network",
+    "network-online",
+    "nss-lookup",
+    "nss-user-lookup",
+    "time-sync",
+    "resource-agents-deps",
+];
+
+/// Settings that need privileges over the node. Without this drop-in, systemd would refuse to start the unit.
+const DROP_IN: &str = "[Service]\nNice=\nCPUSchedulingPolicy=\nIOSchedulingClass=\nOOMScoreAdjust=\n";
+
+pub(crate) fn is_needed(plan: &DrillPlan) -> bool {
+    plan.steps.iter().any(|step| {
+        matches!(step, DrillStep::Resource { instance, .. } if instance.kind.as_str().starts_with("systemd:"))
+    })
+}
+
+/// Call this before the node's `/proc` is left.
+pub(super) fn unit_path_of_node() -> String {
+    let environment = fs::read("/proc/1/environ").unwrap_or_default();
+    let environment = String::from_utf8_lossy(&environment);
+    match environment.split('\0').find_map(|entry| entry.strip_prefix("SYSTEMD_UNIT_PATH=")) {
+        Some(path) if path.ends_with(':') => format!("{path}{DEFAULT_UNIT_PATH}"),
+        Some(path) => path.to_owned(),
+        None => DEFAULT_UNIT_PATH.to_owned(),
+    }
+}
+
+pub(super) fn prepare(unit_path: &str) -> Result<(), DrillError> {
+    let write_units = || -> io::Result<()> {
+        let own = Path::new(UNIT_DIR);
+        fs::create_dir_all(own.join("service.d"))?;
+        fs::write(own.join("service.d/zz-steadfast-drill.conf"), DROP_IN)?;
+        for target in TARGETS {
+            fs::write(own.join(format!("{target}.target")), "[Unit]\nDefaultDependencies=no\n")?;
+            for (dir, kind) in unit_path.split(':').flat_map(|dir| [(dir, "wants"), (dir, "requires")]) {
+                match fs::remove_dir_all(Path::new(dir).join(format!("{target}.target.{kind}"))) {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                    _ => {}
+                }
+            }
+        }
+        keep_generated_services()
+    };
+    write_units().context("write the units of the copy")
+}
+
+/// The other generated units mount file systems and activate devices.
+fn keep_generated_services() -> io::Result<()> {
+    fs::create_dir_all(GENERATED_DIR)?;
+    for dir in ["/run/systemd/generator.late", "/run/systemd/generator"] {
+        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+            if entry.path().extension().is_some_and(|kind| kind == "service") {
+                fs::rename(entry.path(), Path::new(GENERATED_DIR).join(entry.file_name()))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Replaces this process. Returns only on failure.
+pub(super) fn execute(unit_path: &str) -> io::Error {
+    let merged = Path::new("/usr/lib/systemd/systemd");
+    Command::new(if merged.exists() { merged } else { Path::new("/lib/systemd/systemd") })
+        .args(["--system", "--unit=steadfast-drill.target", "--log-target=null", "--show-status=0"])
+        .env_clear()
+        .env("container", "steadfast-drill")
+        .env("SYSTEMD_UNIT_PATH", format!("{UNIT_DIR}:{unit_path}"))
+        .env("SYSTEMD_GENERATOR_PATH", format!("{UNIT_DIR}/none"))
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .exec()
+}

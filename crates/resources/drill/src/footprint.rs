@@ -1,0 +1,145 @@
+//! Examines the parts of the real node that a drill used: whether they have changed, and whether the copy hid a problem.
+
+use resource_api::drill::Footprint;
+use rustix::fs::StatVfsMountFlags;
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+/// A file system with less free space is considered full.
+const FREE_BYTES_MIN: u64 = 64 << 10;
+
+/// `TCP_LISTEN` in `/proc/net/tcp`.
+const LISTEN_STATE: &str = "0A";
+
+/// The owner and mode of a file, and its inode number and change time.
+type FileState = Option<([u32; 3], (u64, i64, i64))>;
+
+/// One look at the node. Paths that several footprints share are examined once.
+#[derive(Debug, Default)]
+pub struct Scan {
+    files: HashMap<PathBuf, FileState>,
+    listeners: Option<Vec<SocketAddr>>,
+}
+
+impl Scan {
+    /// The current value for [`Footprint::stamp`]. It is comparable only within one version of this program.
+    pub fn stamp(&mut self, footprint: &Footprint) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        footprint.read.iter().for_each(|path| self.file_state(path).hash(&mut hasher));
+        for path in &footprint.traversed {
+            self.file_state(path).map(|(access, _)| access).hash(&mut hasher);
+        }
+        self.hidden_obstacle(footprint).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Whether a path that was read has changed between two Unix times, as seconds and nanoseconds.
+    pub(crate) fn has_changed_within(&mut self, footprint: &Footprint, period: [(i64, i64); 2]) -> bool {
+        let mut states = footprint.read.iter().filter_map(|path| self.file_state(path));
+        states.any(|(_, (_, seconds, nanos))| (period[0]..=period[1]).contains(&(seconds, nanos)))
+    }
+
+    fn file_state(&mut self, path: &Path) -> FileState {
+        if let Some(known) = self.files.get(path) {
+            return *known;
+        }
+        let state = path.symlink_metadata().ok().map(|file| {
+            ([file.mode(), file.uid(), file.gid()], (file.ino(), file.ctime(), file.ctime_nsec()))
+        });
+        *self.files.entry(path.to_owned()).or_insert(state)
+    }
+
+    pub(crate) fn hidden_obstacle(&mut self, footprint: &Footprint) -> Option<String> {
+        let taken = footprint.listeners.iter().find(|needed| {
+            let used = self.listeners.get_or_insert_with(|| tcp_listeners(Path::new("/proc/self/net")));
+            used.iter().any(|used| is_conflict(*used, **needed))
+        });
+        let taken = taken.map(|address| format!("another program listens on TCP port {}", address.port()));
+        taken.or_else(|| footprint.written.iter().find_map(|dir| write_obstacle(dir)))
+    }
+}
+
+fn write_obstacle(dir: &Path) -> Option<String> {
+    let usage = rustix::fs::statvfs(dir).ok()?;
+    let has_no_inodes = usage.f_files > 0 && usage.f_favail == 0;
+    let has_no_blocks = usage.f_blocks > 0 && usage.f_bavail.saturating_mul(usage.f_frsize) < FREE_BYTES_MIN;
+    let problem = match usage.f_flag.contains(StatVfsMountFlags::RDONLY) {
+        true => "read-only",
+        false if has_no_blocks || has_no_inodes => "full",
+        false => return None,
+    };
+    Some(format!("the service writes to {}, whose file system is {problem}", dir.display()))
+}
+
+/// `/proc` does not show whether an IPv6 wildcard also covers IPv4, so sockets of different families never conflict.
+fn is_conflict(left: SocketAddr, right: SocketAddr) -> bool {
+    let overlaps = left.ip() == right.ip() || left.ip().is_unspecified() || right.ip().is_unspecified();
+    left.port() == right.port() && left.is_ipv4() == right.is_ipv4() && overlaps
+}
+
+/// The listening TCP sockets in a directory such as `/proc/PID/net`.
+pub(crate) fn tcp_listeners(net_dir: &Path) -> Vec<SocketAddr> {
+    use std::io::BufRead as _;
+    let of_table = |name| {
+        let table = std::fs::File::open(net_dir.join(name)).into_iter();
+        let lines =
+            table.flat_map(|file| std::io::BufReader::new(file).lines().skip(1).map_while(Result::ok));
+        // Listening sockets come first. A proxy may have a million connections after them.
+        lines.map_while(|line| parse_listener(&line))
+    };
+    of_table("tcp").chain(of_table("tcp6")).collect()
+}
+
+fn parse_listener(line: &str) -> Option<SocketAddr> {
+    let mut fields = line.split_whitespace();
+    let (address, port) = fields.nth(1)?.split_once(':')?;
+    fields.nth(1).filter(|state| *state == LISTEN_STATE)?;
+    let mut bytes = Vec::new();
+    for start in (0..address.len()).step_by(8) {
+        bytes.extend(u32::from_str_radix(address.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
+    }
+    let ip = match <[u8; 4]>::try_from(bytes.as_slice()) {
+        Ok(v4) => IpAddr::from(v4),
+        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
+    };
+    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn port_of_another_program_is_an_obstacle_while_it_listens() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let obstacle = |ip: [u8; 4]| {
+            let footprint = Footprint { listeners: vec![(ip, port).into()], ..Footprint::default() };
+            Scan::default().hidden_obstacle(&footprint)
+        };
+        assert_eq!(obstacle([0; 4]), Some(format!("another program listens on TCP port {port}")));
+        assert_eq!(obstacle([127, 0, 0, 2]), None);
+    }
+
+    #[test]
+    fn stamp_follows_content_of_read_files_and_only_access_of_others() {
+        let dir = tempfile::tempdir().unwrap();
+        let (config, log) = (dir.path().join("config"), dir.path().join("log"));
+        [&config, &log].into_iter().for_each(|path| std::fs::write(path, "a").unwrap());
+        let footprint =
+            Footprint { read: vec![config.clone()], traversed: vec![log.clone()], ..Footprint::default() };
+        let stamp = || Scan::default().stamp(&footprint);
+        let first = stamp();
+        std::fs::write(&log, "more").unwrap();
+        assert_eq!(stamp(), first);
+        std::fs::set_permissions(&log, std::fs::Permissions::from_mode(0o400)).unwrap();
+        let second = stamp();
+        assert_ne!(second, first);
+        std::fs::rename(&log, &config).unwrap();
+        assert_ne!(stamp(), second);
+    }
+}

@@ -1,0 +1,137 @@
+//! Records the files and directories that the copy opens, with fanotify on its overlays.
+
+use crate::error::{Context as _, DrillError};
+use crate::mount_table::MountTable;
+use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
+use resource_api::drill::Footprint;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{Read as _, Seek as _, SeekFrom};
+use std::os::fd::AsRawFd as _;
+use std::path::{Path, PathBuf};
+
+/// A program that opens more paths is reading data. Those that it needs in order to start come first.
+const PATHS_MAX: usize = 5_000;
+
+/// Places in which a new file takes precedence over one that the drill has opened. A failed lookup opens nothing.
+const OVERRIDES: [&str; 6] = [
+    "/etc/alternatives",
+    "/etc/ld.so.preload",
+    "/usr/local/bin",
+    "/usr/local/sbin",
+    "/usr/local/lib",
+    "/usr/sbin",
+];
+
+/// Directories whose entries change all the time.
+const BUSY_DIRS: [&str; 5] = ["/root", "/tmp", "/var/tmp", "/var/log", "/var/cache"];
+
+/// Files that differ between any two nodes.
+const NODE_SPECIFIC: [&str; 4] = ["/etc/hostname", "/etc/hosts", "/etc/ld.so.cache", "/etc/machine-id"];
+
+const DIGEST_BYTES_MAX: u64 = 16 << 20;
+const LOG_BYTES_MAX: u64 = 2 << 10;
+
+pub(super) struct Trace<'m> {
+    events: Fanotify,
+    mounts: &'m MountTable,
+    opened: BTreeSet<PathBuf>,
+}
+
+/// The paths that a drill has opened.
+pub(super) struct UsedPaths {
+    read: BTreeSet<PathBuf>,
+    /// Each with its location in the upper layer.
+    written: BTreeMap<PathBuf, PathBuf>,
+}
+
+impl<'m> Trace<'m> {
+    pub(super) fn start(root: &Path, mounts: &'m MountTable) -> Result<Self, DrillError> {
+        let flags = InitFlags::FAN_CLASS_NOTIF | InitFlags::FAN_CLOEXEC | InitFlags::FAN_NONBLOCK;
+        let access = EventFFlags::O_RDONLY | EventFFlags::O_NONBLOCK | EventFFlags::O_LARGEFILE;
+        let events = Fanotify::init(flags, access).context("trace the files of the copy")?;
+        let root = File::open(root).context("open the root of the copy")?;
+        for (index, mount) in mounts.local.iter().enumerate() {
+            let relative = Path::new(".").join(mount.point.strip_prefix("/").unwrap_or(&mount.point));
+            let scope =
+                MarkFlags::FAN_MARK_ADD | MarkFlags::FAN_MARK_FILESYSTEM | MarkFlags::FAN_MARK_ONLYDIR;
+            let marked =
+                events.mark(scope, MaskFlags::FAN_OPEN | MaskFlags::FAN_ONDIR, &root, Some(&relative));
+            // Any other mount may be a single file, or absent from the copy.
+            if index == 0 {
+                marked.context("trace the files of the copy")?;
+            }
+        }
+        Ok(Self { events, mounts, opened: BTreeSet::new() })
+    }
+
+    /// Reads the pending events, but not indefinitely.
+    pub(super) fn collect(&mut self) {
+        for batch in std::iter::from_fn(|| self.events.read_events().ok()).take(32) {
+            let paths = batch
+                .iter()
+                .filter_map(|event| fs::read_link(format!("/proc/self/fd/{}", event.fd()?.as_raw_fd())).ok());
+            for path in paths.filter(|path| path.to_str().is_some() && self.mounts.is_copied(path)) {
+                if self.opened.len() < PATHS_MAX {
+                    self.opened.insert(path);
+                }
+            }
+        }
+    }
+
+    pub(super) fn finish(self, scratch_dir: &Path) -> UsedPaths {
+        let mut used = UsedPaths { read: BTreeSet::new(), written: BTreeMap::new() };
+        for path in self.opened {
+            let upper = self.mounts.upper_path(&path).map(|upper| scratch_dir.join(upper));
+            match upper.filter(|upper| upper.symlink_metadata().is_ok_and(|file| file.is_file())) {
+                Some(upper) => drop(used.written.insert(path, upper)),
+                // Anything else that the node lacks was temporary.
+                None if path.symlink_metadata().is_ok() => drop(used.read.insert(path)),
+                None => {}
+            }
+        }
+        used
+    }
+}
+
+impl UsedPaths {
+    pub(super) fn footprint(&self) -> Footprint {
+        let existing_dir =
+            |path: &PathBuf| path.ancestors().skip(1).find(|dir| dir.is_dir()).map(Path::to_owned);
+        let written: BTreeSet<PathBuf> = self.written.keys().filter_map(existing_dir).collect();
+        // A symbolic link is not opened. Replacing one changes its directory, which is usually above the target.
+        let read = self.read.iter().flat_map(|path| path.ancestors()).chain(OVERRIDES.iter().map(Path::new));
+        let is_busy =
+            |path: &&Path| written.contains(*path) || BUSY_DIRS.iter().any(|dir| *path == Path::new(dir));
+        let (mut traversed, read): (BTreeSet<&Path>, BTreeSet<&Path>) = read.partition(is_busy);
+        traversed.extend(
+            self.written.keys().flat_map(|path| path.ancestors()).filter(|path| !read.contains(path)),
+        );
+        let owned = |paths: BTreeSet<&Path>| paths.into_iter().map(Path::to_owned).collect();
+        let (read, traversed) = (owned(read), owned(traversed));
+        Footprint { read, traversed, written: written.into_iter().collect(), ..Footprint::default() }
+    }
+
+    pub(super) fn digests(&self) -> BTreeMap<PathBuf, String> {
+        let digest = |path: &PathBuf| {
+            path.metadata().ok().filter(|file| file.is_file() && file.len() <= DIGEST_BYTES_MAX)?;
+            Some((path.clone(), blake3::hash(&fs::read(path).ok()?).to_hex()[..16].to_owned()))
+        };
+        let shared = self.read.iter().filter(|path| NODE_SPECIFIC.iter().all(|own| **path != Path::new(own)));
+        shared.filter_map(digest).collect()
+    }
+
+    /// The end of what the services have appended to their log files.
+    pub(super) fn new_log_lines(&self) -> String {
+        let tail = |(path, upper): (&PathBuf, &PathBuf)| {
+            let is_log = path.starts_with("/var/log") || path.extension().is_some_and(|end| end == "log");
+            let mut file = File::open(upper).ok().filter(|_| is_log)?;
+            let (before, now) = (path.metadata().map_or(0, |file| file.len()), file.metadata().ok()?.len());
+            file.seek(SeekFrom::Start(before.max(now.saturating_sub(LOG_BYTES_MAX)))).ok()?;
+            let mut bytes = Vec::new();
+            file.take(LOG_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+            Some(String::from_utf8_lossy(&bytes).into_owned())
+        };
+        self.written.iter().filter_map(tail).collect()
+    }
+}
