@@ -28,6 +28,7 @@ enum Marker {
 const PACKAGES: &[(&str, Marker)] = &[
     ("aide", Marker::Program("aide")),
     ("ansible-core", Marker::Program("ansible-playbook")),
+    ("apache2", Marker::Program("apachectl")),
     ("apache2-bin", Marker::Program("apache2")),
     ("bind9", Marker::Program("named")),
     ("bind9-dnsutils", Marker::Program("nsupdate")),

@@ -1,5 +1,4 @@
-//! The input and the result of a drill. They pass between the daemon and a process of the same executable, so their
-//! format may change.
+//! The input and the result of a drill. They pass between the daemon and the processes of the drill.
 
 use crate::Instance;
 use serde::{Deserialize, Serialize};
@@ -78,3 +77,6 @@ pub struct Footprint {
     /// A hash of the state of all these during the drill.
     pub stamp: u64,
 }
+
+#[cfg(test)]
+crate::golden::formats!("drill": DrillPlan, DrillStep, DrillResult, DrillFailure, Footprint);

@@ -24,6 +24,7 @@ mod history_file;
 pub mod identity;
 pub mod idle;
 pub mod plan_record;
+mod write_probe;
 
 pub use acknowledged::AcknowledgedFile;
 pub use data_dir::DataDir;
@@ -31,3 +32,4 @@ pub use event_log::EventLog;
 pub use file_store::write_atomic;
 pub use history_file::HistoryFile;
 pub use plan_record::PlanRecord;
+pub use write_probe::WriteProbe;

@@ -26,8 +26,13 @@ const SUCCESSOR_MARGIN: u64 = 16 << 20;
 /// Monitors the free space. Never returns.
 pub(crate) async fn watch_free_space(node: Arc<Node>) {
     let path = node.dir.path().display().to_string();
-    let mut is_low = false;
+    let (mut is_low, mut is_unwritable) = (false, false);
     loop {
+        let problem = node.write_probe.problem();
+        let was_unwritable = std::mem::replace(&mut is_unwritable, problem.is_some());
+        if let Some(problem) = problem.filter(|_| !was_unwritable) {
+            node.log.raise(events::DataDirectoryUnwritable { path: path.clone(), problem });
+        }
         if let Some(free) = free_bytes(node.dir.path()) {
             let free_mib = free >> 20;
             if !is_low && free < NEARLY_FULL_BYTES {

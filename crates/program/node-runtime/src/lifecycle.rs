@@ -32,6 +32,11 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "fence verification", leading::fencing::records::maintain_boot_id);
     tasks::keep_running(node, "unfencing", leading::fencing::target::maintain_unfenced);
     tasks::keep_running(node, "forecast", crate::forecast::run);
+    tasks::keep_running(
+        node,
+        "write probe",
+        |node| async move { node.write_probe.run(node.dir.path()).await },
+    );
     tasks::keep_running(node, "drills", crate::drills::run_due_drills);
     tasks::keep_running(node, "drilled files", crate::drills::watch_footprints);
     tasks::keep_running(node, "history recording", crate::outages::recording::run);

@@ -57,6 +57,7 @@ struct LearnedState {
 pub(crate) struct ClusterMembership {
     pub(crate) witness: Weak<Witness>,
     pub(crate) dir: DataDir,
+    pub(crate) write_probe: Arc<node_data::WriteProbe>,
     /// The record of acknowledged log entries. It is kept in the in-memory runtime directory, so that an old copy of
     /// the data directory can be detected.
     pub(crate) acknowledged_path: PathBuf,
@@ -112,6 +113,7 @@ impl ClusterMembership {
             witness: Arc::downgrade(witness),
             acknowledged_path: run_dir.join(format!("acknowledged-{}-{}", identity.cluster, identity.node)),
             dir,
+            write_probe: witness.write_probe.clone(),
             incarnation_history,
             member_directory: directory,
             links,
@@ -240,6 +242,11 @@ impl ClusterMembership {
         }
         if is_disk_full {
             return format!("is considered down in {cluster} because its disk is full");
+        }
+        if let Some(problem) = self.write_probe.problem() {
+            return format!(
+                "is considered down in {cluster} because it cannot write to its data directory: {problem}"
+            );
         }
         let is_reachable = |_: &NodeId| raft_status.leader_age.is_none_or(|age| age < LEADER_SILENCE_MAX);
         let leader = raft_status.leader.filter(is_reachable).map_or_else(

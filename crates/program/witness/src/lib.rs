@@ -58,6 +58,7 @@ enum StartError {
 pub(crate) struct Witness {
     config: Config,
     dir: DataDir,
+    write_probe: Arc<node_data::WriteProbe>,
     /// The key and self-signed certificate with which the witness joins clusters.
     join_identity: authority::CertificateAndKey,
     /// The TLS configuration for clients that name no cluster. During a join, the admitting member connects back to
@@ -84,6 +85,7 @@ impl Witness {
         Ok(Arc::new(Self {
             config,
             dir,
+            write_probe: Arc::default(),
             join_identity,
             join_tls_config,
             memberships,
@@ -165,6 +167,8 @@ async fn serve(config: Config) -> Result<(), StartError> {
     let socket = daemon::http::local::bind(&path)
         .map_err(|source| StartError::Socket { path: path.clone(), source })?;
     witness.restore_memberships()?;
+    let probed = witness.clone();
+    tokio::spawn(async move { probed.write_probe.run(probed.dir.path()).await });
     tokio::spawn(daemon::http::local::run(socket, local::router(witness.clone())));
     for index in 0..witness.config.endpoints.len() {
         tokio::spawn(network::run(witness.clone(), index));

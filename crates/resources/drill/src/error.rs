@@ -31,3 +31,6 @@ impl<T, E: Display> Context<T> for Result<T, E> {
         self.map_err(|error| DrillError::Isolation(format!("cannot {action}: {error}")))
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("error": DrillError);

@@ -15,6 +15,9 @@
 mod copy;
 mod error;
 mod footprint;
+#[cfg(test)]
+#[path = "../../../core/model/tests/formats/mod.rs"]
+mod golden;
 mod messages;
 mod mount_table;
 mod overlap;

@@ -93,3 +93,6 @@ pub(crate) fn receive<T: DeserializeOwned>() -> Result<T, DrillError> {
     std::io::stdin().read_line(&mut line).context("receive a message")?;
     serde_json::from_str(&line).context("decode a message")
 }
+
+#[cfg(test)]
+crate::golden::formats!("messages": Request, CopyRequest, FromCopy);

@@ -73,6 +73,9 @@ fn unescape(field: &str) -> PathBuf {
 }
 
 #[cfg(test)]
+crate::golden::formats!("mount-table": LocalMount);
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Events about the cluster database and its disk. Native ids 20300 to 20399.
+//! Events about the cluster database and its disk. Native ids 20300 to 20306.
 
 use model::NodeName;
 
@@ -58,6 +58,16 @@ catalogue! {
     cause: "The file system that holds the cluster database is filling up. Once it is full, this node cannot \
             acknowledge changes.",
     remedy: "Free disk space now. `du -xh --max-depth=2 /var | sort -h | tail` lists the largest directories.";
+
+    20399 DataDirectoryUnwritable "DATA_DIRECTORY_UNWRITABLE" Error {
+        /// the directory
+        path: String,
+        /// the error
+        problem: String,
+    } => "The periodic synced write to {path} fails: {problem}."
+    cause: "The file system is read-only, or its disk has failed or hangs. An election needs a write, so this node could \
+            not vote in a failover.",
+    remedy: "`dmesg` and `findmnt -T PATH` usually show the cause. The alarm clears when the write succeeds again.";
 
     1080 DatabaseStopped "DATABASE_STOPPED" Critical {
         /// the directory

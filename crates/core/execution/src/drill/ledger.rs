@@ -216,9 +216,9 @@ impl Ledger {
         progress: Progress,
         result: Comparison,
     ) {
-        self.entry(group)
-            .into_iter()
-            .for_each(|entry| entry.comparison = Some((now, progress, result.clone())));
+        if let Some(entry) = self.entry(group) {
+            entry.comparison = Some((now, progress, result));
+        }
     }
 
     /// Records a drill, and returns the previous verdict. `completed` is `None` if the drill has no result.

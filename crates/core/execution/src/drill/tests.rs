@@ -1,1 +1,176 @@
-use super::*;
+use super::ledger::{Completed, Ledger};
+use super::plan::{Undrillable, check_drillable, definition_hash, plan_drill};
+use super::verdict::{Control, FailedDrill, Progress, quote_error};
+use super::{Finding, Verdict};
+use model::desired::{ClusterSpec, GroupSpec};
+use model::stored::{ClusterState, CopyRecord, CopyStage};
+use model::{Generation, Moment, NodeId, Timestamp};
+use resource_api::drill::{DrillStep, Footprint};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const OWNER: NodeId = NodeId(1);
+const STANDBY: NodeId = NodeId(2);
+
+fn group(name: &str, resources: &[(&str, &str)]) -> GroupSpec {
+    let resource =
+        |(name, kind): &(&str, &str)| json!({ "name": name, "type": kind, "exclusive": "process" });
+    let resources: Vec<_> = resources.iter().map(resource).collect();
+    serde_json::from_value(json!({ "name": name, "resources": resources })).unwrap()
+}
+
+fn progress(steps: usize, has_refusals: bool) -> Progress {
+    Progress { steps, has_refusals }
+}
+
+#[test]
+fn health_checks_follow_the_services_and_addresses_are_provided() {
+    let mut web =
+        group("web", &[("check", "health-check"), ("ip", "ip-address"), ("proxy", "systemd:haproxy")]);
+    web.resources[1].parameters.insert("address".into(), model::desired::Value::Text("10.0.0.9/24".into()));
+    let plan = plan_drill(&ClusterSpec::default(), &web).unwrap();
+    let name = |step: &DrillStep| match step {
+        DrillStep::Resource { instance, .. } => instance.id.resource.to_string(),
+        DrillStep::Command(_) => unreachable!(),
+    };
+    assert_eq!(plan.steps.iter().map(name).collect::<Vec<_>>(), ["proxy", "check"]);
+    assert_eq!(plan.addresses, ["10.0.0.9".parse().unwrap()].into());
+}
+
+#[test]
+fn group_with_storage_or_an_unknown_agent_is_not_drilled() {
+    for kind in ["physical-disk", "ocf:heartbeat:awseip", "systemd:docker", "systemd:srv.mount", "my-plugin"]
+    {
+        let refused = check_drillable(&group("web", &[("app", "process"), ("other", kind)]));
+        assert!(matches!(refused, Err(Undrillable::Resource(name, _)) if name.as_str() == "other"), "{kind}");
+    }
+    assert_eq!(check_drillable(&group("web", &[("ip", "ip-address")])), Err(Undrillable::NoService));
+}
+
+#[test]
+fn definition_survives_a_rename_but_not_another_type() {
+    let hash = |name, kind| definition_hash(&group(name, &[(name, kind)]));
+    assert_eq!(hash("web", "process"), hash("shop", "process"));
+    assert_ne!(hash("web", "process"), hash("web", "web-site"));
+}
+
+#[test]
+fn failure_counts_only_if_a_control_or_an_earlier_drill_came_further() {
+    let judge = |own, control_steps: Option<usize>, best| {
+        let control =
+            control_steps.map(|steps| Control { node: "n1".into(), steps, digests: BTreeMap::new() });
+        FailedDrill { progress: own, digests: &BTreeMap::new(), control: control.as_ref(), best }
+            .judge(|_| true)
+            .verdict
+    };
+    assert_eq!(judge(progress(0, true), Some(1), None), Verdict::Failed);
+    assert_eq!(judge(progress(0, false), Some(0), None), Verdict::Inconclusive);
+    assert_eq!(judge(progress(0, false), None, None), Verdict::Inconclusive);
+    assert_eq!(judge(progress(1, true), Some(1), Some(progress(1, true))), Verdict::Partial);
+    assert_eq!(judge(progress(0, false), Some(0), Some(progress(1, true))), Verdict::Failed);
+    assert_eq!(judge(progress(0, false), None, Some(progress(1, false))), Verdict::Failed);
+    assert_eq!(judge(progress(0, true), Some(0), Some(progress(1, false))), Verdict::Inconclusive);
+}
+
+#[test]
+fn error_quotes_the_last_distinct_lines_without_control_characters() {
+    let output = "one\ntwo\nthree\n\x1b[1mfour\n  ^^^\nfive\nfive\n";
+    assert_eq!(quote_error("exit code 1", output), "exit code 1: \"two / three / [1mfour / five\"");
+    assert_eq!(quote_error("exit code 1: five", "five\n"), "exit code 1: five");
+}
+
+/// The ledger of a standby for one running group, at second 0.
+struct Standby {
+    ledger: Ledger,
+    state: ClusterState,
+    web: GroupSpec,
+}
+
+impl Standby {
+    fn new() -> Self {
+        let web = group("web", &[("app", "process")]);
+        let mut state = ClusterState::default();
+        Arc::make_mut(&mut state.spec).groups.push(web.clone());
+        let member = json!({
+            "name": "n2", "endpoints": [], "certificate": "", "protocol": { "min": 4, "max": 4 }, "software": "0.4.0",
+            "joined": Timestamp::default(), "confirmed": true,
+        });
+        state.nodes.insert(STANDBY, serde_json::from_value(member).unwrap());
+        let mut standby = Self { ledger: Ledger::default(), state, web };
+        standby.set_owner(0, OWNER);
+        standby
+    }
+
+    fn set_owner(&mut self, second: u64, owner: NodeId) {
+        let (generation, stage, since) = (Generation(1), CopyStage::Held, Timestamp::from_unix_ms(second));
+        let copy = CopyRecord { generation, stage, primary: false, needs: Vec::new(), since, follows: false };
+        self.state.groups.entry(self.web.name.clone()).or_default().copies = [(owner, copy)].into();
+        self.ledger.follow(at(second), &self.state, STANDBY, |_| true);
+    }
+
+    fn record(&mut self, second: u64, verdict: Verdict) -> Arc<Footprint> {
+        let completed = Completed { progress: progress(1, false), footprint: Arc::default() };
+        let finding = Finding { verdict, at: Timestamp::default(), reason: String::new() };
+        self.ledger.record(at(second), &self.web, finding, Some(completed.clone()));
+        completed.footprint
+    }
+
+    fn due_second(&self) -> Option<u64> {
+        (0..100_000).find(|second| self.ledger.next_due(at(*second)).is_some())
+    }
+
+    fn verdict(&self) -> Option<Verdict> {
+        Some(self.ledger.reports().next()?.1?.finding?.verdict)
+    }
+}
+
+fn at(second: u64) -> Moment {
+    Moment::from_ms(second * 1_000)
+}
+
+#[test]
+fn pass_lasts_a_day_unless_a_file_changes_and_a_failure_is_retried_soon() {
+    let mut standby = Standby::new();
+    assert_eq!(standby.due_second(), Some(10));
+    let footprint = standby.record(10, Verdict::Passed);
+    standby.ledger.observe(at(100), &standby.web.name, &footprint, footprint.stamp);
+    assert_eq!((standby.verdict(), standby.due_second()), (Some(Verdict::Passed), Some(86_410)));
+    standby.ledger.observe(at(200), &standby.web.name, &footprint, !footprint.stamp);
+    assert_eq!((standby.verdict(), standby.due_second()), (Some(Verdict::Outdated), Some(202)));
+    standby.record(203, Verdict::Failed);
+    assert_eq!(standby.due_second(), Some(233));
+}
+
+#[test]
+fn file_that_changes_all_the_time_causes_no_loop() {
+    let (mut standby, mut second, mut drills) = (Standby::new(), 10, 0);
+    while second < 3_600 {
+        let footprint = standby.record(second, Verdict::Passed);
+        standby.ledger.observe(at(second + 5), &standby.web.name, &footprint, !footprint.stamp);
+        (second, drills) = (standby.due_second().unwrap(), drills + 1);
+    }
+    assert_eq!(drills, 12);
+}
+
+#[test]
+fn drills_wait_once_they_have_used_their_share_of_the_cpu() {
+    let mut standby = Standby::new();
+    standby.ledger.charge(at(0), Duration::from_secs(30));
+    assert_eq!(standby.due_second(), Some(331));
+}
+
+#[test]
+fn real_start_replaces_the_verdict_and_maintenance_mode_suspends_drills() {
+    let mut standby = Standby::new();
+    standby.record(10, Verdict::Failed);
+    standby.set_owner(20, STANDBY);
+    assert_eq!(standby.due_second(), None);
+    standby.set_owner(30, OWNER);
+    assert_eq!((standby.verdict(), standby.due_second()), (None, Some(40)));
+    assert_eq!(standby.ledger.history()[&standby.web.name].last_start, Some(Timestamp::from_unix_ms(20)));
+    standby.state.maintenance = true;
+    standby.set_owner(35, OWNER);
+    assert_eq!(standby.due_second(), None);
+}

@@ -17,6 +17,9 @@ pub struct VoterFindings {
     pub lacks_vote_place: bool,
     /// The voter's next write to the database may fail.
     pub is_disk_full: bool,
+    /// Why the voter's periodic synced write fails. `is_disk_full` is then set too. Since protocol 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub write_failure: Option<String>,
     /// The nodes that have fence devices, but that the voter could not fence.
     pub unusable_fences: BTreeSet<NodeId>,
 }

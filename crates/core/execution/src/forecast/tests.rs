@@ -206,7 +206,7 @@ fn survivors_that_cannot_reach_each_other_or_the_tiebreaker_have_no_quorum() {
 fn voter_with_full_disk_does_not_count_for_quorum() {
     for mut cluster in [Cluster::new(3, &[address()]), Cluster::new(2, &[address()]).with_witness()] {
         cluster.view.conditions.full_disks.insert(name("n2"));
-        cluster.expect(ProtectionState::Unprotected, "loses quorum (the disk of n2 is full)");
+        cluster.expect(ProtectionState::Unprotected, "loses quorum (the disk of n2 is full or not writable)");
     }
 }
 

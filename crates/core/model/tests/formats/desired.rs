@@ -9,4 +9,5 @@ crate::golden::formats!(
     WebhookSpec, WebhookFormat, CheckSpec, BuiltinCheck, InitialAttribute, AnyOf<Target>, Target, GroupPolicy,
     SeparationScope, FailureLimit, MultipleActivePolicy, Clones, Profile, WhenNoneReady, StallPolicy, Rule,
     Effect, Condition, TimeWindow, Day, Date, SecretReference, TextOrSecret, Secret, Timestamp, FormerName,
+    DrillPolicy,
 );

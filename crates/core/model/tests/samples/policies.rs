@@ -17,6 +17,7 @@ fn limit(text: &str) -> Option<FailureLimit> {
 /// No field of protocol 2 is at its default.
 pub(super) fn group_policy() -> GroupPolicy {
     GroupPolicy {
+        drill: Default::default(),
         priority: -3,
         stickiness: 100,
         scores: BTreeMap::from([("n1".parse().unwrap(), 100), ("n2".parse().unwrap(), -50)]),

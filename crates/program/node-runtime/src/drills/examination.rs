@@ -149,7 +149,7 @@ fn log_transition(node: &Node, group: &GroupName, previous: Option<Verdict>, fin
     let group = node.state().runtime_names.configured_group(group).clone();
     match (previous == Some(Verdict::Failed), finding.verdict) {
         (false, Verdict::Failed) => {
-            node.log.raise(events::DrillFailed { group, reason: finding.reason.clone() })
+            node.log.raise(events::DrillFailed { group, reason: finding.reason.clone() });
         }
         (true, Verdict::Passed | Verdict::Partial) => node.log.raise(events::DrillPassedAgain { group }),
         _ => {}

@@ -50,6 +50,25 @@ pub fn respond(node: &Node, history: ProtectionHistory) -> VoterFindings {
     own_findings(node)
 }
 
+/// The alarms for this node and, on the leader, the other voters, if they cannot write.
+pub(crate) fn write_failure_alarms(node: &Node) -> Vec<api::Alarm> {
+    let findings = node.forecaster.lock_shared().findings.clone();
+    let alarm = |(id, found): (NodeId, VoterFindings)| {
+        Some(write_failure_alarm(node.members.name(id), &found.write_failure?))
+    };
+    findings.into_iter().filter_map(alarm).chain(own_write_failure_alarm(node)).collect()
+}
+
+fn own_write_failure_alarm(node: &Node) -> Option<api::Alarm> {
+    Some(write_failure_alarm(node.name().to_string(), &node.write_probe.problem()?))
+}
+
+fn write_failure_alarm(node: String, problem: &str) -> api::Alarm {
+    let text =
+        format!("the node cannot write to its data directory, and could not vote in a failover: {problem}");
+    api::Alarm { event: events::DataDirectoryUnwritable::ENTRY.id, node, text }
+}
+
 pub(super) fn own_findings(node: &Node) -> VoterFindings {
     let state = node.state();
     let is_unusable = |id: &NodeId| {
@@ -63,5 +82,8 @@ pub(super) fn own_findings(node: &Node) -> VoterFindings {
                 || planning::is_leader(node) && slow_witness_alarm(node).is_some()
         }
     };
-    VoterFindings { lacks_vote_place, is_disk_full: disk_space::is_full(node.dir.path()), unusable_fences }
+    let write_failure = node.write_probe.problem();
+    // A disk that hangs must not be accessed.
+    let is_disk_full = write_failure.is_some() || disk_space::is_full(node.dir.path());
+    VoterFindings { lacks_vote_place, is_disk_full, write_failure, unusable_fences }
 }

@@ -62,6 +62,7 @@ pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
         let leads = crate::planning::is_leader(&here);
         let mut alarms = if leads { super::alarms::unsafe_takeover_alarms(&here) } else { Vec::new() };
         alarms.extend(super::alarms::slow_witness_alarm(&here));
+        alarms.extend(forecast::probe::write_failure_alarms(&here));
         alarms.extend(crate::leading::reachability::reachability_alarms(&here));
         let forecast = forecast::current_forecast(&here).unwrap_or_default();
         let state = here.state();

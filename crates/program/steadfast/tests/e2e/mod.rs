@@ -30,6 +30,7 @@ mod dedicated;
 mod demo;
 mod doctor;
 mod drbd;
+mod drills;
 mod edits;
 mod even_split;
 mod events_everywhere;
