@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 /// The protocol version from which nodes run drills.
 pub const DRILL_PROTOCOL: u32 = 4;
 
-/// What a node knows about its ability to start a group that it does not run.
+/// A node's report about its ability to start a group that it does not run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StandbyReport {
@@ -36,7 +36,7 @@ pub struct StandbyReport {
 /// The judged result of a drill.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// What the result means.
+    /// The meaning of the result.
     pub verdict: Verdict,
     /// When the drill ended.
     pub at: Timestamp,
@@ -45,7 +45,7 @@ pub struct Finding {
     pub reason: String,
 }
 
-/// What the result of a drill means.
+/// The meaning of a drill's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {

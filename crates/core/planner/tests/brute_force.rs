@@ -154,7 +154,7 @@ fn is_allowed(spec: &ClusterSpec, view: &View, arrangement: &Arrangement) -> boo
 fn readiness_penalty(group: &GroupSpec, node: &NodeView) -> i64 {
     let started = group.resources.iter().filter(|resource| !resource.policy.unmanaged);
     let of = |problem: &NotReady| match problem.degree {
-        Degree::Lowered => 1,
+        Degree::Lowered | Degree::Doubtful => 1,
         Degree::NotReady => 2,
         Degree::Unable => 3,
     };

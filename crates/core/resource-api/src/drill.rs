@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-/// What a drill starts, and in which environment.
+/// The steps of a drill, and their environment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrillPlan {
     /// The steps, in order.
@@ -40,13 +40,13 @@ pub enum DrillStep {
 pub struct DrillResult {
     /// Why a step failed; `None` if all passed.
     pub failure: Option<DrillFailure>,
-    /// What would make a real start fail although the copy hides it: a port in use, or a full or read-only file system.
+    /// An obstacle to a real start that the copy hides: a port in use, or a full or read-only file system.
     pub hidden_obstacle: Option<String>,
     /// Whether the isolation refused a connection.
     pub has_refusals: bool,
     /// The last lines that the services logged.
     pub output: String,
-    /// What the result depends on.
+    /// The parts of the node that the result depends on.
     pub footprint: Footprint,
     /// The hashes of the files that were read. Empty unless a step failed or the drill is a control.
     pub digests: BTreeMap<PathBuf, String>,

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
+    write_probe: crate::WriteProbe,
     _lock: File,
 }
 
@@ -62,7 +63,13 @@ impl DataDir {
         }
         // The PID is informational and is used in the error above. A full disk must not prevent startup.
         let _ = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
-        Ok(Self { path: path.to_owned(), _lock: lock })
+        Ok(Self { path: path.to_owned(), write_probe: Default::default(), _lock: lock })
+    }
+
+    /// The state of the periodic write to the directory.
+    #[must_use]
+    pub fn write_probe(&self) -> &crate::WriteProbe {
+        &self.write_probe
     }
 
     /// The path of the directory.

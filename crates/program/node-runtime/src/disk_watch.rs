@@ -28,7 +28,7 @@ pub(crate) async fn watch_free_space(node: Arc<Node>) {
     let path = node.dir.path().display().to_string();
     let (mut is_low, mut is_unwritable) = (false, false);
     loop {
-        let problem = node.write_probe.problem();
+        let problem = node.dir.write_probe().problem();
         let was_unwritable = std::mem::replace(&mut is_unwritable, problem.is_some());
         if let Some(problem) = problem.filter(|_| !was_unwritable) {
             node.log.raise(events::DataDirectoryUnwritable { path: path.clone(), problem });

@@ -49,7 +49,7 @@ struct Books {
 
 /// Locks the ledger, after bringing it up to date. Call [`publish`] after changing a result.
 async fn open_books(node: &Arc<Node>) -> OwnedMutexGuard<Books> {
-    let mut books = node.drills.books.clone().lock_owned().await;
+    let mut books = node.running.drills.books.clone().lock_owned().await;
     let (state, number) = (node.state(), *node.running.changes.borrow());
     let is_known = |known: &(Arc<ClusterState>, u64)| known.0.revision == state.revision && known.1 == number;
     let is_needed = state.supports_protocol(DRILL_PROTOCOL) && !books.followed.as_ref().is_some_and(is_known);

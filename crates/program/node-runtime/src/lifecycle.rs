@@ -32,11 +32,9 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "fence verification", leading::fencing::records::maintain_boot_id);
     tasks::keep_running(node, "unfencing", leading::fencing::target::maintain_unfenced);
     tasks::keep_running(node, "forecast", crate::forecast::run);
-    tasks::keep_running(
-        node,
-        "write probe",
-        |node| async move { node.write_probe.run(node.dir.path()).await },
-    );
+    tasks::keep_running(node, "write probe", |node| async move {
+        node.dir.write_probe().run(node.dir.path()).await
+    });
     tasks::keep_running(node, "drills", crate::drills::run_due_drills);
     tasks::keep_running(node, "drilled files", crate::drills::watch_footprints);
     tasks::keep_running(node, "history recording", crate::outages::recording::run);
@@ -51,6 +49,11 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "reachability", leading::reachability::run);
     tasks::keep_running(node, "profile changes", leases::settle_profile);
     tasks::keep_running(node, "profile requirements", crate::requirements::run);
+    start_resource_tasks(node);
+}
+
+/// Starts the tasks that run and protect this node's resources.
+fn start_resource_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "monitor events", running::handle_monitor_events);
     tasks::keep_running(node, "status reports", running::reporting::run);
     tasks::keep_running(node, "lease gate", running::gates::maintain_gates);

@@ -61,10 +61,6 @@ pub struct Node {
     pub leading: LeaderState,
     /// The forecast and its alarms.
     pub(crate) forecaster: crate::forecast::Forecaster,
-    /// The drills of the groups for which this node is a standby.
-    pub(crate) drills: crate::drills::Drills,
-    /// The periodic write to the data directory.
-    pub(crate) write_probe: node_data::WriteProbe,
     /// The open incidents, and the events that wait to be added to them.
     pub(crate) notifier: crate::hooks::incidents::Notifier,
     /// Set once, when a graceful shutdown begins and the groups are to leave this node.
@@ -163,8 +159,6 @@ impl Node {
             leading: LeaderState::default(),
             outages: crate::outages::OutageHistory::default(),
             forecaster: crate::forecast::Forecaster::default(),
-            drills: crate::drills::Drills::default(),
-            write_probe: node_data::WriteProbe::default(),
             notifier: crate::hooks::incidents::Notifier::default(),
             is_leaving: AtomicBool::new(false),
             shutdown: crate::running::shutdown::ShutdownProgress::default(),

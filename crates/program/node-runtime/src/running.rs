@@ -97,6 +97,7 @@ pub struct LocalResources {
     /// The input of the task that tracks the connections of virtual IPs.
     pub tickles: tickle::TickleQueue,
     pub(crate) fence_target: FenceTarget,
+    pub(crate) drills: crate::drills::Drills,
     pub(crate) dampened: dampening::DampenedAttributes,
     pub(crate) transitions: crate::hooks::transitions::TransitionSignals,
     pub(crate) runtime_states: runtime_state::RuntimeStates,
@@ -153,6 +154,7 @@ impl LocalResources {
             watchdog,
             tickles,
             fence_target: FenceTarget::default(),
+            drills: crate::drills::Drills::default(),
             dampened: dampening::DampenedAttributes::default(),
             transitions: crate::hooks::transitions::TransitionSignals::default(),
             runtime_states: runtime_state::RuntimeStates::default(),

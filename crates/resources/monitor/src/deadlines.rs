@@ -84,8 +84,11 @@ impl Deadlines {
 
     /// Sets the deadline of a group, and records this process in the group's guard file.
     pub(crate) fn set_lease(&mut self, group: GroupName, until_ns: u64, plan: StopPlan) {
-        let recorded = std::fs::create_dir_all(&self.guard_dir)
-            .and_then(|()| std::fs::write(self.guard_dir.join(group.as_str()), &self.own_identity));
+        let recorded = match self.is_superseded(&group) {
+            true => Ok(()),
+            false => std::fs::create_dir_all(&self.guard_dir)
+                .and_then(|()| std::fs::write(self.guard_dir.join(group.as_str()), &self.own_identity)),
+        };
         if let Err(error) = recorded {
             // A predecessor that is still running may stop the group needlessly.
             tracing::warn!(%error, %group, "could not record this monitor in the guard file of the group");
@@ -106,10 +109,8 @@ impl Deadlines {
     pub(crate) fn remove_lease(&mut self, group: &GroupName) {
         self.groups.remove(group);
         let file = self.guard_dir.join(group.as_str());
-        // The file is kept, because a predecessor may not have seen this process in it. An orphan that reads this
-        // request late must not overwrite the entry of its successor.
-        let is_outdated = getppid() != self.daemon && self.has_successor(group);
-        if file.exists() && !is_outdated {
+        // The file is kept, because a predecessor may not have seen this process in it.
+        if file.exists() && !self.is_superseded(group) {
             // If this fails, a predecessor stops the group once more.
             let _ = std::fs::write(file, CLOSED);
         }
@@ -181,6 +182,11 @@ impl Deadlines {
         for group in taken {
             self.groups.remove(&group);
         }
+    }
+
+    /// Whether this is an orphan that reads a request late, and must not overwrite the entry of its successor.
+    fn is_superseded(&self, group: &GroupName) -> bool {
+        getppid() != self.daemon && self.has_successor(group)
     }
 
     /// Whether the guard file names another running monitor, or marks the group as closed.
@@ -266,6 +272,17 @@ mod tests {
         stalled.set_lease(group("a"), 0, StopPlan::default());
         std::fs::write(dir.path().join("guards/a"), CLOSED).unwrap();
         assert!(stalled.take_expired(now(), None).is_empty());
+    }
+
+    #[test]
+    fn orphan_that_reads_a_lease_late_leaves_the_group_to_its_successor() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut orphan = Deadlines { daemon: Pid::from_raw(1 << 22), ..Deadlines::new(dir.path()) };
+        std::fs::create_dir(dir.path().join("guards")).unwrap();
+        std::fs::write(dir.path().join("guards/a"), process_identity(std::os::unix::process::parent_id()))
+            .unwrap();
+        orphan.set_lease(group("a"), 0, StopPlan::default());
+        assert!(orphan.take_expired_as_orphan().is_empty());
     }
 
     #[test]

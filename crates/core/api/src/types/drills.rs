@@ -5,7 +5,7 @@ use model::HumanDuration;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What shows that a node can take a group over.
+/// The evidence that a node can take a group over.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Evidence {
     /// The standby.
@@ -86,7 +86,7 @@ pub struct DrillOutcome {
     pub group: String,
     /// The node; null if the group was drilled on none.
     pub node: Option<String>,
-    /// What the result means.
+    /// The meaning of the result.
     pub verdict: DrillVerdict,
     /// The step that failed with the program's error, or why there is no result. Empty if the drill passed.
     pub reason: String,
@@ -95,7 +95,7 @@ pub struct DrillOutcome {
 }
 
 word_enum! {
-    /// What the result of a drill means.
+    /// The meaning of a drill's result.
     pub enum DrillVerdict {
         /// All services started and passed their health checks.
         Passed = "passed",

@@ -21,7 +21,7 @@ pub struct Protection {
     pub remedy: Option<String>,
     /// The nodes whose loss affects the group. The loss of any other node does not interrupt it.
     pub losses: Vec<NodeLoss>,
-    /// What shows that each standby can take the group over. Absent in the forecast of `apply`.
+    /// The evidence that each standby can take the group over. Absent in the forecast of `apply`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evidence: Vec<crate::Evidence>,
 }

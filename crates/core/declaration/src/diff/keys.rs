@@ -100,6 +100,9 @@ pub(super) fn group_keys(group: &GroupSpec) -> Keys {
     keys.extend(list("anti_affinity", &group.anti_affinity));
     keys.push(key("failback", quoted(&group.failback)));
     keys.extend(group.policy.failback_delay_ms.map(|ms| key("failback_delay", quoted(&Ms(ms)))));
+    keys.extend(group.policy.renamed_from.iter().map(|name| key("renamed_from", quoted(name))));
+    let drill = Some(&group.policy.drill).filter(|drill| **drill != model::desired::DrillPolicy::Start);
+    keys.extend(drill.map(|drill| key("drill", drill.to_string())));
     policy_keys(&group.policy, &mut keys);
     keys.extend(
         (1..).zip(&group.policy.hooks).map(|(number, hook)| (format!("hook {number}"), hook_value(hook))),
@@ -128,11 +131,9 @@ fn policy_keys(policy: &GroupPolicy, keys: &mut Keys) {
         // Listed by `group_keys`.
         failback_delay_ms: _,
         hooks: _,
-        renamed_from,
-        drill,
+        drill: _,
+        renamed_from: _,
     } = policy;
-    keys.extend(renamed_from.iter().map(|name| key("renamed_from", quoted(name))));
-    keys.extend((*drill != model::desired::DrillPolicy::Start).then(|| key("drill", drill.to_string())));
     keys.extend((*priority != 0).then(|| key("priority", priority.to_string())));
     keys.extend((*stickiness != 0).then(|| key("stickiness", stickiness.to_string())));
     keys.extend(scores.iter().map(|(node, score)| entry("scores", node, score.to_string())));

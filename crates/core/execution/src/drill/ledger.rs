@@ -42,7 +42,7 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(900);
 /// Drills use at most one part in this many of one CPU, after a burst of this much CPU time.
 const CPU_BUDGET: (u32, Duration) = (33, Duration::from_secs(20));
 
-/// What a node remembers about a group across restarts.
+/// The facts about a group that a node keeps across restarts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupHistory {
@@ -64,7 +64,7 @@ pub struct GroupHistory {
 pub struct Completed {
     /// How far it came.
     pub progress: Progress,
-    /// What the result depends on.
+    /// The parts of the node that the result depends on.
     pub footprint: Arc<Footprint>,
 }
 
@@ -156,7 +156,7 @@ impl Ledger {
         }
     }
 
-    /// What this node reports about each group.
+    /// This node's report about each group.
     pub fn reports(&self) -> impl Iterator<Item = (&GroupName, Option<StandbyReport>)> {
         self.groups.iter().map(|(name, entry)| {
             let report =

@@ -1,3 +1,5 @@
+//! Tests of the plan, the verdict and the schedule of drills.
+
 use super::ledger::{Completed, Ledger};
 use super::plan::{Undrillable, check_drillable, definition_hash, plan_drill};
 use super::verdict::{Control, FailedDrill, Progress, quote_error};

@@ -52,7 +52,7 @@ pub(crate) fn summary<'a>(
     text
 }
 
-/// What "protected" rests on.
+/// The evidence that "protected" rests on.
 fn successor_evidence(protection: &Protection) -> Option<&Evidence> {
     let successor =
         protection.successor.as_ref().filter(|_| protection.state == ProtectionState::Protected)?;

@@ -10,7 +10,7 @@ use resource_api::{ResourceId, Verb};
 use std::sync::Arc;
 use tokio::sync::{Mutex, oneshot, watch};
 
-/// Who waits for a drill.
+/// The origin of a drill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Urgency {
     /// The schedule of this or another node.
@@ -71,7 +71,7 @@ fn ignores_drills(kind: &TypeName) -> bool {
 /// Ends the current drill before a call about a real resource. Waits for its processes to exit only if the call could
 /// see them, and no drill then starts until the claim is dropped.
 pub(crate) async fn make_way(node: &Node, id: &ResourceId, verb: Verb) -> Option<Claim> {
-    let turns = &node.drills.turns;
+    let turns = &node.running.drills.turns;
     if verb == Verb::Validate {
         return None;
     }
@@ -94,8 +94,8 @@ pub(super) async fn run_drill(
     mut plan: DrillPlan,
     urgency: Urgency,
 ) -> Result<DrillResult, DrillError> {
-    let _request =
-        (urgency == Urgency::Requested).then(|| Claim::new(&node.drills.turns, |it| &mut it.requests));
+    let _request = (urgency == Urgency::Requested)
+        .then(|| Claim::new(&node.running.drills.turns, |it| &mut it.requests));
     for step in &mut plan.steps {
         if let DrillStep::Resource { instance, .. } = step {
             *instance = node.monitors.resolve_secrets(instance.clone());
@@ -119,7 +119,7 @@ async fn take_turn(
     urgency: Urgency,
     mut response: oneshot::Sender<Result<DrillResult, DrillError>>,
 ) {
-    let turns = &node.drills.turns;
+    let turns = &node.running.drills.turns;
     let (mut changes, mut began) = (turns.activity.subscribe(), None);
     let _turn = loop {
         let _ = changes.wait_for(|activity| activity.allows(urgency)).await;
@@ -152,7 +152,8 @@ async fn run_in_sandbox(
     plan: DrillPlan,
     interrupted: impl Future<Output = ()>,
 ) -> Result<DrillResult, DrillError> {
-    let end_drill = || node.drills.turns.activity.send_modify(|activity| activity.is_drilling = false);
+    let end_drill =
+        || node.running.drills.turns.activity.send_modify(|activity| activity.is_drilling = false);
     let (run_dir, name) = (node.monitors.run_dir().to_owned(), node.name().to_string());
     let sandbox =
         off_thread(move || Sandbox::create(&run_dir, name, plan)).await.inspect_err(|_| end_drill())?;
@@ -164,6 +165,6 @@ async fn run_in_sandbox(
     let cpu_time = sandbox.kill().await;
     end_drill();
     off_thread(move || drop(sandbox)).await;
-    node.drills.books.lock().await.ledger.charge(clock::moment(), cpu_time);
+    node.running.drills.books.lock().await.ledger.charge(clock::moment(), cpu_time);
     result
 }

@@ -60,7 +60,7 @@ pub(crate) fn write_failure_alarms(node: &Node) -> Vec<api::Alarm> {
 }
 
 fn own_write_failure_alarm(node: &Node) -> Option<api::Alarm> {
-    Some(write_failure_alarm(node.name().to_string(), &node.write_probe.problem()?))
+    Some(write_failure_alarm(node.name().to_string(), &node.dir.write_probe().problem()?))
 }
 
 fn write_failure_alarm(node: String, problem: &str) -> api::Alarm {
@@ -82,7 +82,7 @@ pub(super) fn own_findings(node: &Node) -> VoterFindings {
                 || planning::is_leader(node) && slow_witness_alarm(node).is_some()
         }
     };
-    let write_failure = node.write_probe.problem();
+    let write_failure = node.dir.write_probe().problem();
     // A disk that hangs must not be accessed.
     let is_disk_full = write_failure.is_some() || disk_space::is_full(node.dir.path());
     VoterFindings { lacks_vote_place, is_disk_full, write_failure, unusable_fences }

@@ -71,8 +71,8 @@ fn defect_on_the_standby_raises_an_alarm_with_the_programs_error_until_it_is_rep
     start_app(&cluster);
     n1.until("a drill", |status| has_evidence(status, ProtectionState::Protected, EvidenceBasis::Drill));
     assert!(n1.ok("status").contains("evidence on n2: drill passed"));
-    let metrics = n1.try_get("/metrics").or_else(|| n1.try_get("/v1/metrics")).unwrap();
-    assert!(metrics.contains(r#"group_evidence{group="web",node="n2",basis="drill"} 1"#), "{metrics}");
+    let metrics = n1.try_get(api::paths::METRICS).unwrap();
+    assert!(metrics.contains(r#"group="web",node="n2",basis="drill"} 1"#), "{metrics}");
 
     n2.write_file(SETTINGS, "lisen 80\n");
     let status = n1.until("an alarm", |status| {

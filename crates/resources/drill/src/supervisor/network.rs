@@ -33,7 +33,7 @@ const IFLA_IFNAME: u16 = 3;
 const IFLA_LINKINFO: u16 = 18;
 const IFLA_INFO_KIND: u16 = 1;
 
-/// What the copy takes from the node.
+/// The network configuration of the node.
 struct NodeNetwork {
     links: Vec<Link>,
     addresses: Vec<Address>,

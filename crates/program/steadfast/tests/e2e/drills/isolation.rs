@@ -125,7 +125,7 @@ fn agent_never_takes_a_drill_for_the_real_service() {
     let mut hanging = n1.spawn("drill web --node n2");
     eventually("the drill to hang", || has_drill_processes(n2));
     n1.ok("group move web --to n2");
-    let real = "grep -l resources/web+app $(pgrep -f '^sleep 888' | sed 's|.*|/proc/&/cgroup|') | xargs grep -L steadfast-drill";
+    let real = "grep -l resources/web+app $(pgrep -f '^sleep 888' | sed 's|.*|/proc/&/cgroup|') | xargs grep -L steadfast-drill || true";
     let real = n2.sh(real);
     let pid = real.split('/').nth(2).expect("the real service has started");
 

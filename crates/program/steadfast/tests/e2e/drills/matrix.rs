@@ -77,13 +77,12 @@ impl Service {
     }
 
     fn configuration(&self) -> String {
-        let policy =
-            "on_fail = \"failover\"\nonline_within = \"6s\"\noffline_within = \"4s\"\nexclusive = \"gate\"";
+        let policy = "on_fail = \"failover\"\nonline_within = \"6s\"\noffline_within = \"4s\"";
         format!(
             "[cluster]\nname = \"shop\"\n[[group]]\nname = \"web\"\npreferred_owners = [\"n1\"]\n\
-             [[group.resource]]\nname = \"app\"\n{policy}\n{}\n\
+             [[group.resource]]\nname = \"app\"\nexclusive = \"gate\"\n{policy}\n{}\n\
              [[group.resource]]\nname = \"check\"\ntype = \"health-check\"\ndepends_on = [\"app\"]\n{policy}\n\
-             tcp = \"127.0.0.1:8080\"\n",
+             exclusive = \"none\"\ntcp = \"127.0.0.1:8080\"\n",
             self.resource
         )
     }
@@ -140,16 +139,6 @@ fn cross_with_defects(test: &str, service: &Service) {
     );
 }
 
-macro_rules! matrix {
-    ($($name:ident: $service:expr,)*) => {$(
-        #[test]
-        #[ignore = "cargo xtask test --full"]
-        fn $name() {
-            cross_with_defects(test_name!(), &$service);
-        }
-    )*};
-}
-
 const NGINX: Service = Service {
     resource: "type = \"systemd:nginx\"",
     unit: Some("nginx.service"),
@@ -164,14 +153,28 @@ const NGINX: Service = Service {
     dir: "/srv/state",
 };
 
-matrix! {
-    nginx: NGINX,
-    ocf_agent: Service {
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn no_defect_of_nginx_is_missed() {
+    let service = NGINX;
+    cross_with_defects(test_name!(), &service);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn no_defect_of_ocf_agent_is_missed() {
+    let service = Service {
         resource: "type = \"ocf:heartbeat:nginx\"\nparameters = { configfile = \"/etc/nginx/nginx.conf\" }",
         unit: None,
         ..NGINX
-    },
-    haproxy: Service {
+    };
+    cross_with_defects(test_name!(), &service);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn no_defect_of_haproxy_is_missed() {
+    let service = Service {
         resource: "type = \"systemd:haproxy\"",
         unit: Some("haproxy.service"),
         program: "/usr/sbin/haproxy",
@@ -183,8 +186,14 @@ matrix! {
         ),
         user: "haproxy",
         dir: "/srv/state",
-    },
-    apache: Service {
+    };
+    cross_with_defects(test_name!(), &service);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn no_defect_of_apache_is_missed() {
+    let service = Service {
         resource: "type = \"systemd:apache2\"",
         unit: Some("apache2.service"),
         program: "/usr/sbin/apache2",
@@ -197,8 +206,14 @@ matrix! {
         ),
         user: "www-data",
         dir: "/srv/state",
-    },
-    redis: Service {
+    };
+    cross_with_defects(test_name!(), &service);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn no_defect_of_redis_is_missed() {
+    let service = Service {
         resource: "type = \"systemd:redis-server\"",
         unit: Some("redis-server.service"),
         program: "/usr/bin/redis-server",
@@ -210,8 +225,14 @@ matrix! {
         ),
         user: "redis",
         dir: "/var/lib/redis",
-    },
-    bind: Service {
+    };
+    cross_with_defects(test_name!(), &service);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn no_defect_of_bind_is_missed() {
+    let service = Service {
         resource: "type = \"systemd:named\"",
         unit: Some("named.service"),
         program: "/usr/sbin/named",
@@ -224,8 +245,14 @@ matrix! {
         ),
         user: "bind",
         dir: "/var/cache/bind",
-    },
-    python: Service {
+    };
+    cross_with_defects(test_name!(), &service);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn no_defect_of_python_is_missed() {
+    let service = Service {
         resource: "type = \"process\"\nuser = \"www-data\"\ncommand = [\"/usr/bin/python3\", \"/opt/app/main.py\"]",
         unit: None,
         program: "/usr/bin/python3",
@@ -238,5 +265,6 @@ matrix! {
         ),
         user: "www-data",
         dir: "/srv/state",
-    },
+    };
+    cross_with_defects(test_name!(), &service);
 }

@@ -164,7 +164,13 @@ impl World {
                 state.resources.get_mut(&id).into_iter().for_each(|it| it.is_healthy = on.then_some(true));
             }
             Request::Lease(group, until, stop_order) => {
-                guards.insert(group.clone(), Guard::Monitor(monitor));
+                let has_successor = guards.get(&group).is_some_and(|guard| match guard {
+                    Guard::Closed => true,
+                    Guard::Monitor(other) => Some(*other) == supervisor.monitor,
+                });
+                if supervisor.monitor == Some(monitor) || !has_successor {
+                    guards.insert(group.clone(), Guard::Monitor(monitor));
+                }
                 state.deadlines.insert(group, Deadline { until, stop_order, has_expired: false });
             }
             Request::Renew(group, until) => {
