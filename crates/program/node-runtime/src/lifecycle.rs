@@ -33,7 +33,7 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "unfencing", leading::fencing::target::maintain_unfenced);
     tasks::keep_running(node, "forecast", crate::forecast::run);
     tasks::keep_running(node, "write probe", |node| async move {
-        node.dir.write_probe().run(node.dir.path()).await
+        node.dir.write_probe().run(node.dir.path()).await;
     });
     tasks::keep_running(node, "drills", crate::drills::run_due_drills);
     tasks::keep_running(node, "drilled files", crate::drills::watch_footprints);

@@ -51,7 +51,7 @@ pub(crate) fn run() -> Result<(), DrillError> {
         let output = own_output.fold(journal.text(), |text, more| text + more);
         let failure = failed.map(|(step, outcome)| DrillFailure {
             step,
-            reason: outcome.to_string(),
+            reason: without_advice(&outcome.to_string()).to_owned(),
             is_timeout: outcome.verdict == Verdict::Failed { failure: Failure::TimedOut },
         });
         let finished = FromCopy::Finished { failure, has_refusals: has_refusals(), output };
@@ -59,6 +59,13 @@ pub(crate) fn run() -> Result<(), DrillError> {
         // The supervisor examines the running services, and then kills the copy.
         std::future::pending().await
     })
+}
+
+/// The journal of the node knows nothing about a unit in the copy.
+fn without_advice(reason: &str) -> &str {
+    ["; systemd will restart", "; see `"]
+        .iter()
+        .fold(reason, |text, advice| text.split(advice).next().unwrap_or(text))
 }
 
 async fn start_monitor(request: &Request) -> Result<(Monitor, EventReceiver), DrillError> {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 /// A program that opens more paths is reading data. Those that it needs in order to start come first.
@@ -81,7 +82,11 @@ impl<'m> Trace<'m> {
 
     pub(super) fn finish(self, scratch_dir: &Path) -> UsedPaths {
         let mut used = UsedPaths { read: BTreeSet::new(), written: BTreeMap::new() };
-        for path in self.opened {
+        for (index, mount) in self.mounts.local.iter().enumerate() {
+            used.add_sockets(&scratch_dir.join(index.to_string()).join("upper"), &mount.point);
+        }
+        // Python writes these files only if it can.
+        for path in self.opened.into_iter().filter(|path| path.iter().all(|part| part != "__pycache__")) {
             let upper = self.mounts.upper_path(&path).map(|upper| scratch_dir.join(upper));
             match upper.filter(|upper| upper.symlink_metadata().is_ok_and(|file| file.is_file())) {
                 Some(upper) => drop(used.written.insert(path, upper)),
@@ -95,6 +100,20 @@ impl<'m> Trace<'m> {
 }
 
 impl UsedPaths {
+    /// A Unix socket is created without being opened.
+    fn add_sockets(&mut self, upper: &Path, dir: &Path) {
+        for entry in fs::read_dir(upper).into_iter().flatten().flatten() {
+            let path = dir.join(entry.file_name());
+            match entry.file_type() {
+                Ok(kind) if kind.is_dir() => self.add_sockets(&entry.path(), &path),
+                Ok(kind) if kind.is_socket() && path.to_str().is_some() => {
+                    drop(self.written.insert(path, entry.path()))
+                }
+                _ => {}
+            }
+        }
+    }
+
     pub(super) fn footprint(&self) -> Footprint {
         let existing_dir =
             |path: &PathBuf| path.ancestors().skip(1).find(|dir| dir.is_dir()).map(Path::to_owned);

@@ -92,8 +92,8 @@ impl Service {
 fn try_failover(n1: Node<'_>) -> bool {
     let failures = |node: Node<'_>| node.events_with_id(events::ResourceFailed::ENTRY.id).len();
     let before = failures(n1);
-    let is_online =
-        n1.run("group move web --to n2").stderr.contains("online on n2") && failures(n1) == before;
+    n1.run("group move web --to n2");
+    let is_online = online_on(n1, "web").as_deref() == Some("n2") && failures(n1) == before;
     eventually("the group to return", || {
         n1.run("resource clear web/app");
         n1.run("resource clear web/check");
@@ -113,6 +113,7 @@ fn cross_with_defects(test: &str, service: &Service) {
     [n1, n2].into_iter().for_each(|node| service.install(node));
     n1.apply(&service.configuration()).ok();
     wait_until_group_on(n1, "web", "n1");
+    assert!(try_failover(n1), "the intact service fails over");
     let (mut missed, mut failed) = (Vec::new(), 0);
     for (name, defect, repair) in DEFECTS {
         let intact = drill(n1);
