@@ -107,7 +107,7 @@ impl UsedPaths {
             match entry.file_type() {
                 Ok(kind) if kind.is_dir() => self.add_sockets(&entry.path(), &path),
                 Ok(kind) if kind.is_socket() && path.to_str().is_some() => {
-                    drop(self.written.insert(path, entry.path()))
+                    self.written.insert(path, entry.path());
                 }
                 _ => {}
             }
