@@ -75,7 +75,8 @@ fn new_resource_that_cannot_start_fails_alone_and_recovers_with_a_corrected_conf
     assert_eq!(state_of(n2, "app").as_deref(), Some("online"));
     n1.apply(&with_member(r#"["/bin/sleep", "1000"]"#)).ok();
     wait_until_group_on(n2, "web", &owner);
-    n1.apply(&with_member(r#"["/bin/false"]"#)).ok();
+    // A drill would refuse this change.
+    n1.run_with("apply --skip-validation --file -", &with_member(r#"["/bin/false"]"#)).ok();
     eventually("the resource has failed a third time", || state_of(n2, "extra").as_deref() == Some("failed"));
     let missing_agent =
         "[[group.resource]]\nname = \"late\"\ntype = \"ocf:e2e:Missing\"\n\n[[group]]\nname = \"batch\"";
