@@ -11,7 +11,7 @@ use crate::messages::{self, CopyRequest, FromCopy, Request, Role};
 use crate::mount_table::MountTable;
 use limits::Limits;
 use nix::sched::{CloneFlags, unshare};
-use resource_api::drill::DrillResult;
+use resource_api::drill::{DrillFailure, DrillResult};
 use rustix::time::{ClockId, clock_gettime};
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
@@ -45,7 +45,7 @@ pub(crate) fn run() -> Result<DrillResult, DrillError> {
     let is_orphaned = || (rustix::process::getppid() != daemon).then_some(DrillError::Interrupted);
 
     let FromCopy::Isolated { scratch_fd } = copy.receive(|| is_orphaned().map_or(Ok(()), Err))? else {
-        return Err("unexpected message").context("isolate the copy");
+        return Err("it has exited").context("isolate the copy");
     };
     let scratch =
         File::open(copy.proc_dir.join(format!("fd/{scratch_fd}"))).context("open the upper layers")?;
@@ -89,6 +89,13 @@ fn with_state_of_node(mut result: DrillResult, began: (i64, i64)) -> DrillResult
     result
 }
 
+/// Damage that keeps systemd from starting, such as a broken library, must not hide the damage to the service.
+fn exit_as_failure() -> FromCopy {
+    let reason = "the init process of the copy has exited".to_owned();
+    let failure = Some(DrillFailure { step: 0, reason, is_timeout: false });
+    FromCopy::Finished { failure, has_refusals: false, output: String::new() }
+}
+
 /// The clock of file timestamps.
 fn file_time() -> (i64, i64) {
     let now = clock_gettime(ClockId::RealtimeCoarse);
@@ -124,7 +131,7 @@ impl CopyProcess {
                 Ok(FromCopy::Failed(error)) => return Err(error),
                 Ok(message) => return Ok(message),
                 Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return Err("it has exited").context("run the copy"),
+                Err(RecvTimeoutError::Disconnected) => return Ok(exit_as_failure()),
             }
         }
     }

@@ -58,7 +58,8 @@ impl Service {
         node.sh(&format!(
             "hide() {{ mv $1 $1.saved; cp -a $1.saved $1; }}; back() {{ mv -f $1.saved $1; }}
              program=$(readlink -f {program}) config={config} user={user} dir={dir}
-             library=$(readlink -f $(ls /lib/*/{library}* | grep -v saved | head -n 1))
+             test -e /root/library || readlink -f $(ls /lib/*/{library}* | head -n 1) > /root/library
+             library=$(cat /root/library)
              {script}"
         ));
     }
@@ -133,6 +134,8 @@ fn cross_with_defects(test: &str, service: &Service) {
         failed += usize::from(!works);
         missed.extend((is_green && !works).then_some(name));
         service.run(n2, repair);
+        n1.run("resource clear web/app");
+        n1.run("resource clear web/check");
     }
     assert!(
         missed.is_empty() && failed >= 6,
@@ -165,7 +168,8 @@ fn no_defect_of_nginx_is_missed() {
 #[ignore = "cargo xtask test --full"]
 fn no_defect_of_ocf_agent_is_missed() {
     let service = Service {
-        resource: "type = \"ocf:heartbeat:nginx\"\nparameters = { configfile = \"/etc/nginx/nginx.conf\" }",
+        resource: "type = \"ocf:heartbeat:nginx\"\nparameters = { configfile = \"/etc/nginx/nginx.conf\", \
+                   port = \"8080\", status10url = \"http://localhost:8080/status\" }",
         unit: None,
         ..NGINX
     };
