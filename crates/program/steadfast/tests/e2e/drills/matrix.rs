@@ -89,12 +89,13 @@ impl Service {
     }
 }
 
-/// Returns whether the group came online on n2, and brings it back to n1.
-fn try_failover(n1: Node<'_>) -> bool {
+/// Returns whether the group came online on n2, and brings it back to n1. An agent may need the repair to stop there.
+fn try_failover(n1: Node<'_>, repair: impl FnOnce()) -> bool {
     let failures = |node: Node<'_>| node.events_with_id(events::ResourceFailed::ENTRY.id).len();
     let before = failures(n1);
     n1.run("group move web --to n2");
     let is_online = online_on(n1, "web").as_deref() == Some("n2") && failures(n1) == before;
+    repair();
     eventually("the group to return", || {
         n1.run("resource clear web/app");
         n1.run("resource clear web/check");
@@ -114,7 +115,7 @@ fn cross_with_defects(test: &str, service: &Service) {
     [n1, n2].into_iter().for_each(|node| service.install(node));
     n1.apply(&service.configuration()).ok();
     wait_until_group_on(n1, "web", "n1");
-    assert!(try_failover(n1), "the intact service fails over");
+    assert!(try_failover(n1, || ()), "the intact service fails over");
     let (mut missed, mut failed) = (Vec::new(), 0);
     for (name, defect, repair) in DEFECTS {
         let intact = drill(n1);
@@ -129,11 +130,10 @@ fn cross_with_defects(test: &str, service: &Service) {
         n1.until("the verdict in the status", |status| {
             protection(status).is_some_and(|it| it.state == expected)
         });
-        let works = try_failover(n1);
+        let works = try_failover(n1, || service.run(n2, repair));
         eprintln!("{name}: failover works: {works}; drill {}: {}", outcome.verdict, outcome.reason);
         failed += usize::from(!works);
         missed.extend((is_green && !works).then_some(name));
-        service.run(n2, repair);
         n1.run("resource clear web/app");
         n1.run("resource clear web/check");
     }
