@@ -1,4 +1,5 @@
-//! Monitors the free space of the data directory, and keeps the cluster from depending on a nearly full disk.
+//! Monitors the free space of the data directory, and keeps the cluster from depending on a nearly full disk. Also
+//! logs a failure of the periodic write.
 //!
 //! A node whose disk is full stops its database. A leader therefore transfers leadership at the warning threshold,
 //! while it can still write the voter change. With two nodes and no tiebreaker, the only vote moves with leadership.

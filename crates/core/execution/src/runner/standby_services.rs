@@ -1,5 +1,5 @@
 //! Validates the services of groups on other nodes, so that the forecast does not count on a standby that lacks a
-//! program, a systemd unit or a document root.
+//! program, a systemd unit or a document root. Also takes the results of the drills for the report.
 //!
 //! Something that the cluster does not know of may provide those files when the group starts. The resulting obstacle is
 //! therefore unconfirmed from the beginning: the node is still tried if no other one is ready.
