@@ -1,8 +1,9 @@
 //! A rename changes nothing on a node, and no two objects share a runtime name.
 
 use crate::support::Database;
-use continuity::Translator;
-use model::stored::ClusterState;
+use continuity::{NameMap, Translator};
+use model::stored::{ClusterState, RuntimeNames};
+use model::{GroupName, ResourceName};
 use std::collections::{BTreeMap, BTreeSet};
 
 fn runtime_state(database: &Database) -> ClusterState {
@@ -34,6 +35,31 @@ fn reused_name_gets_another_runtime_name_and_restored_group_its_old_one() {
     assert_eq!(runtime_paths(database.edit("a: x=ip:1")), ["a/x"]);
 }
 
+/// Reports are translated with a [`NameMap`], and orders with single lookups. Both must agree on removed names too.
+fn assert_lookups_match_name_map(names: &RuntimeNames) {
+    let to_configured = NameMap::to_configured(names);
+    let groups = (0..4).flat_map(|number| format!("g{number}").parse::<GroupName>());
+    for runtime_group in groups {
+        let group = to_configured.map_group(&runtime_group);
+        assert_eq!(*names.configured_group(&runtime_group), group, "{names:?}");
+        for runtime in (0..4).flat_map(|number| format!("r{number}").parse::<ResourceName>()) {
+            let resource = to_configured.map_resource(&runtime_group, &runtime);
+            assert_eq!(*names.configured_resource(&runtime_group, &runtime), resource, "{names:?}");
+            assert_eq!(*names.runtime_resource(&group, &resource), runtime, "{names:?}");
+        }
+    }
+}
+
+#[test]
+fn order_for_removed_resource_does_not_reach_the_one_that_runs_under_its_name() {
+    let mut database = Database::new("a: x=ip:1 y=ip:2");
+    let names = database.edit("a: x=ip:1").edit("a: y=ip:1").0.runtime_names.clone();
+    let (group, [x, y]) = ("a".parse().unwrap(), ["x", "y"].map(|name| name.parse().unwrap()));
+    // The node still reports the removed `y`. The leader calls it `x`, because `y` denotes the first address now.
+    assert_eq!(NameMap::to_configured(&names).map_resource(&group, &y), x);
+    assert_eq!([&x, &y].map(|name| names.runtime_resource(&group, name)), [&y, &x]);
+}
+
 /// Random edits with few names, so that names are swapped and reused all the time.
 #[test]
 fn running_groups_keep_distinct_runtime_names_through_random_edits() {
@@ -62,6 +88,7 @@ fn running_groups_keep_distinct_runtime_names_through_random_edits() {
             let paths = runtime_paths(&database);
             assert_eq!(BTreeSet::from_iter(&paths).len(), 2 * groups.len(), "seed {seed}");
             let names = database.0.runtime_names.clone();
+            assert_lookups_match_name_map(&names);
             for group in database.0.spec.clone().groups.iter().map(|group| &group.name) {
                 assert_eq!(names.configured_group(names.runtime_group(group)), group, "seed {seed}");
                 if below(2) == 0 {

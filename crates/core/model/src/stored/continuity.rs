@@ -32,22 +32,23 @@ impl RuntimeNames {
         self.0.is_empty()
     }
 
-    /// The runtime name of a group.
+    /// The runtime name of a group that is configured or has a record.
     #[must_use]
     pub fn runtime_group<'n>(&'n self, group: &'n GroupName) -> &'n GroupName {
         self.0.get(group).map_or(group, |runtime| &runtime.name)
     }
 
-    /// The runtime name of a resource, given the configured names.
+    /// The runtime name of a resource, given the names that the leader uses. The resource may have been removed.
     #[must_use]
     pub fn runtime_resource<'n>(&'n self, group: &GroupName, resource: &'n ResourceName) -> &'n ResourceName {
-        self.0.get(group).and_then(|runtime| runtime.resources.get(resource)).unwrap_or(resource)
+        let pairs = self.0.get(group).into_iter().flat_map(|runtime| &runtime.resources);
+        permute(&pairs, resource)
     }
 
     /// The configured name of the group with this runtime name.
     #[must_use]
     pub fn configured_group<'n>(&'n self, group: &'n GroupName) -> &'n GroupName {
-        self.0.iter().find(|(_, runtime)| runtime.name == *group).map_or(group, |(name, _)| name)
+        permute(&self.0.iter().map(|(name, runtime)| (&runtime.name, name)), group)
     }
 
     /// The configured name of a resource, given the runtime names.
@@ -57,10 +58,17 @@ impl RuntimeNames {
         group: &GroupName,
         resource: &'n ResourceName,
     ) -> &'n ResourceName {
-        let mut known =
-            self.0.get(self.configured_group(group)).into_iter().flat_map(|group| &group.resources);
-        known.find(|(_, runtime)| *runtime == resource).map_or(resource, |(name, _)| name)
+        let pairs = self.0.get(self.configured_group(group)).into_iter().flat_map(|group| &group.resources);
+        permute(&pairs.map(|(name, runtime)| (runtime, name)), resource)
     }
+}
+
+/// Maps a name one-to-one: a name that `pairs` lists only as a target gets the name that was vacated for it. A removed
+/// object that a node still reports is therefore never confused with the configured object of the same name.
+fn permute<'n, N: Eq>(pairs: &(impl Iterator<Item = (&'n N, &'n N)> + Clone), name: &'n N) -> &'n N {
+    let source_of = |name: &&'n N| pairs.clone().find(|(_, to)| to == name).map(|(from, _)| from);
+    let vacated = || std::iter::successors(Some(name), source_of).take(pairs.clone().count() + 1).last();
+    pairs.clone().find(|(from, _)| *from == name).map(|(_, to)| to).or_else(vacated).unwrap_or(name)
 }
 
 /// A data set that no configured resource uses. Its records apply again when one does.
