@@ -101,3 +101,24 @@ fn move_to_the_current_owner_leaves_the_data_behind() {
     database.request_move("b", "n2");
     assert_eq!(database.home("b"), Some(NodeId(2)));
 }
+
+#[test]
+fn release_applies_to_a_group_that_was_renamed_before_its_commit() {
+    let mut database = Database::new();
+    database.upgrade();
+    database.configure("a");
+    let old_name = "a".parse().unwrap();
+    let generation = database.state.groups[&old_name].generation;
+    let mut spec = (*database.state.spec).clone();
+    spec.groups[0].name = "c".parse().unwrap();
+    let (cluster, text) = ("shop".parse().unwrap(), "renamed".to_owned());
+    assert!(database.apply(Command::Configure { cluster, spec, text, if_revision: None }));
+    let owned = |database: &Database| -> Vec<String> {
+        let owned = database.state.groups.iter().filter(|(_, record)| !record.copies.is_empty());
+        owned.map(|(name, _)| name.to_string()).collect()
+    };
+    assert!(database.assign("b", 1));
+    assert_eq!(owned(&database), ["b", "c"]);
+    assert!(database.apply(Command::Release { node: NodeId(1), copies: vec![(old_name, generation)] }));
+    assert_eq!(owned(&database), ["b"]);
+}

@@ -220,7 +220,7 @@ pub enum Command {
     Release {
         /// The node.
         node: NodeId,
-        /// The instances. Ownerships of another generation are ignored.
+        /// The instances. Ownerships of another generation are ignored. Since protocol 4, so are the names.
         copies: Vec<(GroupName, Generation)>,
     },
     /// Revokes a node's permission to run these groups. The node may not know this yet.

@@ -125,16 +125,30 @@ fn follows_clean_ownership(record: &GroupRecord, now: Timestamp) -> bool {
     })
 }
 
+/// Returns a test for whether an ownership is one of `copies`.
+///
+/// A generation is unique in the cluster. Since protocol 4 it alone selects the ownership, because an edit may rename
+/// the group between the proposal and its commit, and `confirm-down` and storage fencing do not repeat their command.
+pub(super) fn select_ownerships<'c>(
+    state: &ClusterState,
+    copies: &'c [(GroupName, Generation)],
+) -> impl Fn(&GroupName, Generation) -> bool + use<'c> {
+    let ignores_names = state.supports_protocol(4);
+    let selected: BTreeSet<_> =
+        copies.iter().map(|(group, generation)| (*generation, (!ignores_names).then_some(group))).collect();
+    move |group, generation| selected.contains(&(generation, (!ignores_names).then_some(group)))
+}
+
 pub(super) fn release(
     state: &mut ClusterState,
     at: Timestamp,
     node: NodeId,
     copies: &[(GroupName, Generation)],
 ) -> CommandResult {
+    let is_selected = select_ownerships(state, copies);
     let mut changed = false;
-    for (group, generation) in copies {
-        let Some(record) = state.groups.get_mut(group) else { continue };
-        let Some(copy) = record.copies.get(&node).filter(|copy| copy.generation == *generation) else {
+    for (group, record) in &mut state.groups {
+        let Some(copy) = record.copies.get(&node).filter(|copy| is_selected(group, copy.generation)) else {
             continue;
         };
         record.last = Some((copy.since, at));

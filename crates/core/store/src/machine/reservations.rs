@@ -75,10 +75,9 @@ pub(super) fn confirm_stopped(
     node: NodeId,
     copies: &[(GroupName, Generation)],
 ) -> Accepted {
-    let has_stopped = |former: &FormerDiskOwner| {
-        former.node == node
-            && copies.iter().any(|(group, at)| *group == former.group && *at == former.generation)
-    };
+    let is_selected = super::ownership::select_ownerships(state, copies);
+    let has_stopped =
+        |former: &FormerDiskOwner| former.node == node && is_selected(&former.group, former.generation);
     let stopped = state.reservations.former_owners.iter().filter(|former| has_stopped(former));
     let groups: BTreeSet<GroupName> = stopped.map(|former| former.group.clone()).collect();
     let changed = rules::remove_former_owners(&mut state.reservations, state.revision.next(), has_stopped);
