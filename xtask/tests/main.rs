@@ -6,5 +6,6 @@ mod golden_files;
 mod licences;
 mod links;
 mod packaging;
+mod specification;
 mod tidy;
 mod vocabulary;
