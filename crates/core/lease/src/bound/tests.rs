@@ -1,4 +1,4 @@
-//! Tests each inequality against the design, and the fallbacks between protections.
+//! Tests the inequality of each protection, and the fallbacks between protections.
 
 use super::*;
 use crate::testing::{DEFAULT_CONFIG, ms};

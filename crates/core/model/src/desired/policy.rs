@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// A set of timers derived from one base value (design note 2). The `membership` crate defines the values.
+/// A set of timers derived from one base value. The `membership` crate defines the values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Profile {
@@ -68,7 +68,7 @@ impl WhenNoneReady {
     }
 }
 
-/// The assumption about stalled nodes, for groups that have no other protection (design, section 5).
+/// The assumption about stalled nodes, for groups that have no other protection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum StallPolicy {

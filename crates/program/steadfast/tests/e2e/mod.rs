@@ -1,4 +1,4 @@
-//! End-to-end tests: real daemons on namespace hosts, with one test for each guarantee in SPECIFICATION.md.
+//! End-to-end tests: real daemons on namespace hosts. SPECIFICATION.md names the tests of each guarantee.
 //!
 //! Each test creates its own hosts (see `cluster`), so tests run in parallel and in isolation. They wait for states
 //! with generous deadlines instead of measuring time. If hosts cannot be created, the test is reported as skipped. A
