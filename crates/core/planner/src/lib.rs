@@ -7,7 +7,7 @@
 //! Each stage has its own module:
 //!
 //! 1. `problem` resolves names, applies defaults and counts failures.
-//! 2. `placement` chooses the nodes of each group, by the criteria documented in `docs/policies.md`.
+//! 2. `placement` chooses the nodes of each group, by the criteria documented in `docs/placement.md`.
 //! 3. `ordering` derives the steps from the current state to that placement, and their dependencies.
 //! 4. `report` produces the reasons, as messages and codes.
 //!

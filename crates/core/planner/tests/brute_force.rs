@@ -170,7 +170,7 @@ fn none_ready(view: &View, group: &GroupSpec) -> bool {
     })
 }
 
-/// The score of a node for a group, as documented in docs/policies.md.
+/// The score of a node for a group, as documented in docs/placement.md.
 fn score(spec: &ClusterSpec, view: &View, group: usize, node: usize) -> i64 {
     let (group, name) = (&spec.groups[group], &view.nodes[node].name);
     let preferred = group.preferred_owners.iter().rev().position(|owner| owner == name);

@@ -15,7 +15,7 @@ const PORT: u16 = 6379;
 const PASSWORD: &str = "change-me";
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The limit that docs/ocf-agents.md states.
+/// The limit that docs/redis.md states.
 const LOSS_WINDOW: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! The placement settings of groups: constraints, preferences and colocation.
 //!
 //! Every setting has a neutral default, so a configuration lists only what it needs. The planner implements their
-//! effect on placement, and `docs/policies.md` documents it.
+//! effect on placement, and `docs/placement.md` documents it.
 
 use super::rule::Rule;
 use crate::{GroupName, NodeName};

@@ -10,7 +10,7 @@ use crate::topology::{HostId, MEMBERS, Topology};
 
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
 
-/// The longest pause between restarts of a failing group (docs/policies.md, "After failures on every node").
+/// The longest pause between restarts of a failing group (docs/failures.md, "After failures on every node").
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
 /// The history since the cluster was last seen fully recovered.
