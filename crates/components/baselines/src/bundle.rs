@@ -132,9 +132,6 @@ pub enum BundleRuleError {
 }
 
 /// Computes the baseline that results from installing a bundle.
-///
-/// # Errors
-/// Returns a [`BundleRuleError`] if the bundle fails one of the checks in the module documentation.
 pub fn next_baseline(
     current: &Baseline,
     bundle: &Bundle,
@@ -157,7 +154,6 @@ pub fn next_baseline(
 
 /// Checks that a bundle applies to this cluster and its current baseline.
 ///
-/// # Errors
 /// Fails if the bundle is for another cluster, requires a later baseline, or is not newer than the installed version.
 pub fn check_applicable(current: &Baseline, bundle: &Bundle) -> Result<(), BundleRuleError> {
     if let Some(given) = bundle.cluster.filter(|given| *given != current.cluster) {

@@ -43,7 +43,6 @@ pub struct NodesDifferError {
 
 /// Builds the next baseline from the inventories of `nodes`. Where they differ, the files of `reference` are used.
 ///
-/// # Errors
 /// Returns [`NodesDifferError`] if a file differs and there is no reference node that has the file.
 pub fn capture(
     before: Option<&Baseline>,

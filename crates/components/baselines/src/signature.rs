@@ -57,7 +57,6 @@ pub struct InvalidKeyError;
 
 /// Verifies a signed baseline. Returns the baseline and the enrolled signers whose signatures are valid.
 ///
-/// # Errors
 /// Fails if the baseline cannot be parsed or has no valid signature. It must then not be used.
 pub fn verify(
     signed: &SignedBaseline,
@@ -112,7 +111,6 @@ pub fn invalid_signatures(
 /// Key expiry is checked against `now`, not against the bundle's creation time: the bundle states that time itself,
 /// and an expired key may be compromised.
 ///
-/// # Errors
 /// Fails if the bundle has no valid signature or cannot be parsed. It must then not be used.
 pub fn verify_bundle(
     signed: &SignedBundle,
@@ -150,17 +148,11 @@ fn verify_signature(
 }
 
 /// Signs the text of a baseline. `seed` is the 32-byte private key in base64.
-///
-/// # Errors
-/// Returns [`InvalidKeyError`] if `seed` is not a valid key.
 pub fn sign(signer: &str, seed: &str, text: &str) -> Result<BaselineSignature, InvalidKeyError> {
     sign_with_context(BASELINE_CONTEXT, signer, seed, text)
 }
 
 /// Signs the text of a bundle. `seed` is the 32-byte private key in base64.
-///
-/// # Errors
-/// Returns [`InvalidKeyError`] if `seed` is not a valid key.
 pub fn sign_bundle(signer: &str, seed: &str, text: &str) -> Result<BaselineSignature, InvalidKeyError> {
     sign_with_context(BUNDLE_CONTEXT, signer, seed, text)
 }
@@ -177,16 +169,12 @@ fn sign_with_context(
 }
 
 /// Derives the public key from a seed, in base64.
-///
-/// # Errors
-/// Returns [`InvalidKeyError`] if `seed` is not a valid key.
 pub fn public_key(seed: &str) -> Result<String, InvalidKeyError> {
     Ok(STANDARD.encode(parse_key_pair(seed)?.public_key().as_ref()))
 }
 
 /// Checks that `text` has the format of a public key.
 ///
-/// # Errors
 /// Returns [`InvalidKeyError`] unless `text` is 32 bytes in base64.
 pub fn check_public_key(text: &str) -> Result<(), InvalidKeyError> {
     let bytes = STANDARD.decode(text).map_err(|_| InvalidKeyError)?;

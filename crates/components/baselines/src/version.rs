@@ -54,9 +54,6 @@ pub struct Version {
 
 impl Version {
     /// Parses a version.
-    ///
-    /// # Errors
-    /// Fails if `text` is not valid in `scheme`.
     pub fn parse(scheme: Scheme, text: &str) -> Result<Self, ParseVersionError> {
         let text = text.trim_matches([' ', '\t', '\n']);
         let checked = match scheme {

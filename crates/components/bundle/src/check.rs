@@ -55,9 +55,6 @@ fn invalid<T>(what: impl Into<String>, why: impl Into<String>) -> Result<T, Mani
 }
 
 /// Validates a manifest.
-///
-/// # Errors
-/// Returns the first violation found.
 pub fn check(bundle: &Bundle) -> Result<(), ManifestError> {
     check_name("name", &bundle.name)?;
     if !bundle::is_version(&bundle.version) || bundle.version.len() > NAME_MAX {

@@ -51,9 +51,6 @@ pub enum ContentsError {
 }
 
 /// Reads the contents of a bundle whose blobs are in `store`. `system` is the target system.
-///
-/// # Errors
-/// A blob is missing, or a package is unreadable or does not match the manifest.
 pub fn contents(bundle: &Bundle, store: &Store, system: &System) -> Result<Contents, ContentsError> {
     contents_with_limit(bundle, store, system, UNPACKED_MAX)
 }
@@ -96,9 +93,6 @@ pub(crate) fn contents_with_limit(
 
 /// Extracts the packaged files listed in `wanted` (a baseline's components) into the store, where nodes can fetch them.
 /// The package manager installs them anyway; the stored copies are used for later repairs.
-///
-/// # Errors
-/// A package cannot be read, or the store cannot be written.
 pub fn store_packaged_files(
     bundle: &Bundle,
     store: &Store,

@@ -71,9 +71,6 @@ fn expect_zeroes(from: &mut impl Read, count: usize) -> Result<(), BundleError> 
 }
 
 /// Reads the manifest without verifying it.
-///
-/// # Errors
-/// The input is unreadable, truncated, or not a bundle.
 pub fn open<R: Read>(mut from: R) -> Result<BundleReader<R>, BundleError> {
     let not_a_bundle = |why: &str| BundleError::NotABundle(why.to_owned());
     let mut first = [0; BLOCK];
@@ -118,9 +115,6 @@ impl<R: Read> BundleReader<R> {
     }
 
     /// Validates and returns the manifest without verifying its signatures. For display only.
-    ///
-    /// # Errors
-    /// The manifest cannot be parsed or is invalid.
     pub fn unverified_manifest(&self) -> Result<Bundle, BundleError> {
         let bundle = self.signed.bundle().map_err(BundleVerifyError::Unreadable)?;
         check(&bundle)?;
@@ -162,9 +156,6 @@ impl<R: Read> BundleReader<R> {
 }
 
 /// Checks a blob against its hash and discards the data. For use with [`BundleReader::read_blobs`].
-///
-/// # Errors
-/// Reading fails, or the hash does not match.
 pub fn verify_blob(expected_hash: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
     let read = hash_stream(from, &mut |_| Ok(()));
     let (found, length) = read.map_err(|source| StoreError::Io { path: "the bundle".into(), source })?;

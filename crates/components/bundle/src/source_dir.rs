@@ -123,9 +123,6 @@ pub struct BundleSource {
 }
 
 /// Reads a source directory, and builds and validates its manifest.
-///
-/// # Errors
-/// Returns the first unreadable or invalid file.
 pub fn read(dir: &Path, cluster: Option<ClusterId>, made: Timestamp) -> Result<BundleSource, SourceDirError> {
     let path = dir.join("bundle.toml");
     let text = read_text(&path)?;

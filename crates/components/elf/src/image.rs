@@ -132,9 +132,6 @@ pub(crate) struct Definition {
 
 impl Image {
     /// Reads a file.
-    ///
-    /// # Errors
-    /// The file cannot be read, or is not a dynamically linked ELF object.
     pub fn read(path: &Path) -> Result<Self, ImageError> {
         let metadata = std::fs::metadata(path).map_err(ImageError::Unreadable)?;
         if !metadata.is_file() {
@@ -150,9 +147,6 @@ impl Image {
     }
 
     /// Parses the contents of a file.
-    ///
-    /// # Errors
-    /// The bytes are not a dynamically linked ELF object.
     pub fn parse(bytes: &[u8]) -> Result<Self, ImageError> {
         read::parse(bytes).map_err(ImageError::NotElf)
     }

@@ -19,9 +19,6 @@ pub fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Syncs a directory, so that its entries survive a power failure.
-///
-/// # Errors
-/// The directory cannot be opened or synced.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

@@ -45,9 +45,6 @@ pub struct Access {
 }
 
 /// Reads the current state of a path.
-///
-/// # Errors
-/// The path cannot be read, or is neither a regular file nor a symbolic link.
 pub fn read_path_state(path: &Path) -> io::Result<PathState> {
     let metadata = match std::fs::symlink_metadata(path) {
         Ok(stat) => stat,

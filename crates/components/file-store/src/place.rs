@@ -53,7 +53,6 @@ pub enum PlaceError {
 /// Brings a path into the given state. A file that already has the right content keeps its inode, so that running
 /// processes are not left with a replaced file; only its owner, permissions and attributes are corrected.
 ///
-/// # Errors
 /// On error the previous content is unchanged, unless only the final sync of the directory failed.
 pub fn apply_path_state(path: &Path, state: &PathState, store: &Store) -> Result<(), PlaceError> {
     apply_with_hook(path, state, store, &mut |_| Ok(()))

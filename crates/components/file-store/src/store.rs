@@ -60,9 +60,6 @@ pub struct Store {
 
 impl Store {
     /// Opens the store, creating its directory if necessary. Removes partial files that are at least a day old.
-    ///
-    /// # Errors
-    /// The directory cannot be created or listed.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
         let store = Self { dir: dir.to_owned() };
         let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
@@ -128,9 +125,6 @@ impl Store {
 
     /// Copies a blob to `into` and verifies its hash. Returns the number of bytes. On error, the caller must discard
     /// the data already written.
-    ///
-    /// # Errors
-    /// The blob is missing or corrupt, or an I/O operation fails.
     pub fn read(&self, expected_hash: &ContentHash, into: &mut dyn Write) -> Result<u64, StoreError> {
         let path = self.path(expected_hash);
         let mut file = match File::open(&path) {
@@ -149,9 +143,6 @@ impl Store {
     }
 
     /// Opens a blob without verifying it, for sending to a receiver that verifies the hash.
-    ///
-    /// # Errors
-    /// The blob is missing or cannot be opened.
     pub fn open_file(&self, expected_hash: &ContentHash) -> Result<File, StoreError> {
         let path = self.path(expected_hash);
         File::open(&path).map_err(|error| match error.kind() {
@@ -162,9 +153,6 @@ impl Store {
 
     /// Removes the files that are not in `wanted` and are at least `age` old. Returns the number of bytes freed. The
     /// minimum age gives a writer time to reference a new blob.
-    ///
-    /// # Errors
-    /// The store cannot be listed, or a file cannot be removed.
     pub fn retain_only(&self, referenced: &BTreeSet<ContentHash>, age: Duration) -> Result<u64, StoreError> {
         let referenced: BTreeSet<PathBuf> = referenced.iter().map(|hash| self.path(hash)).collect();
         let mut freed = 0;

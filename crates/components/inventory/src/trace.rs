@@ -46,9 +46,6 @@ impl TracedFiles {
 
 /// Traces the processes that `process` starts from now on, until all have exited. Files that `process` itself opens are
 /// not recorded. `on_attached` is called once tracing has begun.
-///
-/// # Errors
-/// The process does not exist, or tracing it is not permitted.
 pub fn trace_descendants(process: u32, read: &TracedFiles, on_attached: impl FnOnce()) -> io::Result<()> {
     let process = i32::try_from(process).map_err(io::Error::other)?;
     let options = Options::PTRACE_O_TRACESYSGOOD

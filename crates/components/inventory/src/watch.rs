@@ -119,9 +119,6 @@ impl Watch {
     }
 
     /// Waits until events arrive, `other` becomes readable, or `timeout` expires. Returns the pending events.
-    ///
-    /// # Errors
-    /// Polling or reading the fanotify descriptor fails.
     pub fn wait(&mut self, timeout: Duration, other: &OwnedFd) -> io::Result<Vec<WatchEvent>> {
         let timeout = rustix::event::Timespec {
             tv_sec: i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX),

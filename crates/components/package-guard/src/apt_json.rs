@@ -45,9 +45,6 @@ struct Version {
 }
 
 /// Handles messages from apt until `bye` or the end of the input, and passes the planned changes to `on_changes`.
-///
-/// # Errors
-/// An I/O operation fails, or a message is malformed.
 pub fn serve(
     input: &mut impl BufRead,
     out: &mut impl Write,

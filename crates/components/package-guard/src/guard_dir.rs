@@ -75,9 +75,6 @@ impl GuardDir {
     }
 
     /// Loads the policy and verifies the signature of its baseline.
-    ///
-    /// # Errors
-    /// The policy is missing, unreadable or invalid.
     pub fn policy(&self) -> Result<Policy, PolicyError> {
         let path = self.0.join("policy.json");
         let bytes = match read_limited(&path) {
@@ -93,9 +90,6 @@ impl GuardDir {
     }
 
     /// Replaces the policy, or removes it if `policy` is `None`.
-    ///
-    /// # Errors
-    /// The file cannot be written or removed.
     pub fn set_policy(&self, policy: Option<&GuardPolicy>) -> io::Result<()> {
         let path = self.0.join("policy.json");
         match policy {
@@ -119,9 +113,6 @@ impl GuardDir {
     }
 
     /// Removes expired permits and applies `change` to the rest, under an exclusive lock.
-    ///
-    /// # Errors
-    /// The lock cannot be taken, or the file cannot be written.
     pub fn change_permits(&self, now: Timestamp, change: impl FnOnce(&mut Vec<Permit>)) -> io::Result<()> {
         self.create_dir()?;
         let path = self.0.join("lock");

@@ -72,9 +72,6 @@ pub fn render_preferences(baseline: &Baseline, known: &BTreeMap<String, BTreeSet
 }
 
 /// Queries apt and rewrites the file if it is out of date. Returns the number of pins, or `None` if nothing changed.
-///
-/// # Errors
-/// apt-cache cannot be run, or the file cannot be written.
 pub fn refresh(baseline: &Baseline) -> io::Result<Option<usize>> {
     let names =
         pinned_packages(baseline).into_iter().filter(|name| is_safe_token(name) && !name.starts_with('-'));

@@ -66,7 +66,6 @@ impl Packages {
 
     /// Returns the owning package of each path. Unowned paths are omitted.
     ///
-    /// # Errors
     /// Fails if any database cannot be read; results from the other databases are then discarded.
     pub fn file_owners(
         &self,

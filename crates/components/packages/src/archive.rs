@@ -95,9 +95,6 @@ pub enum Archive {
 
 impl Archive {
     /// Reads the metadata of a package file.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read or is not a valid package.
     pub fn read(file: &mut (impl Read + Seek)) -> Result<Self, ArchiveError> {
         let mut magic = Vec::new();
         file.seek(SeekFrom::Start(0))?;
@@ -141,9 +138,6 @@ impl Archive {
 
     /// Calls `visit` for each entry except directories, with the path and owner that it will have on `system`.
     /// Decompresses at most `max_bytes`.
-    ///
-    /// # Errors
-    /// Fails if the package is invalid or too large, or if `visit` fails.
     pub fn for_each_entry(
         &self,
         file: &mut (impl Read + Seek),

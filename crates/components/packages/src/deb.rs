@@ -53,9 +53,6 @@ pub struct DebFile {
 
 impl Deb {
     /// Reads the metadata of a package file.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read or is not a valid Debian package.
     pub fn read(file: &mut (impl Read + Seek)) -> Result<Self, ArchiveError> {
         let (control, data) = members::find(file)?;
         file.seek(SeekFrom::Start(control.start))?;
@@ -98,9 +95,6 @@ impl Deb {
     }
 
     /// Extracts the `wanted` files that the package contains. Decompresses at most `max_bytes` per pass.
-    ///
-    /// # Errors
-    /// Fails if the package cannot be read, is invalid, or exceeds a size limit.
     pub fn extract_files(
         &self,
         file: &mut (impl Read + Seek),
@@ -122,9 +116,6 @@ impl Deb {
     }
 
     /// Calls `visit` for each entry except directories. Decompresses at most `max_bytes`.
-    ///
-    /// # Errors
-    /// Fails if the package is invalid or too large, or if `visit` fails.
     pub fn for_each_entry(
         &self,
         file: &mut (impl Read + Seek),

@@ -56,9 +56,6 @@ pub struct ChangeStamp([Option<SystemTime>; 4]);
 
 impl Dpkg {
     /// Reads the database of the system at `root`. Returns `None` if the system has no dpkg database.
-    ///
-    /// # Errors
-    /// Fails if the database cannot be read or is damaged.
     pub fn read(root: &Path) -> Result<Option<Self>, DatabaseError> {
         let dir = root.join("var/lib/dpkg");
         let status = dir.join("status");
@@ -106,9 +103,6 @@ impl Dpkg {
 
     /// Returns the owning packages of each path. Unowned paths are omitted. A file that was overwritten by force has
     /// several owners.
-    ///
-    /// # Errors
-    /// Fails if the file list of a package cannot be read.
     pub fn owners<'a>(
         &'a self,
         paths: &BTreeSet<PathBuf>,

@@ -80,7 +80,6 @@ pub enum InstallError {
 
 /// Installs the package files in a single dpkg run, so that they can depend on each other. Downgrades are allowed.
 ///
-/// # Errors
 /// After an error, the state of the packages is unknown; check it with
 /// [`unfinished_packages`](crate::lock::unfinished_packages).
 pub fn install(lock: &mut DpkgLock, packages: &[PathBuf], timeout: Duration) -> Result<(), InstallError> {

@@ -47,9 +47,6 @@ pub struct LockError {
 
 /// Tries to take both locks of the system at `root` without blocking. Returns `None` if another process holds one of
 /// them; [`find_holder`] identifies that process.
-///
-/// # Errors
-/// Fails if the system has no dpkg database or the lock files cannot be opened.
 pub fn try_lock(root: &Path) -> Result<Option<DpkgLock>, LockError> {
     let Some(frontend) = try_lock_file(&frontend_lock_path(root))? else { return Ok(None) };
     let database = try_lock_file(&database_lock_path(root))?;
@@ -74,9 +71,6 @@ pub fn find_rpm_holder(root: &Path) -> Option<LockHolder> {
 
 /// Returns the packages that dpkg left half-installed, unconfigured or awaiting triggers. No installation should
 /// start on such a system. `dpkg --audit` shows details, and `dpkg --configure -a` repairs most cases.
-///
-/// # Errors
-/// Fails if the database cannot be read.
 pub fn unfinished_packages(root: &Path) -> Result<Vec<String>, DatabaseError> {
     let packages = Dpkg::read(root)?.map(|dpkg| dpkg.packages().to_vec()).unwrap_or_default();
     Ok(packages

@@ -55,9 +55,6 @@ pub struct Diversion {
 }
 
 /// Returns the diversions of `paths` on the system at `root`. Some always exist: `dash` diverts `/bin/sh`.
-///
-/// # Errors
-/// Fails if the database cannot be read.
 pub fn diversions(root: &Path, paths: &BTreeSet<PathBuf>) -> Result<Vec<Diversion>, DatabaseError> {
     let Some(dpkg) = Dpkg::read(root)? else { return Ok(Vec::new()) };
     let of_path = |path: &PathBuf| -> Vec<Diversion> {
@@ -70,7 +67,6 @@ pub fn diversions(root: &Path, paths: &BTreeSet<PathBuf>) -> Result<Vec<Diversio
 /// Makes the given package (`NAME` or `NAME:ARCHITECTURE`) the only owner of each file. Returns the other packages
 /// that owned each file; the result is empty if there were none.
 ///
-/// # Errors
 /// Fails if the lock was lost, a package is not installed, or the database cannot be read or written.
 pub fn reown(
     lock: &DpkgLock,

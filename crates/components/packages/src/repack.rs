@@ -126,7 +126,6 @@ pub enum RepackError {
 /// Builds a package file in the directory `into` from the package `name` (or `NAME:ARCHITECTURE`) installed on the
 /// system at `root`. The file appears atomically, even across a power failure.
 ///
-/// # Errors
 /// After a [`RepackError`], the destination has no package file or still has the previous one.
 pub fn repack(root: &Path, name: &str, into: &Path) -> Result<Repacked, RepackError> {
     let _packing = REPACK_LOCK.lock().unwrap_or_else(PoisonError::into_inner);

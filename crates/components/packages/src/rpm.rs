@@ -69,9 +69,6 @@ impl Rpm {
     }
 
     /// Returns the owning package of each path. Unowned paths are omitted.
-    ///
-    /// # Errors
-    /// Returns [`DatabaseError::Rpm`] if the query fails.
     pub fn owners(
         &self,
         paths: &BTreeSet<PathBuf>,
@@ -139,17 +136,11 @@ impl Rpm {
     }
 
     /// Returns the files and directories of an installed package, excluding `%ghost` files.
-    ///
-    /// # Errors
-    /// Returns [`DatabaseError::Rpm`] if the query fails.
     pub fn files(&self, package: &str) -> Result<BTreeSet<PathBuf>, DatabaseError> {
         self.files_with_flags(package, |flags| flags & RPMFILE_GHOST == 0)
     }
 
     /// Returns the configuration files of an installed package.
-    ///
-    /// # Errors
-    /// Returns [`DatabaseError::Rpm`] if the query fails.
     pub fn configuration(&self, package: &str) -> Result<BTreeSet<PathBuf>, DatabaseError> {
         self.files_with_flags(package, |flags| flags & RPMFILE_CONFIG != 0)
     }

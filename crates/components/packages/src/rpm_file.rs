@@ -63,9 +63,6 @@ pub struct RpmFile {
 
 impl RpmFile {
     /// Reads the metadata of a package file.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read or is not a valid binary RPM package.
     pub fn read(file: &mut (impl Read + Seek)) -> Result<Self, ArchiveError> {
         file.seek(SeekFrom::Start(0))?;
         let lead: [u8; LEAD_LEN] = read_array(file)?;
@@ -115,9 +112,6 @@ impl RpmFile {
 
     /// Calls `visit` for each entry except directories, with the path and owner that it will have on `system`.
     /// Decompresses at most `max_bytes`.
-    ///
-    /// # Errors
-    /// Fails if the package is invalid or too large, if an owner is unknown, or if `visit` fails.
     pub fn for_each_entry(
         &self,
         file: &mut (impl Read + Seek),
@@ -132,9 +126,6 @@ impl RpmFile {
 
     /// Extracts the `requested` files that the package contains. Decompresses at most `max_bytes`, and nothing if the
     /// package contains none of them. The owners of the files need not exist, because a scriptlet may create them.
-    ///
-    /// # Errors
-    /// Fails if the package cannot be read, is invalid, or exceeds a size limit.
     pub fn extract_files(
         &self,
         file: &mut (impl Read + Seek),

@@ -59,9 +59,6 @@ pub(crate) struct RunOutcome {
 }
 
 /// Runs a command until it exits or `timeout` expires.
-///
-/// # Errors
-/// Fails if the process cannot be started.
 pub(crate) fn run(mut command: Command, timeout: Duration) -> io::Result<RunOutcome> {
     let output = CapturedOutput::new()?;
     command.stdout(output.writer()?).stderr(output.writer()?);

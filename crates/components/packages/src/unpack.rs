@@ -14,9 +14,6 @@ pub(crate) enum Compression {
 }
 
 /// Returns a decompressing reader. Reading more than `max_bytes` fails with an error that [`map_limit_error`] converts.
-///
-/// # Errors
-/// Fails if the data is not in the given compression format.
 pub(crate) fn decompress<'f>(
     raw: impl Read + 'f,
     compression: Compression,

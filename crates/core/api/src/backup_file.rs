@@ -85,7 +85,6 @@ fn sha256_hex(data: &[u8]) -> String {
 
 /// Encodes a backup as a file.
 ///
-/// # Errors
 /// Fails if the file would exceed [`BYTES_MAX`], so that every backup that is written can be restored.
 pub fn encode(backup: &Backup) -> Result<Vec<u8>, BackupFileError> {
     let file = with_header(&serde_json::to_vec(backup).map_err(damaged)?);
@@ -110,7 +109,6 @@ fn skip_preamble(file: &[u8]) -> &[u8] {
 
 /// Verifies and decodes a backup file.
 ///
-/// # Errors
 /// Fails if the file is not a backup, is truncated or damaged, or requires newer software.
 pub fn decode(file: &[u8]) -> Result<Backup, BackupFileError> {
     /// The part that is read first, so that a newer state is reported as such even if it cannot be parsed.

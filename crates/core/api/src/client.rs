@@ -62,9 +62,6 @@ impl Client {
     }
 
     /// Creates a client that connects to the first reachable address. `ca_pem` is the cluster CA certificate.
-    ///
-    /// # Errors
-    /// [`CredentialError`] if `addresses` is empty, or the token, a certificate or the key is invalid.
     pub fn tls(addresses: Vec<Endpoint>, ca_pem: &str, auth: Auth) -> Result<Self, CredentialError> {
         if addresses.is_empty() {
             return Err(CredentialError::NoAddress);

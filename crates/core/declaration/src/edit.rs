@@ -39,9 +39,6 @@ pub struct Document {
 
 impl Document {
     /// Parses a previously applied configuration.
-    ///
-    /// # Errors
-    /// Returns a message if the text is not valid TOML.
     pub fn parse(text: &str) -> Result<Self, String> {
         let toml = text.parse().map_err(|error| format!("the file cannot be edited with forms: {error}"))?;
         Ok(Self { toml, has_crlf: text.contains("\r\n") })

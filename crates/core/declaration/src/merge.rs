@@ -26,9 +26,6 @@ pub struct Conflict {
 }
 
 /// Applies the differences between `base` and `edited` to `current`.
-///
-/// # Errors
-/// Returns a message if one of the texts is not valid TOML.
 pub fn merge_edit(base: &str, edited: &str, current: &str) -> Result<Merged, String> {
     // Comments are compared, so their line endings must be the same.
     let parse = |text: &str| Document::parse(&text.replace("\r\n", "\n")).map(|document| document.toml);

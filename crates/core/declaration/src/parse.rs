@@ -80,7 +80,6 @@ impl Parsed {
 
 /// Parses and validates a cluster configuration.
 ///
-/// # Errors
 /// Returns all errors and warnings in file order; the list is never empty. If there are syntax errors, only
 /// those are returned, because any further diagnostics would be unreliable.
 pub fn parse(text: &str) -> Result<Parsed, Vec<Diagnostic>> {

@@ -66,9 +66,6 @@ fn common_prefix_len(name: &str, given: &str) -> usize {
 }
 
 /// Formats the catalogue entry of an event for an 80-column terminal.
-///
-/// # Errors
-/// [`UnknownEventError`], as for [`find`].
 pub fn explain(query: &str) -> Result<String, UnknownEventError> {
     let entry = find(query)?;
     let mut out = format!("{} {} ({})\n", entry.id, entry.name, entry.level);

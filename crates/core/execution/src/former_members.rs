@@ -88,7 +88,6 @@ pub fn display_name(state: &ClusterState, id: NodeId) -> Option<NodeName> {
 /// Resolves `name` to the member that is confirmed down. `needs_confirmation` is true for an ownership that is never
 /// taken over automatically.
 ///
-/// # Errors
 /// Fails if the name is unknown or ambiguous, or if the member is up.
 pub fn resolve_down_member(
     state: &ClusterState,

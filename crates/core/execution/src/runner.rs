@@ -436,7 +436,6 @@ impl Runner {
 
     /// Executes an order from the leader. Returns the number of the first report that shows its effect.
     ///
-    /// # Errors
     /// Fails if the ownership, the lease or the current state does not permit the order.
     pub fn execute_order(&mut self, clock: Clock, order: &Order) -> Result<u64, OrderError> {
         let held = self.held.get(&order.group).copied();

@@ -185,7 +185,6 @@ impl LeaseHolder {
 
     /// Authorizes the start of a group, and returns the initial deadline for its gate and its resource monitor.
     ///
-    /// # Errors
     /// Fails if the group must not start: it is not owned, the lease is not valid, or an earlier opening is not closed.
     pub fn open(&mut self, now: Moment, ownership: &GroupGeneration) -> Result<Moment, GateOpenError> {
         if !self.owns(ownership) {

@@ -131,9 +131,6 @@ pub enum LeaseConfigError {
 
 impl Settings {
     /// Validates the parameters.
-    ///
-    /// # Errors
-    /// Returns the first inequality that does not hold.
     pub fn new(config: LeaseConfig) -> Result<Self, LeaseConfigError> {
         let LeaseConfig { heartbeat, election_max, lease, in_flight, drift_ppm, .. } = config;
         // Voters detect a lost leader after the leader's own lease (election_max) plus one election timeout. The new
@@ -162,7 +159,6 @@ impl Settings {
 
     /// Validates a watchdog that resets its node `timeout` after it was last fed, or up to `granularity` later.
     ///
-    /// # Errors
     /// Fails if the watchdog could reset a node that feeds it on every heartbeat.
     pub fn validate_watchdog(
         &self,

@@ -47,7 +47,6 @@ impl Voter {
     /// Records a message from the leader of `term` whose response can count toward a quorum: log entries, a heartbeat
     /// or a snapshot. Call this before the consensus engine sees the message. `now` must be read after it arrived.
     ///
-    /// # Errors
     /// Fails if the leader has been replaced. The caller must drop the message without a response.
     pub fn record_leader_message(&mut self, now: Moment, term: u64) -> Result<(), StaleLeaderError> {
         self.enter_term(term)?;

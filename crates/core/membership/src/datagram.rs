@@ -37,7 +37,6 @@ pub fn seal(key: &Key, heartbeat: &Heartbeat) -> [u8; SEALED_LEN] {
 
 /// Verifies and decodes a datagram.
 ///
-/// # Errors
 /// Fails if the datagram is not authentic or cannot be decoded. The caller counts the failure and continues.
 pub fn open(key: &Key, datagram: &[u8]) -> Result<Heartbeat, DatagramError> {
     if datagram.len() != SEALED_LEN {

@@ -30,7 +30,6 @@ pub enum ForceQuorumError {
 
 /// Checks that `own` may force a quorum. `witness` is a witness of any kind that could still vote.
 ///
-/// # Errors
 /// Fails if another survivor has a newer log, or could be elected without `own`.
 pub fn check(own: &Survivor, others: &[Survivor], witness: Option<NodeId>) -> Result<(), ForceQuorumError> {
     let newest = others.iter().max_by_key(|other| other.last_entry);
@@ -92,7 +91,6 @@ pub enum SplitBrainRisk<S> {
 
 /// Checks that the lost nodes neither run now nor can form a second cluster later.
 ///
-/// # Errors
 /// Fails if one of them is alive, or if they must be disabled and are not.
 pub fn check_lost<S>(lost: LostNodes<S>) -> Result<(), SplitBrainRisk<S>> {
     if let Some(sighting) = lost.sighting {

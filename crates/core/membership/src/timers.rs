@@ -124,9 +124,6 @@ impl Timers {
     }
 
     /// Checks that the timers are consistent.
-    ///
-    /// # Errors
-    /// Returns the first inequality that does not hold.
     pub fn check(&self) -> Result<(), InconsistentTimersError> {
         let rules = [
             // A single lost heartbeat must not trigger an election.

@@ -69,9 +69,6 @@ macro_rules! name {
 
         impl $type {
             /// Validates `text`.
-            ///
-            /// # Errors
-            /// [`ParseNameError`], which quotes the text and the rule.
             pub fn new(text: impl Into<String>) -> Result<Self, ParseNameError> {
                 let given = text.into();
                 if $check(&given) { Ok(Self(given)) } else { Err(ParseNameError { kind: $kind, given, rule: $rule }) }

@@ -104,9 +104,6 @@ impl fmt::Display for Hypothesis {
 
 impl Hypothesis {
     /// Applies the hypothesis to a view.
-    ///
-    /// # Errors
-    /// [`UnknownSubjectError`] if the node, resource, network or failure domain is unknown or ambiguous.
     pub fn apply(&self, spec: &ClusterSpec, view: &mut View) -> Result<(), UnknownSubjectError> {
         match self {
             Self::Node(name, availability) => self::set_node_availability(view, name, *availability),

@@ -55,9 +55,6 @@ fn is_running(state: ReplicationState) -> bool {
 }
 
 /// Checks whether the instance of a built-in type on `node` may be promoted. `all` are the possible owners.
-///
-/// # Errors
-/// The reason why it may not.
 pub fn check_candidate(
     record: &ReplicaRecord,
     node: NodeId,

@@ -48,9 +48,6 @@ pub fn check_node(record: &ReplicaRecord, node: NodeId, promotes_stale: bool) ->
 }
 
 /// Checks that a node has every acknowledged write, as far as the record can tell (rules 1, 6 and 9).
-///
-/// # Errors
-/// The first reason for which it may not.
 pub fn check_current(
     record: &ReplicaRecord,
     node: NodeId,

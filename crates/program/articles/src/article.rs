@@ -70,9 +70,6 @@ pub enum InvalidArticleError {
 
 impl Article {
     /// Parses and validates an article.
-    ///
-    /// # Errors
-    /// [`InvalidArticleError`] if the text cannot be parsed, or refers to an unknown event or field.
     pub fn parse(text: &str) -> Result<Self, InvalidArticleError> {
         let article: Self = toml::from_str(text)?;
         for id in &article.events {

@@ -115,9 +115,6 @@ pub(crate) struct ComponentState {
 
 impl ComponentState {
     /// Creates the state with an empty job.
-    ///
-    /// # Errors
-    /// The eventfd cannot be created because the process has run out of file descriptors.
     pub(crate) fn new() -> std::io::Result<Self> {
         let wake = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         Ok(Self {

@@ -117,9 +117,6 @@ impl Deref for Node {
 
 impl Node {
     /// Creates the handle. No files are monitored yet.
-    ///
-    /// # Errors
-    /// The process has run out of file descriptors.
     pub fn new(host: Arc<dyn Host>, dir: Arc<DataDir>, log: EventLog) -> std::io::Result<Self> {
         let components = Arc::new(ComponentState::new()?);
         Ok(Self { dir, log, components, rollouts: Arc::default(), host })

@@ -73,9 +73,6 @@ impl RolloutProgress {
 }
 
 /// Opens the local file store.
-///
-/// # Errors
-/// [`StoreError`]: the data directory cannot be written.
 pub(crate) fn open_store(node: &Node) -> Result<Store, StoreError> {
     Store::open(&node.dir.path().join("components"))
 }

@@ -21,9 +21,6 @@ use std::time::Duration;
 struct ComponentHost(Arc<Node>);
 
 /// Creates the component manager's handle for this node.
-///
-/// # Errors
-/// Fails if the process has reached its limit of open files.
 pub(crate) fn component_node(node: &Arc<Node>) -> io::Result<component_manager::Node> {
     component_manager::Node::new(Arc::new(ComponentHost(node.clone())), node.dir.clone(), node.log.clone())
 }

@@ -29,16 +29,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 /// Parses a node configuration (`steadfast.toml`).
 ///
-/// # Errors
 /// Returns the message with which the daemon would exit.
 pub fn parse_configuration(text: &str) -> Result<(), String> {
     Config::parse(text, Path::new("steadfast.toml")).map(drop).map_err(|error| error.to_string())
 }
 
 /// Parses the certificate signing request (PEM) of a joining node, and returns its public key (DER).
-///
-/// # Errors
-/// Returns the reason why the request is rejected.
 pub fn parse_certificate_request(pem: &str) -> Result<Vec<u8>, String> {
     authority::SigningRequest::parse(pem)
         .map(|request| request.public_key())
@@ -46,9 +42,6 @@ pub fn parse_certificate_request(pem: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Creates the TLS server configuration of a node that is not a cluster member.
-///
-/// # Errors
-/// Fails if a key cannot be generated.
 pub fn non_member_tls_config() -> Result<Arc<ServerConfig>, TlsError> {
     let key = authority::generate_key()?;
     let name: NodeName = "n1".parse().expect("the constant is a valid node name");
@@ -57,9 +50,6 @@ pub fn non_member_tls_config() -> Result<Arc<ServerConfig>, TlsError> {
 
 /// Creates the TLS server configuration of a cluster member, which verifies client certificates. All arguments are
 /// in PEM format.
-///
-/// # Errors
-/// Fails if the certificate, key and CA certificate are invalid or do not match.
 pub fn member_tls_config(
     certificate: &str,
     key: &str,
@@ -77,9 +67,6 @@ pub struct InProcessNode {
 
 impl InProcessNode {
     /// Creates a node with the data directory `dir`. The node belongs to no cluster.
-    ///
-    /// # Errors
-    /// Fails if the data directory or the files in it cannot be set up.
     pub fn new(dir: &Path) -> Result<Self, StartError> {
         let config = Config {
             console_names: Vec::new(),
@@ -102,9 +89,6 @@ impl InProcessNode {
     }
 
     /// Forms a single-node cluster. The Raft engine runs on the caller's runtime.
-    ///
-    /// # Errors
-    /// Returns the reason why the cluster could not be formed.
     pub async fn form_cluster(&self) -> Result<(), String> {
         tokio::spawn(engine::run(self.node.clone()));
         let actor = Actor::Local { node: self.node.name().clone(), uid: 0 };

@@ -107,17 +107,11 @@ pub fn decode(bytes: &[u8]) -> String {
 }
 
 /// Imports a CIB, the output of `crm configure show`, or a `keepalived.conf`. The format is detected from the text.
-///
-/// # Errors
-/// [`ParseError`]: the text is in none of these formats, or is truncated.
 pub fn import(text: &str) -> Result<Import, ParseError> {
     import_in(text, None)
 }
 
 /// Like [`import`], but also reads the files that a `keepalived.conf` includes, relative to `directory`.
-///
-/// # Errors
-/// [`ParseError`]: the text is in none of the formats, or is truncated.
 pub fn import_in(text: &str, directory: Option<&std::path::Path>) -> Result<Import, ParseError> {
     let begins_a_line = |words: &[&str]| {
         text.lines().filter_map(|line| line.split_whitespace().next()).any(|first| words.contains(&first))

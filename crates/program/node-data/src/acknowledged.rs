@@ -22,9 +22,6 @@ pub struct AcknowledgedFile {
 
 impl AcknowledgedFile {
     /// Opens the file, and creates it and its directory if necessary.
-    ///
-    /// # Errors
-    /// The directory or the file cannot be created or opened.
     pub fn open(path: &Path) -> io::Result<Self> {
         if let Some(dir) = path.parent() {
             DirBuilder::new().recursive(true).mode(0o700).create(dir)?;

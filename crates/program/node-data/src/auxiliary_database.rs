@@ -35,9 +35,6 @@ pub(crate) fn open(
 }
 
 /// Opens a database. If the file is damaged, renames it and creates a new one.
-///
-/// # Errors
-/// A new file cannot be created, or the database is already open.
 pub(crate) fn open_or_recreate(
     path: &Path,
     open: impl Fn(&Path) -> Result<Database, redb::Error>,

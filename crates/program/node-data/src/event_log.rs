@@ -58,9 +58,6 @@ impl std::fmt::Debug for EventLog {
 
 impl EventLog {
     /// Opens or creates the log.
-    ///
-    /// # Errors
-    /// The existing file cannot be read, and a new one cannot be created.
     pub fn open(path: &Path, node: NodeName) -> Result<Self, redb::Error> {
         let (disk, opening_events) = disk::open(path)?;
         let disk = Arc::new(Mutex::new(disk));
@@ -110,9 +107,6 @@ impl EventLog {
     }
 
     /// Returns the latest `limit` events that are numbered above `after` and pass `filter`, oldest first.
-    ///
-    /// # Errors
-    /// If the log cannot be read.
     pub fn query(
         &self,
         after: u64,

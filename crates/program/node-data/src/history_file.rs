@@ -85,9 +85,6 @@ impl HistoryFile {
     }
 
     /// Makes the appended lines durable.
-    ///
-    /// # Errors
-    /// The fsync failed.
     pub fn sync_lines(&mut self) -> io::Result<()> {
         match std::mem::take(&mut self.has_unsynced_lines) {
             true => fs::File::open(&self.path)?.sync_data(),
@@ -103,9 +100,6 @@ impl HistoryFile {
     }
 
     /// Records that the daemon is running now. The kernel writes the time to disk within seconds.
-    ///
-    /// # Errors
-    /// The file cannot be created or changed.
     pub fn mark_alive(&self) -> io::Result<()> {
         let path = self.path.with_extension("alive");
         OpenOptions::new().create(true).append(true).mode(0o600).open(path)?.set_modified(SystemTime::now())

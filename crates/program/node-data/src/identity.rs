@@ -44,17 +44,11 @@ fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, Identi
 }
 
 /// Loads the identity, if this node has one.
-///
-/// # Errors
-/// The file cannot be read or is damaged.
 pub fn load(dir: &DataDir) -> Result<Option<Identity>, IdentityError> {
     read(&dir.identity())
 }
 
 /// Stores the identity.
-///
-/// # Errors
-/// The file cannot be written.
 pub fn store(dir: &DataDir, identity: &Identity) -> Result<(), IdentityError> {
     let path = dir.identity();
     write_atomic(&path, &Versioned::encode(identity)).map_err(|source| IdentityError::Io { path, source })
@@ -62,9 +56,6 @@ pub fn store(dir: &DataDir, identity: &Identity) -> Result<(), IdentityError> {
 
 /// Generates a random incarnation for this process, and stores it before any other node learns of it.
 /// Returns all incarnations, with the current one last.
-///
-/// # Errors
-/// The file of incarnations cannot be read or written, or is damaged.
 pub fn begin_incarnation(dir: &DataDir) -> Result<Vec<Incarnation>, IdentityError> {
     let path = dir.incarnations();
     let mut incarnations: Vec<Incarnation> = read(&path)?.unwrap_or_default();

@@ -82,9 +82,6 @@ impl std::fmt::Debug for PlanRecord {
 impl PlanRecord {
     /// Opens or creates the record. If the file is unusable, no plans are recorded, and an event reports this when the
     /// first plan is added.
-    ///
-    /// # Errors
-    /// The writer thread cannot be started.
     pub fn open(path: &Path, node: NodeName, bounds: Bounds, log: EventLog) -> Result<Self, std::io::Error> {
         let opened = disk::open(path, bounds);
         if let Ok((_, Some(DamagedFile { path, aside, problem }))) = &opened {
@@ -108,17 +105,11 @@ impl PlanRecord {
     }
 
     /// The latest plans, oldest first.
-    ///
-    /// # Errors
-    /// The record cannot be read.
     pub fn latest(&self, limit: usize) -> Result<Vec<PlanSummary>, String> {
         self.reader()?.latest(limit).map_err(|error| error.to_string())
     }
 
     /// Returns the inputs of the plan with this sequence number; `None` if the plan is not retained.
-    ///
-    /// # Errors
-    /// The record cannot be read.
     pub fn inputs(&self, seq: u64) -> Result<Option<PlanInputs>, String> {
         self.reader()?.inputs(seq).map_err(|error| error.to_string())
     }

@@ -14,7 +14,6 @@ const STALE_BACKUP_ADVICE: &str =
 
 /// Returns a backup that contains every change acknowledged before this call, unless `allow_stale` is set.
 ///
-/// # Errors
 /// Fails if this node has no usable database or, without `allow_stale`, has no quorum.
 pub async fn take_backup(node: &Node, actor: &Actor, allow_stale: bool) -> Result<Backup, Problem> {
     let id = node.member_id()?;
@@ -34,9 +33,6 @@ pub async fn take_backup(node: &Node, actor: &Actor, allow_stale: bool) -> Resul
 }
 
 /// Forms a cluster from a backup, with a new identity and this node as its only member.
-///
-/// # Errors
-/// As for [`enter::form`].
 pub async fn restore_backup(
     node: &Arc<Node>,
     actor: Actor,

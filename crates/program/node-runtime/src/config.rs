@@ -208,9 +208,6 @@ const NODE_PATHS: DefaultPaths =
 
 impl Config {
     /// Reads and parses the node configuration.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read or is invalid.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         Self::load_with_defaults(path, NODE_PATHS)
     }

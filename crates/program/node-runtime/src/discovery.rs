@@ -30,9 +30,6 @@ const CONNECT_BACK_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Contacts the members at these addresses, and waits until they are up.
-///
-/// # Errors
-/// Fails if this node is not a usable member, or the number of addresses is out of range.
 pub async fn discover_members(
     node: &Node,
     addresses: &[Endpoint],

@@ -20,7 +20,6 @@ pub async fn scope<T>(revision: Revision, work: impl Future<Output = T>) -> T {
 
 /// Checks the expected revision against the local database, which may lag. Sufficient for read-only requests.
 ///
-/// # Errors
 /// Fails if the cluster has been changed since the expected revision.
 pub fn check(state: &ClusterState) -> Result<(), Problem> {
     match EXPECTED.try_with(Cell::get) {

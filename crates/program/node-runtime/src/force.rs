@@ -65,7 +65,6 @@ pub(crate) fn could_be_replaced(state: &ClusterState) -> bool {
 
 /// Makes this node the only voter, and evicts the permanently lost nodes.
 ///
-/// # Errors
 /// Fails if the cluster has quorum, a named node is not lost, another survivor must be forced instead, or `--fence` or
 /// `--will-be-wiped` is required and missing.
 pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Result<Revision, Problem> {

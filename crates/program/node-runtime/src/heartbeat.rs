@@ -128,9 +128,6 @@ fn send_heartbeats(node: &Node, keepalives: &[(NodeId, Vec<u8>)], is_recipient: 
 }
 
 /// Binds a heartbeat socket.
-///
-/// # Errors
-/// The operating system's error if the address is not available.
 #[expect(deprecated, reason = "the replacement is unsafe; the socket is owned, and never replaced")]
 pub fn bind_socket(endpoint: Endpoint) -> std::io::Result<HeartbeatSocket> {
     let socket = UdpSocket::bind(endpoint.0)?;

@@ -102,7 +102,6 @@ async fn build_job_as(command: &[String], user: Option<&str>) -> Result<Job, Hoo
 
 /// Runs a job to completion.
 ///
-/// # Errors
 /// Fails unless the program exits with status 0 in time. The error has the exit status and the last line of output.
 pub async fn run_to_success(job: &Job, timeout: Duration) -> Result<(), HookError> {
     run_for_output(job, timeout).await.map(drop)

@@ -140,9 +140,6 @@ fn create_join_identity(
 
 impl Node {
     /// Creates a node that is not a member of any cluster yet.
-    ///
-    /// # Errors
-    /// Fails if the join key cannot be generated.
     pub fn new(
         config: Config,
         dir: DataDir,
@@ -229,7 +226,6 @@ impl Node {
 
     /// Activates an identity: the listener's certificate, the client certificate and the member directory.
     ///
-    /// # Errors
     /// Fails without changing anything if the certificates are not usable.
     pub fn become_member(&self, identity: Identity) -> Result<(), TlsError> {
         let server =
@@ -388,9 +384,6 @@ impl Node {
     }
 
     /// Sends a request to a member.
-    ///
-    /// # Errors
-    /// Fails if the member is unknown, does not respond in time, or rejects the request.
     pub async fn call(
         &self,
         to: NodeId,

@@ -15,7 +15,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Raises the active protocol version to the newest that every member supports. Does nothing if it is the latest.
 ///
-/// # Errors
 /// Fails with the names of the members that support no newer version, or if the write fails.
 pub async fn upgrade(node: &Node, actor: Actor) -> Result<Upgraded, Problem> {
     let (id, state) = (node.member_id()?, node.state());

@@ -40,7 +40,6 @@ pub struct Written {
 impl Node {
     /// Writes a command to the cluster database through the leader.
     ///
-    /// # Errors
     /// Fails if the command is rejected, there is no quorum, or the outcome is unknown.
     pub async fn write(&self, actor: Actor, command: Command) -> Result<Written, WriteError> {
         let command = expected_revision::make_conditional(&self.state(), command);
@@ -67,7 +66,6 @@ impl Node {
 
     /// Retries a proposal until it has an outcome. The request ID makes retries idempotent.
     ///
-    /// # Errors
     /// Fails if no outcome is obtained. A rejection by the state machine is an outcome, not an error.
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, WriteError> {
         if !self.state().supports_protocol(proposal.command.since_version()) {
@@ -171,9 +169,6 @@ impl Node {
     }
 
     /// This node's ID in its cluster.
-    ///
-    /// # Errors
-    /// Fails if this node is not a member, or its engine is not running.
     pub(crate) fn member_id(&self) -> Result<NodeId, WriteError> {
         self.require_engine()?;
         self.id().ok_or_else(|| WriteError::NotMember {

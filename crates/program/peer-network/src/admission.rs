@@ -55,7 +55,6 @@ impl From<TlsError> for AdmissionError {
 
 /// Sends a join request to the member at `address`.
 ///
-/// # Errors
 /// Fails if the member is unreachable, belongs to another cluster, rejects the request or sends an invalid response.
 pub async fn send_join_request(
     address: Endpoint,
@@ -103,7 +102,6 @@ async fn post(address: Endpoint, pin: [u8; 32], body: Bytes) -> io::Result<(u16,
 
 /// Validates a join response, and builds the identity of the node `name`, which holds `key`.
 ///
-/// # Errors
 /// Returns [`AdmissionError::InvalidResponse`] if the CA does not match the token or the certificate does not match
 /// `key`.
 pub fn build_identity(

@@ -124,9 +124,6 @@ impl Links {
     ///
     /// `is_healthy` reports, by network index, whether the member's heartbeats arrive on that network. A long `timeout`
     /// is meant for a node that is processing the request: the call fails early if a probe gets no response either.
-    ///
-    /// # Errors
-    /// Fails if the member has no address, does not respond in time or rejects the request.
     pub async fn call(
         &self,
         to: &MemberHint,
@@ -151,9 +148,6 @@ impl Links {
     }
 
     /// Returns the certificate fingerprint of the node or witness at `endpoint`.
-    ///
-    /// # Errors
-    /// Fails if nothing responds there, or the server has no certificate from the cluster CA.
     pub async fn certificate_at(&self, endpoint: Endpoint, timeout: Duration) -> io::Result<String> {
         let client = self.0.membership.read().unwrap_or_else(PoisonError::into_inner).client.clone();
         let (client, cluster) = client.ok_or_else(|| io::Error::other("this node is not a member yet"))?;

@@ -83,17 +83,11 @@ fn to_hex(bytes: &[u8]) -> String {
 }
 
 /// Parses a PEM certificate.
-///
-/// # Errors
-/// Returns [`TlsError::Pem`] if `pem` contains no certificate.
 pub fn parse_certificate(pem: &str) -> Result<CertificateDer<'static>, TlsError> {
     Ok(CertificateDer::from_pem_slice(pem.as_bytes())?)
 }
 
 /// Parses a PEM private key.
-///
-/// # Errors
-/// Returns [`TlsError::Pem`] if `pem` contains no private key.
 pub fn parse_private_key(pem: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
     Ok(PrivateKeyDer::from_pem_slice(pem.as_bytes())?)
 }

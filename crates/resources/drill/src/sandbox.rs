@@ -34,9 +34,6 @@ pub struct Sandbox {
 
 impl Sandbox {
     /// Creates the cgroups. `run_dir` is the directory of the node's resource monitors.
-    ///
-    /// # Errors
-    /// The daemon lacks the privileges, or memory is short.
     pub fn create(run_dir: &Path, node: String, plan: DrillPlan) -> Result<Self, DrillError> {
         let base = Cgroup::writable_base().filter(|_| rustix::process::geteuid().is_root());
         let base = base.ok_or("the daemon needs root privileges and cgroup v2").context("create a cgroup")?;
@@ -71,9 +68,6 @@ impl Sandbox {
     }
 
     /// Runs the drill. Call [`Self::kill`] afterwards, also if the future was dropped.
-    ///
-    /// # Errors
-    /// The drill has no result.
     pub async fn run(&self) -> Result<DrillResult, DrillError> {
         let job = Job {
             cgroup: Cgroup::open(&self.supervisor_cgroup()),

@@ -94,9 +94,6 @@ struct Outlet {
 
 impl Device {
     /// Reads a device file on a blocking thread, so that a slow disk does not delay heartbeats.
-    ///
-    /// # Errors
-    /// [`FenceError::File`] if the file is missing, unreadable, insecure or invalid.
     pub async fn read(path: &Path) -> Result<Self, FenceError> {
         let owned = path.to_owned();
         let read = tokio::task::spawn_blocking(move || file::read_device(&owned, Path::new(AGENT_DIR))).await;
@@ -125,9 +122,6 @@ impl Device {
     }
 
     /// Lets the node boot after [`Self::fence`], unless it [stays off](Self::stays_off) or was reset.
-    ///
-    /// # Errors
-    /// [`FenceError::Agent`] if an `on` action fails.
     pub async fn restore_power(&self) -> Result<(), FenceError> {
         if self.stays_off() || self.resetting_outlet().is_some() {
             return Ok(());
@@ -204,9 +198,6 @@ impl Device {
     }
 
     /// Powers on the node. Tries every outlet, even if one fails.
-    ///
-    /// # Errors
-    /// The first [`FenceError::Agent`].
     pub async fn switch_on(&self) -> Result<(), FenceError> {
         let mut result = Ok(());
         for outlet in &self.outlets {
@@ -278,9 +269,6 @@ impl Device {
     }
 
     /// Queries the power state. The node is on if any outlet is on. Every outlet must respond.
-    ///
-    /// # Errors
-    /// [`FenceError::Agent`] if a `status` action fails.
     pub async fn query_power(&self) -> Result<Power, FenceError> {
         let mut power = Power::Off;
         for outlet in &self.outlets {

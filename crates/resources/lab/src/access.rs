@@ -17,9 +17,6 @@ impl<T: Read + Write + Send> Connection for T {}
 
 impl Host {
     /// Writes a file and creates its directory. The file survives a power loss.
-    ///
-    /// # Errors
-    /// If the host is down or the file cannot be written.
     pub fn write_file(&self, path: &str, contents: &[u8]) -> Result<(), LabError> {
         let dir = Path::new(path).parent().unwrap_or(Path::new("/"));
         let written = if self.has_own_kernel() {
@@ -31,9 +28,6 @@ impl Host {
     }
 
     /// Reads a file.
-    ///
-    /// # Errors
-    /// If the host is down or the file cannot be read.
     pub fn read_file(&self, path: &str) -> Result<Vec<u8>, LabError> {
         let contents = if self.has_own_kernel() {
             self.run_on_file(r#"exec cat "$0""#, path, &[])?
@@ -44,18 +38,12 @@ impl Host {
     }
 
     /// Returns the kernel's boot ID, which changes with each boot of a host that has its own kernel.
-    ///
-    /// # Errors
-    /// If the host is down or is booting.
     pub fn boot_id(&self) -> Result<String, LabError> {
         let id = self.read_file("/proc/sys/kernel/random/boot_id")?;
         Ok(String::from_utf8_lossy(&id).trim().to_owned())
     }
 
     /// Connects to a Unix socket. On a host with its own kernel, a refused connection ends without data instead.
-    ///
-    /// # Errors
-    /// If the host is down or the connection fails.
     pub fn connect_unix(&self, path: &str, read_timeout: Duration) -> Result<Box<dyn Connection>, LabError> {
         let has_own_kernel = self.has_own_kernel();
         let connect = || -> io::Result<Box<dyn Connection>> {

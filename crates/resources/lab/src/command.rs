@@ -84,9 +84,6 @@ impl<'h> HostCommand<'h> {
     }
 
     /// Starts the program.
-    ///
-    /// # Errors
-    /// The host is down or frozen, or the program cannot be started.
     pub fn spawn(self) -> Result<Child, LabError> {
         self.host.spawn(self.command, DEFAULT_CGROUP)
     }

@@ -65,9 +65,6 @@ impl Daemon {
     }
 
     /// Waits up to `timeout` for the daemon to exit.
-    ///
-    /// # Errors
-    /// [`LabError::Timeout`] if the daemon is still running.
     pub fn wait(&self, timeout: Duration) -> Result<ExitStatus, LabError> {
         let what = format!("exit of {} (PID {})", self.0.name, self.0.pid);
         wait_for(&what, timeout, || self.child().try_wait().ok().flatten())
@@ -75,17 +72,11 @@ impl Daemon {
 
     /// Freezes the daemon and its children until [`Daemon::thaw`], simulating CPU starvation.
     /// No process is notified and no signal handler runs.
-    ///
-    /// # Errors
-    /// If the cgroup cannot be frozen.
     pub fn freeze(&self) -> Result<(), LabError> {
         self.0.cgroup.set_frozen(true)
     }
 
     /// Resumes a frozen daemon.
-    ///
-    /// # Errors
-    /// If the cgroup cannot be thawed.
     pub fn thaw(&self) -> Result<(), LabError> {
         self.0.cgroup.set_frozen(false)
     }

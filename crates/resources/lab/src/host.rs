@@ -122,9 +122,6 @@ impl Host {
     /// Simulates a power loss: all processes are killed at once, and peers see no connection close.
     /// Written data survives, except in /run, on small disks, and in the page cache of a host's own kernel.
     /// Does nothing if the host is already down.
-    ///
-    /// # Errors
-    /// If the processes cannot be killed within the timeout.
     pub fn kill(&self) -> Result<(), LabError> {
         let Some(running) = self.running().take() else { return Ok(()) };
         self.power_off()?;
@@ -134,18 +131,12 @@ impl Host {
 
     /// Freezes all processes of the host until [`Host::thaw`]. This machine's kernel keeps running, so it
     /// still responds to pings and accepts connections.
-    ///
-    /// # Errors
-    /// [`LabError::Down`], or if the cgroup cannot be frozen.
     pub fn freeze(&self) -> Result<(), LabError> {
         self.clone_pidfd()?;
         self.cgroup().set_frozen(true)
     }
 
     /// Resumes a frozen host.
-    ///
-    /// # Errors
-    /// [`LabError::Down`], or if the cgroup cannot be thawed.
     pub fn thaw(&self) -> Result<(), LabError> {
         self.clone_pidfd()?;
         self.cgroup().set_frozen(false)
@@ -171,9 +162,6 @@ impl Host {
     /// Runs `work` on a thread of this process that sees the host's files, networks and host name.
     /// Sockets created there stay in the host's network namespace wherever they are used later. The thread
     /// is not in the host's PID namespace and is not frozen or killed with the host.
-    ///
-    /// # Errors
-    /// [`LabError::Down`], [`LabError::OwnKernel`], or if the namespaces cannot be entered.
     ///
     /// # Panics
     /// If `work` panics.

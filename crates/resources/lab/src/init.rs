@@ -53,9 +53,6 @@ impl Init {
     pub const UNITS: &str = "/etc/systemd/lab";
 
     /// Checks that this init is installed on this machine.
-    ///
-    /// # Errors
-    /// A message that names the missing program.
     pub fn supported(self) -> Result<(), String> {
         match self {
             Self::Systemd if !Path::new(PROGRAM).exists() => Err(format!("{PROGRAM} is not installed")),

@@ -4,9 +4,6 @@ use crate::{Host, LOCAL_DISK, LabError, SECOND_LOCAL_DISK, SHARED_DISK};
 
 /// Unmounts the shared directory, and removes the spare disks, which have no serial numbers. It takes effect whenever
 /// `steadfast.service` starts.
-///
-/// # Errors
-/// If the unit's drop-in cannot be written.
 pub fn hide_shared_storage(host: &Host) -> Result<(), LabError> {
     let script = format!(
         "mkdir -p /etc/systemd/system/steadfast.service.d; cd /etc/systemd/system/steadfast.service.d

@@ -43,9 +43,6 @@ const SET_FEATURES: [u32; 2] = [0x3b, 2];
 
 impl NetworkLock {
     /// Acquires the lock, waiting for the current holder to release it.
-    ///
-    /// # Errors
-    /// If this kernel or its settings do not permit a `userfaultfd`.
     pub fn hold() -> io::Result<Self> {
         // SAFETY: the call takes only flags and returns a new descriptor or -1.
         let faults = unsafe {

@@ -61,9 +61,6 @@ const MASKED_UNITS: [&str; 10] = [
 
 impl Lab {
     /// Reboots `hosts` in parallel with [`Init::OwnKernel`].
-    ///
-    /// # Errors
-    /// If a host does not boot. [`Init::supported`] checks the requirements.
     pub fn boot_own_kernels(hosts: &[Host]) -> Result<(), LabError> {
         let reboot = |host: &Host| {
             host.kill()?;

@@ -26,17 +26,11 @@ pub struct OutageMeter {
 
 impl Host {
     /// Returns whether `address` responds to this host within `timeout`.
-    ///
-    /// # Errors
-    /// If the host is down.
     pub fn reaches(&self, address: IpAddr, timeout: Duration) -> Result<bool, LabError> {
         self.within(|| responds(address, timeout))
     }
 
     /// Starts probing `address` from this host, with a resolution of 10 ms.
-    ///
-    /// # Errors
-    /// If the host is down.
     pub fn measure_outage(&self, address: IpAddr) -> Result<OutageMeter, LabError> {
         let is_ended = Arc::<AtomicBool>::default();
         let flag = is_ended.clone();

@@ -56,9 +56,6 @@ pub struct Outage {
 
 impl Host {
     /// Starts probing `address` on `network` from this host.
-    ///
-    /// # Errors
-    /// If the raw socket cannot be opened.
     pub fn watch_address(&self, address: Ipv4Addr, network: Network) -> Result<Referee, LabError> {
         let failed = |what: &str, source: std::io::Error| LabError::System { what: what.to_owned(), source };
         let opened = self.within(|| open_arp_socket(network.interface()))?;

@@ -55,9 +55,6 @@ impl RoutingDaemon {
     }
 
     /// Starts the daemon, and returns the process that speaks BGP. A running zebra is reused.
-    ///
-    /// # Errors
-    /// If the host is down or a program cannot be started.
     pub fn start(self, host: &Host, config: &str) -> Result<Daemon, LabError> {
         match self {
             Self::Bird => {
@@ -91,9 +88,6 @@ fn start_zebra(host: &Host) -> Result<(), LabError> {
 
 impl Host {
     /// Gives the host the addresses with host number 1 in `subnet`, and routes to all other subnets.
-    ///
-    /// # Errors
-    /// If the host is down, or has joined a subnet already.
     pub fn join_subnet(&self, subnet: Subnet) -> Result<(), LabError> {
         self.set_sysctls(&["ipv4/conf/all", "ipv4/conf/eth0", "ipv6/conf/eth0"], "accept_redirects", "0")?;
         let (ipv4, ipv6) = (subnet.ipv4(Subnet::ROUTER), subnet.ipv6(Subnet::ROUTER));
@@ -102,9 +96,6 @@ impl Host {
     }
 
     /// Makes the host the router of `subnet`. A host can be the router of several subnets.
-    ///
-    /// # Errors
-    /// If the host is down, or is the router of this subnet already.
     pub fn route_subnet(&self, subnet: Subnet) -> Result<(), LabError> {
         self.set_sysctls(&["ipv4/conf/all", "ipv6/conf/all"], "forwarding", "1")?;
         self.run_ip_batch(&subnet.address_batch(Subnet::ROUTER))

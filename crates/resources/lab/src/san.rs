@@ -76,9 +76,6 @@ pub struct San {
 impl San {
     /// Serves `luns` disks on both networks, now and after every boot. Writes are synchronous. Registrations do not
     /// survive a restart of `storage`.
-    ///
-    /// # Errors
-    /// If the target cannot be configured.
     pub fn serve(storage: &Host, luns: u8) -> Result<Self, LabError> {
         let san = Self { portals: Network::ALL.map(|network| storage.ipv4(network)), luns };
         san.install_unit(storage, "san-target", TARGET_SCRIPT)?;
@@ -87,9 +84,6 @@ impl San {
 
     /// Starts multipathd and logs in over both networks, now and after every boot. Returns when every disk has two paths.
     /// An existing /etc/multipath.conf is kept.
-    ///
-    /// # Errors
-    /// If a step fails or times out.
     pub fn attach(&self, host: &Host) -> Result<(), LabError> {
         let configure = "echo InitiatorName=iqn.2026-01.com.example:$1 >/etc/iscsi/initiatorname.iscsi
             [ -e /etc/multipath.conf ] || printf %s \"$2\" >/etc/multipath.conf";
@@ -99,9 +93,6 @@ impl San {
     }
 
     /// Waits until every disk has a multipath device with two paths, for example after a boot.
-    ///
-    /// # Errors
-    /// [`LabError::Timeout`].
     pub fn wait_until_attached(&self, host: &Host) -> Result<(), LabError> {
         let devices: Vec<String> = (0..self.luns).map(Self::device).collect();
         let devices: Vec<&str> = devices.iter().map(String::as_str).collect();
@@ -113,17 +104,11 @@ impl San {
     }
 
     /// Ends the session on one network, which removes its paths.
-    ///
-    /// # Errors
-    /// If `iscsiadm` fails.
     pub fn log_out(&self, host: &Host, network: Network) -> Result<(), LabError> {
         self.run_iscsiadm(host, network, "--logout")
     }
 
     /// Starts a new session on one network, whose paths are not registered.
-    ///
-    /// # Errors
-    /// If `iscsiadm` fails.
     pub fn log_in(&self, host: &Host, network: Network) -> Result<(), LabError> {
         self.run_iscsiadm(host, network, "--login")
     }

@@ -41,9 +41,6 @@ impl SiteLink {
     pub const DEVICE: &'static str = "/dev/net/tun";
 
     /// Connects two routers, and adds a static route to the other subnet on each. `delay` applies to each direction.
-    ///
-    /// # Errors
-    /// If a router is down, or [`Self::DEVICE`] cannot be opened.
     pub fn new(a: (&Host, Subnet), b: (&Host, Subnet), delay: Duration) -> Result<Self, LabError> {
         let (first, second) = (Arc::new(create_end(a, b.1)?), Arc::new(create_end(b, a.1)?));
         let state = Arc::<LinkState>::default();

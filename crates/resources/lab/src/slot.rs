@@ -19,9 +19,6 @@ pub struct Slot {
 
 impl Slot {
     /// Waits for one slot. There is one more slot than CPUs, because tests on hosts mostly wait.
-    ///
-    /// # Errors
-    /// If the lock files cannot be created in the temporary directory.
     pub fn shared() -> io::Result<Self> {
         let mut files = lock_files()?;
         loop {
@@ -33,9 +30,6 @@ impl Slot {
     }
 
     /// Waits for all slots, for a test that disturbs the whole machine. Locking them in order prevents a deadlock.
-    ///
-    /// # Errors
-    /// If the lock files cannot be created in the temporary directory.
     pub fn exclusive() -> io::Result<Self> {
         let files = lock_files()?;
         files.iter().try_for_each(File::lock)?;

@@ -20,9 +20,6 @@ pub struct SmallDisk<'h> {
 impl Host {
     /// Mounts an empty disk of `bytes` (rounded up to whole pages) at `path`, which is created if it
     /// does not exist.
-    ///
-    /// # Errors
-    /// If the host is down or the mount fails.
     pub fn small_disk(&self, path: impl AsRef<Path>, bytes: u64) -> Result<SmallDisk<'_>, LabError> {
         let path = path.as_ref().to_owned();
         let what = || format!("mount a small disk at {} on {}", path.display(), self.name());
@@ -38,9 +35,6 @@ impl Host {
 impl SmallDisk<'_> {
     /// Mounts the same disk at `path` on another host as well. The data survives a power loss of that host;
     /// attach the disk again after each boot.
-    ///
-    /// # Errors
-    /// If one of the hosts is down or the mount fails.
     pub fn attach(&self, host: &Host, path: impl AsRef<Path>) -> Result<(), LabError> {
         let path = path.as_ref();
         let what = || format!("attach {} at {} on {}", self.path.display(), path.display(), host.name());
@@ -74,9 +68,6 @@ impl SmallDisk<'_> {
     }
 
     /// Frees the space used by [`SmallDisk::fill`].
-    ///
-    /// # Errors
-    /// If the host is down or the disk no longer exists.
     pub fn free(&self) -> Result<(), LabError> {
         let what = || format!("free {} on {}", self.path.display(), self.host.name());
         self.host.within(|| fs::remove_file(self.ballast()).with_context(what))?

@@ -14,9 +14,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) const KERNEL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Calls `poll` until it returns `Some` or `timeout` expires.
-///
-/// # Errors
-/// [`LabError::Timeout`] with `what`, which should describe the awaited condition.
 pub fn wait_for<T>(
     what: &str,
     timeout: Duration,

@@ -58,9 +58,6 @@ const MAGIC_CLOSE: u32 = 0x0100;
 
 impl Host {
     /// Creates a watchdog at `path`, which exists until the host goes down.
-    ///
-    /// # Errors
-    /// The host is down, or this machine has no FUSE.
     pub fn watchdog(&self, path: impl AsRef<Path>, model: WatchdogModel) -> Result<Watchdog, LabError> {
         let state = State {
             model,

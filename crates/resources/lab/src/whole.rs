@@ -86,9 +86,6 @@ impl Lab {
     }
 
     /// Checks whether this machine can create labs, by creating one. The result is cached per process.
-    ///
-    /// # Errors
-    /// A message that gives the reason.
     pub fn supported() -> Result<(), String> {
         static TRIED: OnceLock<Result<(), String>> = OnceLock::new();
         TRIED.get_or_init(|| skip::try_out().map_err(|error| error.to_string())).clone()
@@ -96,9 +93,6 @@ impl Lab {
 
     /// Removes the labs whose process and reaper were both killed, and returns their number.
     /// [`Lab::new`] does this automatically.
-    ///
-    /// # Errors
-    /// If the base directory cannot be read.
     pub fn sweep() -> Result<usize, LabError> {
         place::sweep()
     }
@@ -114,41 +108,26 @@ impl Lab {
     }
 
     /// Drops all frames of `traffic`.
-    ///
-    /// # Errors
-    /// If the nftables rules cannot be applied.
     pub fn cut(&self, traffic: Traffic) -> Result<(), LabError> {
         self.context.switch.update_faults(|faults| faults.lose(traffic, 1000))
     }
 
     /// Reverts one [`Lab::cut`] or [`Lab::lose`] of exactly this traffic. All other faults stay active.
-    ///
-    /// # Errors
-    /// If the nftables rules cannot be applied.
     pub fn restore(&self, traffic: &Traffic) -> Result<(), LabError> {
         self.context.switch.update_faults(|faults| faults.restore(traffic))
     }
 
     /// Drops frames of the traffic at random: `permille` of 1000, so 50 is 5 %.
-    ///
-    /// # Errors
-    /// If the nftables rules cannot be applied.
     pub fn lose(&self, traffic: Traffic, permille: u16) -> Result<(), LabError> {
         self.context.switch.update_faults(|faults| faults.lose(traffic, permille))
     }
 
     /// Drops all traffic to and from `host`.
-    ///
-    /// # Errors
-    /// If the nftables rules cannot be applied.
     pub fn isolate(&self, host: &Host) -> Result<(), LabError> {
         self.cut(Traffic::of_host(host))
     }
 
     /// Partitions the network between two sets of hosts. Hosts in neither set can reach both.
-    ///
-    /// # Errors
-    /// If the nftables rules cannot be applied.
     pub fn split(&self, side: &[&Host], other: &[&Host]) -> Result<(), LabError> {
         self.context.switch.update_faults(|faults| {
             for a in side {
@@ -161,25 +140,16 @@ impl Lab {
 
     /// Takes down a host's link on one network, so that the host sees carrier loss. Restarting the host
     /// restores its links.
-    ///
-    /// # Errors
-    /// The host is down.
     pub fn link_down(&self, host: &Host, network: Network) -> Result<(), LabError> {
         self.context.switch.set_link(host.name(), network, false)
     }
 
     /// Restores the link.
-    ///
-    /// # Errors
-    /// The host is down.
     pub fn link_up(&self, host: &Host, network: Network) -> Result<(), LabError> {
         self.context.switch.set_link(host.name(), network, true)
     }
 
     /// Reverts all network faults: cuts, frame loss and link failures.
-    ///
-    /// # Errors
-    /// If the switch cannot be reconfigured.
     pub fn heal(&self) -> Result<(), LabError> {
         self.context.switch.update_faults(crate::faults::Faults::heal)?;
         for host in self.hosts.iter().filter(|host| host.is_up()) {

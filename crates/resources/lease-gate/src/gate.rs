@@ -176,9 +176,6 @@ impl Gate {
     }
 
     /// Creates a scanner that finds interfaces without the gate. The scanner does not borrow the gate.
-    ///
-    /// # Errors
-    /// If a netlink socket cannot be opened.
     pub fn interface_scanner(&self) -> Result<InterfaceScanner, GateError> {
         match &self.0 {
             Backend::Bpf(gate) => Ok(InterfaceScanner::for_bpf(gate.interface_programs())),
@@ -237,9 +234,6 @@ impl Gate {
     /// Stops gating an address, so that its packets pass. Call this only after confirming that the group has stopped on
     /// this node and the address has been removed. The node's containers and guests can then reach the new owner; a
     /// closed gate also drops the packets that this node forwards.
-    ///
-    /// # Errors
-    /// [`GateError::System`] if a system call fails.
     pub fn remove(&mut self, address: IpAddr) -> Result<(), GateError> {
         let address = address.to_canonical();
         match &mut self.0 {
@@ -249,9 +243,6 @@ impl Gate {
     }
 
     /// All gated addresses with their deadlines.
-    ///
-    /// # Errors
-    /// If the entries cannot be read from the kernel.
     pub fn entries(&mut self) -> Result<Vec<GateEntry>, GateError> {
         match &mut self.0 {
             Backend::Bpf(gate) => gate.entries(),
@@ -308,9 +299,6 @@ impl Gate {
     }
 
     /// Stops gating a port. Call this only after confirming that its listener has exited.
-    ///
-    /// # Errors
-    /// [`GateError::System`] if a system call fails.
     pub fn remove_port(&mut self, port: u16) -> Result<(), GateError> {
         match &mut self.0 {
             Backend::Bpf(_) => Ok(()),
@@ -344,9 +332,6 @@ impl Gate {
     /// Duplicates the netlink socket that owns the nftables table; `None` for eBPF. While any process holds the socket,
     /// `nft flush ruleset` skips the table. A separate process, the [`Keeper`](crate::Keeper), should therefore hold
     /// it, and a restarted daemon must pass it to [`Gate::open_or_adopt`].
-    ///
-    /// # Errors
-    /// If the descriptor cannot be duplicated.
     pub fn clone_owner_socket(&self) -> Result<Option<OwnedFd>, GateError> {
         match &self.0 {
             Backend::Bpf(_) => Ok(None),

@@ -15,18 +15,12 @@ pub struct NetlinkWatch(Subscription);
 
 impl NetlinkWatch {
     /// Subscribes to interface and traffic control changes in the network namespace of the calling thread.
-    ///
-    /// # Errors
-    /// If the netlink socket cannot be opened.
     pub fn open() -> io::Result<Self> {
         // Traffic control notifications reveal the removal of the gate's filter.
         Subscription::open(RTMGRP_LINK | RTMGRP_TC).map(Self)
     }
 
     /// Subscribes to address changes instead (see [`crate::list_addresses`]).
-    ///
-    /// # Errors
-    /// If the netlink socket cannot be opened.
     pub fn open_for_addresses() -> io::Result<Self> {
         Subscription::open(RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR).map(Self)
     }

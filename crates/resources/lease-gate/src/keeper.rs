@@ -75,9 +75,6 @@ impl Keeper {
 
     /// Starts a keeper that holds `socket` and listens at `path`. The arguments of `program` must make it call
     /// [`run_keeper`].
-    ///
-    /// # Errors
-    /// If the process cannot be started, exits, or does not respond.
     pub fn start(mut program: Command, path: &Path, socket: OwnedFd) -> io::Result<Self> {
         program.stdin(Stdio::from(socket)).stdout(Stdio::null()).stderr(Stdio::null());
         let mut child = program.spawn()?;
@@ -108,9 +105,6 @@ impl Keeper {
     }
 
     /// Returns a stream that becomes readable when the keeper exits, and not before.
-    ///
-    /// # Errors
-    /// If the descriptor cannot be duplicated.
     pub fn exit_notifier(&self) -> io::Result<UnixStream> {
         self.connection.try_clone()
     }
@@ -135,9 +129,6 @@ impl Drop for Keeper {
 
 /// The main function of the keeper process. Holds the socket on standard input, and passes duplicates of it to clients
 /// at `path` that run as root or as the same user.
-///
-/// # Errors
-/// If listening or accepting at `path` fails.
 pub fn run_keeper(path: &Path) -> io::Result<()> {
     // The keeper also works without real-time priority.
     let _ = scheduling::make_real_time();

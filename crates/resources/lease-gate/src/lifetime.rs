@@ -55,9 +55,6 @@ fn renew_lifetime(route: &mut Socket, address: IpAddr, lifetime: Duration) -> io
 }
 
 /// Lists the addresses of all interfaces in this network namespace. May block while other processes change interfaces.
-///
-/// # Errors
-/// If the netlink request fails.
 pub fn list_addresses() -> io::Result<BTreeSet<IpAddr>> {
     let replies = dump_addresses(&mut Socket::open(Protocol::Route)?, None)?;
     Ok(replies.iter().filter_map(Address::parse).map(|entry| entry.ip).collect())

@@ -47,9 +47,6 @@ impl InterfaceScanner {
 
     /// Scans all interfaces. The calling thread must be in the gate's network namespace. This blocks on the RTNL lock,
     /// so it must not be called from a thread that renews deadlines.
-    ///
-    /// # Errors
-    /// If the interfaces cannot be listed.
     pub fn scan(&mut self) -> Result<InterfaceScan, GateError> {
         Ok(InterfaceScan(match &mut self.0 {
             ScannerBackend::Bpf(programs) => {

@@ -275,9 +275,6 @@ impl Monitor {
     }
 
     /// Lets it outlive this process, so that it enforces its deadlines. Returns once it has read all earlier messages.
-    ///
-    /// # Errors
-    /// It has exited, or did not respond within `limit`.
     pub async fn detach(&self, limit: Duration) -> Result<(), MonitorLostError> {
         self.0.is_detached.store(true, Ordering::Relaxed);
         // It reads its messages in order, so any response will do.

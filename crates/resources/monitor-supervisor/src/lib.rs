@@ -335,9 +335,6 @@ impl Monitors {
     }
 
     /// Lists the types on this node, including those of plug-ins.
-    ///
-    /// # Errors
-    /// The built-in monitor is not running.
     pub async fn types(&self) -> Result<Vec<TypeAvailability>, String> {
         let monitor = self.0.built_in.wait_for_monitor(LIST_TIMEOUT).await?;
         let built_in = monitor.types(LIST_TIMEOUT).await.map_err(|lost| lost.to_string())?;
@@ -354,9 +351,6 @@ impl Monitors {
     }
 
     /// The description of a type.
-    ///
-    /// # Errors
-    /// The type does not exist or is broken, or its monitor is not running.
     pub async fn describe(&self, kind: &TypeName) -> Result<TypeDescription, String> {
         let monitor = self.slot_of(kind).wait_for_monitor(DESCRIBE_TIMEOUT).await?;
         monitor.describe(kind, DESCRIBE_TIMEOUT).await.map_err(|lost| lost.to_string())?
@@ -364,9 +358,6 @@ impl Monitors {
 
     /// Describes a type in the given library. If the library is not registered, a temporary monitor process is
     /// started for it.
-    ///
-    /// # Errors
-    /// The library cannot be loaded, or has no such type.
     pub async fn describe_in(
         &self,
         kind: &TypeName,

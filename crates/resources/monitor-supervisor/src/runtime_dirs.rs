@@ -58,9 +58,6 @@ impl RuntimeDirs {
     }
 
     /// Creates the directory and any missing cgroups, and returns their paths in the form that a monitor receives.
-    ///
-    /// # Errors
-    /// The directory cannot be created.
     pub(super) fn create(&self) -> io::Result<MonitorEnvironment> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.run_dir)?;
         let cgroup = self.resources_cgroup();

@@ -23,9 +23,6 @@ pub trait ResourceType: Send + Sync {
     fn describe(&self) -> Future<Result<TypeDescription, String>>;
 
     /// Creates a resource of this type, without side effects.
-    ///
-    /// # Errors
-    /// The instance is not valid for this type.
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome>;
 }
 

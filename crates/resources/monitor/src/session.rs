@@ -22,9 +22,6 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 /// Serves the daemon on this socket until it disconnects or sends `Quit`.
-///
-/// # Errors
-/// The daemon violates the protocol, or the socket fails.
 pub async fn serve(socket: UnixStream, types: Registry) -> io::Result<()> {
     let (reader, writer) = socket.into_split();
     let mut inbox = Inbox::new(reader);

@@ -27,9 +27,6 @@ pub struct UnknownUser(String);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Looks up a user by name.
-///
-/// # Errors
-/// Fails if the user does not exist, or the directory service does not respond.
 pub async fn lookup_account(name: &str) -> Result<Account, UnknownUser> {
     if let Some(found) = local_account(name) {
         return Ok(found);

@@ -40,9 +40,6 @@ impl Cgroup {
 
     /// Opens the cgroup `name` under `dir`, creating it if necessary. This process must be allowed to create
     /// cgroups in `dir`, and `dir` must not both contain processes and enforce limits.
-    ///
-    /// # Errors
-    /// Fails if the cgroup cannot be created, or is not a v2 cgroup.
     pub fn open_or_create(dir: &Path, name: &str) -> Result<Self, CgroupError> {
         let path = dir.join(name);
         let error = |what, source| CgroupError { what, path: path.clone(), source };
@@ -121,9 +118,6 @@ impl Cgroup {
     }
 
     /// Removes the cgroup, which must be empty.
-    ///
-    /// # Errors
-    /// Fails if the cgroup still contains processes.
     pub fn remove(&self) -> Result<(), CgroupError> {
         match fs::remove_dir(&self.0) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {

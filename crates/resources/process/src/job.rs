@@ -112,9 +112,6 @@ impl Job {
     /// pending for as long as the caller waits. Dropping the returned handle leaves the child running; dropping the
     /// future kills it.
     ///
-    /// # Errors
-    /// Fails if the program does not exist or cannot be executed, or if it cannot join its cgroup.
-    ///
     /// # Panics
     /// Panics if called outside a tokio runtime.
     pub async fn start(self) -> Result<ChildProcess, SpawnError> {
@@ -287,9 +284,6 @@ impl ChildProcess {
     }
 
     /// Waits for the child to exit. Does not wait for its descendants.
-    ///
-    /// # Errors
-    /// Fails if the operating system cannot report the exit status.
     pub async fn wait(&mut self) -> std::io::Result<ExitStatus> {
         self.child.wait().await
     }

@@ -41,9 +41,6 @@ pub const KILL_TIMEOUT: Duration = Duration::from_millis(40);
 /// and all its descendants.
 ///
 /// If the job has a [PID file](Job::pid_file), an orphaned run that the file refers to is killed first.
-///
-/// # Errors
-/// Fails if the program cannot be started.
 pub async fn run(job: &Job, deadline: Duration) -> Result<RunResult, SpawnError> {
     kill_orphan(job, deadline).await?;
     start_and_wait(job, Instant::now() + deadline, KillTimeoutStart::AfterKill).await
@@ -53,9 +50,6 @@ pub async fn run(job: &Job, deadline: Duration) -> Result<RunResult, SpawnError>
 ///
 /// After a timeout, this function awaits nothing beyond `until` + [`KILL_TIMEOUT`], however long the kill takes. An
 /// enclosing timeout that expires later therefore never discards the result and its output.
-///
-/// # Errors
-/// Fails if the program cannot be started.
 pub async fn run_until(job: &Job, until: Instant) -> Result<RunResult, SpawnError> {
     kill_orphan(job, until.saturating_duration_since(Instant::now())).await?;
     start_and_wait(job, until, KillTimeoutStart::AtDeadline).await

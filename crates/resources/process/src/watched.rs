@@ -101,9 +101,6 @@ impl WatchedProcess {
     }
 
     /// Signals the process; safe against PID reuse.
-    ///
-    /// # Errors
-    /// Fails if the process has exited or permission is denied.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         Ok(pidfd_send_signal(&self.pidfd, signal)?)
     }

@@ -74,9 +74,6 @@ impl SharedBlock {
     }
 
     /// Reads the block from the disk, bypassing the page cache, so that writes of other nodes are visible.
-    ///
-    /// # Errors
-    /// [`BlockError`] if the command fails or returns less than one block.
     pub fn read(&self) -> Result<Vec<u8>, BlockError> {
         self.read_from_any_path().map(|(_, block)| block)
     }
@@ -143,9 +140,6 @@ impl SharedBlock {
     }
 
     /// Whether the first MiB of the device is all zeros, except for blocks 0 and 1, which this crate's callers use.
-    ///
-    /// # Errors
-    /// [`BlockError`] if the device cannot be read.
     pub fn is_device_otherwise_empty(&self) -> Result<bool, BlockError> {
         let mut bytes = vec![0; usize::try_from(EMPTY_REGION_BYTES).unwrap_or(usize::MAX)];
         let read = File::open(&self.device).and_then(|device| device.read_exact_at(&mut bytes, 0));

@@ -36,9 +36,6 @@ pub(crate) struct PathDevice {
 
 impl LogicalUnit {
     /// Returns the disk of a block device, which is the device itself unless it is a partition.
-    ///
-    /// # Errors
-    /// The reason why no single disk is behind the device.
     pub fn of(device: &Path) -> Result<Self, String> {
         Self::of_entry(&sysfs_entry(device)?)
     }

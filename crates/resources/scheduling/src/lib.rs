@@ -21,7 +21,6 @@ use tokio::task::JoinHandle;
 
 /// Gives the calling thread real-time priority.
 ///
-/// # Errors
 /// Fails without `CAP_SYS_NICE`, or if the thread's cgroup has no real-time budget. The thread's policy is then
 /// unchanged.
 pub fn make_real_time() -> io::Result<()> {

@@ -58,9 +58,6 @@ impl VoteLocation {
     /// Parses `dir:/absolute/path`, `disk:/dev/…` or `s3:https://host[:port]/bucket/key[?OPTION&…]`. The options are
     /// `region=NAME`, `ca=/path.pem`, `style=virtual-hosted` and `proxy=http://host:port`. `http` is also accepted, for
     /// a server on a private network.
-    ///
-    /// # Errors
-    /// Returns [`ParseLocationError`] if `text` has none of these forms.
     pub fn parse(text: &str) -> Result<Self, ParseLocationError> {
         let kind = if let Some(path) = text.strip_prefix("dir:") {
             LocationKind::Directory(

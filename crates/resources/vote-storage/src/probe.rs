@@ -29,9 +29,6 @@ pub struct Probe {
 
 impl VoteStorage {
     /// Tests that this node can write to the location, and measures the latency. The record is not modified.
-    ///
-    /// # Errors
-    /// Fails if the location cannot be read or written before `deadline`.
     pub async fn probe(&self, deadline: Instant) -> Result<Probe, StorageError> {
         let probe = async {
             let begun = Instant::now();

@@ -73,9 +73,6 @@ impl VoteLocation {
     /// Opens the location without accessing it. `credentials` is the key file of an object store. It must have mode
     /// 0600, be owned by the user of this process, and contain the lines `access_key = …` and `secret_key = …`. A
     /// directory or disk needs no credentials.
-    ///
-    /// # Errors
-    /// Returns [`StorageError::Failed`] if a local file cannot be used or the worker thread cannot be started.
     pub fn open(&self, credentials: Option<&Path>) -> Result<VoteStorage, StorageError> {
         let failed = |(problem, remedy)| StorageError::Failed { location: self.to_string(), problem, remedy };
         let backend = match &self.kind {
@@ -134,9 +131,6 @@ impl VoteStorage {
     }
 
     /// Reads the record. The access always starts after this call; an earlier result is never reused.
-    ///
-    /// # Errors
-    /// Fails if the location cannot be read before `deadline`, or if the record is damaged.
     pub async fn read(&self, deadline: Instant) -> Result<RecordSnapshot, StorageError> {
         let read = async {
             let permit = self.acquire_permit().await?;
@@ -173,9 +167,6 @@ impl VoteStorage {
     /// update was applied. (If a proxy retries a request, the store reports a conflict for an update that it applied.)
     /// A request abandoned at its deadline can still reach an object store after that read, but it can replace only the
     /// version `expected`.
-    ///
-    /// # Errors
-    /// Fails if the record is too large, or if the location cannot be written before `deadline`.
     pub async fn replace(
         &self,
         expected: &Version,

@@ -26,7 +26,6 @@ impl VoteStorage {
     /// unless the deadline expires first. In that case a file is removed after a day, and an object (`KEY.trial-…`)
     /// remains.
     ///
-    /// # Errors
     /// Returns [`StorageError::Unsuitable`] with the reason if a test fails. Other errors are the same as for a read.
     pub async fn run_trial(&self, deadline: Instant) -> Result<Trial, StorageError> {
         self.with_deadline(deadline, self.prepare_trial()).await?;

@@ -69,7 +69,6 @@ impl fmt::Display for Failure {
 
 /// Runs a target within `limits`.
 ///
-/// # Errors
 /// Returns the first [`Failure`]. If an input hangs, the failure is printed and the process exits.
 pub fn drive(target: &'static Target, limits: Limits) -> Result<RunStats, Box<Failure>> {
     limit_memory();
@@ -103,9 +102,6 @@ pub fn drive(target: &'static Target, limits: Limits) -> Result<RunStats, Box<Fa
 }
 
 /// Runs a target on one input and returns the CPU time used.
-///
-/// # Errors
-/// Describes the violated invariant, the panic, or the exceeded CPU time limit.
 pub fn run_input(target: &Target, bytes: &[u8]) -> Result<Duration, String> {
     let before = thread_cpu_time();
     panics::catch_panic(|| (target.run)(bytes))?;

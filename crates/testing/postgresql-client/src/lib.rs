@@ -64,9 +64,6 @@ impl Client {
     }
 
     /// Reads the ids of all rows, from a primary or a replica.
-    ///
-    /// # Errors
-    /// If the query fails.
     pub fn read_rows(&mut self) -> io::Result<BTreeSet<u64>> {
         let rows = self.run_query("SELECT id FROM records")?;
         rows.iter().map(|id| id.parse().map_err(io::Error::other)).collect()

@@ -51,9 +51,6 @@ pub enum InvalidUpdate {
 }
 
 /// Checks the parameters of a requested update.
-///
-/// # Errors
-/// The first problem that was found.
 pub fn validate(update: &OsUpdate) -> Result<(), InvalidUpdate> {
     let program = update.command.first().filter(|program| !program.is_empty()).ok_or(InvalidUpdate::Empty)?;
     if update.command.iter().map(|word| word.len() + 1).sum::<usize>() > COMMAND_BYTES_MAX {

@@ -77,9 +77,6 @@ impl<R: BufRead, W: Write> Connection<R, W> {
     }
 
     /// Reads the transaction.
-    ///
-    /// # Errors
-    /// The input is truncated, too large or malformed, or has an unknown version.
     pub fn read_transaction(&mut self) -> io::Result<Transaction> {
         if self.read_text()? != VERSION {
             return Err(invalid(format!("the input does not begin with `{VERSION}`")));
@@ -101,9 +98,6 @@ impl<R: BufRead, W: Write> Connection<R, W> {
     }
 
     /// Sends the decision, which ends the exchange.
-    ///
-    /// # Errors
-    /// The plug-in has closed the connection.
     pub fn send_decision(&mut self, is_refused: bool) -> io::Result<()> {
         self.send_line(if is_refused { "refuse" } else { "allow" })
     }

@@ -16,9 +16,6 @@ pub struct NewFile<'a> {
 }
 
 /// Builds a package from a control file and `files`, all owned by root.
-///
-/// # Errors
-/// Fails if a path cannot be stored in a tar(5) archive.
 pub fn write(control: &str, files: &[NewFile<'_>]) -> io::Result<Vec<u8>> {
     let control = [NewFile { path: "./control", content: control.as_bytes(), mode: 0o644 }];
     let mut out = MAGIC.to_vec();

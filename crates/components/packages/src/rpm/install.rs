@@ -55,7 +55,6 @@ pub enum RpmInstallError {
 impl Rpm {
     /// Installs the package files together, so that they can depend on each other. Kernels follow in a second run.
     ///
-    /// # Errors
     /// After an error, some of the packages may be installed; check with [`Rpm::installed`].
     pub fn install(&self, packages: &[PathBuf], timeout: Duration) -> Result<(), RpmInstallError> {
         let (kernels, others): (Vec<_>, Vec<_>) =

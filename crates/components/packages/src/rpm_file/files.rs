@@ -62,7 +62,6 @@ pub(super) struct FileInfo {
 impl FileInfo {
     /// Returns the file's mode and its numeric owner on `system`.
     ///
-    /// # Errors
     /// Returns [`ArchiveError::UnknownOwner`] if the user or group does not exist.
     pub(super) fn access_on(&self, system: &System) -> Result<EntryAccess, ArchiveError> {
         let unknown = |kind, name: &str| ArchiveError::UnknownOwner {

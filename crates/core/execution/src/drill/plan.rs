@@ -54,9 +54,6 @@ fn treatment(resource: &ResourceSpec) -> Treatment {
 }
 
 /// Checks that a group can be drilled.
-///
-/// # Errors
-/// The reason why it cannot.
 pub fn check_drillable(group: &GroupSpec) -> Result<(), Undrillable> {
     let find = |wanted| group.resources.iter().find(|resource| treatment(resource) == wanted);
     match (&group.policy.drill, find(Treatment::Unsupported)) {
@@ -70,9 +67,6 @@ pub fn check_drillable(group: &GroupSpec) -> Result<(), Undrillable> {
 }
 
 /// The drill of a group. `cluster` provides the groups that it runs with, and the disks of all groups.
-///
-/// # Errors
-/// The group cannot be drilled.
 pub fn plan_drill(cluster: &ClusterSpec, group: &GroupSpec) -> Result<DrillPlan, Undrillable> {
     check_drillable(group)?;
     let step = |resource: &ResourceSpec| DrillStep::Resource {

@@ -195,9 +195,6 @@ impl Runner {
     }
 
     /// Marks a resource as failed at an administrator's request.
-    ///
-    /// # Errors
-    /// Fails if the resource is not running on this node.
     pub fn fail_on_demand(&mut self, clock: Clock, id: &ResourceId, why: String) -> Result<(), OrderError> {
         self.running_resource(id)?;
         self.mark_failed(clock, &id.group, &id.resource, false, why);
@@ -206,9 +203,6 @@ impl Runner {
     }
 
     /// Requests a restart of a resource on this node. It is reported as changed, so the leader stops and starts it.
-    ///
-    /// # Errors
-    /// Fails if the resource is not running on this node.
     pub fn restart(&mut self, id: &ResourceId) -> Result<(), OrderError> {
         let resource = self.running_resource(id)?;
         resource.state = State::Changed;

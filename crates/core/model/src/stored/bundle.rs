@@ -84,9 +84,6 @@ pub struct SignedBundle {
 
 impl SignedBundle {
     /// Parses the text without verifying the signatures.
-    ///
-    /// # Errors
-    /// [`DocumentError`] if the text has a newer version or is not a bundle manifest.
     pub fn bundle(&self) -> Result<Bundle, DocumentError> {
         Versioned::decode(self.text.as_bytes())
     }

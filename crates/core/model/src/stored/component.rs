@@ -213,9 +213,6 @@ pub struct SignedBaseline {
 
 impl SignedBaseline {
     /// Parses the text without verifying the signatures.
-    ///
-    /// # Errors
-    /// [`DocumentError`] if the text has a newer version or is not a baseline.
     pub fn baseline(&self) -> Result<Baseline, DocumentError> {
         Versioned::decode(self.text.as_bytes())
     }

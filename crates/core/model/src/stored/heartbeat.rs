@@ -58,9 +58,6 @@ impl Heartbeat {
     }
 
     /// Decodes a body.
-    ///
-    /// # Errors
-    /// [`HeartbeatError`] if the length, magic number or version is wrong.
     pub fn decode(bytes: &[u8]) -> Result<Self, HeartbeatError> {
         let body: &[u8; HEARTBEAT_BODY_LEN] = bytes.try_into().map_err(|_| HeartbeatError::Malformed)?;
         if body[..4] != MAGIC {

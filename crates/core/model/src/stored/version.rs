@@ -46,9 +46,6 @@ impl<T: Serialize> Versioned<T> {
 
 impl<T: DeserializeOwned> Versioned<T> {
     /// Decodes a document of this or an older version.
-    ///
-    /// # Errors
-    /// [`DocumentError`] if the bytes have a newer version or are not a document of this type.
     pub fn decode(bytes: &[u8]) -> Result<T, DocumentError> {
         /// Reads only the version, so that a newer document is reported as such even if its body cannot be parsed.
         #[derive(Deserialize)]

@@ -8,9 +8,6 @@ use super::BoxFuture;
 /// simulation, it is an ordinary task, and the simulation controls the disk latency.
 pub trait DiskExecutor: Send + Sync + 'static {
     /// Starts `committer`, which runs until the engine is shut down. The future blocks while it is polled.
-    ///
-    /// # Errors
-    /// The operating system's error if the task cannot be started.
     fn run(&self, committer: BoxFuture<()>) -> std::io::Result<()>;
 
     /// Returns the artificial delay that the committer awaits before each transaction.

@@ -91,9 +91,6 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Fetches the entries of `witness` that follow the last entry that is committed on this node.
-    ///
-    /// # Errors
-    /// Fails if the witness returns no usable response.
     pub async fn fetch_witness_log(&self, witness: NodeId) -> Result<WitnessLog, FetchLogError> {
         let after = self.with_metrics(|metrics| metrics.last_applied);
         if let Ok(entries) = self.fetch_log(witness, after).await {

@@ -124,9 +124,6 @@ pub enum TransferError {
 impl<R: AsyncRuntime> Engine<R> {
     /// Starts an engine on an opened database. Returns once the snapshot and the log have been applied up to the stored
     /// commit pointer. Does not wait for any peer.
-    ///
-    /// # Errors
-    /// [`StartError`] if the timers are inconsistent, the committer cannot be started, or the storage fails.
     pub async fn start(
         settings: EngineSettings,
         store: OpenStore,
@@ -138,9 +135,6 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Starts an engine like [`Self::start`], and calls `hooks` for the replication messages that leases depend on.
-    ///
-    /// # Errors
-    /// The same as [`Self::start`].
     pub async fn start_with_leases(
         settings: EngineSettings,
         store: OpenStore,
@@ -191,9 +185,6 @@ impl<R: AsyncRuntime> Engine<R> {
 
     /// Forms a single-node cluster. Returns `true` if this call formed it. Later calls, including those after a
     /// restart, change nothing and return `false`.
-    ///
-    /// # Errors
-    /// [`ProposeError::Stopped`] if the engine has stopped.
     pub async fn initialize(&self) -> Result<bool, ProposeError> {
         match self.0.raft.initialize(BTreeSet::from([self.0.node])).await {
             Ok(()) => Ok(true),
@@ -403,9 +394,6 @@ impl<R: AsyncRuntime> Engine<R> {
     ///
     /// The target must be responding and caught up. The leader stops accepting writes as soon as the transfer starts,
     /// so a target that cannot be elected would leave writes blocked.
-    ///
-    /// # Errors
-    /// [`TransferError`] if the transfer was not started.
     pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), TransferError> {
         self.wake_for_change().await;
         let status = self.raft_status();

@@ -257,9 +257,6 @@ fn read_whole(backend: &impl StorageBackend, label: &str) -> Result<Vec<u8>, Ope
 }
 
 /// Creates the database of `node` on an empty storage backend.
-///
-/// # Errors
-/// [`OpenError`] if the database cannot be written.
 pub fn create_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> Result<(), OpenError> {
     catch_open_panic(label, || {
         let database = builder().create_with_backend(backend)?;

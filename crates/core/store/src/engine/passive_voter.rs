@@ -250,17 +250,11 @@ fn unreachable_error<R: AsyncRuntime>(reason: &str) -> RPCError<Types<R>> {
 
 impl<R: AsyncRuntime> Engine<R> {
     /// Checks that the tiebreaker can vote by reading and validating its record.
-    ///
-    /// # Errors
-    /// The reason why the tiebreaker cannot vote.
     pub async fn check_vote_place(&self, place: &VotePlace, timeout: Duration) -> Result<(), VotePlaceError> {
         self.read_vote_number(place, timeout).await.map(drop)
     }
 
     /// Reads and validates the record, and returns its sequence number.
-    ///
-    /// # Errors
-    /// The reason why the tiebreaker cannot vote.
     pub async fn read_vote_number(
         &self,
         place: &VotePlace,
@@ -271,9 +265,6 @@ impl<R: AsyncRuntime> Engine<R> {
 
     /// Increments the record's sequence number, by which a stale copy is detected. Returns the new number, which the
     /// caller stores in the cluster database.
-    ///
-    /// # Errors
-    /// The reason why the record could not be updated.
     pub async fn raise_vote_number(
         &self,
         place: &VotePlace,
@@ -286,9 +277,6 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Permanently disables the tiebreaker, so that no node that expects the current record can obtain its vote again.
-    ///
-    /// # Errors
-    /// The reason why the record could not be updated.
     pub async fn retire_vote_place(
         &self,
         place: &VotePlace,

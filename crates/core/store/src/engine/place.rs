@@ -65,7 +65,6 @@ pub fn vote_record_name(stored: &[u8]) -> Option<String> {
 impl VoteRecord {
     /// Decodes and validates the record of `place`.
     ///
-    /// # Errors
     /// Fails if the record is missing, unreadable, replaced or stale, and so cannot vote.
     pub(crate) fn decode(place: &VotePlace, stored: Option<&[u8]>) -> Result<Self, VoteRecordError> {
         let record: Self = Versioned::decode(stored.ok_or(VoteRecordError::Missing)?)?;

@@ -281,9 +281,6 @@ pub async fn check_signed(
 }
 
 /// Like [`check_signed`], but also counts `extra_signers`, who signed the bundle that the baseline results from.
-///
-/// # Errors
-/// As [`check_signed`].
 pub(crate) async fn check_signed_with(
     node: &Node,
     actor: &Actor,

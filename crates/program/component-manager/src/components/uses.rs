@@ -22,9 +22,6 @@ pub(super) fn add_recorded_files(subjects: &mut BTreeMap<String, Vec<Root>>, sta
 }
 
 /// The subject of a resource of this type with these parameters.
-///
-/// # Errors
-/// The resource is invalid, or depends on no files.
 fn subject_name(
     kind: &str,
     parameters: &serde_json::Map<String, serde_json::Value>,
@@ -41,9 +38,6 @@ fn subject_name(
 }
 
 /// Records the files that the observer saw in use.
-///
-/// # Errors
-/// The cluster database cannot be written.
 pub(super) async fn record_observed(node: &Node, observation: &Observation) -> Result<(), WriteError> {
     for (subject, files) in &observation.used {
         record_files(node, Actor::Node(node.name().clone()), subject, files.clone()).await?;
@@ -53,9 +47,6 @@ pub(super) async fn record_observed(node: &Node, observation: &Observation) -> R
 
 /// Records files that a resource of this type was observed to use, except those that are already known dependencies.
 /// Returns the subject and the number of new files.
-///
-/// # Errors
-/// The resource or a path is invalid, no resource has that subject, or the cluster database cannot be written.
 pub async fn add_used_files(
     node: &Node,
     actor: Actor,
@@ -83,9 +74,6 @@ pub async fn add_used_files(
 }
 
 /// Adds files to those that a subject is recorded to use.
-///
-/// # Errors
-/// The cluster database cannot be written.
 async fn record_files(
     node: &Node,
     actor: Actor,

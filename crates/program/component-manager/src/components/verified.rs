@@ -20,9 +20,6 @@ type Cached =
     Option<(Arc<SignedBaseline>, BTreeMap<String, SignerRecord>, Result<Arc<VerifiedBaseline>, String>)>;
 
 /// Verifies a baseline from the cluster database.
-///
-/// # Errors
-/// The reason why the baseline must not be used.
 pub(crate) fn verified_baseline(
     state: &ClusterState,
     signed: &SignedBaseline,

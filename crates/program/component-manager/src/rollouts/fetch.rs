@@ -27,9 +27,6 @@ pub struct ChunkRequest {
 }
 
 /// Fetches a file into the local store, unless the store already has it.
-///
-/// # Errors
-/// No node can provide the file.
 pub(super) async fn fetch_content(node: &Node, content: ContentHash) -> Result<(), String> {
     let here = open_store(node).map_err(|error| error.to_string())?;
     if here.has(&content) {
@@ -89,9 +86,6 @@ impl Read for RemoteReader {
 }
 
 /// Reads one chunk of a file that this node retains or is about to retain. The chunk is empty at the end of the file.
-///
-/// # Errors
-/// This node does not have the file.
 pub fn read_chunk(node: &Node, request: &ChunkRequest) -> Result<Vec<u8>, String> {
     let store = open_store(node).map_err(|error| error.to_string())?;
     retention::copy_now(node, &store, &request.content);

@@ -55,9 +55,6 @@ pub(crate) fn check_package_managers(schemes: impl IntoIterator<Item = PackageSc
 }
 
 /// Fetches missing files and packages, and retains the packages together with the validated ones.
-///
-/// # Errors
-/// No node has one of them, or the disk is full.
 pub async fn provide(node: &Node, provision: &Provision) -> Result<(), String> {
     check_package_managers(
         provision.schemes.iter().copied().chain(provision.packages.iter().map(|package| package.scheme)),
@@ -76,9 +73,6 @@ pub async fn provide(node: &Node, provision: &Provision) -> Result<(), String> {
 }
 
 /// Adds a retained package file to the file store, so that other nodes can fetch it. Returns its content hash.
-///
-/// # Errors
-/// This node does not have the package file.
 pub fn share_package(node: &Node, requested: &PackageVersion) -> Result<ContentHash, String> {
     let path = package_files::file_of(node.dir.path(), requested).ok_or("the package file is not stored")?;
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
@@ -96,9 +90,6 @@ pub fn share_package(node: &Node, requested: &PackageVersion) -> Result<ContentH
 }
 
 /// Fetches a package from another node. This is needed if the package was changed here before it could be retained.
-///
-/// # Errors
-/// No node has it.
 pub(super) async fn fetch_package(node: &Node, package: &PackageVersion) -> Result<(), String> {
     let mut errors = vec!["the package file is not stored on this node".to_owned()];
     for other in node.others().into_iter().filter(|other| node.is_up(other.id)) {

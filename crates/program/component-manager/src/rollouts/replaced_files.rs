@@ -24,9 +24,6 @@ fn load_all(data_dir: &Path) -> impl Iterator<Item = (PathBuf, RolloutJournal)> 
 }
 
 /// Saves the files of a package as the rollout journal recorded them.
-///
-/// # Errors
-/// The package journal cannot be written.
 pub(super) fn save_package_files(
     data_dir: &Path,
     package: &PackageVersion,

@@ -276,9 +276,6 @@ impl Service {
     }
 
     /// Returns the configuration `text`, whose desired state is `spec`, with the service's groups appended.
-    ///
-    /// # Errors
-    /// Returns a message if a required field is empty, or the name is invalid or in use.
     pub fn add_to(
         &self,
         text: &str,

@@ -42,9 +42,6 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
 }
 
 /// Parses a request parameter, such as a name or an address.
-///
-/// # Errors
-/// Returns a `BadRequest` problem with the message of the parse error.
 pub fn parse<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T, Problem> {
     text.parse().map_err(|error: T::Err| Problem::new(ProblemKind::BadRequest, error.to_string()))
 }

@@ -20,9 +20,6 @@ const OTHER_CONNECTIONS_MAX: usize = 32;
 
 /// Binds the socket, replacing a stale socket file. The lock on the data directory guarantees that no other daemon is
 /// running with the same data directory.
-///
-/// # Errors
-/// Fails if the path cannot be used or another process is listening on it.
 pub fn bind(path: &Path) -> io::Result<UnixListener> {
     if let Some(dir) = path.parent() {
         std::fs::create_dir_all(dir)?;

@@ -36,7 +36,6 @@ const ENDPOINTS_MAX: usize = 8;
 
 /// Admits a node or a witness to the cluster.
 ///
-/// # Errors
 /// Fails if the request is rejected. Invalid tokens, requests and addresses are also logged as events.
 pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> Result<JoinAnswer, Problem> {
     let hash = secret_hash(&URL_SAFE_NO_PAD.decode(request.secret.expose_secret()).unwrap_or_default());

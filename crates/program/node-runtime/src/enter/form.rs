@@ -16,9 +16,6 @@ use peer_network::tls::{self, authority};
 use std::sync::Arc;
 
 /// Forms a new cluster with this node as its only member, and creates a first join token.
-///
-/// # Errors
-/// Fails if this node is already a member, if its identity cannot be created, or if forming times out.
 pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<InitResponse, Problem> {
     form_from(node, actor, name, None).await
 }

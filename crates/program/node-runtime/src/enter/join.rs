@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 /// Joins the cluster of the member at `address`.
 ///
-/// # Errors
 /// Fails if the join is rejected or times out. Nothing changes on this node until the member has admitted it.
 pub async fn join(node: &Arc<Node>, address: Endpoint, token: &str) -> Result<JoinResponse, Problem> {
     let _guard = node.bootstrap_lock.lock().await;

@@ -12,7 +12,6 @@ use peer_network::tls;
 
 /// Returns the response to a repeated `init`, if this node is a member of a cluster named `name`.
 ///
-/// # Errors
 /// Fails if this node belongs to another cluster, or has a membership that it cannot use. A plain `init` replaces such a
 /// membership. In a script, that would create a second cluster next to the one that the other nodes still run.
 pub async fn confirm_formed(node: &Node, name: &ClusterName) -> Result<Option<InitResponse>, Problem> {
@@ -38,7 +37,6 @@ pub async fn confirm_formed(node: &Node, name: &ClusterName) -> Result<Option<In
 
 /// Returns the response to a repeated `join`, if this node is a member of the cluster that issued `token`.
 ///
-/// # Errors
 /// Fails if this node is a member, and the token is damaged or belongs to another cluster.
 pub async fn confirm_joined(node: &Node, token: &str) -> Result<Option<JoinResponse>, Problem> {
     let _guard = node.bootstrap_lock.lock().await;

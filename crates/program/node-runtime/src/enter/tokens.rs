@@ -33,9 +33,6 @@ impl Default for TokenOptions {
 }
 
 /// Creates a token. Only the response contains the secret; the database stores its hash.
-///
-/// # Errors
-/// Fails if the lifetime is out of range, there is no cluster, or the write fails.
 pub async fn create(node: &Node, actor: Actor, options: TokenOptions) -> Result<TokenResponse, Problem> {
     let TokenOptions { node: for_node, ttl, witness } = options;
     if ttl < Duration::from_secs(1) || ttl > TOKEN_TTL_MAX {

@@ -107,7 +107,6 @@ fn own_summary(node: &Node) -> Result<LogSummary, Problem> {
 
 /// Returns this node's log summary to a node that is about to force quorum without `lost`.
 ///
-/// # Errors
 /// Fails if this node is being forced itself, has quorum, receives heartbeats from one of `lost`, or has no database.
 pub fn log_summary(node: &Node, lost: &[NodeId]) -> Result<LogSummary, Problem> {
     let name = node.name();

@@ -10,9 +10,6 @@ use std::time::Duration;
 pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Delivers a test event once.
-///
-/// # Errors
-/// Fails if the delivering program fails, with its exit status and last line of output.
 pub async fn deliver_test(node: &Node, channel: &Channel, by: &Actor) -> Result<(), HookError> {
     let draft = events::Draft::from(events::NotificationTest { by: by.to_string() });
     let event = draft.into_record(0, node.name().clone(), node_data::clock::wall());

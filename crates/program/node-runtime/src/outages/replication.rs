@@ -106,9 +106,6 @@ async fn exchange_batch(node: &Node, id: NodeId, cursor: &mut PeerCursor, body: 
 }
 
 /// Adds the observations in the body of a request from another node.
-///
-/// # Errors
-/// The body is not a valid batch, or this node is not a member.
 pub async fn receive_batch(node: &Arc<Node>, body: Bytes) -> Result<BatchAck, Problem> {
     let incarnation = node.incarnation();
     let merged = with_history(node, move |loaded| {

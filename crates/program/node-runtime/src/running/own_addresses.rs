@@ -160,9 +160,6 @@ pub async fn watch_conflicts(node: Arc<Node>) {
 }
 
 /// How this node uses each address that is assigned to it or configured for it.
-///
-/// # Errors
-/// Fails if the interfaces cannot be listed.
 pub async fn find_uses(node: &Node) -> io::Result<BTreeMap<IpAddr, AddressUse>> {
     reload_files(node).await;
     let list = || {

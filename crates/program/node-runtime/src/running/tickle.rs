@@ -94,7 +94,6 @@ impl Default for TickleQueue {
 impl TickleQueue {
     /// Queues the request of another node without decoding it.
     ///
-    /// # Errors
     /// Fails if the request is too large or the queue is full.
     pub fn receive_request(&self, peer: NodeId, body: Bytes) -> Result<(), ReceiveError> {
         if body.len() > MESSAGE_BYTES_MAX {

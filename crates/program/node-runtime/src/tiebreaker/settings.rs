@@ -35,7 +35,6 @@ fn conflict_problem(text: impl std::fmt::Display) -> Problem {
 
 /// Tests a location on every node that is up, and makes it the tiebreaker. Returns the revision and a summary.
 ///
-/// # Errors
 /// Fails if the location is unsuitable, too slow or not the same on all nodes, or if the write fails.
 pub async fn set(
     node: &Node,
@@ -158,9 +157,6 @@ fn new_location(
 }
 
 /// Tests a location on this node, and measures its latency.
-///
-/// # Errors
-/// Fails if the location is invalid, unreachable or unsuitable.
 async fn measure_latency(place: &VotePlace) -> Result<MeasuredLatency, Problem> {
     let refused = |error: &dyn std::fmt::Display| conflict_problem(error);
     let parsed = VoteLocation::parse(&place.at).map_err(|error| refused(&error))?;
@@ -172,7 +168,6 @@ async fn measure_latency(place: &VotePlace) -> Result<MeasuredLatency, Problem> 
 
 /// Tests a location at the request of another node, and verifies that both nodes see the same storage.
 ///
-/// # Errors
 /// Fails if the location is unsuitable, or lacks the record that the other node wrote.
 pub async fn test_location(node: &Node, place: &VotePlace) -> Result<MeasuredLatency, Problem> {
     let tried = measure_latency(place).await?;
@@ -256,7 +251,6 @@ pub async fn show(node: &Node) -> Option<TiebreakerStatus> {
 
 /// Removes the tiebreaker.
 ///
-/// # Errors
 /// Fails if there is none other than a witness process, or if the write fails.
 pub async fn clear(node: &Node, actor: Actor) -> Result<(Revision, String), Problem> {
     let state = node.state();

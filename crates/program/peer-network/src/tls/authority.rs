@@ -30,9 +30,6 @@ fn subject_name(common: &str, unit: &str) -> DistinguishedName {
 }
 
 /// Creates the CA of a new cluster.
-///
-/// # Errors
-/// [`TlsError::Certificate`].
 pub fn create_ca(cluster: &ClusterName) -> Result<CertificateAndKey, TlsError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(Vec::new())?;
@@ -44,17 +41,11 @@ pub fn create_ca(cluster: &ClusterName) -> Result<CertificateAndKey, TlsError> {
 }
 
 /// Generates a private key.
-///
-/// # Errors
-/// [`TlsError::Certificate`].
 pub fn generate_key() -> Result<Secret, TlsError> {
     Ok(Secret::new(KeyPair::generate()?.serialize_pem()))
 }
 
 /// Creates a self-signed certificate for `key`. A node presents it until it becomes a member.
-///
-/// # Errors
-/// [`TlsError::Certificate`].
 pub fn self_signed(key: &Secret, node: &NodeName) -> Result<String, TlsError> {
     let key = KeyPair::from_pem(key.expose_secret())?;
     let mut params = CertificateParams::new(vec![SERVER_NAME.to_owned()])?;
@@ -63,18 +54,12 @@ pub fn self_signed(key: &Secret, node: &NodeName) -> Result<String, TlsError> {
 }
 
 /// Generates a key and a self-signed certificate.
-///
-/// # Errors
-/// [`TlsError::Certificate`].
 pub fn generate_self_signed(node: &NodeName) -> Result<CertificateAndKey, TlsError> {
     let key = generate_key()?;
     Ok(CertificateAndKey { certificate: self_signed(&key, node)?, key })
 }
 
 /// Creates a certificate signing request in PEM format.
-///
-/// # Errors
-/// [`TlsError::Certificate`].
 pub fn create_signing_request(key: &Secret, node: &NodeName) -> Result<String, TlsError> {
     let key = KeyPair::from_pem(key.expose_secret())?;
     let mut params = CertificateParams::new(Vec::new())?;
@@ -88,9 +73,6 @@ pub struct SigningRequest(CertificateSigningRequestParams);
 
 impl SigningRequest {
     /// Parses a request and verifies its signature.
-    ///
-    /// # Errors
-    /// [`TlsError::Certificate`].
     pub fn parse(pem: &str) -> Result<Self, TlsError> {
         Ok(Self(CertificateSigningRequestParams::from_pem(pem)?))
     }
@@ -103,9 +85,6 @@ impl SigningRequest {
 }
 
 /// Issues a node certificate. The certificate of a witness also contains its server name for this cluster.
-///
-/// # Errors
-/// [`TlsError::Certificate`].
 pub fn issue_node(
     ca: &CertificateAndKey,
     node: &NodeName,
@@ -122,9 +101,6 @@ pub fn issue_node(
 }
 
 /// Generates a key and issues a client certificate for it.
-///
-/// # Errors
-/// [`TlsError::Certificate`].
 pub fn issue_client(ca: &CertificateAndKey, name: &CredentialName) -> Result<CertificateAndKey, TlsError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(Vec::new())?;
@@ -134,9 +110,6 @@ pub fn issue_client(ca: &CertificateAndKey, name: &CredentialName) -> Result<Cer
 }
 
 /// Issues a console certificate for these DNS names and addresses, valid for 365 days from one day before `now`.
-///
-/// # Errors
-/// [`TlsError::Certificate`].
 pub fn issue_console(
     ca: &CertificateAndKey,
     node: &NodeName,

@@ -15,9 +15,6 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// Creates the client configuration with which a member connects to other members.
-///
-/// # Errors
-/// Fails if the certificate, key or CA certificate is invalid.
 pub fn member_config(
     certificate_pem: &str,
     key: &Secret,
@@ -37,9 +34,6 @@ pub fn member_config(
 }
 
 /// Creates the client configuration for a server that can only be authenticated by a pin.
-///
-/// # Errors
-/// Fails if rustls rejects the configuration.
 pub fn pinned_config(pin: Pin) -> Result<Arc<ClientConfig>, TlsError> {
     let config = ClientConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&TLS13])?
@@ -58,7 +52,6 @@ fn apply_common_settings(mut config: ClientConfig) -> Arc<ClientConfig> {
 /// Connects to a server that has a certificate for `name`. `timeout` covers both the TCP and the TLS handshake. If
 /// `from` is given, it is used as the source address, which selects the network.
 ///
-/// # Errors
 /// Returns network and handshake errors. A timeout is reported as [`io::ErrorKind::TimedOut`].
 pub async fn open(
     config: Arc<ClientConfig>,

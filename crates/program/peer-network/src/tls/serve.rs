@@ -12,9 +12,6 @@ use std::sync::Arc;
 /// Creates the server configuration of a member. It presents the node certificate and the CA certificate, so that a
 /// joining node can verify the pin. A client certificate is requested but optional; the routes reject unauthenticated
 /// clients where necessary.
-///
-/// # Errors
-/// Fails if the certificate, key or CA certificate is invalid, or if the key does not match the certificate.
 pub fn member_config(
     certificate_pem: &str,
     key: &Secret,
@@ -28,9 +25,6 @@ pub fn member_config(
 }
 
 /// Creates a member's server configuration for browsers, with the certificate chain and the key in `pem`.
-///
-/// # Errors
-/// Fails if the chain, key or CA certificate is invalid, or if the key does not match the certificate.
 pub fn console_config(pem: &str, ca_pem: &str) -> Result<Arc<ServerConfig>, TlsError> {
     with_chain(CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?, pem, ca_pem)
 }
@@ -53,9 +47,6 @@ fn with_chain(
 }
 
 /// Creates the server configuration of a node that is not a member. It only proves possession of the key.
-///
-/// # Errors
-/// Fails if the certificate or key is invalid, or if they do not match.
 pub fn non_member_config(certificate_pem: &str, key: &Secret) -> Result<Arc<ServerConfig>, TlsError> {
     let config = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&TLS13])?

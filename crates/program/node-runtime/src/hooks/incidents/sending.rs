@@ -114,7 +114,6 @@ async fn relay_message(node: &Node, recipient: &HookName, message: &Message) -> 
 
 /// Makes one attempt to deliver a message from this node.
 ///
-/// # Errors
 /// Fails if the delivering program fails, or if the recipient does not accept the message.
 pub async fn deliver_message(node: &Node, channel: &Channel, message: &Message) -> Result<(), HookError> {
     match channel {

@@ -79,9 +79,6 @@ fn choose_device(
 
 impl ManualFence {
     /// Checks that this node can fence `name` with the device. Changes nothing.
-    ///
-    /// # Errors
-    /// [`Problem`], with the next command.
     pub async fn validate(
         node: &Arc<Node>,
         name: NodeName,
@@ -142,9 +139,6 @@ impl ManualFence {
 
     /// Waits for the drain, fences the node, and waits up to `boot_timeout` for it to return. If the node is up at the
     /// end, its previous intent is restored, even after a failure.
-    ///
-    /// # Errors
-    /// [`Problem`], with the next command.
     pub async fn finish(
         self,
         node: &Arc<Node>,

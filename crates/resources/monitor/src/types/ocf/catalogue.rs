@@ -94,9 +94,6 @@ impl Catalogue {
     }
 
     /// Returns the agent's metadata, from the cache if possible.
-    ///
-    /// # Errors
-    /// Returns a message if the agent cannot be run or its metadata is invalid.
     pub(super) async fn metadata(&self, named: &InstalledAgent) -> Result<Arc<Metadata>, String> {
         let found = fs::metadata(&named.file).and_then(|found| Ok((found.modified()?, found.len())));
         let file = found.map_err(|error| format!("cannot stat {}: {error}", named.file.display()))?;

@@ -26,9 +26,6 @@ pub(super) struct Metadata {
 
 impl Metadata {
     /// Parses the metadata of the type `name`.
-    ///
-    /// # Errors
-    /// Returns a message if the document is malformed or exceeds a limit.
     pub(super) fn parse(name: &str, text: &str) -> Result<Self, String> {
         let root = xml::parse(text)?;
         if root.name != "resource-agent" {

@@ -7,9 +7,6 @@ use xml::Limits;
 const LIMITS: Limits = Limits { depth: 16, elements: 10_000, attributes: 32 };
 
 /// Parses a document.
-///
-/// # Errors
-/// Returns a message if the document is malformed or exceeds a limit.
 pub(super) fn parse(text: &str) -> Result<Element, String> {
     xml::parse(text, LIMITS).map_err(|error| error.to_string())
 }

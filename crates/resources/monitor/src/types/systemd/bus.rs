@@ -94,9 +94,6 @@ impl Bus {
     }
 
     /// Returns the current connection, and reconnects if it has been closed.
-    ///
-    /// # Errors
-    /// Fails if no connection can be established.
     pub(super) async fn connect(&self) -> Result<Connection, BusError> {
         let mut current = self.connection.lock().await;
         if let Some(connection) = &*current

@@ -10,9 +10,6 @@ const SUPPORTED_UNIT_TYPES: [&str; 6] = ["service", "socket", "timer", "path", "
 const NAME_MAX: usize = 255;
 
 /// Returns the full unit name: `nginx` means `nginx.service`.
-///
-/// # Errors
-/// Returns a message if the name is invalid or the unit type is not supported.
 pub(super) fn full_name(given: &str) -> Result<String, String> {
     let is_valid_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-' | '@' | '\\');
     if given.is_empty() || !given.chars().all(is_valid_char) {

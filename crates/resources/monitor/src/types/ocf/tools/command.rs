@@ -233,9 +233,6 @@ const CIBADMIN: Options = &[
 const PACEMAKERD: Options = &[('$', "version", OptionKind::Version)];
 
 /// Parses the arguments of `tool`.
-///
-/// # Errors
-/// Returns the error message that the tool prints.
 pub(super) fn parse_command(tool: &str, args: &[String]) -> Result<Command, String> {
     let (options, build_command): (Options, CommandBuilder) = match tool {
         "crm_master" | "crm_attribute" => (CRM_ATTRIBUTE, attribute_command),

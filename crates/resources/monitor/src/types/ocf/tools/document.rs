@@ -116,9 +116,6 @@ pub(super) fn write_element(out: &mut String, element: &Element, depth: usize) {
 }
 
 /// Evaluates an XPath expression and formats the matches as `cibadmin` does. Returns `None` if nothing matches.
-///
-/// # Errors
-/// Returns a message if the expression is not supported.
 pub(super) fn query_cib(facts: &ClusterFacts, xpath: &str) -> Result<Option<String>, String> {
     let steps = parse_xpath(xpath)?;
     let outside = with_children(Element::default(), [build_cib(facts)]);

@@ -82,9 +82,6 @@ pub(super) fn encode_call(
 }
 
 /// Returns the total length of the message with this fixed header.
-///
-/// # Errors
-/// Fails if the header is invalid or the length exceeds the limit.
 pub(super) fn message_length(header: &[u8; FIXED_HEADER_BYTES]) -> Result<usize, DecodeError> {
     let big_endian = is_big_endian(header)?;
     if header[3] != 1 {
@@ -113,9 +110,6 @@ fn is_big_endian(bytes: &[u8]) -> Result<bool, DecodeError> {
 
 impl Message {
     /// Decodes a complete message.
-    ///
-    /// # Errors
-    /// Fails if the message is malformed.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let header: &[u8; FIXED_HEADER_BYTES] =
             bytes.first_chunk().ok_or(DecodeError("unexpected end of data"))?;
