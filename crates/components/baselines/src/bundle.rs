@@ -176,14 +176,12 @@ pub fn check_applicable(current: &Baseline, bundle: &Bundle) -> Result<(), Bundl
 
 /// Compares two bundle versions: as semantic versions if both are valid as such, otherwise by dpkg's rules, which
 /// order any version that begins with a digit.
-#[must_use]
 pub fn compare_versions(left: &str, right: &str) -> Option<Ordering> {
     let order = |scheme| Version::parse(scheme, left).ok()?.compare(&Version::parse(scheme, right).ok()?);
     order(Scheme::Semver).or_else(|| order(Scheme::Dpkg))
 }
 
 /// Returns whether `text` is a valid bundle version.
-#[must_use]
 pub fn is_version(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_digit()) && Version::parse(Scheme::Dpkg, text).is_ok()
 }
@@ -437,7 +435,6 @@ fn add_dependencies(subject: &mut Subject, incoming_files: &BTreeMap<&AbsolutePa
 }
 
 /// Resolves the target of the symlink at `path` lexically. Returns `None` if the target escapes the root directory.
-#[must_use]
 pub fn resolve_link_target(path: &AbsolutePath, target: &str) -> Option<AbsolutePath> {
     let mut parts: Vec<&str> = match target.starts_with('/') {
         true => Vec::new(),

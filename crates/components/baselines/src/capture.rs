@@ -89,7 +89,6 @@ pub fn capture(
 }
 
 /// Returns whether `next` is equivalent to the current baseline and therefore need not be stored.
-#[must_use]
 pub fn is_redundant(current: &Baseline, next: &Baseline) -> bool {
     // Compare everything except provenance. The ignored fields are listed explicitly, so that a new field is compared
     // by default. `expires` is compared, because capturing a temporary downgrade again makes it permanent.
@@ -107,7 +106,6 @@ pub fn is_redundant(current: &Baseline, next: &Baseline) -> bool {
 /// Returns the default target of a rollback: the latest earlier baseline that has different files.
 ///
 /// After a rollback, the search continues from that rollback's target, so it never returns a withdrawn baseline.
-#[must_use]
 pub fn default_rollback_target<'a>(retained: &'a [Baseline], current: &'a Baseline) -> Option<&'a Baseline> {
     let mut cursor = current;
     loop {
@@ -130,7 +128,6 @@ pub fn default_rollback_target<'a>(retained: &'a [Baseline], current: &'a Baseli
 /// Builds a new baseline with the files of the earlier baseline `to`.
 ///
 /// Subjects that `to` does not contain keep their currently validated files.
-#[must_use]
 pub fn rollback(current: &Baseline, to: &Baseline, provenance: Provenance) -> Baseline {
     let origin = BaselineOrigin::Rollback { to: to.generation };
     let (mut components, mut subjects) = (to.components.clone(), to.subjects.clone());
@@ -150,7 +147,6 @@ pub fn rollback(current: &Baseline, to: &Baseline, provenance: Provenance) -> Ba
 }
 
 /// Builds a new baseline with unchanged files; the caller then modifies its rules.
-#[must_use]
 pub fn for_rule_change(current: &Baseline, provenance: Provenance) -> Baseline {
     let (components, subjects) = (current.components.clone(), current.subjects.clone());
     build_next(Some(current), provenance, BaselineOrigin::Rules, components, subjects)

@@ -49,7 +49,6 @@ pub struct Change {
 }
 
 /// Returns the differences between two sets of components.
-#[must_use]
 pub fn between(
     from: &BTreeMap<AbsolutePath, Component>,
     to: &BTreeMap<AbsolutePath, Component>,
@@ -109,7 +108,6 @@ pub struct RequiredApproval {
 }
 
 /// Determines the approval that `next` requires to replace `before`. `enrolled` is the number of valid signers.
-#[must_use]
 pub fn required_approval(
     before: Option<&Baseline>,
     next: &Baseline,

@@ -32,7 +32,6 @@ pub enum Relation {
 }
 
 /// Compares the component that was found with the expected one.
-#[must_use]
 pub fn relation(expected: &Component, found_file: &FoundFile) -> Relation {
     let found = &found_file.component;
     if expected.content == found.content {
@@ -57,19 +56,16 @@ pub fn relation(expected: &Component, found_file: &FoundFile) -> Relation {
 }
 
 /// Compares two package versions. Returns `Less` if the second argument is older than the first.
-#[must_use]
 pub fn compare_packages(was: &PackageVersion, is: &PackageVersion) -> Option<Ordering> {
     parse_version(is)?.compare(&parse_version(was)?)
 }
 
 /// Parses a package's version. Returns `None` if it is invalid in the package's scheme.
-#[must_use]
 pub fn parse_version(package: &PackageVersion) -> Option<Version> {
     Version::parse(version_scheme(package.scheme), &package.version).ok()
 }
 
 /// Returns the version scheme of a package manager.
-#[must_use]
 pub fn version_scheme(package_scheme: PackageScheme) -> Scheme {
     match package_scheme {
         PackageScheme::Dpkg => Scheme::Dpkg,
@@ -111,7 +107,6 @@ fn split_version_suffix(target: &str) -> Option<(&str, Vec<u64>)> {
 }
 
 /// Describes a component briefly: by package and version if it has a package, and by content.
-#[must_use]
 pub fn describe_component(component: &Component) -> String {
     let content = describe_content(component);
     match (&component.package, &component.content) {

@@ -66,7 +66,6 @@ pub struct Evaluation {
 }
 
 /// Evaluates a node's inventory against a baseline.
-#[must_use]
 pub fn evaluate(input: &EvaluationInput<'_>) -> Evaluation {
     let dependents = collect_dependents(input);
     let mut findings: Vec<Finding> = Vec::new();
@@ -198,7 +197,6 @@ fn root_hashes(input: &EvaluationInput<'_>, dependents: &Dependents<'_>) -> (Con
 impl Finding {
     /// Formats the finding for display, as a sentence without a full stop. The console strips the prefix
     /// `{what} is {class}: `, so keep that form.
-    #[must_use]
     pub fn message(&self, generation: u64) -> String {
         let Self { class, what, expected, found, .. } = self;
         match class {
@@ -208,7 +206,6 @@ impl Finding {
     }
 
     /// Converts the finding to its stored form.
-    #[must_use]
     pub fn to_record(&self, generation: u64) -> FindingRecord {
         let class = self.class.to_string();
         FindingRecord { what: self.what.clone(), class, text: self.message(generation) }

@@ -81,7 +81,6 @@ pub struct Refusal {
 }
 
 /// Returns a refusal for each offer that the installer must not carry out.
-#[must_use]
 pub fn refusals(baseline: &Baseline, offers: &[Offer], permits: &[Permit], now: Timestamp) -> Vec<Refusal> {
     let is_permitted =
         |offer: &Offer| permits.iter().any(|permit| permit_covers(permit, &offer.package, now));
@@ -93,7 +92,6 @@ pub fn refusals(baseline: &Baseline, offers: &[Offer], permits: &[Permit], now: 
 }
 
 /// Returns whether `permit` covers this package version and has not expired.
-#[must_use]
 pub fn permit_covers(permit: &Permit, package: &PackageVersion, now: Timestamp) -> bool {
     permit.package == package.name
         && now < permit.until
@@ -192,7 +190,6 @@ fn compare_versions(left: &PackageVersion, right: &PackageVersion) -> Option<Ord
 }
 
 /// Returns the minimum version that the guard allows for each package of a baseline.
-#[must_use]
 pub fn minimum_versions(baseline: &Baseline) -> BTreeMap<String, PackageVersion> {
     let mut minimums: BTreeMap<String, PackageVersion> = BTreeMap::new();
     let of_files = baseline.components.values().filter_map(|component| component.package.clone());
@@ -211,7 +208,6 @@ pub fn minimum_versions(baseline: &Baseline) -> BTreeMap<String, PackageVersion>
 }
 
 /// Returns the versions that the cluster was rolled back from, by package name.
-#[must_use]
 pub fn withdrawn_versions(baseline: &Baseline) -> BTreeMap<String, Vec<String>> {
     let mut withdrawn: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for package in baseline.known.values().flatten().filter_map(|known| known.package.as_ref()) {
@@ -228,7 +224,6 @@ pub fn withdrawn_versions(baseline: &Baseline) -> BTreeMap<String, Vec<String>> 
 
 impl Refusal {
     /// Formats the refusal for display, as a sentence without a full stop.
-    #[must_use]
     pub fn message(&self, generation: u64) -> String {
         let PackageVersion { name, version, .. } = &self.package;
         let installed = match &self.installed {

@@ -40,7 +40,6 @@ pub struct FoundFile {
 
 impl PathContent {
     /// Returns the component if the file exists and is readable.
-    #[must_use]
     pub fn component(&self) -> Option<&Component> {
         match self {
             Self::Present(found_file) => Some(&found_file.component),
@@ -49,7 +48,6 @@ impl PathContent {
     }
 
     /// Returns the content if the file exists and is readable.
-    #[must_use]
     pub fn content(&self) -> Option<&Content> {
         self.component().map(|component| &component.content)
     }

@@ -31,7 +31,6 @@ pub struct LastReady {
 
 impl LastReady {
     /// Describes a file that is older than its reference. A baseline that has the file is the reference.
-    #[must_use]
     pub fn find_older(
         &self,
         baseline: Option<&Baseline>,

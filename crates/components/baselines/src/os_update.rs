@@ -60,7 +60,6 @@ impl ClusterFacts {
 
 /// Describes why draining `node` would not move its instance of a group, or would cause more than a planned move.
 /// `is_maintenance` is the maintenance mode of the cluster.
-#[must_use]
 pub fn drain_obstacle(
     group: &GroupSpec,
     record: &GroupRecord,
@@ -87,7 +86,6 @@ pub fn drain_obstacle(
 }
 
 /// Returns the next action of an OS update, or the reason for waiting.
-#[must_use]
 pub fn decide_next(
     rollout: &RolloutRecord,
     update: &OsUpdate,

@@ -68,7 +68,6 @@ pub enum RolloutDecision {
 }
 
 /// Returns the next action of a rollout, or the reason for waiting.
-#[must_use]
 pub fn decide_next(
     rollout: &RolloutRecord,
     members: &BTreeMap<NodeId, RolloutMember>,
@@ -201,7 +200,6 @@ fn decide_soak(
 /// Orders the nodes of a rollout. `nodes` maps each node to whether it is in maintenance mode and how many groups it
 /// owns. Nodes in maintenance mode come first, then those with the fewest groups, so that groups move to nodes that
 /// are already done. Among equals, the leader comes last.
-#[must_use]
 pub fn order_nodes(nodes: &BTreeMap<NodeId, (bool, usize)>, leader: Option<NodeId>) -> Vec<NodeId> {
     let mut order: Vec<NodeId> = nodes.keys().copied().collect();
     order.sort_by_key(|id| {

@@ -16,7 +16,6 @@ pub fn hash_expected<'a>(
 }
 
 /// Computes the root hash of the files found on a node.
-#[must_use]
 pub fn hash_found(files: &BTreeMap<&AbsolutePath, &PathContent>) -> ContentHash {
     hash_files(files.iter().map(|(path, found)| (*path, found.component())))
 }

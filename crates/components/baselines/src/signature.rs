@@ -83,7 +83,6 @@ pub fn verify(
 
 /// Describes each invalid signature, except those of the signer `except`. A submitted signature is meant to count, so
 /// an invalid one should be reported instead of ignored.
-#[must_use]
 pub fn invalid_signatures(
     signed: &SignedBaseline,
     signers: &BTreeMap<String, SignerRecord>,

@@ -32,7 +32,6 @@ pub fn build_set<'a>(symbols: impl IntoIterator<Item = &'a str>) -> Option<Symbo
 
 /// Returns the symbol versions and symbols that a library defines. Returns none for an executable: nothing links
 /// against it, so its symbols do not indicate its version.
-#[must_use]
 pub fn defined_symbols(image: &elf::Image) -> (Vec<String>, Option<SymbolSet>) {
     if image.soname.is_none() && image.interpreter.is_some() {
         return (Vec::new(), None);
@@ -43,7 +42,6 @@ pub fn defined_symbols(image: &elf::Image) -> (Vec<String>, Option<SymbolSet>) {
 
 /// Orders two symbol sets by inclusion: `Less` if `left` is a strict subset of `right`. Returns `None` if neither
 /// contains the other, or if a set cannot be decoded.
-#[must_use]
 pub fn compare_sets(left: &SymbolSet, right: &SymbolSet) -> Option<Ordering> {
     let (left, right) = (decode_set(left)?, decode_set(right)?);
     match (left.is_subset(&right), right.is_subset(&left)) {

@@ -72,20 +72,17 @@ impl Version {
     }
 
     /// Returns the scheme of the version.
-    #[must_use]
     pub fn scheme(&self) -> Scheme {
         self.scheme
     }
 
     /// Returns the version as it was written.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
     /// Compares this version with `other`. Returns `None` if the schemes differ or the scheme defines no order for
     /// the two. `Equal` versions can still be written differently and be different builds.
-    #[must_use]
     pub fn compare(&self, other: &Self) -> Option<Ordering> {
         if self.scheme != other.scheme {
             return None;

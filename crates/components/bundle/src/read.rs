@@ -95,7 +95,6 @@ pub fn open<R: Read>(mut from: R) -> Result<BundleReader<R>, BundleError> {
 
 impl<R: Read> BundleReader<R> {
     /// Returns the signed manifest as it was read, unverified.
-    #[must_use]
     pub fn signed(&self) -> &SignedBundle {
         &self.signed
     }

@@ -23,7 +23,6 @@ pub struct Check {
 
 impl Check {
     /// Returns whether the library can be loaded.
-    #[must_use]
     pub fn is_loadable(&self) -> bool {
         self.problems.is_empty()
     }

@@ -152,7 +152,6 @@ impl Image {
     }
 
     /// Returns the defined symbol versions, in file order.
-    #[must_use]
     pub fn versions(&self) -> &[String] {
         &self.versions
     }

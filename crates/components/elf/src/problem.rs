@@ -102,7 +102,6 @@ pub enum Problem {
 
 impl Problem {
     /// Returns the name or path of the library to repair.
-    #[must_use]
     pub fn library(&self) -> Option<String> {
         let to_text = |path: &Path| Some(path.display().to_string());
         match self {
@@ -121,7 +120,6 @@ impl Problem {
     }
 
     /// The missing symbol, or the first of them.
-    #[must_use]
     pub fn symbol(&self) -> Option<&str> {
         match self {
             Self::MissingSymbol { symbol, .. } => Some(symbol),
@@ -131,7 +129,6 @@ impl Problem {
     }
 
     /// The expected name or version.
-    #[must_use]
     pub fn expected(&self) -> Option<String> {
         match self {
             Self::MissingLibrary { library, .. } => Some(library.clone()),
@@ -147,7 +144,6 @@ impl Problem {
     }
 
     /// The name or version that was found instead.
-    #[must_use]
     pub fn found(&self) -> Option<String> {
         match self {
             Self::MissingLibrary { .. } => Some("nothing".to_owned()),

@@ -39,13 +39,11 @@ pub(crate) enum SearchResult {
 
 impl Search {
     /// Returns the search configuration that this machine's loader uses for a process of this architecture.
-    #[must_use]
     pub fn of_this_machine() -> Self {
         Self::with_cache(std::fs::read("/etc/ld.so.cache").ok().and_then(|bytes| Cache::parse(&bytes)))
     }
 
     /// Returns the configuration that would apply after `ldconfig`: based on `ld.so.conf` instead of the cache.
-    #[must_use]
     pub fn without_cache() -> Self {
         Self::with_cache(None)
     }
@@ -67,7 +65,6 @@ impl Search {
     }
 
     /// Returns the first file with this name, ignoring run paths.
-    #[must_use]
     pub fn first(&self, name: &str) -> Option<PathBuf> {
         match self.find(name, &[]) {
             SearchResult::Found(path) => Some(path),
@@ -77,7 +74,6 @@ impl Search {
 
     /// Returns the search directories up to and including that of `file`, in which another file could shadow it.
     /// Empty if `file` is not in a search directory.
-    #[must_use]
     pub fn dirs_before(&self, file: &Path) -> Vec<PathBuf> {
         let real = |dir: &Path| std::fs::canonicalize(dir).ok();
         let Some(target_dir) = file.parent().and_then(real) else { return Vec::new() };

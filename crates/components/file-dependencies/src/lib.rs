@@ -110,13 +110,11 @@ impl fmt::Display for Reason {
 }
 
 /// Collects all files that `roots` depend on.
-#[must_use]
 pub fn collect_files(places: &SearchPaths, roots: &[Root]) -> Closure {
     collect_files_with(places, &elf::ImageCache::default(), roots)
 }
 
 /// Like [`collect_files`], but reuses the ELF files already parsed in `images`.
-#[must_use]
 pub fn collect_files_with(places: &SearchPaths, images: &elf::ImageCache, roots: &[Root]) -> Closure {
     let mut collect = collect::Collector::new(places, images);
     for root in roots {
@@ -127,7 +125,6 @@ pub fn collect_files_with(places: &SearchPaths, images: &elf::ImageCache, roots:
 }
 
 /// Parses arbitrary bytes as a shell script and returns the words of each command. Used to test that parsing ends.
-#[must_use]
 pub fn read_script(bytes: &[u8]) -> Vec<Vec<String>> {
     script::read(bytes)
         .commands

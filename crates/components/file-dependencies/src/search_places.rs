@@ -21,7 +21,6 @@ pub struct SearchPaths {
 
 impl SearchPaths {
     /// Returns the search paths that resource monitors use on this machine.
-    #[must_use]
     pub fn of_this_machine() -> Self {
         let path = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
         let units = [

@@ -75,7 +75,6 @@ impl Store {
     }
 
     /// Returns whether a blob exists. Its integrity is checked only when it is read.
-    #[must_use]
     pub fn has(&self, hash: &ContentHash) -> bool {
         self.path(hash).exists()
     }

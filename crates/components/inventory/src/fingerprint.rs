@@ -30,13 +30,11 @@ impl FileFingerprint {
     }
 
     /// Returns the file size in bytes.
-    #[must_use]
     pub fn size(&self) -> u64 {
         self.size
     }
 
     /// Returns the device and inode numbers.
-    #[must_use]
     pub fn inode(&self) -> (u64, u64) {
         (self.device, self.inode)
     }

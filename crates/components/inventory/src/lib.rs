@@ -31,7 +31,6 @@ use std::path::Path;
 const INSTALL_DIRS: [&str; 7] = ["/usr", "/lib", "/lib64", "/bin", "/sbin", "/opt", "/srv"];
 
 /// Returns whether `path` is in a directory for installed software.
-#[must_use]
 pub fn is_installed(path: &Path) -> bool {
     INSTALL_DIRS.iter().any(|dir| path.starts_with(dir))
 }

@@ -39,7 +39,6 @@ pub struct ProcessScanner {
 
 impl ProcessScanner {
     /// Starts a new scan. The current inode of each path is looked up once and cached for all processes.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }

@@ -70,13 +70,11 @@ impl FileScanner {
     }
 
     /// Returns the state of a path at the last scan.
-    #[must_use]
     pub fn last_seen(&self, path: &Path) -> Option<&ScannedState> {
         self.cache.get(path).map(|(_, raw)| raw)
     }
 
     /// Returns the size in bytes that `lstat` reported at the last scan; 0 if unknown.
-    #[must_use]
     pub fn size(&self, path: &Path) -> u64 {
         self.cache.get(path).and_then(|(mark, _)| mark.as_ref()).map_or(0, FileFingerprint::size)
     }

@@ -29,7 +29,6 @@ pub struct TracedFiles(Arc<Mutex<BTreeSet<PathBuf>>>);
 
 impl TracedFiles {
     /// Returns a snapshot of the set.
-    #[must_use]
     pub fn files(&self) -> BTreeSet<PathBuf> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

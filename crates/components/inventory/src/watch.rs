@@ -76,7 +76,6 @@ impl Watch {
 
     /// Returns whether the kernel refused to watch an existing path. It refuses btrfs subvolumes before Linux 6.8, and
     /// in later versions if other file systems are watched as well.
-    #[must_use]
     pub fn is_partial(&self) -> bool {
         self.is_partial
     }

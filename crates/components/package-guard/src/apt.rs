@@ -29,7 +29,6 @@ pub struct Request {
 }
 
 /// Parses the input of the hook.
-#[must_use]
 pub fn read(input: &[u8]) -> Request {
     let text = String::from_utf8_lossy(input);
     let mut lines = text.lines();

@@ -22,7 +22,6 @@ pub struct GuardDecision {
 }
 
 /// Checks `changes` against the node's policy and permits. Allows everything if there is no usable policy.
-#[must_use]
 pub fn decide(dir: &GuardDir, changes: &[Change], root: &Path, now: Timestamp) -> GuardDecision {
     if changes.is_empty() {
         return GuardDecision::default();
@@ -93,7 +92,6 @@ impl GuardDecision {
     }
 
     /// Formats the decision for the installer's terminal or log. Empty if there is nothing to report.
-    #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
         for problem in &self.problems {

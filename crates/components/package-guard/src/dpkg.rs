@@ -45,7 +45,6 @@ pub struct Invocation {
 
 impl Invocation {
     /// Finds the dpkg among the ancestors of this process, if there is one.
-    #[must_use]
     pub fn of_this_process() -> Option<Self> {
         let mut process = getppid()?;
         for _ in 0..ANCESTORS_MAX {
@@ -66,7 +65,6 @@ impl Invocation {
     }
 
     /// Returns the packages that will be unpacked, or `None` if dpkg is installing into another root directory.
-    #[must_use]
     pub fn changes(&self) -> Option<Vec<Change>> {
         let (mut named, mut recursive, mut only_names) = (Vec::new(), false, false);
         let mut words = self.arguments.iter();

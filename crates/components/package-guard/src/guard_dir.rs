@@ -63,13 +63,11 @@ pub enum PolicyError {
 
 impl GuardDir {
     /// Returns the guard directory under a node's data directory.
-    #[must_use]
     pub fn in_data_dir(data_dir: &Path) -> Self {
         Self(data_dir.join("guard"))
     }
 
     /// Returns the path of the directory.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.0
     }
@@ -105,7 +103,6 @@ impl GuardDir {
     }
 
     /// Returns the stored permits, which may include expired ones. A corrupt file counts as empty.
-    #[must_use]
     pub fn permits(&self) -> Vec<Permit> {
         let read = read_limited(&self.0.join("permits.json")).ok();
         let permits = read.and_then(|bytes| Versioned::<Permits>::decode(&bytes).ok());
@@ -140,7 +137,6 @@ impl GuardDir {
     }
 
     /// Returns the pending notes, oldest first. Unreadable notes are removed, because they cannot be reported.
-    #[must_use]
     pub fn notes(&self) -> Vec<(PathBuf, GuardNote)> {
         let entries = std::fs::read_dir(self.0.join("notes")).into_iter().flatten().flatten();
         let is_note = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "json");

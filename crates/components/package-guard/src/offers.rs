@@ -97,7 +97,6 @@ pub(crate) fn open_package(path: &Path) -> Result<(Archive, File), ArchiveError>
 }
 
 /// Converts an installer's changes to offers. Also returns the errors that occurred.
-#[must_use]
 pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Vec<Offer>, Vec<String>) {
     let (mut offers, mut problems) = (Vec::new(), Vec::new());
     let watched = WatchedFiles::new(baseline, root);

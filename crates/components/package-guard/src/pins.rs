@@ -18,7 +18,6 @@ use std::process::{Command, Stdio};
 pub const FILE: &str = "/etc/apt/preferences.d/00steadfast";
 
 /// Returns the packages whose available versions must be queried from apt.
-#[must_use]
 pub fn pinned_packages(baseline: &Baseline) -> Vec<String> {
     let least = guard::minimum_versions(baseline)
         .into_values()
@@ -27,7 +26,6 @@ pub fn pinned_packages(baseline: &Baseline) -> Vec<String> {
 }
 
 /// Parses the output of `apt-cache madison`: the versions that apt knows, by package.
-#[must_use]
 pub fn parse_madison(madison: &str) -> BTreeMap<String, BTreeSet<String>> {
     let mut known: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for line in madison.lines() {
@@ -39,7 +37,6 @@ pub fn parse_madison(madison: &str) -> BTreeMap<String, BTreeSet<String>> {
 }
 
 /// Renders the preferences file.
-#[must_use]
 pub fn render_preferences(baseline: &Baseline, known: &BTreeMap<String, BTreeSet<String>>) -> String {
     let generation = baseline.generation;
     let mut text = format!(

@@ -24,7 +24,6 @@ pub const PLUGIN_FILES: [&str; 2] =
     ["/usr/lib64/rpm-plugins/steadfast.so", "/usr/lib/rpm/macros.d/macros.steadfast"];
 
 /// Checks a transaction against the node's policy and permits. Allows everything if there is no usable policy.
-#[must_use]
 pub fn decide(
     dir: &GuardDir,
     transaction: &Transaction,

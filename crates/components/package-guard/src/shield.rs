@@ -53,7 +53,6 @@ fn render_control(cluster: &ClusterName, baseline: &Baseline, permits: &[Permit]
 }
 
 /// Returns the version of the shield package for a baseline.
-#[must_use]
 pub fn version(baseline: &Baseline) -> String {
     baseline.generation.to_string()
 }

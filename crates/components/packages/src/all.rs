@@ -25,7 +25,6 @@ pub struct FileOwner {
 }
 
 /// Returns whether the system at `root` has a package database of this scheme, even a damaged one.
-#[must_use]
 pub fn has_database(root: &Path, scheme: PackageScheme) -> bool {
     match scheme {
         PackageScheme::Dpkg => root.join("var/lib/dpkg/status").exists(),
@@ -34,7 +33,6 @@ pub fn has_database(root: &Path, scheme: PackageScheme) -> bool {
 }
 
 /// Returns the scheme of the system's own package manager: rpm if it has only an rpm database, and otherwise dpkg.
-#[must_use]
 pub fn native_scheme(root: &Path) -> PackageScheme {
     let is_rpm = has_database(root, PackageScheme::Rpm) && !has_database(root, PackageScheme::Dpkg);
     if is_rpm { PackageScheme::Rpm } else { PackageScheme::Dpkg }
@@ -42,7 +40,6 @@ pub fn native_scheme(root: &Path) -> PackageScheme {
 
 impl Packages {
     /// Reads the databases that exist, and returns an error for each one that cannot be read.
-    #[must_use]
     pub fn read(root: &Path) -> (Self, Vec<DatabaseError>) {
         let mut problems = Vec::new();
         let dpkg = Dpkg::read(root).unwrap_or_else(|problem| {
@@ -53,13 +50,11 @@ impl Packages {
     }
 
     /// Returns the change stamp of this snapshot. If it differs from [`Self::current_stamp`], read the databases again.
-    #[must_use]
     pub fn stamp(&self) -> (Option<ChangeStamp>, Option<SystemTime>) {
         (self.dpkg.as_ref().map(|dpkg| dpkg.stamp().clone()), self.rpm.as_ref().and_then(Rpm::stamp))
     }
 
     /// Returns the current change stamp of the databases on disk.
-    #[must_use]
     pub fn current_stamp(&self) -> (Option<ChangeStamp>, Option<SystemTime>) {
         (self.dpkg.as_ref().map(Dpkg::current_stamp), self.rpm.as_ref().and_then(Rpm::current_stamp))
     }
@@ -91,7 +86,6 @@ impl Packages {
     }
 
     /// Returns whether a file of `package` matches its recorded checksum; `None` if no checksum is recorded.
-    #[must_use]
     pub fn matches_checksum(&self, path: &Path, package: &PackageVersion) -> Option<bool> {
         let dpkg = self.dpkg.as_ref().filter(|_| package.scheme == PackageScheme::Dpkg)?;
         let is_same_version = |candidate: &&crate::dpkg::Package| {
@@ -101,7 +95,6 @@ impl Packages {
     }
 
     /// Returns the installed version of each named package that is installed.
-    #[must_use]
     pub fn installed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
         let of_dpkg =
             self.dpkg.iter().flat_map(Dpkg::packages).filter(|package| names.contains(package.name.as_str()));
@@ -120,7 +113,6 @@ impl Packages {
     }
 
     /// Returns the time at which each named dpkg package was last installed or changed.
-    #[must_use]
     pub fn change_times(&self, names: &BTreeSet<&str>) -> BTreeMap<String, SystemTime> {
         let Some(dpkg) = &self.dpkg else { return BTreeMap::new() };
         let selected = dpkg.packages().iter().filter(|package| names.contains(package.name.as_str()));

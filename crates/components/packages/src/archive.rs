@@ -109,7 +109,6 @@ impl Archive {
     }
 
     /// Returns the name and version, as the package manager reports them after installation.
-    #[must_use]
     pub fn package(&self) -> PackageVersion {
         let (name, version, scheme) = match self {
             Self::Deb(deb) => (&deb.name, &deb.version, PackageScheme::Dpkg),
@@ -119,7 +118,6 @@ impl Archive {
     }
 
     /// `amd64`, `x86_64`, `all`, `noarch`, …
-    #[must_use]
     pub fn architecture(&self) -> &str {
         match self {
             Self::Deb(deb) => &deb.architecture,
@@ -128,7 +126,6 @@ impl Archive {
     }
 
     /// Returns the configuration files, whose local changes package managers preserve.
-    #[must_use]
     pub fn configuration(&self) -> &BTreeSet<PathBuf> {
         match self {
             Self::Deb(deb) => &deb.configuration,
@@ -155,7 +152,6 @@ impl Archive {
 /// Returns the file name under which a package is stored: `NAME_VERSION_ARCHITECTURE.deb` or `.rpm`. Colons are
 /// percent-encoded as apt does. Underscores (valid in rpm names and versions) and slashes (possible in a damaged
 /// database) are encoded too, so that [`parse_file_name`] recovers the original values.
-#[must_use]
 pub fn file_name(package: &PackageVersion, architecture: &str) -> String {
     let part = |text: &str| {
         ESCAPES.iter().fold(text.to_owned(), |text, (plain, escaped)| text.replace(*plain, escaped))
@@ -168,7 +164,6 @@ pub fn file_name(package: &PackageVersion, architecture: &str) -> String {
 }
 
 /// Parses a file name produced by [`file_name`].
-#[must_use]
 pub fn parse_file_name(name: &str) -> Option<PackageVersion> {
     let (rest, scheme) = match name.strip_suffix(".deb") {
         Some(rest) => (rest, PackageScheme::Dpkg),

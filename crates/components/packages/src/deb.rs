@@ -88,7 +88,6 @@ impl Deb {
     }
 
     /// Returns whether the package may contain one of the `wanted` files: it lists one, or it has no file list.
-    #[must_use]
     pub fn may_contain(&self, requested: &BTreeSet<PathBuf>, links: &RootLinks) -> bool {
         let is_requested = |path: &PathBuf| requested.contains(&links.resolve(path));
         self.listed.as_ref().is_none_or(|listed| listed.iter().any(is_requested))

@@ -84,19 +84,16 @@ impl Dpkg {
     }
 
     /// Returns all installed packages.
-    #[must_use]
     pub fn packages(&self) -> &[Package] {
         &self.packages
     }
 
     /// Returns the change stamp of this snapshot.
-    #[must_use]
     pub fn stamp(&self) -> &ChangeStamp {
         &self.stamp
     }
 
     /// Returns the current change stamp of the database on disk.
-    #[must_use]
     pub fn current_stamp(&self) -> ChangeStamp {
         read_stamp(&self.dir)
     }
@@ -144,7 +141,6 @@ impl Dpkg {
 
     /// Returns whether a file matches the checksum that dpkg recorded for it; `None` if no checksum is recorded or
     /// the file cannot be read.
-    #[must_use]
     pub fn matches_checksum(&self, file: &Path, package: &Package) -> Option<bool> {
         let listed = self.read_arch_md5sums(package).or_else(|| self.read_plain_md5sums(package))?;
         let target = file.to_str().map(|text| self.resolve_root_links(text))?;
@@ -166,7 +162,6 @@ impl Dpkg {
     }
 
     /// Returns the time at which a package was last unpacked, which is when dpkg writes its file list.
-    #[must_use]
     pub fn unpack_time(&self, package: &Package) -> Option<SystemTime> {
         let (path, _) = self.read_file_list(package).ok()?;
         std::fs::metadata(path).and_then(|found| found.modified()).ok()

@@ -54,7 +54,6 @@ pub fn try_lock(root: &Path) -> Result<Option<DpkgLock>, LockError> {
 }
 
 /// Returns the process that currently holds a dpkg lock or the rpm lock, if any.
-#[must_use]
 pub fn find_holder(root: &Path) -> Option<LockHolder> {
     [frontend_lock_path(root), database_lock_path(root)]
         .iter()
@@ -64,7 +63,6 @@ pub fn find_holder(root: &Path) -> Option<LockHolder> {
 
 /// Returns the process that holds the rpm lock, such as rpm, dnf or zypper. This crate never takes that lock, because
 /// the rpm process that it starts would block on it.
-#[must_use]
 pub fn find_rpm_holder(root: &Path) -> Option<LockHolder> {
     DATABASE_DIRS.iter().find_map(|dir| find_file_holder(&root.join(dir).join(".rpm.lock")))
 }
@@ -82,7 +80,6 @@ pub fn unfinished_packages(root: &Path) -> Result<Vec<String>, DatabaseError> {
 
 impl DpkgLock {
     /// Returns the root directory of the locked system.
-    #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }
@@ -179,7 +176,6 @@ fn read_command_line(pid: i32) -> Option<String> {
 }
 
 /// Returns whether a file is write-locked, including by a lock that has no process ID.
-#[must_use]
 pub fn is_locked(path: &Path) -> bool {
     let Ok(file) = File::open(path) else { return false };
     // Test for a read lock, which conflicts with any write lock.

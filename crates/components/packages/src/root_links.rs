@@ -9,7 +9,6 @@ pub struct RootLinks(Vec<(String, String)>);
 
 impl RootLinks {
     /// Reads the root symlinks of the system at `root`.
-    #[must_use]
     pub fn read(root: &Path) -> Self {
         let entries = std::fs::read_dir(root).into_iter().flatten().flatten();
         let read_link = |entry: std::fs::DirEntry| {
@@ -22,7 +21,6 @@ impl RootLinks {
     }
 
     /// Resolves the first component of `path` if it is a root symlink.
-    #[must_use]
     pub fn resolve(&self, path: &Path) -> PathBuf {
         path.to_str().map_or_else(|| path.to_owned(), |text| PathBuf::from(self.resolve_str(text)))
     }

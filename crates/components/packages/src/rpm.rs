@@ -54,7 +54,6 @@ pub struct Rpm {
 
 impl Rpm {
     /// Locates the rpm database of the system at `root`. Returns `None` if the system has none.
-    #[must_use]
     pub fn find(root: &Path) -> Option<Self> {
         let dir = DATABASE_DIRS.into_iter().find(|dir| read_stamp(root, dir).is_some())?;
         Some(Self { root: root.to_owned(), dir, stamp: read_stamp(root, dir) })
@@ -109,13 +108,11 @@ impl Rpm {
 
     /// Returns the installed version of each named package. If the query fails, the result is empty, so no package
     /// counts as newer.
-    #[must_use]
     pub fn installed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
         self.installed_versions(names).into_iter().map(|package| (package.name.clone(), package)).collect()
     }
 
     /// Like [`Self::installed`], but returns all versions of packages that are installed side by side.
-    #[must_use]
     pub fn installed_versions(&self, names: &BTreeSet<&str>) -> Vec<PackageVersion> {
         let plain: Vec<&&str> = names.iter().filter(|name| !name.starts_with('-')).collect();
         if plain.is_empty() {
@@ -128,7 +125,6 @@ impl Rpm {
 
     /// Returns whether a package file is installed alongside its other versions, as kernels and their modules are.
     /// Like dnf and zypper, determines this from the capabilities that the package provides.
-    #[must_use]
     pub fn is_side_by_side(&self, file: &Path) -> bool {
         let mut command = self.query_command();
         command.args(["--package", "--nosignature", "--queryformat", PROVIDES_FORMAT, "--"]).arg(file);

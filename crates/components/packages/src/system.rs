@@ -17,20 +17,17 @@ pub struct System {
 impl System {
     /// Reads the system at `root`. Like rpm, uses only the local user and group files; accounts from a directory
     /// server are unavailable until the network is up.
-    #[must_use]
     pub fn read(root: &Path) -> Self {
         let read = |name: &str| parse_ids(&std::fs::read_to_string(root.join(name)).unwrap_or_default());
         Self { links: RootLinks::read(root), users: read("etc/passwd"), groups: read("etc/group") }
     }
 
     /// Returns the ID of a user. `root` is always 0.
-    #[must_use]
     pub fn user(&self, name: &str) -> Option<u32> {
         lookup_id(&self.users, name)
     }
 
     /// Returns the ID of a group.
-    #[must_use]
     pub fn group(&self, name: &str) -> Option<u32> {
         lookup_id(&self.groups, name)
     }

@@ -98,7 +98,6 @@ fn with_header(data: &[u8]) -> Vec<u8> {
 }
 
 /// Whether a file that begins with these bytes is a backup, intact or not.
-#[must_use]
 pub fn has_header(start: &[u8]) -> bool {
     skip_preamble(start).starts_with(MAGIC.as_bytes())
 }

@@ -50,7 +50,6 @@ pub struct Client {
 
 impl Client {
     /// Creates a client that connects to the local daemon through its Unix socket.
-    #[must_use]
     pub fn unix(socket: impl Into<PathBuf>) -> Self {
         Self { transport: Transport::Socket(socket.into()), if_revision: None }
     }

@@ -104,19 +104,16 @@ pub struct VerbEntry {
 
 impl Verb {
     /// Returns the verb's entry in [`VERBS`].
-    #[must_use]
     pub fn entry(self) -> &'static VerbEntry {
         &VERBS[self as usize]
     }
 
     /// Returns whether the verb cannot be undone. The console then requires the user to type the subject.
-    #[must_use]
     pub fn is_irreversible(self) -> bool {
         matches!(self, Self::Promote | Self::ConfirmDown | Self::Evict)
     }
 
     /// Returns whether the verb lowers the baseline, which requires a reason for the record.
-    #[must_use]
     pub fn needs_reason(self) -> bool {
         matches!(self, Self::Waive | Self::Rollback)
     }

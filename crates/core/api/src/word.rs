@@ -23,7 +23,6 @@ impl UnknownWord {
     }
 
     /// Returns the word.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.bytes[..usize::from(self.len)]).unwrap_or_default()
     }
@@ -63,7 +62,6 @@ macro_rules! word_enum {
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
             /// Returns the word as it appears in JSON.
-            #[must_use]
             pub fn as_str(&self) -> &str {
                 match self {
                     $(Self::$variant => $word,)+

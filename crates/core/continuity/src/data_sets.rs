@@ -206,7 +206,6 @@ fn machine_name(state: &ClusterState, node: NodeId) -> Option<&NodeName> {
 }
 
 /// Whether two node IDs have the same name. A machine that has rejoined under its name still has its data.
-#[must_use]
 pub fn is_same_machine(state: &ClusterState, one: NodeId, other: NodeId) -> bool {
     one == other || machine_name(state, one).is_some_and(|name| machine_name(state, other) == Some(name))
 }

@@ -138,7 +138,6 @@ pub(crate) fn subjects_of(spec: &ResourceSpec) -> impl Iterator<Item = Subject> 
 }
 
 /// Whether one resource must have stopped before the other starts: they control the same address, disk, unit or data.
-#[must_use]
 pub fn control_the_same(one: &ResourceSpec, other: &ResourceSpec) -> bool {
     if one.exclusive == Exclusive::None || other.exclusive == Exclusive::None {
         return false;

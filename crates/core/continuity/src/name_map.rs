@@ -71,13 +71,11 @@ impl NameMap {
     }
 
     /// Whether no name changes.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.groups.0.is_empty() && self.resources.is_empty()
     }
 
     /// Whether the name of the group or of one of its resources changes.
-    #[must_use]
     pub fn affects_group(&self, group: &GroupName) -> bool {
         self.groups.0.contains_key(group) || self.resources.contains_key(group)
     }
@@ -91,19 +89,16 @@ impl NameMap {
     }
 
     /// The new name of a group.
-    #[must_use]
     pub fn map_group(&self, group: &GroupName) -> GroupName {
         self.groups.map_name(group).clone()
     }
 
     /// The new name of a resource. `group` is the name before the mapping.
-    #[must_use]
     pub fn map_resource(&self, group: &GroupName, resource: &ResourceName) -> ResourceName {
         self.resources.get(group).map_or(resource, |names| names.map_name(resource)).clone()
     }
 
     /// Maps a name of the form `GROUP/RESOURCE`. Any other text is returned unchanged.
-    #[must_use]
     pub fn map_path(&self, path: &str) -> String {
         let names = path.split_once('/').and_then(|(group, name)| group.parse().ok().zip(name.parse().ok()));
         names.map_or_else(
@@ -127,13 +122,11 @@ impl NameMap {
     }
 
     /// The new names of these resources. `group` is the name before the mapping.
-    #[must_use]
     pub fn map_resources(&self, group: &GroupName, names: &BTreeSet<ResourceName>) -> BTreeSet<ResourceName> {
         names.iter().map(|name| self.map_resource(group, name)).collect()
     }
 
     /// Returns the configuration with the new names, in references too. `renamed_from` is not changed.
-    #[must_use]
     pub fn rename_spec(&self, spec: &ClusterSpec) -> ClusterSpec {
         let mut spec = spec.clone();
         spec.groups.iter_mut().for_each(|group| self.rename_group_spec(group));

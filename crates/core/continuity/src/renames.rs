@@ -28,7 +28,6 @@ pub struct Renames {
 
 impl Renames {
     /// Finds the renames that lead from `before` to `after`.
-    #[must_use]
     pub fn find(before: &ClusterSpec, after: &ClusterSpec) -> Self {
         let groups = pair_objects(&before.groups, &after.groups);
         let group_names = with_displaced(&groups, &before.groups, &after.groups);
@@ -59,7 +58,6 @@ impl Renames {
     }
 
     /// The mapping from former to new names. A removed object whose name another one takes is mapped to an unused name.
-    #[must_use]
     pub fn name_map(&self) -> &NameMap {
         &self.name_map
     }

@@ -49,7 +49,6 @@ pub(crate) fn mark_replacements(state: &mut ClusterState, before: &ClusterSpec) 
 }
 
 /// Whether `resource`, whose group has `record`, may be `former` in another form.
-#[must_use]
 pub fn may_replace(record: &GroupRecord, resource: &ResourceSpec, former: &FormerResource) -> bool {
     let is_named =
         resource.policy.renamed_from.as_ref().is_some_and(|name| name.resource == former.spec.name);
@@ -60,7 +59,6 @@ pub fn may_replace(record: &GroupRecord, resource: &ResourceSpec, former: &Forme
 }
 
 /// The group that acquires each removed resource, by the resource's former group and name.
-#[must_use]
 pub fn find_moves<'s>(
     before: &'s ClusterSpec,
     after: &'s ClusterSpec,

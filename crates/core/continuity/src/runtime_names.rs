@@ -16,14 +16,12 @@ use std::sync::Arc;
 
 impl NameMap {
     /// The mapping from configured to runtime names.
-    #[must_use]
     pub fn to_runtime(names: &RuntimeNames) -> Self {
         let groups = names.0.iter().map(|(name, runtime)| (name.clone(), runtime.name.clone())).collect();
         Self::new(groups, names.0.iter().map(|(name, runtime)| (name.clone(), runtime.resources.clone())))
     }
 
     /// The mapping from runtime to configured names.
-    #[must_use]
     pub fn to_configured(names: &RuntimeNames) -> Self {
         Self::to_runtime(names).to_inverse()
     }
@@ -62,7 +60,6 @@ impl Translator {
     }
 
     /// The mapping from runtime to configured names, for the state that was translated last.
-    #[must_use]
     pub fn configured_names(&self) -> &NameMap {
         &self.to_configured
     }

@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 ///
 /// A different cluster name is an error, because the file is meant for another cluster. An unknown node is
 /// only a warning, because the file may be written before the node joins.
-#[must_use]
 pub fn check_against(parsed: &Parsed, cluster: &ClusterName, members: &[NodeName]) -> Vec<Diagnostic> {
     let mut findings = Findings::new(&parsed.text);
     if parsed.cluster != *cluster {
@@ -58,7 +57,6 @@ fn check_synchronous_replicas(parsed: &Parsed, members: &[NodeName], findings: &
 /// Reports the references to secrets that the cluster does not have, and warns of values that a webhook cannot use.
 ///
 /// An unusable value is not an error, because it must not block an unrelated change or a rollback.
-#[must_use]
 pub fn check_secrets(parsed: &Parsed, secrets: &model::stored::Secrets) -> Vec<Diagnostic> {
     let mut findings = Findings::new(&parsed.text);
     for name in parsed.secrets.iter().filter(|name| !secrets.contains_key(&name.value)) {
@@ -82,7 +80,6 @@ pub fn check_secrets(parsed: &Parsed, secrets: &model::stored::Secrets) -> Vec<D
 
 /// Reports features that the cluster's protocol version does not support: as a warning if older nodes ignore the
 /// feature, and as an error if they would fail on it.
-#[must_use]
 pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
     let (spec, mut findings) = (&parsed.spec, Findings::new(&parsed.text));
     let has_fence = spec.nodes.iter().any(|node| !node.fence.is_empty());

@@ -22,7 +22,6 @@ pub type TypeDescriptions = BTreeMap<TypeName, Result<TypeDescription, String>>;
 impl Parsed {
     /// Returns the types whose metadata [`check_agents`] needs, with the library path for plug-in types.
     /// systemd units are omitted, because they have no parameters.
-    #[must_use]
     pub fn types_to_describe(&self) -> BTreeMap<&TypeName, Option<&AbsolutePath>> {
         let kinds = self.agents.iter().map(|agent| &agent.kind.value);
         let agents = kinds.filter(|kind| kind.as_str().starts_with("ocf:")).map(|kind| (kind, None));
@@ -32,7 +31,6 @@ impl Parsed {
 
 /// Checks agent and plug-in resources against the metadata of their types. A type that no node has is only a
 /// warning, because its agent or library may be installed later.
-#[must_use]
 pub fn check_agents(parsed: &Parsed, descriptions: &TypeDescriptions) -> Vec<Diagnostic> {
     let mut findings = Findings::new(&parsed.text);
     let mut reported = BTreeSet::new();
@@ -103,7 +101,6 @@ fn report_misplaced_keys(agent: &LocatedAgent, findings: &mut Findings<'_>) {
 
 /// Runs the agent checks that need no metadata from the nodes: misspelt agent names, and resource keys among
 /// the parameters.
-#[must_use]
 pub fn check_agents_offline(parsed: &Parsed) -> Vec<Diagnostic> {
     let mut findings = Findings::new(&parsed.text);
     let mut reported = BTreeSet::new();

@@ -44,7 +44,6 @@ impl Diagnostic {
     ///    | ^^^^^^
     ///    = did you mean `address`?
     /// ```
-    #[must_use]
     pub fn render(&self, file_name: &str) -> String {
         let severity = match self.severity {
             Severity::Error => "error",
@@ -69,7 +68,6 @@ impl Diagnostic {
 }
 
 /// Renders all diagnostics, separated by blank lines.
-#[must_use]
 pub fn render(diagnostics: &[Diagnostic], file_name: &str) -> String {
     diagnostics.iter().map(|diagnostic| diagnostic.render(file_name)).collect::<Vec<_>>().join("\n")
 }

@@ -97,7 +97,6 @@ impl Diff {
     }
 
     /// Returns whether nothing would change, not even a comment.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty() && !self.text_differs
     }

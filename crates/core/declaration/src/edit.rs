@@ -45,7 +45,6 @@ impl Document {
     }
 
     /// Returns the text with its original line endings.
-    #[must_use]
     pub fn text(&self) -> String {
         let text = self.toml.to_string().replace("\r\n", "\n");
         if self.has_crlf { text.replace('\n', "\r\n") } else { text }

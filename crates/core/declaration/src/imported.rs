@@ -15,7 +15,6 @@ pub const PLACEHOLDER: &str = "CHANGE-ME";
 /// Reports every value that still contains [`PLACEHOLDER`].
 ///
 /// This is not a part of parsing, so that an imported file can be planned before its passwords are filled in.
-#[must_use]
 pub fn check_placeholders(parsed: &Parsed) -> Vec<Diagnostic> {
     let mut findings = Findings::new(&parsed.text);
     if parsed.text.contains(PLACEHOLDER)
@@ -45,7 +44,6 @@ fn report_placeholders(value: &TomlValue<'_>, findings: &mut Findings<'_>) {
 /// Reports the nodes whose new `initial_attributes` cannot be stored because they are not members.
 ///
 /// The values are not stored later, when the node joins: by then they may be wrong.
-#[must_use]
 pub fn check_initial_attributes(
     parsed: &Parsed,
     current: &ClusterSpec,

@@ -19,7 +19,6 @@ pub struct ResourceFinding {
 }
 
 /// Returns a diagnostic for each finding, at the name of its resource in `text`.
-#[must_use]
 pub fn locate_findings(text: &str, found: Vec<ResourceFinding>) -> Vec<Diagnostic> {
     let document = Document::parse(text).ok();
     let groups = document.iter().flat_map(|document| named_entries(document.as_item(), "group"));

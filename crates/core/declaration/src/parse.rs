@@ -71,7 +71,6 @@ pub struct Parsed {
 
 impl Parsed {
     /// Returns the distinct nodes that the file refers to, in file order.
-    #[must_use]
     pub fn nodes(&self) -> Vec<&NodeName> {
         let mut seen = BTreeSet::new();
         self.mentions.iter().map(|mention| &mention.value).filter(|name| seen.insert(*name)).collect()

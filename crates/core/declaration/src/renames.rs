@@ -7,7 +7,6 @@ use continuity::Renames;
 use model::desired::ClusterSpec;
 
 /// Reports a `renamed_from` that names nothing in `before`, and renames that protocol `version` cannot follow.
-#[must_use]
 pub fn check_renames(parsed: &Parsed, before: &ClusterSpec, version: u32) -> Vec<Diagnostic> {
     let mut findings = Findings::new(&parsed.text);
     let upgrade = "upgrade all nodes, then run `steadfast cluster upgrade`";

@@ -3,7 +3,6 @@
 use model::ClusterName;
 
 /// Returns the configuration of a new cluster: all defaults, with comments that explain the next steps.
-#[must_use]
 pub fn default_configuration(cluster: &ClusterName) -> String {
     format!(
         r#"# Configuration of cluster `{cluster}`. To change it:

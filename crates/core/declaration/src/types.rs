@@ -29,7 +29,6 @@ pub struct ResourceType {
 
 impl ResourceType {
     /// Returns the default value of `exclusive` for resources of this type.
-    #[must_use]
     pub fn default_exclusive(&self) -> Exclusive {
         // A test ensures that all names in the tables are valid. The fallback is the strictest mode.
         TypeName::new(self.name).map_or(Exclusive::Process, |name| Exclusive::default_for(&name))
@@ -53,13 +52,11 @@ pub struct Parameter {
 }
 
 /// Returns all built-in types, sorted by name.
-#[must_use]
 pub fn types() -> &'static [ResourceType] {
     builtin::TYPES
 }
 
 /// Returns the built-in type with this name.
-#[must_use]
 pub fn resource_type(name: &str) -> Option<&'static ResourceType> {
     types().iter().find(|known| known.name == name)
 }

@@ -30,13 +30,11 @@ impl Draft {
     }
 
     /// Renders the message as one line of bounded length, without control characters.
-    #[must_use]
     pub fn text(&self) -> String {
         render::message(self.entry, &self.fields)
     }
 
     /// Converts the draft into the record that is stored and sent.
-    #[must_use]
     pub fn into_record(self, seq: u64, node: NodeName, time: Timestamp) -> EventRecord {
         EventRecord {
             seq,

@@ -49,7 +49,6 @@ pub enum Level {
 
 impl Level {
     /// The name used in records and filters.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Information => "information",
@@ -60,7 +59,6 @@ impl Level {
     }
 
     /// The equivalent syslog and journald priority (RFC 5424, table 2).
-    #[must_use]
     pub fn syslog_priority(self) -> u8 {
         match self {
             Self::Information => 6,

@@ -15,13 +15,11 @@ static ALL: LazyLock<Vec<&'static Entry>> = LazyLock::new(|| {
 const TERMINAL_COLUMNS: usize = 80;
 
 /// Returns all entries, by ascending id.
-#[must_use]
 pub fn entries() -> &'static [&'static Entry] {
     &ALL
 }
 
 /// Returns the entry with this id.
-#[must_use]
 pub fn entry(id: u32) -> Option<&'static Entry> {
     ALL.iter().copied().find(|entry| entry.id == id)
 }

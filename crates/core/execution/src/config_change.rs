@@ -54,7 +54,6 @@ fn with_dependents(spec: &ClusterSpec, mut groups: BTreeSet<GroupName>) -> BTree
 }
 
 /// The managed resources that the change restarts, except those whose plug-in is not loaded until it is applied.
-#[must_use]
 pub fn find_candidates(before: &ClusterSpec, after: &ClusterSpec) -> Vec<Candidate> {
     // Validation does not depend on addresses, because it must also succeed on a node that does not have them.
     let is_new_prerequisite = |group: &GroupName, new: &ResourceSpec| {
@@ -99,7 +98,6 @@ fn all_dependencies<'g>(group: &'g GroupSpec, resource: &'g ResourceSpec) -> Vec
 
 /// The groups that the change adds, changes or removes, and those that depend on them. Each has the names of its added
 /// and changed resources.
-#[must_use]
 pub fn affected_groups(
     before: &ClusterSpec,
     after: &ClusterSpec,

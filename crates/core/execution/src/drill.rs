@@ -81,7 +81,6 @@ pub enum Doubt<'a> {
 
 impl StandbyReport {
     /// A failed drill takes precedence, because it has the program's own error.
-    #[must_use]
     pub fn doubt(&self) -> Option<Doubt<'_>> {
         let failed = self.finding.as_ref().filter(|finding| finding.verdict == Verdict::Failed);
         failed.map(|finding| Doubt::Drill(&finding.reason)).or(self.fault.as_deref().map(Doubt::Check))

@@ -236,7 +236,6 @@ impl Executor {
     }
 
     /// The earliest time at which a request is retried or checked again. Zero means immediately.
-    #[must_use]
     pub fn next_wakeup(&self) -> Option<Moment> {
         if self.needs_replan {
             return Some(Moment::default());

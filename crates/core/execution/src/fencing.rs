@@ -194,7 +194,6 @@ impl Fencer {
     }
 
     /// The nodes that need fencing and are not about to be fenced.
-    #[must_use]
     pub fn obstacles(&self) -> BTreeMap<NodeId, Obstacle> {
         self.nodes.iter().filter_map(|(id, progress)| Some((*id, progress.obstacle?))).collect()
     }

@@ -75,7 +75,6 @@ pub struct Inputs<'a> {
 }
 
 /// Forecasts the loss of each node. Costs one plan for each node, and as many again if a group is not protected.
-#[must_use]
 pub fn forecast(inputs: Inputs<'_>) -> Forecast {
     let Inputs { state, view, were_protected } = inputs;
     let mut baseline = Baseline::new(&state.spec, view);
@@ -104,7 +103,6 @@ pub fn forecast(inputs: Inputs<'_>) -> Forecast {
 
 /// The forecast for a new configuration, once its groups run. `view` is the leader's view before the change. It is
 /// empty if the database would reject the configuration.
-#[must_use]
 pub fn forecast_after_apply(state: &ClusterState, mut view: View, spec: &ClusterSpec) -> Forecast {
     let Ok((mut next, edit)) = continuity::follow_edit(state, spec) else { return Forecast::new() };
     crate::config_change::follow_edit_in_view(&mut view, &edit, &next);

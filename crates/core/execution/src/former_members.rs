@@ -47,7 +47,6 @@ fn instances_on(state: &ClusterState, id: NodeId) -> impl Iterator<Item = (&Grou
 }
 
 /// The groups that a member holds, revoked ones included.
-#[must_use]
 pub fn held_groups(state: &ClusterState, id: NodeId) -> Vec<(GroupName, Generation)> {
     instances_on(state, id).map(|(group, copy)| (group.clone(), copy.generation)).collect()
 }
@@ -64,20 +63,17 @@ fn former_holders(state: &ClusterState, name: &NodeName) -> Vec<NodeId> {
 }
 
 /// The revoked ownerships under which only a reservation keeps a member from writing.
-#[must_use]
 pub fn lost_disk_groups(state: &ClusterState, id: NodeId) -> Vec<(GroupName, Generation)> {
     let lost = state.reservations.former_owners.iter().filter(|former| former.node == id);
     lost.map(|former| (former.group.clone(), former.generation)).collect()
 }
 
 /// The display names of the old nodes that a restored cluster waits for.
-#[must_use]
 pub fn unconfirmed_old_nodes(state: &ClusterState) -> Vec<NodeName> {
     state.unconfirmed_old_nodes().filter_map(|id| display_name(state, id)).collect()
 }
 
 /// The name under which a former member is shown: its own name, or an alias if that name is ambiguous.
-#[must_use]
 pub fn display_name(state: &ClusterState, id: NodeId) -> Option<NodeName> {
     let name = &state.evicted.get(&id)?.name;
     let is_reused =

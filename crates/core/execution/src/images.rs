@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const SHORT_ID_LEN: usize = 12;
 
 /// The containers for which a node is not ready because of their images, by `GROUP/RESOURCE`.
-#[must_use]
 pub fn image_verdicts(state: &ClusterState, node: &NodeRecord) -> BTreeMap<String, ReadinessVerdict> {
     let containers = containers_of_node(state, node);
     let verdicts = containers.filter_map(|(group, resource)| {
@@ -70,7 +69,6 @@ fn started_image<'s>(
 }
 
 /// Podman's names of the containers for which a node is the reference.
-#[must_use]
 pub fn reference_containers(state: &ClusterState, node: &NodeRecord) -> BTreeSet<String> {
     let own = containers_of_node(state, node).filter(|(group, _)| {
         reference_node(state, group).is_some_and(|reference| reference.name == node.name)

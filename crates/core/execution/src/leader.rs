@@ -147,13 +147,11 @@ impl Leader {
     }
 
     /// How long the caller may wait before the next poll, unless an input changes.
-    #[must_use]
     pub fn poll_delay(&self, clock: Clock) -> Duration {
         self.next_step_delay(clock).map_or(POLL_INTERVAL, |delay| delay.min(POLL_INTERVAL))
     }
 
     /// The time until a retry or a planned step is due, if there is one.
-    #[must_use]
     pub fn next_step_delay(&self, clock: Clock) -> Option<Duration> {
         let retry = self.executor.next_wakeup().map(|next| next.since(clock.boot));
         // A step that waits for the end of a lease is dispatched at that moment, not at a later poll.

@@ -61,7 +61,6 @@ pub fn on_heartbeat(runner: &mut Runner, clock: Clock, lease: Duration) -> Optio
 ///
 /// Reports use TCP. A node whose connections to the leader fail must request its lease over TCP too, so that the leader
 /// detects the fault ([`crate::leader::reachability`]) and the node's groups move.
-#[must_use]
 pub fn may_renew_by_keepalive(now: Moment, report_acknowledged: Option<Moment>) -> bool {
     report_acknowledged.is_some_and(|at| now.since(at) <= REPORT_INTERVAL + REPORT_INTERVAL / 4)
 }
@@ -130,7 +129,6 @@ impl Reporter {
     }
 
     /// How long the caller may wait before the next [`Self::poll`], unless the runner or the leader changes.
-    #[must_use]
     pub fn poll_delay(&self, now: Moment) -> Duration {
         if self.deadline > now { self.deadline.since(now) } else { REPORT_RETRY_DELAY }
     }

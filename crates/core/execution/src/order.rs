@@ -103,7 +103,6 @@ pub struct CopyReport {
 
 impl CopyReport {
     /// Whether there is nothing to report.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -149,20 +148,17 @@ impl ObstacleCause {
     }
 
     /// The full text, including the prefix.
-    #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
     /// The text without the prefix.
-    #[must_use]
     pub fn reason(&self) -> &str {
         let prefix = if self.is_unconfirmed { Self::UNCONFIRMED_PREFIX } else { Self::CONFIRMED_PREFIX };
         self.text.strip_prefix(prefix).unwrap_or(&self.text)
     }
 
     /// Whether the cause can no longer be verified, and so may no longer apply.
-    #[must_use]
     pub fn is_unconfirmed(&self) -> bool {
         self.is_unconfirmed
     }
@@ -178,7 +174,6 @@ pub(crate) fn newcomer_failure_reason(why: &str) -> String {
 }
 
 /// Whether a failure reason is that of a resource that is new in a running group.
-#[must_use]
 pub fn is_newcomer_failure(reason: &str) -> bool {
     reason.starts_with(NEWCOMER_PREFIX)
 }
@@ -190,13 +185,11 @@ pub(crate) fn without_newcomer_prefix(reason: &str) -> &str {
 
 impl ResourceReport {
     /// Whether the start failed and will be retried after a delay.
-    #[must_use]
     pub fn awaits_start_retry(&self) -> bool {
         self.state == State::Starting && !self.text.is_empty()
     }
 
     /// Why the resource cannot run on the reporting node, if the cause is external to the resource.
-    #[must_use]
     pub fn cause(&self) -> Option<ObstacleCause> {
         ObstacleCause::from_report(self)
     }
@@ -287,7 +280,6 @@ impl Reports {
     }
 
     /// The latest report of a node.
-    #[must_use]
     pub fn latest(&self, node: NodeId) -> Option<&Report> {
         self.0.get(&node).map(Arc::as_ref)
     }

@@ -58,7 +58,6 @@ pub fn group_views(
 }
 
 /// The node whose local disk holds the data of a group's database or container, if there is one.
-#[must_use]
 pub fn data_node(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Option<NodeName> {
     let database = spec.local_database()?;
     let home = record.home.or_else(|| record.copies.keys().next().copied())?;
@@ -74,7 +73,6 @@ pub(crate) fn is_data_local(state: &ClusterState, database: &ResourceSpec, node:
 }
 
 /// The setting that allows a group with local data to be taken over.
-#[must_use]
 pub fn local_data_remedy(spec: &GroupSpec) -> String {
     match spec.local_database().is_some_and(ResourceSpec::is_container) {
         true => "`stay_with_volumes = false`, if the volumes are shared or disposable".to_owned(),
@@ -133,7 +131,6 @@ fn obstructed_resources<'a>(
 }
 
 /// The name of a current or former member.
-#[must_use]
 pub fn node_name(state: &ClusterState, node: NodeId) -> Option<NodeName> {
     let former = || crate::former_members::display_name(state, node);
     state.nodes.get(&node).map(|member| member.name.clone()).or_else(former)

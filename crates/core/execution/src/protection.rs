@@ -18,7 +18,6 @@ use std::cell::LazyCell;
 use std::time::Duration;
 
 /// Builds the lease configuration from a profile's timers and the administrator's stall and pause settings.
-#[must_use]
 pub fn lease_config(
     heartbeat: Duration,
     election_max: Duration,
@@ -54,7 +53,6 @@ pub enum GateScope {
 }
 
 /// The gate target for a resource of this type.
-#[must_use]
 pub fn gate_scope(kind: &TypeName) -> GateScope {
     match kind.as_str() {
         "ip-address" | "ocf:heartbeat:IPaddr2" => GateScope::Address,
@@ -71,7 +69,6 @@ const UNIT_TYPES_WITHOUT_PROCESSES: [&str; 9] =
     ["automount", "mount", "path", "scope", "slice", "socket", "swap", "target", "timer"];
 
 /// The unit name for a resource type, if the type is a systemd service.
-#[must_use]
 pub fn service_unit(kind: &TypeName) -> Option<String> {
     let unit = kind.as_str().strip_prefix("systemd:")?;
     match unit.rsplit_once('.') {
@@ -91,7 +88,6 @@ fn runtime_id<'n>(state: &'n ClusterState, group: &'n GroupName, name: &'n Resou
 
 /// Why the gate does not cover a systemd service on its node: the service is socket-activated, or the node has not
 /// reported it as being in its slice.
-#[must_use]
 pub fn unit_gap(means: &NodeMeans, (group, name): RuntimeId<'_>, spec: &ResourceSpec) -> Option<GateGap> {
     let path = || format!("{group}/{name}");
     let is_covered = || means.units.as_ref().is_some_and(|units| units.contains(&path()));
@@ -103,7 +99,6 @@ pub fn unit_gap(means: &NodeMeans, (group, name): RuntimeId<'_>, spec: &Resource
 }
 
 /// [`GateGap::Session`] if the resource [needs a confirmation](needs_confirmation) that its node has not reported.
-#[must_use]
 pub fn session_gap(means: &NodeMeans, (group, name): RuntimeId<'_>, spec: &ResourceSpec) -> Option<GateGap> {
     let is_confirmed =
         || means.units.as_ref().is_some_and(|units| units.contains(&format!("{group}/{name}")));
@@ -117,7 +112,6 @@ fn confirms_new_servers(state: &ClusterState, means: &NodeMeans) -> bool {
 
 /// Whether a resource gets a gate. Exclusive processes are always gated, whether or not other nodes rely on the gate,
 /// so that a change of the configuration or of the node's storage requires no change on the node.
-#[must_use]
 pub fn is_gated(spec: &ResourceSpec) -> bool {
     match spec.exclusive {
         Exclusive::Gate => true,
@@ -148,7 +142,6 @@ pub struct Requirement {
 impl Requirement {
     /// The requirement of a resource on a node. `node_gap` returns why the process gate is not sufficient on that node;
     /// `exclusive` is the strictest setting with which the node may still be running the resource.
-    #[must_use]
     pub fn new(
         spec: &ResourceSpec,
         exclusive: Exclusive,
@@ -214,7 +207,6 @@ impl Requirement {
 }
 
 /// Whether the protection recorded for an instance still covers an earlier configuration of its group.
-#[must_use]
 pub fn awaits_confirmation(spec: &GroupSpec, record: &GroupRecord, owner: NodeId, copy: &CopyRecord) -> bool {
     copy.needs.iter().any(|need| !is_configured(spec, need))
         || record.former.iter().any(|former| !former.stopped_on.contains(&owner))
@@ -228,7 +220,6 @@ fn is_configured(spec: &GroupSpec, need: &NeedRecord) -> bool {
 
 /// The takeover wait for an instance, with the terms that add up to it. `spec_of` looks up the resources that may run
 /// in the instance. The result has one resource for each of the instance's needs, in the same order.
-#[must_use]
 pub fn compute_takeover_bound<'s>(
     settings: &Settings,
     state: &ClusterState,
@@ -367,7 +358,6 @@ fn guard_for(means: &NodeMeans, gate: GateScope) -> Enforcement {
 }
 
 /// Whether only a watchdog can stop the effects of such a resource on a stalled node.
-#[must_use]
 pub fn needs_watchdog(means: &NodeMeans, exclusive: Exclusive, gate: GateScope) -> bool {
     match exclusive {
         Exclusive::None => false,
@@ -390,7 +380,6 @@ fn node_capabilities(settings: &Settings, means: &NodeMeans) -> FencingCapabilit
 }
 
 /// The wait in milliseconds, rounded up; `None` if there is no automatic takeover.
-#[must_use]
 pub fn wait_ms(wait: Wait) -> Option<u64> {
     match wait {
         Wait::For(span) => u64::try_from(span.as_nanos().div_ceil(1_000_000)).ok(),

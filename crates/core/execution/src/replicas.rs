@@ -16,7 +16,6 @@ use replication::record::{RecordError, check_node};
 const CURRENT_SCORE: i32 = 1_000;
 
 /// The nodes that may own a group, the preferred ones first.
-#[must_use]
 pub fn possible_owners(state: &ClusterState, spec: &GroupSpec) -> Vec<NodeId> {
     let may_own = |name: &NodeName| spec.possible_owners.is_empty() || spec.possible_owners.contains(name);
     let mut nodes: Vec<_> =

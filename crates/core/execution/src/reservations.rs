@@ -9,7 +9,6 @@ use resource_api::ResourceId;
 use resource_api::reservation::{FormerOwnerView, RecordView, ReservationView};
 
 /// The view of node `me`; `None` before protocol 3.
-#[must_use]
 pub fn build_view(state: &ClusterState, me: NodeId) -> Option<ReservationView> {
     if !state.supports_protocol(3) {
         return None;
@@ -42,7 +41,6 @@ pub fn build_view(state: &ClusterState, me: NodeId) -> Option<ReservationView> {
 
 /// The disk resources that have replaced a `physical-disk` while its former owner may still write. They would mount the
 /// disk without preempting that node.
-#[must_use]
 pub fn unfenced_replacements(state: &ClusterState) -> Vec<NotReady> {
     let preempts = |spec: &ResourceSpec| spec.kind.as_str() == "physical-disk";
     let mut blocked = Vec::new();

@@ -301,7 +301,6 @@ fn describe_generation(generation: Option<Generation>) -> String {
 
 impl Runner {
     /// Creates the runner for a daemon incarnation that started at `started_at`.
-    #[must_use]
     pub fn new(me: NodeId, incarnation: Incarnation, settings: Settings, started_at: Moment) -> Self {
         Self {
             me,
@@ -393,7 +392,6 @@ impl Runner {
     }
 
     /// The latest revision of the database that was applied here.
-    #[must_use]
     pub fn revision(&self) -> Revision {
         self.revision
     }
@@ -423,13 +421,11 @@ impl Runner {
     }
 
     /// Whether this node owns no group, and so currently needs no lease.
-    #[must_use]
     pub fn owns_nothing(&self) -> bool {
         self.held.is_empty()
     }
 
     /// The time until the lease expires.
-    #[must_use]
     pub fn lease_remaining(&self, clock: Clock) -> Duration {
         self.holder.remaining(clock.boot)
     }
@@ -483,7 +479,6 @@ impl Runner {
     }
 
     /// The changes since report number `since` of this incarnation. Zero requests a full report.
-    #[must_use]
     pub fn report(&self, since: u64) -> Report {
         let changed = self.groups.iter().filter(|(_, local)| local.changed_at_report > since);
         let mut groups = changed.map(|(name, local)| (name.clone(), local.report())).collect();
@@ -494,7 +489,6 @@ impl Runner {
     }
 
     /// The current report number. It increases whenever the result of [`Self::report`] changes.
-    #[must_use]
     pub fn report_number(&self) -> u64 {
         self.report_number
     }
@@ -506,7 +500,6 @@ impl Runner {
     }
 
     /// Whether a resource is being stopped gracefully, demoted or migrated. Each such call has a timeout.
-    #[must_use]
     pub fn is_stopping(&self) -> bool {
         let mut resources = self.groups.values().flat_map(|local| local.resources.values());
         resources.any(|resource| matches!(resource.call, Some((_, Verb::Offline | Verb::Demote))))
@@ -514,7 +507,6 @@ impl Runner {
     }
 
     /// Whether no group is open on this node.
-    #[must_use]
     pub fn is_all_closed(&self) -> bool {
         self.groups.values().all(|local| local.opened.is_none())
     }

@@ -43,7 +43,6 @@ pub enum ExitDecision {
 
 /// Decides whether node `me` may exit. `peers` has the other members that are up, with `None` for a node that did not
 /// respond. A witness process must be omitted, because it exits without notice.
-#[must_use]
 pub fn decide_exit(
     state: &ClusterState,
     me: NodeId,

@@ -14,7 +14,6 @@ use std::time::Duration;
 ///
 /// # Panics
 /// If the timers of the default profile are inconsistent, which a test in `membership` rules out.
-#[must_use]
 pub fn settings_of(timers: &Timers, stall_policy: StallPolicy, pause_ms: Option<u64>) -> Settings {
     let settings = |timers: &Timers| {
         let Timers { heartbeat, election_max, lease, in_flight, .. } = *timers;
@@ -34,7 +33,6 @@ pub fn settings_of(timers: &Timers, stall_policy: StallPolicy, pause_ms: Option<
 }
 
 /// How long a successor waits. During a change of profile, the longer wait of the two profiles applies.
-#[must_use]
 pub fn compute_takeover_wait(
     state: &ClusterState,
     group: &GroupName,
@@ -48,7 +46,6 @@ pub fn compute_takeover_wait(
 }
 
 /// The terms that add up to the wait under one profile.
-#[must_use]
 pub fn bound_for_profile(
     state: &ClusterState,
     profile: Profile,

@@ -154,7 +154,6 @@ pub struct BatchAck {
 
 /// The time by which a peer's clock is certainly ahead of the local one, or 0 if that is within the tolerance.
 /// The peer read `peer_clock` between the local times `sent` and `received`.
-#[must_use]
 pub fn clock_offset_ms(sent: Timestamp, peer_clock: Timestamp, received: Timestamp) -> i64 {
     let nearest = peer_clock.clamp(sent, received.max(sent));
     let offset_ms = peer_clock.unix_ms().checked_signed_diff(nearest.unix_ms()).unwrap_or(0);

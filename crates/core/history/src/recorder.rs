@@ -129,7 +129,6 @@ impl Recorder {
     }
 
     /// The virtual IPs of the groups that this node serves.
-    #[must_use]
     pub fn served_addresses(&self, state: &ClusterState) -> Vec<IpAddr> {
         self.serving.keys().flat_map(|group| crate::view::group_addresses(state, group)).collect()
     }

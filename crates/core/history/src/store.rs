@@ -46,7 +46,6 @@ pub struct Store {
 impl Store {
     /// Creates the store of the daemon `origin` from saved observations. If some are missing (`has_gaps`), the other
     /// nodes send all of theirs again.
-    #[must_use]
     pub fn new(origin: Incarnation, now: Timestamp, saved: Vec<Observation>, has_gaps: bool) -> Self {
         let mut store = Self {
             origin,
@@ -186,7 +185,6 @@ impl Store {
     }
 
     /// The next batch for a node that has `theirs`, with all times moved by `offset_ms`.
-    #[must_use]
     pub fn missing_from(&self, theirs: &VersionVector, offset_ms: i64) -> Vec<Observation> {
         let mut batch = Vec::new();
         let mut next = self.by_id.keys().next();
@@ -203,13 +201,11 @@ impl Store {
     }
 
     /// The observations that this node has received.
-    #[must_use]
     pub fn version_vector(&self) -> &VersionVector {
         &self.versions
     }
 
     /// A number that increases whenever an observation is added.
-    #[must_use]
     pub fn addition_count(&self) -> u64 {
         self.additions
     }

@@ -29,7 +29,6 @@ pub struct Selection {
 }
 
 /// Builds the history. `no_quorum_since` is set while the responding node has no quorum.
-#[must_use]
 pub fn build_history(
     store: &Store,
     state: &ClusterState,

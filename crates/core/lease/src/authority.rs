@@ -171,7 +171,6 @@ impl<K> Copy for AppliedOwnerships<'_, K> {}
 impl<K: Ord + Clone> Authority<K> {
     /// Creates the state for a `term` that this node, `me`, has won. `now` must be read after the election.
     /// `electorates` are the voters at that time: one set, or two during a joint membership change.
-    #[must_use]
     pub fn new(
         now: Moment,
         me: NodeId,
@@ -266,7 +265,6 @@ impl<K: Ord + Clone> Authority<K> {
     }
 
     /// Returns whether the ownerships are current, which requires an applied entry of this leader's own term.
-    #[must_use]
     pub fn knows_ownerships(&self) -> bool {
         self.grant_terms.is_some()
     }
@@ -276,7 +274,6 @@ impl<K: Ord + Clone> Authority<K> {
     ///
     /// The clock of one of `others` must confirm that the wait has elapsed. Until then, the result is a time shortly
     /// after `now`, at which the caller tries again.
-    #[must_use]
     pub fn earliest_takeover(
         &self,
         now: Moment,

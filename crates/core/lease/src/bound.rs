@@ -177,7 +177,6 @@ pub struct Bound {
 
 impl Bound {
     /// Computes the bound for a group with the given resources on a node with the given capabilities.
-    #[must_use]
     pub fn new(settings: &Settings, capabilities: FencingCapabilities, needs: &[ProtectionNeed]) -> Self {
         let config = settings.config();
         let resources = needs.iter().map(|need| compute_resource_bound(config, capabilities, need)).collect();
@@ -197,13 +196,11 @@ impl Bound {
     }
 
     /// Returns the takeover wait of the group.
-    #[must_use]
     pub fn takeover_wait(&self) -> Wait {
         self.decisive_resource().map_or(Wait::For(Duration::ZERO), |resource| resource.wait)
     }
 
     /// Returns the first resource with the longest wait, or `None` if no resource requires a wait.
-    #[must_use]
     pub fn decisive_resource(&self) -> Option<&ResourceBound> {
         let waited_for = |resource: &&ResourceBound| resource.wait > Wait::For(Duration::ZERO);
         self.resources.iter().filter(waited_for).rev().max_by_key(|resource| resource.wait)

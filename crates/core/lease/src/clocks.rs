@@ -78,7 +78,6 @@ struct Bucket {
 impl PeerClocks {
     /// Creates an empty history. `drift_ppm` is the maximum drift of any clock in either direction, in parts per
     /// million, as in [`crate::LeaseConfig::drift_ppm`].
-    #[must_use]
     pub fn new(drift_ppm: u32) -> Self {
         Self { drift_ppm, peers: BTreeMap::new() }
     }
@@ -125,7 +124,6 @@ impl PeerClocks {
 
     /// Returns whether the clock of one of `others` confirms that `span` has elapsed since the local time `since`.
     /// Returns `true` if no heartbeat was ever received from any of them, because no clock is available for comparison.
-    #[must_use]
     pub fn confirms_elapsed(
         &self,
         since: Moment,
@@ -139,7 +137,6 @@ impl PeerClocks {
     /// Returns whether an interval that `node` measured on its own clock can be trusted to start no later than `since`.
     /// The report arrived at the local time `reported_at`. A later heartbeat must show that the node's clock has not
     /// gained on the local clock. Returns `true` if no heartbeat was ever received from the node.
-    #[must_use]
     pub fn is_report_credible(&self, node: NodeId, since: Moment, reported_at: Moment) -> bool {
         let Some(peer) = self.peers.get(&node) else { return true };
         let min_offset = peer.min_offset_since(since, peer.latest.ns);

@@ -100,7 +100,6 @@ pub enum GateOpenError {
 
 impl LeaseHolder {
     /// Creates the state for a new daemon, without a lease. `incarnation` must never have been used before.
-    #[must_use]
     pub fn new(node: NodeId, incarnation: Incarnation, settings: Settings) -> Self {
         Self {
             settings,
@@ -255,7 +254,6 @@ impl LeaseHolder {
     ///
     /// The result is capped by the lease of the current incarnation, because the deadline of a group left by a previous
     /// incarnation may be unknown.
-    #[must_use]
     pub fn deadline(&self, group: &GroupName) -> Option<Moment> {
         let gates = self.gates.iter().filter(|(ownership, _)| ownership.group == *group);
         let until = gates.map(|(_, gate)| gate.deadline).min()?;
@@ -263,13 +261,11 @@ impl LeaseHolder {
     }
 
     /// Returns the expiry time of the lease, or `None` if this incarnation has not had a lease.
-    #[must_use]
     pub fn lease_expiry(&self) -> Option<Moment> {
         self.lease_expiry
     }
 
     /// Returns the remaining duration of the lease.
-    #[must_use]
     pub fn remaining(&self, now: Moment) -> Duration {
         self.lease_expiry.map_or(Duration::ZERO, |until| until.since(now))
     }

@@ -174,19 +174,16 @@ impl Settings {
     }
 
     /// Returns the lease duration.
-    #[must_use]
     pub fn lease(&self) -> Duration {
         self.0.lease
     }
 
     /// Returns the longest clock pause within one lease period that the takeover wait allows for.
-    #[must_use]
     pub fn max_tolerated_pause(&self) -> Duration {
         self.0.assume_pause_below.unwrap_or(self.0.in_flight)
     }
 
     /// Returns whether `assume_pause_below` is set.
-    #[must_use]
     pub fn has_pause_limit(&self) -> bool {
         self.0.assume_pause_below.is_some()
     }

@@ -39,7 +39,6 @@ pub struct StaleLeaderError {
 
 impl Voter {
     /// Creates the state for a new incarnation. `started` must be read at process start, before any response is sent.
-    #[must_use]
     pub fn new(started: Moment) -> Self {
         Self { term: 0, current_leader_contact: None, previous_leader_contact: started }
     }

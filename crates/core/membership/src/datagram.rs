@@ -26,7 +26,6 @@ pub enum DatagramError {
 }
 
 /// Encodes a heartbeat and appends its authentication tag.
-#[must_use]
 pub fn seal(key: &Key, heartbeat: &Heartbeat) -> [u8; SEALED_LEN] {
     let mut out = [0; SEALED_LEN];
     let body = heartbeat.encode();

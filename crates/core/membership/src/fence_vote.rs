@@ -39,7 +39,6 @@ impl Default for FenceDelays {
 
 impl FenceDelays {
     /// Returns the delays for a node that its peer can fence within `timeout`, trying all its devices in sequence.
-    #[must_use]
     pub fn for_devices(timeout: Duration) -> Self {
         let (leader, stall) = (Duration::from_secs(1), Duration::from_secs(1));
         let follower = timeout.saturating_add(leader + FOLLOWER_MARGIN);
@@ -50,7 +49,6 @@ impl FenceDelays {
     ///
     /// The survivor has no majority, and therefore no lease, until the fence device has powered off the peer, which
     /// takes `device_time`.
-    #[must_use]
     pub fn interruption(&self, timers: &Timers, survivor_leads: bool, device_time: Duration) -> Duration {
         let wait = if survivor_leads { self.leader } else { self.follower };
         // The time for an election or a change of voters, followed by a new lease.
@@ -110,7 +108,6 @@ pub struct FenceVote {
 
 impl FenceVote {
     /// Creates a vote with the given delays.
-    #[must_use]
     pub fn with_delays(delays: FenceDelays) -> Self {
         Self { delays, ..Self::default() }
     }
@@ -134,7 +131,6 @@ impl FenceVote {
     }
 
     /// Returns the voter's record. Without a record, the voter does not respond.
-    #[must_use]
     pub fn record(&self) -> Option<&[u8]> {
         self.record.as_deref()
     }
@@ -149,7 +145,6 @@ impl FenceVote {
     }
 
     /// Returns whether the vote is needed and this node has not obtained it yet.
-    #[must_use]
     pub fn is_missing(&self) -> bool {
         self.is_missing
     }

@@ -51,7 +51,6 @@ pub struct Incarnations {
 
 impl Incarnations {
     /// Creates an empty table. `contest` and `heartbeat` come from [`crate::timers::Timers`].
-    #[must_use]
     pub fn new(contest: Duration, heartbeat: Duration) -> Self {
         Self { contest, heartbeat, holders: BTreeMap::new() }
     }
@@ -75,7 +74,6 @@ impl Incarnations {
     }
 
     /// Returns the incarnation of `node` whose heartbeats are accepted.
-    #[must_use]
     pub fn current(&self, node: NodeId) -> Option<Incarnation> {
         self.holders.get(&node).map(|holder| holder.incarnation)
     }

@@ -39,7 +39,6 @@ impl HeartbeatAges {
     /// Evaluates `node`. A message that is younger than `recent` shows that it is alive, and `silence` is the failure
     /// detection timeout. To ignore the last heartbeats of a node that has just been powered off, pass the time since
     /// the first query as `recent`, and repeat the query until the result is decided.
-    #[must_use]
     pub fn evaluate(&self, node: NodeId, recent: Duration, silence: Duration) -> Liveness {
         match self.ages.get(&node) {
             Some(age) if *age < recent.min(silence) => Liveness::Alive,

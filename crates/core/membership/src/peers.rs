@@ -61,7 +61,6 @@ pub struct PeerTable {
 
 impl PeerTable {
     /// Creates an empty table. `silence` is the failure detection timeout, [`crate::timers::Timers::silence`].
-    #[must_use]
     pub fn new(silence: Duration) -> Self {
         Self { silence, peers: BTreeMap::new() }
     }
@@ -164,7 +163,6 @@ impl PeerTable {
     }
 
     /// Returns whether a node is reachable.
-    #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.up)
     }
@@ -175,32 +173,27 @@ impl PeerTable {
     }
 
     /// Returns whether all other members are up.
-    #[must_use]
     pub fn are_all_up(&self) -> bool {
         self.peers.values().all(|peer| peer.up)
     }
 
     /// Returns whether a node is reachable on the given network.
-    #[must_use]
     pub fn is_network_up(&self, node: NodeId, network: usize) -> bool {
         self.peers.get(&node).and_then(|peer| peer.links.get(network)).is_some_and(|link| link.up)
     }
 
     /// Returns the time since the last heartbeat from a node.
-    #[must_use]
     pub fn last_seen(&self, now: Moment, node: NodeId) -> Option<Duration> {
         let latest = self.peers.get(&node)?.links.iter().filter_map(|link| link.last_seen).max()?;
         Some(now.since(latest))
     }
 
     /// Returns whether a node's wall clock is known to differ from the local one.
-    #[must_use]
     pub fn clock_differs(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.clock_differs)
     }
 
     /// Returns how far a node's wall clock is ahead of the local one. Zero unless [`Self::clock_differs`].
-    #[must_use]
     pub fn clock_offset_ms(&self, node: NodeId) -> i64 {
         self.peers.get(&node).map_or(0, |peer| peer.clock_offset_ms)
     }

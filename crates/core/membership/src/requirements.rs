@@ -93,7 +93,6 @@ impl Measurements {
     }
 
     /// Returns the requirements that the node does not meet at `now`, at most one of each kind.
-    #[must_use]
     pub fn shortfalls(&self, now: Moment, node: NodeProperties) -> Vec<Shortfall> {
         let pause = self.long_pause.filter(|(at, _)| now.since(*at) < PAUSE_RETENTION);
         let slow_peers = self

@@ -72,7 +72,6 @@ impl Timers {
     ///
     /// `dedicated` has the longest lease that allows a takeover in 150 ms, and the longest heartbeat interval with which
     /// that lease outlasts an election (docs/design/leases-and-gates.md).
-    #[must_use]
     pub fn for_profile(profile: Profile) -> Self {
         let [heartbeat, election_min, election_max, lease] = match profile {
             Profile::Default => [100, 200, 300, 1_400],
@@ -111,14 +110,12 @@ impl Timers {
     /// The restart causes an election. Under a slower profile it can outlast the current lease, so every node must hold
     /// the longer one by then, which is certain once the current one has expired. Under a faster profile, the rest of
     /// the current lease must cover the election.
-    #[must_use]
     pub fn switch_delay(&self, next: &Self) -> Duration {
         if next.lease > self.lease { self.lease + SWITCH_DELAY_MIN } else { SWITCH_DELAY_MIN }
     }
 
     /// Whether the followers of a quiescent cluster may omit every second heartbeat to each other. Enough must remain
     /// within [`Self::silence`] that lost datagrams do not mark a node down.
-    #[must_use]
     pub fn allows_sparse_heartbeats(&self) -> bool {
         self.silence >= self.heartbeat * 2 * SPARSE_HEARTBEATS_MIN
     }

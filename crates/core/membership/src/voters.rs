@@ -49,7 +49,6 @@ pub enum Tiebreaker {
 }
 
 /// Returns the members that should vote, from the leader's point of view. `leader` must be a node that is up.
-#[must_use]
 pub fn choose(members: &[Member], leader: NodeId, tiebreaker: Tiebreaker) -> BTreeSet<NodeId> {
     let (witnesses, nodes): (Vec<&Member>, Vec<&Member>) = members.iter().partition(|member| member.witness);
     match (witnesses.first(), nodes.len()) {
@@ -64,7 +63,6 @@ pub fn choose(members: &[Member], leader: NodeId, tiebreaker: Tiebreaker) -> BTr
 }
 
 /// Returns the voters under protocol 1, which has no tiebreaker and no vote handover. In a two-node cluster both vote.
-#[must_use]
 pub fn choose_for_first_protocol(members: &[Member]) -> BTreeSet<NodeId> {
     let nodes: Vec<&Member> = members.iter().collect();
     let mut seats = Seats::of_voters(&nodes);

@@ -79,13 +79,11 @@ pub struct AbsolutePath(String);
 
 impl AbsolutePath {
     /// Borrows the path.
-    #[must_use]
     pub fn as_path(&self) -> &Path {
         Path::new(&self.0)
     }
 
     /// Returns an owned copy of the path.
-    #[must_use]
     pub fn to_path_buf(&self) -> PathBuf {
         PathBuf::from(&self.0)
     }

@@ -129,7 +129,6 @@ impl ClusterSpec {
     }
 
     /// Looks up a group by name.
-    #[must_use]
     pub fn group(&self, name: &GroupName) -> Option<&GroupSpec> {
         self.places.find(&self.groups, name)
     }
@@ -153,19 +152,16 @@ impl ClusterSpec {
     }
 
     /// The plug-in library that provides a type; `None` for built-in types, OCF agents and systemd units.
-    #[must_use]
     pub fn library(&self, kind: &TypeName) -> Option<&AbsolutePath> {
         self.types.iter().find(|registered| registered.name == *kind).map(|registered| &registered.library)
     }
 
     /// The configuration files of a node's fence devices.
-    #[must_use]
     pub fn fence_devices(&self, node: &NodeName) -> &[AbsolutePath] {
         self.nodes.iter().find(|spec| spec.name == *node).map_or(&[], |spec| &spec.fence)
     }
 
     /// The failure domain declared for a node.
-    #[must_use]
     pub fn failure_domain(&self, node: &NodeName) -> Option<&FailureDomain> {
         self.nodes.iter().find(|spec| spec.name == *node)?.failure_domain.as_ref()
     }

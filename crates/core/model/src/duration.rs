@@ -9,7 +9,6 @@ pub struct HumanDuration(pub Duration);
 
 impl HumanDuration {
     /// Creates one from a number of milliseconds.
-    #[must_use]
     pub fn from_ms(ms: u64) -> Self {
         Self(Duration::from_millis(ms))
     }

@@ -11,13 +11,11 @@ pub struct Moment(pub Duration);
 
 impl Moment {
     /// A moment from milliseconds since boot.
-    #[must_use]
     pub fn from_ms(ms: u64) -> Self {
         Self(Duration::from_millis(ms))
     }
 
     /// The time elapsed since `earlier`, saturating at zero.
-    #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }

@@ -11,13 +11,11 @@ pub struct Secret(String);
 
 impl Secret {
     /// Wraps a string.
-    #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
     /// Returns the secret. The name is explicit so that every use stands out in review.
-    #[must_use]
     pub fn expose_secret(&self) -> &str {
         &self.0
     }

@@ -24,7 +24,6 @@ impl fmt::Debug for SecretMask {
 
 impl SecretMask {
     /// Creates the mask for the current and the previous value of each secret.
-    #[must_use]
     pub fn new(secrets: &Secrets) -> Self {
         let mut mask = Self::default();
         for value in secrets.values().flat_map(|record| record.previous.iter().chain([&record.value])) {
@@ -49,7 +48,6 @@ impl SecretMask {
     }
 
     /// Whether there is no value to mask.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_prefix.is_empty()
     }
@@ -64,14 +62,12 @@ impl SecretMask {
 
     /// Replaces each value in `text` with `(secret)`, whether it is literal or escaped as in a JSON string. Apply it
     /// before truncating the text. Other encodings, such as base64, are not recognized.
-    #[must_use]
     pub fn apply(&self, text: &str) -> String {
         self.apply_and_hide_from(text, text.len())
     }
 
     /// Like [`Self::apply`], for a text that may end within a value. The beginning of a value at the end of the text is
     /// replaced too, if it has at least [`SECRET_BYTES_MIN`] bytes.
-    #[must_use]
     pub fn apply_to_incomplete(&self, bytes: &[u8]) -> String {
         let (text, length) = (String::from_utf8_lossy(bytes), self.incomplete_value_length(bytes));
         if length < SECRET_BYTES_MIN {
@@ -81,7 +77,6 @@ impl SecretMask {
     }
 
     /// Returns the length of the longest suffix of `bytes` that further bytes could complete to a value, or 0.
-    #[must_use]
     pub fn incomplete_value_length(&self, bytes: &[u8]) -> usize {
         let longest_prefix = |pattern: &String| {
             (1..pattern.len()).rev().find(|length| bytes.ends_with(&pattern.as_bytes()[..*length]))

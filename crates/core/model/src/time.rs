@@ -25,13 +25,11 @@ const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 
 impl Timestamp {
     /// Creates a timestamp from milliseconds since the epoch, clamped to the end of the year 9999.
-    #[must_use]
     pub fn from_unix_ms(unix_ms: u64) -> Self {
         Self { unix_ms: unix_ms.min(UNIX_MS_MAX) }
     }
 
     /// Milliseconds since the epoch.
-    #[must_use]
     pub fn unix_ms(self) -> u64 {
         self.unix_ms
     }
@@ -44,7 +42,6 @@ impl Timestamp {
     }
 
     /// The time elapsed since `earlier`, saturating at zero.
-    #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.unix_ms.saturating_sub(earlier.unix_ms))
     }

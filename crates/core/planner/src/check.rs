@@ -18,7 +18,6 @@ use model::desired::{ClusterSpec, GroupSpec};
 use std::borrow::Cow;
 
 /// Returns one message for each violation in the plan.
-#[must_use]
 pub fn check_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> Vec<String> {
     let mut violations = Vec::new();
     places::check_placement(spec, view, plan, &mut violations);

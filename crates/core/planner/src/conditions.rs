@@ -36,7 +36,6 @@ pub struct FailoverConditions {
 
 impl FailoverConditions {
     /// Whether no condition is known.
-    #[must_use]
     pub fn is_unknown(&self) -> bool {
         *self == Self::default()
     }

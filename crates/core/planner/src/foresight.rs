@@ -40,7 +40,6 @@ pub struct AffectedGroup {
 
 /// Lists every single failure: each node, each resource, each configured resource type on each usable node, and each
 /// network.
-#[must_use]
 pub fn single_failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
     let up = view
         .nodes
@@ -66,14 +65,12 @@ pub fn single_failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
 
 /// Returns the scenarios that would leave an otherwise online group down or unreachable. Each inner list is a set of
 /// simultaneous failures.
-#[must_use]
 pub fn find_losses(spec: &ClusterSpec, view: &View, scenarios: &[Vec<Hypothesis>]) -> Vec<FailureLoss> {
     let baseline = Baseline::new(spec, view);
     scenarios.iter().filter_map(|together| evaluate_scenario(spec, &baseline, together)).collect()
 }
 
 /// The loss of each failure domain that has a running node.
-#[must_use]
 pub fn domain_failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
     let running = view.nodes.iter().filter(|node| node.standing.is_available());
     let domains: BTreeSet<_> = running.filter_map(|node| spec.failure_domain(&node.name)).collect();
@@ -144,7 +141,6 @@ pub struct PairAnalysis {
 /// Evaluates pairs of the failures in `all`, starting with pairs of whole nodes and networks. The number of pairs is
 /// quadratic, so at most `max_pairs` are evaluated. `losses` are the results for single failures. `progress` is called
 /// periodically with the number of pairs evaluated so far.
-#[must_use]
 pub fn analyze_pairs(
     spec: &ClusterSpec,
     view: &View,
@@ -195,7 +191,6 @@ pub fn analyze_pairs(
 const PAIRS_PER_PROGRESS_REPORT: usize = 100;
 
 /// The view after its own plan has been executed: every placed group is running.
-#[must_use]
 pub fn settled_view(spec: &ClusterSpec, view: &View) -> View {
     view_after_plan(spec, view, &plan(spec, view))
 }
@@ -238,7 +233,6 @@ pub(crate) fn view_after_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> V
 
 /// Like [`settled_view`], but assumes that all instances that the plan starts report the same promotion score. The
 /// replicas of an asynchronous group have none.
-#[must_use]
 pub fn settled_with_scores(spec: &ClusterSpec, view: &View) -> View {
     let mut result = settled_view(spec, view);
     for group in spec.groups.iter().filter(|group| group.has_primaries()) {
@@ -286,7 +280,6 @@ pub fn assume_promotable(group: &mut GroupView, node: &NodeName) {
 const SETTLING_PLANS_MAX: usize = 64;
 
 /// The view once everything runs. Only a running instance can be promoted, so this takes several plans.
-#[must_use]
 pub fn fully_settled(spec: &ClusterSpec, mut view: View) -> View {
     for _ in 0..SETTLING_PLANS_MAX {
         let next = settled_with_scores(spec, &view);

@@ -70,7 +70,6 @@ pub struct Baseline<'a> {
 
 impl<'a> Baseline<'a> {
     /// Computes the baseline. Runs the planner once.
-    #[must_use]
     pub fn new(spec: &'a ClusterSpec, view: &View) -> Self {
         let groups: BTreeMap<_, _> = spec.groups.iter().map(|group| (&group.name, group)).collect();
         let (plan, available) = (plan(spec, view), available_nodes(view));
@@ -87,7 +86,6 @@ impl<'a> Baseline<'a> {
     }
 
     /// Simulates simultaneous failures; `None` if one of them names an unknown object. Runs the planner once.
-    #[must_use]
     pub fn simulate(&self, failures: &[Hypothesis]) -> Option<FailureOutcome> {
         let mut view = self.view.clone();
         for failure in failures {

@@ -61,7 +61,6 @@ pub fn plan(spec: &ClusterSpec, view: &View) -> Plan {
 }
 
 /// Computes the same plan and returns one group's report with the verdict on every node; `None` for an unknown group.
-#[must_use]
 pub fn explain(spec: &ClusterSpec, view: &View, group: &GroupName) -> Option<GroupReport> {
     plan_with_focus(spec, view, Some(group)).report.groups.into_iter().find(|report| report.group == *group)
 }

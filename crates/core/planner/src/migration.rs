@@ -35,7 +35,6 @@ pub enum Migration {
 
 impl GroupView {
     /// Whether a live migration is in progress.
-    #[must_use]
     pub fn is_migrating(&self) -> bool {
         matches!(self.migration, Some(Migration::InProgress { .. }))
     }

@@ -14,7 +14,6 @@ const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 impl Now {
     /// Builds the moment from Unix milliseconds and the local UTC offset in seconds. The local time is clamped to the
     /// years 1970 to 9999.
-    #[must_use]
     pub fn at(unix_ms: u64, utc_offset_s: i32) -> Self {
         let local_ms =
             i64::try_from(unix_ms).unwrap_or(i64::MAX).saturating_add(i64::from(utc_offset_s) * 1_000);

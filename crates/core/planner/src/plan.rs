@@ -41,7 +41,6 @@ pub struct Step {
 
 impl Step {
     /// A one-line summary: `start web/ip on n1`.
-    #[must_use]
     pub fn summary(&self) -> String {
         let resource = self.resource.as_ref().map_or_else(String::new, |resource| format!("/{resource}"));
         let to = self.to.as_ref().map_or_else(String::new, |to| format!(" to {to}"));
@@ -73,7 +72,6 @@ pub enum Action {
 
 impl Action {
     /// The name used in files and messages.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Probe => "probe",

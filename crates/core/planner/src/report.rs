@@ -79,7 +79,6 @@ pub enum Outcome {
 
 impl Outcome {
     /// The name used in files and messages.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Stays => "stays",
@@ -208,7 +207,6 @@ fn next_change_ms(problem: &Problem<'_>, steps: &[Step]) -> Option<u64> {
 
 impl Report {
     /// The report for the named group.
-    #[must_use]
     pub fn group(&self, name: &GroupName) -> Option<&GroupReport> {
         self.groups.iter().find(|report| report.group == *name)
     }

@@ -105,7 +105,6 @@ impl Request {
     /// The groups that the request takes down as a side effect, each with the planner's reason. A clone with roles is
     /// down if it has no primary. The groups that the request itself stops are not listed, and neither are those that
     /// are interrupted only while they move or restart.
-    #[must_use]
     pub fn find_outages(&self, spec: &ClusterSpec, view: &View) -> Vec<AffectedGroup> {
         let mut requested = view.clone();
         self.apply(spec, &mut requested);
@@ -126,7 +125,6 @@ impl Request {
     }
 
     /// A warning if the request moves a group away from its local data.
-    #[must_use]
     pub fn describe_data_left_behind(&self, view: &View) -> Option<String> {
         let Self::Move(group, to) = self else { return None };
         let home = view.groups.get(group)?.data_on.as_ref().filter(|home| *home != to)?;

@@ -48,7 +48,6 @@ pub enum PlacementRole {
 /// Computes the role of every node for each of these groups. Unknown groups are omitted.
 ///
 /// Runs the planner once per group, and once per node that has one of the groups.
-#[must_use]
 pub fn verdicts(spec: &ClusterSpec, view: &View, groups: &[GroupName]) -> Vec<GroupVerdicts> {
     let baseline = Baseline::new(spec, view);
     let mut outcomes_by_lost_node: BTreeMap<NodeName, Option<FailureOutcome>> = BTreeMap::new();

@@ -51,7 +51,6 @@ pub struct View {
 
 impl View {
     /// Whether an administrator has taken the group offline, or stopped the cluster.
-    #[must_use]
     pub fn is_wanted_offline(&self, group: &GroupName) -> bool {
         self.stopped || self.groups.get(group).is_some_and(|known| known.wanted_offline)
     }
@@ -103,7 +102,6 @@ pub struct NodeView {
 
 impl NodeView {
     /// Creates a member with the given availability and no other information.
-    #[must_use]
     pub fn new(name: NodeName, availability: NodeAvailability) -> Self {
         Self {
             name,
@@ -139,13 +137,11 @@ pub enum NodeAvailability {
 
 impl NodeAvailability {
     /// Whether the node is a full member with quorum, so that it can run groups and execute steps.
-    #[must_use]
     pub fn is_available(self) -> bool {
         crate::placement::is_available(self)
     }
 
     /// The name used in files and messages.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Up => "up",
@@ -177,7 +173,6 @@ pub struct NotReady {
 
 impl NotReady {
     /// The group and the resource, if the problem is restricted to one.
-    #[must_use]
     pub fn resource_names(&self) -> Option<(GroupName, ResourceName)> {
         let (group, resource) = self.resource.as_ref()?.split_once('/')?;
         Some((group.parse().ok()?, resource.parse().ok()?))
@@ -345,7 +340,6 @@ pub enum State {
 
 impl InstanceView {
     /// Whether this instance runs every resource that the group needs.
-    #[must_use]
     pub fn is_running(&self, group: &GroupSpec) -> bool {
         let is_fine = |resource: &ResourceSpec| {
             let (state, policy) = (self.resources.get(&resource.name), &resource.policy);
@@ -358,7 +352,6 @@ impl InstanceView {
     }
 
     /// Whether the instance is a primary, or its promotion may be in progress.
-    #[must_use]
     pub fn may_be_primary(&self) -> bool {
         self.primary || self.chosen
     }
@@ -366,13 +359,11 @@ impl InstanceView {
 
 impl State {
     /// Whether any part of the resource may be running, so that it must be stopped before it starts elsewhere.
-    #[must_use]
     pub fn may_run(self) -> bool {
         self != Self::Offline
     }
 
     /// Whether the resource provides its service, so that its dependents can run.
-    #[must_use]
     pub fn is_serving(self) -> bool {
         matches!(self, Self::Online | Self::Changed)
     }

@@ -103,7 +103,6 @@ fn check_first_primary(own: Option<&DataIdentity>, other: &Candidate<'_>) -> Res
 
 /// The replicas that `promote_stale` allows to be promoted if no member is, the most advanced first. There are none
 /// while a member is still starting.
-#[must_use]
 pub fn rank_stale_replicas(record: &ReplicaRecord, all: &[Candidate<'_>]) -> Vec<NodeId> {
     if all.iter().any(|other| record.in_sync.contains(&other.node) && other.is_starting()) {
         return Vec::new();

@@ -97,7 +97,6 @@ pub fn apply_request(
 ///
 /// If an administrator has chosen among data that the record does not know, as after the restore of an earlier backup,
 /// the other nodes may have used the next timelines. Those are skipped, because replicas compare timelines by number.
-#[must_use]
 pub fn promotion_position(record: &ReplicaRecord, node: NodeId, end: LogPosition) -> LogPosition {
     match record.identity.is_none() && record.consent == Some(node) {
         true => LogPosition { timeline: end.timeline.saturating_add(FORCED_QUORUM_EPOCH_GAP), ..end },

@@ -17,14 +17,12 @@ pub enum Repair {
 }
 
 /// Whether a log that ends at `end` has records that the primary lacks.
-#[must_use]
 pub fn has_diverged(lineage: &Lineage, end: LogPosition) -> bool {
     let is_prefix = |fork: &LogPosition| fork.timeline == end.timeline && end.offset <= fork.offset;
     end.timeline != lineage.timeline && !lineage.forks.iter().any(is_prefix)
 }
 
 /// The repair for the replica on `node`, which has replayed its whole log up to `end`.
-#[must_use]
 pub fn choose_repair(record: &ReplicaRecord, node: NodeId, end: LogPosition) -> Repair {
     let Some(lineage) = &record.lineage else { return Repair::Wait };
     if !has_diverged(lineage, end) {

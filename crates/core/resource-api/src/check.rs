@@ -37,7 +37,6 @@ pub enum ParameterProblem {
 
 impl ParameterProblem {
     /// The name of the parameter concerned.
-    #[must_use]
     pub fn name(&self) -> &str {
         match self {
             Self::Unknown { name, .. } | Self::Missing { name } | Self::Invalid { name, .. } => name,
@@ -66,7 +65,6 @@ pub const META_PREFIX: &str = "CRM_meta_";
 
 impl TypeDescription {
     /// Returns all problems with the given parameters.
-    #[must_use]
     pub fn check(&self, given: &BTreeMap<String, Value>) -> Vec<ParameterProblem> {
         let known = |name: &str| self.parameters.iter().find(|parameter| parameter.name == name);
         let configured = given.iter().filter(|(name, _)| !name.starts_with(META_PREFIX));
@@ -122,7 +120,6 @@ impl Parameter {
 
 impl Kind {
     /// Whether `text` is a valid value of this kind.
-    #[must_use]
     pub fn accepts(&self, text: &str) -> bool {
         let word = text.to_ascii_lowercase();
         match self {

@@ -74,7 +74,6 @@ pub enum AddressLocation {
 
 /// Whether an address resource with these parameters leaves the loopback interface alone. For direct server return,
 /// every node has the virtual IP there permanently.
-#[must_use]
 pub fn ignores_loopback(parameters: &BTreeMap<String, Value>) -> bool {
     let interface = ["interface", "nic"].into_iter().find_map(|key| parameters.get(key));
     matches!(interface, Some(Value::Text(name)) if name != "lo") || parameters.contains_key("lvs_support")
@@ -146,7 +145,6 @@ pub struct ClusterInstance {
 
 impl ClusterInstance {
     /// The name by which agents know the resource.
-    #[must_use]
     pub fn agent_name(&self) -> String {
         self.instance_name.clone().unwrap_or_else(|| self.id.agent_name())
     }
@@ -154,7 +152,6 @@ impl ClusterInstance {
 
 impl Cluster {
     /// Creates a view that contains only this node.
-    #[must_use]
     pub fn single_node(node: &str) -> Self {
         let nodes = vec![ClusterNode { name: node.to_owned(), online: true, number: 1 }];
         let (instances, clones) = (Vec::new(), BTreeMap::new());

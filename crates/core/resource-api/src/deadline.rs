@@ -7,7 +7,6 @@ use std::time::Duration;
 const RESOLUTION_MS: u64 = 100;
 
 /// Returns the time at which a monitor stops a group that has this deadline.
-#[must_use]
 pub fn enforcement_time(deadline: Moment) -> Moment {
     let steps = deadline.0.as_nanos().div_ceil(u128::from(RESOLUTION_MS) * 1_000_000);
     Moment(Duration::from_millis(u64::try_from(steps).unwrap_or(u64::MAX).saturating_mul(RESOLUTION_MS)))
@@ -17,7 +16,6 @@ pub fn enforcement_time(deadline: Moment) -> Moment {
 ///
 /// A monitor refuses to start a resource after the exact deadline that it knows. That deadline may therefore lag by at
 /// most a third of the remaining lease.
-#[must_use]
 pub fn must_send_renewal(sent: Moment, until: Moment, now: Moment) -> bool {
     until < sent
         || enforcement_time(until) != enforcement_time(sent)

@@ -36,13 +36,11 @@ pub struct ImageStore {
 
 impl ImageStore {
     /// The file that Podman replaces whenever an image or a tag changes.
-    #[must_use]
     pub fn image_index(&self) -> PathBuf {
         self.root.join(format!("{}-images/images.json", self.driver))
     }
 
     /// The file that Podman replaces whenever a container is created or removed.
-    #[must_use]
     pub fn container_index(&self) -> PathBuf {
         self.root.join(format!("{}-containers/containers.json", self.driver))
     }

@@ -69,7 +69,6 @@ impl Decoder {
     }
 
     /// Whether an incomplete frame is buffered. At the end of the stream, this means that it was truncated.
-    #[must_use]
     pub fn has_partial_frame(&self) -> bool {
         !self.bytes.is_empty()
     }

@@ -37,26 +37,22 @@ impl ResourceId {
 
     /// A name that is unique on a node and safe as a path component: group and resource names cannot contain a slash or
     /// `+`, or start with a dot.
-    #[must_use]
     pub fn file_name(&self) -> String {
         format!("{}+{}", self.group, self.resource)
     }
 
     /// The file that holds the output of the resource's program or agent. Its backup has the additional extension `.1`.
-    #[must_use]
     pub fn log_file(&self, run_dir: &Path) -> PathBuf {
         run_dir.join("log").join(self.file_name())
     }
 
     /// The systemd slice in which a unit of this resource runs. Dashes are escaped because they denote nested slices.
-    #[must_use]
     pub fn slice_name(&self) -> String {
         let escaped = |name: &str| name.replace('-', "\\x2d");
         format!("{PARENT_SLICE}-{}:{}.slice", escaped(self.group.as_str()), escaped(self.resource.as_str()))
     }
 
     /// The cgroup directory of that slice, relative to systemd's root cgroup.
-    #[must_use]
     pub fn slice_dir(&self) -> PathBuf {
         Path::new(&format!("{PARENT_SLICE}.slice")).join(self.slice_name())
     }
@@ -64,7 +60,6 @@ impl ResourceId {
     /// The default name for agents: `GROUP.RESOURCE`. Agents use it in regular expressions and in the names of files,
     /// containers and attributes, so it contains only letters, digits, `_`, `-` and `.`. Dots in the group name are
     /// doubled. This keeps names unique, because no resource name starts with a dot.
-    #[must_use]
     pub fn agent_name(&self) -> String {
         format!("{}.{}", self.group.as_str().replace('.', ".."), self.resource)
     }
@@ -100,7 +95,6 @@ const NAME_PARAMETER: &str = "CRM_meta_instance_name";
 
 impl Instance {
     /// The instance of a configured resource.
-    #[must_use]
     pub fn from_spec(group: &GroupName, spec: &ResourceSpec) -> Self {
         let (policy, defaults) = (&spec.policy, Checks::default());
         let checks = Checks {
@@ -120,7 +114,6 @@ impl Instance {
     }
 
     /// The parameters that a monitor receives for a resource.
-    #[must_use]
     pub fn parameters_of(spec: &ResourceSpec) -> BTreeMap<String, Value> {
         let mut parameters = spec.parameters.clone();
         parameters.remove(NAME_PARAMETER);
@@ -130,20 +123,17 @@ impl Instance {
     }
 
     /// The name by which an agent knows the resource: its `instance_name`, or else [`ResourceId::agent_name`].
-    #[must_use]
     pub fn agent_name(&self) -> String {
         self.text(NAME_PARAMETER).unwrap_or_else(|| self.id.agent_name())
     }
 
     /// Returns a parameter as the string that agents and plug-ins receive. List items are joined with spaces.
-    #[must_use]
     pub fn text(&self, name: &str) -> Option<String> {
         self.parameters.get(name).map(as_text)
     }
 }
 
 /// Converts a parameter value to a string.
-#[must_use]
 pub fn as_text(value: &Value) -> String {
     match value {
         Value::Flag(flag) => flag.to_string(),

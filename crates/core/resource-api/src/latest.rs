@@ -50,13 +50,11 @@ impl<K: Ord + Clone, V> CoalescingQueue<K, V> {
     }
 
     /// The number of queued values.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.queue.len()
     }
 
     /// Whether the queue is empty.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }

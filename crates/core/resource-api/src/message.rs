@@ -33,13 +33,11 @@ pub struct Hello {
 
 impl Hello {
     /// Creates the message with the versions that this software supports.
-    #[must_use]
     pub fn current(software: impl Into<String>) -> Self {
         Self { oldest: VERSIONS.0, newest: VERSIONS.1, software: software.into() }
     }
 
     /// The newest version that both sides support.
-    #[must_use]
     pub fn newest_common(&self, other: &Self) -> Option<u32> {
         let newest = self.newest.min(other.newest);
         (newest >= self.oldest.max(other.oldest)).then_some(newest)
@@ -148,7 +146,6 @@ pub enum ToMonitor {
 impl ToMonitor {
     /// Whether the message may overtake earlier messages that are not urgent. A deadline must not pass, and a monitor
     /// must not count as hung, because thousands of calls are queued. Urgent messages keep their order.
-    #[must_use]
     pub fn is_urgent(&self) -> bool {
         matches!(
             self,

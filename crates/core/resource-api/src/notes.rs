@@ -73,7 +73,6 @@ pub struct Dampening {
 
 impl Note {
     /// Whether a string in the note exceeds [`Notes::TEXT_MAX_BYTES`].
-    #[must_use]
     pub fn is_too_long(&self) -> bool {
         let too_long = |text: &String| text.len() > Notes::TEXT_MAX_BYTES;
         match self {
@@ -86,7 +85,6 @@ impl Note {
     }
 
     /// Whether the note expires when its node restarts.
-    #[must_use]
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::Score { .. } | Self::Attribute { lasting: false, .. })
     }
@@ -105,7 +103,6 @@ impl Note {
     }
 
     /// The key of the note. A later note with the same key replaces it.
-    #[must_use]
     pub fn key(&self) -> NoteKey {
         match self {
             Self::Score { id, node, .. } => NoteKey::Score(id.clone(), node.clone()),
@@ -116,7 +113,6 @@ impl Note {
     }
 
     /// The node that the note concerns; `None` for a cluster-wide attribute.
-    #[must_use]
     pub fn node(&self) -> Option<&str> {
         match self {
             Self::Score { node, .. } | Self::Attribute { node, .. } | Self::Ban { node, .. } => Some(node),
@@ -189,19 +185,16 @@ impl Notes {
     }
 
     /// The promotion score of a resource on a node.
-    #[must_use]
     pub fn score(&self, id: &ResourceId, node: &str) -> Option<i64> {
         self.scores.get(&(id.clone(), node.to_owned())).copied()
     }
 
     /// The value of an attribute of a node.
-    #[must_use]
     pub fn attribute(&self, node: &str, name: &str) -> Option<&str> {
         self.attributes.get(&(node.to_owned(), name.to_owned())).map(|(value, _)| value.as_str())
     }
 
     /// The value of an attribute of the whole cluster.
-    #[must_use]
     pub fn cluster_attribute(&self, name: &str) -> Option<&str> {
         self.cluster.get(name).map(String::as_str)
     }

@@ -21,31 +21,26 @@ impl Outcome {
     pub const OUTPUT_MAX_BYTES: usize = 4 << 10;
 
     /// Creates an outcome without a message or output.
-    #[must_use]
     pub fn new(verdict: Verdict) -> Self {
         Self { verdict, text: String::new(), output: String::new() }
     }
 
     /// The operation succeeded.
-    #[must_use]
     pub fn done() -> Self {
         Self::new(Verdict::Done)
     }
 
     /// The resource is running, without a role.
-    #[must_use]
     pub fn running() -> Self {
         Self::new(Verdict::Running { role: Role::Started })
     }
 
     /// The resource is not running.
-    #[must_use]
     pub fn not_running() -> Self {
         Self::new(Verdict::NotRunning)
     }
 
     /// The operation failed, with this message.
-    #[must_use]
     pub fn failed(failure: Failure, text: impl Into<String>) -> Self {
         Self { text: text.into(), ..Self::new(Verdict::Failed { failure }) }
     }
@@ -61,7 +56,6 @@ impl Outcome {
     }
 
     /// Whether the call succeeded or, for a health check, found the resource running.
-    #[must_use]
     pub fn is_success(&self) -> bool {
         matches!(self.verdict, Verdict::Done | Verdict::Running { .. })
     }
@@ -168,7 +162,6 @@ pub enum Failure {
 
 impl Failure {
     /// Whether a retry on the same node is pointless until an administrator fixes the cause.
-    #[must_use]
     pub fn is_permanent_here(self) -> bool {
         matches!(
             self,
@@ -183,7 +176,6 @@ impl Failure {
     }
 
     /// Whether the call would fail on every node.
-    #[must_use]
     pub fn is_permanent_everywhere(self) -> bool {
         self == Self::NotConfigured
     }

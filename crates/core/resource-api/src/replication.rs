@@ -42,7 +42,6 @@ pub struct Peer {
 impl ReplicationView {
     /// The primary that this node can follow. Its heartbeats do not matter: it needs its replicas while its daemon
     /// restarts.
-    #[must_use]
     pub fn source(&self) -> Option<&Peer> {
         let primary =
             self.record.primary.filter(|id| self.designated == Some(*id) && self.record.lineage.is_some())?;
@@ -50,7 +49,6 @@ impl ReplicationView {
     }
 
     /// Whether this node is the primary of the current epoch, and may update the record.
-    #[must_use]
     pub fn is_primary(&self) -> bool {
         self.designated == Some(self.me) && self.record.primary == Some(self.me)
     }
@@ -77,7 +75,6 @@ pub enum ReplicationMessage {
 
 impl ReplicationMessage {
     /// Distinguishes the kinds of messages in a coalescing queue.
-    #[must_use]
     pub fn kind(&self) -> u8 {
         match self {
             Self::Report(_) => 0,

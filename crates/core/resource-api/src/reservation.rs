@@ -47,14 +47,12 @@ pub struct FormerOwnerView {
 
 impl ReservationView {
     /// The record of a resource.
-    #[must_use]
     pub fn record(&self, id: &ResourceId) -> Option<&RecordView> {
         self.records.iter().find(|record| record.id == *id)
     }
 
     /// The next request of a resource that has reserved `disks` and is not registering; `None` if the record is
     /// current. `token` must be new.
-    #[must_use]
     pub fn next_change(
         &self,
         id: &ResourceId,
@@ -73,7 +71,6 @@ impl ReservationView {
     }
 
     /// The names of the former owners of a resource, and of its disks under any other resource name.
-    #[must_use]
     pub fn former_owners_of(&self, id: &ResourceId, disks: &BTreeSet<String>) -> Vec<String> {
         let former =
             self.former_owners.iter().filter(|former| former.id == *id || !former.disks.is_disjoint(disks));
@@ -81,20 +78,17 @@ impl ReservationView {
     }
 
     /// Encodes the view for a file.
-    #[must_use]
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
 
     /// Decodes the result of [`Self::to_json`].
-    #[must_use]
     pub fn from_json(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
 }
 
 /// The WWID or serial number of the disk with this sysfs directory.
-#[must_use]
 pub fn disk_identity(dir: &Path) -> Option<String> {
     let text = |file: &str| fs::read_to_string(dir.join(file)).unwrap_or_default().trim().to_owned();
     ["wwid", "device/wwid", "serial", "device/serial"].into_iter().map(text).find(|text| !text.is_empty())
@@ -115,7 +109,6 @@ pub fn collect_disks(device: &Path, found: &mut BTreeSet<String>) {
 }
 
 /// The identifiers of the disks that back a device file. `root` contains `sys`.
-#[must_use]
 pub fn disk_identities(root: &Path, device: &Path) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     if let Some(dir) = sysfs_dir(root, device) {
@@ -126,7 +119,6 @@ pub fn disk_identities(root: &Path, device: &Path) -> BTreeSet<String> {
 
 /// The sysfs directory of a block device file. Without udev, the files in `/dev/mapper` are not symbolic links, so the
 /// device number is used instead of the name.
-#[must_use]
 pub fn sysfs_dir(root: &Path, device: &Path) -> Option<std::path::PathBuf> {
     use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
     let number = fs::metadata(device).ok().filter(|file| file.file_type().is_block_device())?.rdev();

@@ -23,7 +23,6 @@ const CONFINED_AGENT: &str = "confined-agent";
 
 impl UnitNote {
     /// The content of its file.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         match self {
             Self::SocketActivated => SOCKET_ACTIVATED,
@@ -33,7 +32,6 @@ impl UnitNote {
     }
 
     /// Parses the content of a file. Only the cgroup of a service is accepted: any other contains unrelated processes.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             SOCKET_ACTIVATED => Some(Self::SocketActivated),
@@ -45,7 +43,6 @@ impl UnitNote {
     }
 
     /// The file that holds the note of a resource.
-    #[must_use]
     pub fn path(run_dir: &Path, id: &ResourceId) -> PathBuf {
         run_dir.join("units").join(id.file_name())
     }

@@ -72,7 +72,6 @@ impl Verb {
     ];
 
     /// The keyword in files and messages.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Validate => "validate",
@@ -95,7 +94,6 @@ impl Verb {
     }
 
     /// Whether the verb has no side effects, so that it can be cancelled silently at any time.
-    #[must_use]
     pub fn is_read_only(self) -> bool {
         matches!(self, Self::Validate | Self::Probe | Self::LooksAlive | Self::IsAlive)
     }

@@ -29,7 +29,6 @@ pub struct Limits {
 
 impl Limits {
     /// Limits only the depth. The numbers of elements and attributes are bounded by the length of the input.
-    #[must_use]
     pub const fn with_depth(depth: usize) -> Self {
         Self { depth, elements: usize::MAX, attributes: usize::MAX }
     }
@@ -52,7 +51,6 @@ pub struct Element {
 
 impl Element {
     /// Returns the value of an attribute.
-    #[must_use]
     pub fn attribute(&self, name: &str) -> Option<&str> {
         self.attributes.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
@@ -63,7 +61,6 @@ impl Element {
     }
 
     /// Returns the first child with this name.
-    #[must_use]
     pub fn first_child(&self, name: &str) -> Option<&Self> {
         self.children.iter().find(|child| child.name == name)
     }
@@ -103,13 +100,11 @@ pub fn parse_markup(text: &str, limits: Limits) -> Result<Element, ParseError> {
 /// Returns an unnamed element whose children are the top-level elements, and the syntax error or exceeded limit that
 /// stopped the parser, if any. The DTD, unknown entities and malformed attributes are skipped. An element that is never
 /// closed is included without its text, which may be truncated.
-#[must_use]
 pub fn parse_partial(text: &str, limits: Limits) -> (Element, Option<ParseError>) {
     Parser::new(text, limits, Mode::Partial).into_partial()
 }
 
 /// Escapes text for use as element content or as an attribute value.
-#[must_use]
 pub fn escape(text: &str) -> Cow<'_, str> {
     quick_xml::escape::escape(text)
 }

@@ -39,7 +39,6 @@ impl fmt::Display for Command {
 }
 
 /// Returns the matching articles, ordered by id.
-#[must_use]
 pub fn diagnose(facts: &Facts) -> Vec<Diagnosis> {
     library::all().iter().filter_map(|article| Diagnosis::for_article(article, facts)).collect()
 }

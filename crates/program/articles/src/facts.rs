@@ -33,7 +33,6 @@ pub struct Fact {
 
 impl Fact {
     /// Creates a fact without a start time or fields.
-    #[must_use]
     pub fn new(kind: Kind, node: Option<&str>, text: impl Into<String>) -> Self {
         let (node, text) = (node.map(str::to_owned), text.into());
         Self { kind, node, since: None, text, fields: BTreeMap::new() }
@@ -100,7 +99,6 @@ impl Kind {
     ];
 
     /// The fields that a fact of this kind may have. An event also has the fields of its catalogue entry.
-    #[must_use]
     pub fn field_names(self) -> &'static [&'static str] {
         match self {
             Self::Event => &["id"],

@@ -52,14 +52,12 @@ static ALL: LazyLock<Vec<Article>> = LazyLock::new(|| {
 });
 
 /// Returns all articles, ordered by id.
-#[must_use]
 pub fn all() -> &'static [Article] {
     &ALL
 }
 
 /// Finds an article by its id or by Microsoft's number (`Q218922`, `KB218922`), ignoring case. If several articles
 /// refer to the same Microsoft article, returns the first.
-#[must_use]
 pub fn find(query: &str) -> Option<&'static Article> {
     let query = query.trim().to_ascii_uppercase();
     let number = query.strip_prefix("KB").map(|digits| format!("Q{digits}"));

@@ -102,7 +102,6 @@ impl Condition {
 
 impl Rule {
     /// Returns the evidence for this rule, ordered by node and then in the order of the facts.
-    #[must_use]
     pub fn find_evidence(&self, facts: &Facts) -> Vec<Evidence> {
         let found =
             facts.all.iter().enumerate().filter(|(index, fact)| self.matches_fact(*index, fact, facts));

@@ -4,7 +4,6 @@ use crate::article::Article;
 use events::push_paragraph;
 
 /// Formats an article as `steadfast explain` prints it.
-#[must_use]
 pub fn explain(article: &Article) -> String {
     let mut out = format!("{} {}\n", article.id, article.title);
     let mut heading = |title: &str, paragraphs: &mut dyn Iterator<Item = String>| {

@@ -10,19 +10,16 @@ use api::client::ClientError;
 use model::stored::EventRecord;
 
 /// Renders `status` for a terminal of `width` columns.
-#[must_use]
 pub fn status(status: &Status, width: Option<u16>) -> String {
     paint(&render::status::status(status, width), false)
 }
 
 /// Renders an event as one line.
-#[must_use]
 pub fn event(event: &EventRecord) -> String {
     paint(&render::events::line(event), false)
 }
 
 /// Renders a client error.
-#[must_use]
 pub fn failure(error: ClientError) -> String {
     paint(&CliError::from(error).render(), false)
 }

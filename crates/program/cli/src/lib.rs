@@ -50,7 +50,6 @@ use std::process::ExitCode;
 /// the demo and `monitor` the resource monitor. `gate_keeper` holds the gate's table and takes a socket path, and
 /// `trace` records the files that a process tree reads. `drbd` runs a handler of DRBD.
 /// Each is called before any runtime or thread is started.
-#[must_use]
 pub fn main(
     run: fn(RunArgs) -> ExitCode,
     witness: fn(RunArgs) -> ExitCode,

@@ -123,19 +123,16 @@ impl Node {
     }
 
     /// The generation of the baseline that applies to this node.
-    #[must_use]
     pub fn baseline_generation(&self) -> Option<u64> {
         self.components.baseline_generation()
     }
 
     /// The exceptions of that baseline that have expired.
-    #[must_use]
     pub fn expired_exceptions(&self) -> Vec<String> {
         self.components.expired_exceptions()
     }
 
     /// A description of this node's current rollout activity.
-    #[must_use]
     pub fn rollout_activity(&self) -> Option<String> {
         self.rollouts.activity()
     }

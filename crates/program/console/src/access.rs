@@ -26,7 +26,6 @@ fn text_cells<const N: usize>(texts: [&str; N]) -> Vec<Markup> {
 }
 
 /// Renders the Access page.
-#[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Markup {
     let sessions = access.sessions.iter().rev().map(|session| {
         vec![
@@ -143,7 +142,6 @@ fn secrets_section(frame: &Frame, secrets: &[SecretInfo]) -> Markup {
 }
 
 /// Renders the page that shows a new secret once. `usage` is an instruction and the text to copy below it.
-#[must_use]
 pub fn secret_page(frame: &Frame, title: &str, secret: &str, usage: (&str, &str)) -> Markup {
     let main = html! {
         h1 { (title) }

@@ -14,7 +14,6 @@ use model::stored::EventRecord;
 const ROWS_MAX: usize = 30;
 
 /// Renders the Components page.
-#[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, found: &Components) -> Markup {
     let findings = || found.nodes.iter().flat_map(|node| &node.findings);
     let needs_attention =

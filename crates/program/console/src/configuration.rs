@@ -24,7 +24,6 @@ fn edit_button(frame: &Frame, section: &str, [group, name]: [&str; 2], label: &s
 }
 
 /// Renders the Configuration page for the groups whose names contain `filter`.
-#[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
     let spec = &snapshot.inputs.spec;
     let groups: Vec<_> =
@@ -122,7 +121,6 @@ fn notify_row(recipient: &NotifySpec) -> Vec<Markup> {
 }
 
 /// Renders the confirmation page for a test notification.
-#[must_use]
 pub fn test_sent_page(frame: &Frame, text: &str) -> Markup {
     let main = html! {
         h1 { "The test notification is being sent." }

@@ -13,7 +13,6 @@ use model::stored::EventRecord;
 const RECENT_EVENTS_MAX: usize = 6;
 
 /// Renders the Events page with the results of a query.
-#[must_use]
 pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
     let page_url = |before: Option<String>| {
         api::client::with_query("/console/events", &EventQuery { before, limit: None, ..query.clone() })
@@ -106,7 +105,6 @@ fn level_mark(level: &str) -> Mark {
 }
 
 /// Renders the page that explains an event id. For a group event, `plan` is the plan that caused it, with its steps.
-#[must_use]
 pub fn explanation_page(
     frame: &Frame,
     snapshot: &Snapshot,

@@ -102,7 +102,6 @@ impl Frame {
     }
 
     /// Renders an error page.
-    #[must_use]
     pub fn error_page(&self, problem: &api::Problem) -> Markup {
         let main = html! {
             h1 { "The request failed." }
@@ -169,7 +168,6 @@ impl Frame {
 }
 
 /// Renders a notice that needs the user's attention.
-#[must_use]
 pub fn notice(mark: Mark, title: &str, text: &str, action: &Markup) -> Markup {
     html! {
         section class={ "notice " (mark.class()) } {

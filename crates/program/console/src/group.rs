@@ -15,7 +15,6 @@ use maud::{Markup, html};
 use planner::verdicts::NodeVerdict;
 
 /// Renders the group page.
-#[must_use]
 pub fn page(
     frame: &Frame,
     snapshot: &Snapshot,

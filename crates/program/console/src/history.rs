@@ -30,7 +30,6 @@ impl GroupPage {
     }
 
     /// The positions of the groups on the page.
-    #[must_use]
     pub fn positions(self) -> Range<usize> {
         let first = (self.number() as usize - 1).saturating_mul(GROUPS_PER_PAGE);
         first..first.saturating_add(GROUPS_PER_PAGE)
@@ -38,7 +37,6 @@ impl GroupPage {
 }
 
 /// Renders the History page. The groups of `group_page` must have their timelines.
-#[must_use]
 pub fn page(frame: &Frame, query: &HistoryQuery, group_page: GroupPage, history: &History) -> Markup {
     let title =
         query.group.as_ref().map_or_else(|| "History".to_owned(), |group| format!("History of {group}"));

@@ -23,7 +23,6 @@ pub struct Selection<'a> {
 }
 
 /// Renders the Logs page.
-#[must_use]
 pub fn page(frame: &Frame, selection: &Selection<'_>, logs: &Logs) -> Markup {
     let sources = logs.lines.chunk_by(|a, b| (&a.node, &a.resource) == (&b.node, &b.resource));
     let main = html! {

@@ -34,7 +34,6 @@ impl From<PlacementRole> for Mark {
 
 impl Mark {
     /// The CSS class that sets the colour.
-    #[must_use]
     pub fn class(self) -> &'static str {
         match self {
             Self::Good => "good",
@@ -47,7 +46,6 @@ impl Mark {
     }
 
     /// Renders the icon. It is hidden from screen readers, because a label accompanies it.
-    #[must_use]
     pub fn icon(self) -> Markup {
         html! { svg class={ "mark " (self.class()) } aria-hidden="true" { use href={ "#" (self.class()) } {} } }
     }

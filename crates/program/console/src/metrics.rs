@@ -48,7 +48,6 @@ fn seconds(ms: u64) -> f64 {
 }
 
 /// Renders all gauges. `rollout` is the rollout in progress, or else the most recent one.
-#[must_use]
 pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&RolloutStatus>) -> String {
     let mut out =
         Exposition { text: String::new(), cluster: status.cluster.as_deref().unwrap_or_default(), name: "" };
@@ -63,7 +62,6 @@ pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&Rollou
 }
 
 /// Renders the counters of the groups.
-#[must_use]
 pub fn counter_exposition(status: &Status, counters: &[GroupCounters]) -> String {
     let mut out =
         Exposition { text: String::new(), cluster: status.cluster.as_deref().unwrap_or_default(), name: "" };

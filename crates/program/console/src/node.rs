@@ -10,7 +10,6 @@ use api::{GroupStatus, NodeState, NodeStatus, NotReady, UpDown};
 use maud::{Markup, html};
 
 /// Renders the node page.
-#[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus) -> Markup {
     let name = &node.name;
     let is_here = |group: &&GroupStatus| group.is_owned_by(name);

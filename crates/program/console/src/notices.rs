@@ -98,7 +98,6 @@ fn command_button(frame: &Frame, arguments: &str) -> Markup {
 }
 
 /// Renders an article, with the evidence and the resolution if it currently matches.
-#[must_use]
 pub fn article_page(frame: &Frame, snapshot: &Snapshot, article: &Article) -> Markup {
     let diagnosis = snapshot.diagnoses.iter().find(|diagnosis| diagnosis.article.id == article.id);
     let main = html! {

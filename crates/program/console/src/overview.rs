@@ -8,7 +8,6 @@ use crate::notices::notices;
 use maud::{Markup, html};
 
 /// Renders the overview for the groups whose names contain `filter`.
-#[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
     let (headline, more) = headline(snapshot);
     let filtered = (!filter.is_empty()).then(|| snapshot.verdicts_matching(filter));

@@ -32,7 +32,6 @@ pub(crate) fn recovery_cards(frame: &Frame) -> Markup {
 }
 
 /// Renders the result of a search for members.
-#[must_use]
 pub fn discovery_page(frame: &Frame, results: &[DiscoveredAddress]) -> Markup {
     let row = |result: &DiscoveredAddress| {
         vec![

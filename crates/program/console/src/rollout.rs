@@ -8,7 +8,6 @@ use api::{RolloutNode, RolloutNodeState, RolloutState, RolloutStatus};
 use maud::{Markup, html};
 
 /// Renders the rollout in progress, or else the most recent one.
-#[must_use]
 pub fn page(frame: &Frame, rollout: Option<&RolloutStatus>) -> Markup {
     let main = html! {
         @match rollout { Some(rollout) => (details(frame, rollout)), None => h1 { "No rollout has run yet." } }

@@ -5,7 +5,6 @@ use crate::marks::Mark;
 use maud::{Markup, html};
 
 /// Renders the sign-in page. If the URL fragment contains a sign-in code, the script submits it automatically.
-#[must_use]
 pub fn page(frame: &Frame, problem: Option<&str>) -> Markup {
     if frame.cluster.is_none() {
         return first_steps_page(frame);

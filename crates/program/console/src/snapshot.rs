@@ -30,7 +30,6 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Sorts the groups and computes their verdicts. This costs one plan per displayed group and one per node.
-    #[must_use]
     pub fn new(mut status: Status, inputs: PlanInputs, components: Components) -> Self {
         let rank = |group: &GroupStatus| {
             [

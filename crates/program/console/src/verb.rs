@@ -10,7 +10,6 @@ use maud::{Markup, html};
 const LINES_MAX: usize = 50;
 
 /// Renders the preview. `problem` is the error of the previous submission, if it was refused.
-#[must_use]
 pub fn page(frame: &Frame, intent: &Intent, preview: &Preview, problem: Option<&Problem>) -> Markup {
     let main = html! {
         h1 { (preview.title) "?" }

@@ -22,7 +22,6 @@ pub(crate) fn url_with_failure(supposed: &[String], further: &str) -> String {
 }
 
 /// Renders the page. `supposed` lists the simultaneous failures to simulate, such as `node:n1=down`.
-#[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, supposed: &[String]) -> Markup {
     let main = html! {
         @if supposed.is_empty() {

@@ -97,19 +97,16 @@ impl InProcessNode {
     }
 
     /// Returns the current revision of the cluster database.
-    #[must_use]
     pub fn revision(&self) -> Revision {
         self.node.state().revision
     }
 
     /// Returns the routes as seen by a TLS client without a certificate.
-    #[must_use]
     pub fn unauthenticated_routes(&self) -> Routes {
         self.routes(Connection::Tls { certificate: None, from: loopback_address() })
     }
 
     /// Returns the routes as seen by root on the local socket.
-    #[must_use]
     pub fn root_routes(&self) -> Routes {
         self.routes(Connection::Local { uid: 0 })
     }

@@ -79,7 +79,6 @@ const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(150
 const SYSTEMD_EXTENSION_US: u32 = 180_000_000;
 
 /// Runs the daemon until SIGTERM or SIGINT.
-#[must_use]
 pub fn run(config_file: &Path) -> ExitCode {
     init_logging();
     limits::raise_open_files();

@@ -73,7 +73,6 @@ pub(crate) fn without_instance_number(id: &str) -> &str {
 }
 
 /// The primitives whose nodes or roles differ.
-#[must_use]
 pub fn differences(old: &Placement, new: &Placement) -> Vec<Difference> {
     let places = |placement: &Placement, id: &String| {
         let all = placement.get(id).into_iter().flatten();
@@ -121,7 +120,6 @@ impl OldState {
     }
 
     /// The placement that the CIB's status records.
-    #[must_use]
     pub fn recorded_placement(&self) -> Placement {
         let mut placement = Placement::new();
         for node in &self.nodes {
@@ -136,7 +134,6 @@ impl OldState {
     }
 
     /// Parses the final placement in the output of `crm_simulate --simulate`; `None` if the output has none.
-    #[must_use]
     pub fn simulated_placement(&self, output: &str) -> Option<Placement> {
         let start = output.to_ascii_lowercase().find("revised cluster status")?;
         let (mut placement, mut cloned) = (Placement::new(), "");
@@ -179,7 +176,6 @@ impl OldState {
     }
 
     /// Returns the placement that the imported cluster converges to from this state.
-    #[must_use]
     pub fn planned_placement(&self, spec: &ClusterSpec, now: Now) -> Placement {
         let (mut state, first_view) = (self.clone(), self.view(spec, now));
         for _ in 0..PLANNING_ROUNDS_MAX {

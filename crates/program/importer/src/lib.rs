@@ -74,7 +74,6 @@ fn is_pcs_listing(text: &str) -> bool {
 }
 
 /// The command to suggest after [`import`] has failed on this text.
-#[must_use]
 pub fn next_step(text: &str) -> &'static str {
     if ["vrrp_", "virtual_server", "global_defs"].iter().any(|keyword| text.contains(keyword)) {
         "keepalived --config-test --use-file FILE"
@@ -86,7 +85,6 @@ pub fn next_step(text: &str) -> &'static str {
 }
 
 /// Decodes a file in UTF-8, UTF-16 or Latin-1, and normalizes its line endings.
-#[must_use]
 pub fn decode(bytes: &[u8]) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         String::from_utf16_lossy(&bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect::<Vec<_>>())

@@ -111,7 +111,6 @@ impl Report {
 }
 
 /// Lists the parts that were lost, each once, as `SUBJECT (line N)`.
-#[must_use]
 pub fn lost_parts(findings: &[Finding]) -> Vec<String> {
     let lost = findings.iter().filter(|finding| finding.is_lost);
     let mut parts: Vec<String> =

@@ -5,7 +5,6 @@ const START_TIME_FIELD: usize = 19;
 
 /// The kernel's boot id, and the start time of process 1: containers share the kernel, and boot by starting that
 /// process.
-#[must_use]
 pub fn read_boot_id() -> Option<String> {
     let kernel = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     let stat = std::fs::read_to_string("/proc/1/stat").unwrap_or_default();

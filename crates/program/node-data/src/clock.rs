@@ -11,7 +11,6 @@ pub use store::engine::next_tick;
 pub use crate::idle::next_poll;
 
 /// Reads `CLOCK_BOOTTIME`, which is monotonic and, unlike `CLOCK_MONOTONIC`, advances during suspend.
-#[must_use]
 pub fn moment() -> Moment {
     let now = clock_gettime(ClockId::Boottime);
     let secs = u64::try_from(now.tv_sec).unwrap_or(0);
@@ -20,7 +19,6 @@ pub fn moment() -> Moment {
 }
 
 /// The wall clock. A clock set before 1970 reads as 1970.
-#[must_use]
 pub fn wall() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::from_unix_ms(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
@@ -31,7 +29,6 @@ pub fn wall() -> Timestamp {
 /// # Panics
 /// If the kernel cannot provide random bytes. No secret can be generated then, and continuing with predictable keys
 /// would be worse than stopping.
-#[must_use]
 pub fn random<const N: usize>() -> [u8; N] {
     let mut out = [0; N];
     SystemRandom::new().fill(&mut out).expect("the kernel provides random bytes");

@@ -67,61 +67,51 @@ impl DataDir {
     }
 
     /// The state of the periodic write to the directory.
-    #[must_use]
     pub fn write_probe(&self) -> &crate::WriteProbe {
         &self.write_probe
     }
 
     /// The path of the directory.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// The path of the cluster database.
-    #[must_use]
     pub fn database(&self) -> PathBuf {
         self.path.join("cluster.redb")
     }
 
     /// The path of the event log.
-    #[must_use]
     pub fn events(&self) -> PathBuf {
         self.path.join("events.redb")
     }
 
     /// The path of the outage history.
-    #[must_use]
     pub fn outage_history(&self) -> PathBuf {
         self.path.join("history.jsonl")
     }
 
     /// The path of the plan record.
-    #[must_use]
     pub fn plans(&self) -> PathBuf {
         self.path.join("plans.redb")
     }
 
     /// The path of the file that records the components with which the node was last ready.
-    #[must_use]
     pub fn last_ready_components(&self) -> PathBuf {
         self.path.join("components-last-ready.json")
     }
 
     /// The path of the file that records how far the drills have come.
-    #[must_use]
     pub fn drill_history(&self) -> PathBuf {
         self.path.join("drills.json")
     }
 
     /// The path of the identity file.
-    #[must_use]
     pub fn identity(&self) -> PathBuf {
         self.path.join("identity.json")
     }
 
     /// The path of the file that lists the incarnations of this directory.
-    #[must_use]
     pub fn incarnations(&self) -> PathBuf {
         self.path.join("incarnations.json")
     }

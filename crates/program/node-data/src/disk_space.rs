@@ -15,14 +15,12 @@ const FREE_BYTES_MIN: u64 = 8 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Free space for this process, in bytes.
-#[must_use]
 pub fn free_bytes(path: &Path) -> Option<u64> {
     let stat = rustix::fs::statvfs(path).ok()?;
     Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Whether the next database write may fail. The database itself does not detect this until its file has to grow.
-#[must_use]
 pub fn is_full(path: &Path) -> bool {
     free_bytes(path).is_some_and(|free| free < FREE_BYTES_MIN)
 }

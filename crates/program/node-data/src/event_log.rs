@@ -124,7 +124,6 @@ impl EventLog {
     }
 
     /// Subscribes to events as they are written. A receiver that lags is told how many events it missed.
-    #[must_use]
     pub fn subscribe(&self) -> broadcast::Receiver<EventRecord> {
         self.live.subscribe()
     }

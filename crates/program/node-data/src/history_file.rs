@@ -30,7 +30,6 @@ pub struct HistoryFile {
 
 impl HistoryFile {
     /// Reads the file. One that is missing, unreadable or from another cluster counts as empty.
-    #[must_use]
     pub fn open(path: PathBuf, cluster: ClusterId) -> (Self, Vec<Observation>) {
         let header = FileHeader { cluster };
         let bytes = fs::read(&path).unwrap_or_default();
@@ -49,13 +48,11 @@ impl HistoryFile {
     }
 
     /// Whether lines were skipped when the file was read.
-    #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.is_damaged
     }
 
     /// Whether the next write must be [`Self::rewrite_all`].
-    #[must_use]
     pub fn needs_rewrite(&self) -> bool {
         self.lines.is_none_or(|lines| lines > LINES_MAX)
     }
@@ -93,7 +90,6 @@ impl HistoryFile {
     }
 
     /// The time of the last [`Self::mark_alive`], by any daemon.
-    #[must_use]
     pub fn last_alive(&self) -> Option<Timestamp> {
         let modified = fs::metadata(self.path.with_extension("alive")).ok()?.modified().ok()?;
         Some(Timestamp::default().plus(modified.duration_since(UNIX_EPOCH).ok()?))

@@ -20,7 +20,6 @@ pub fn set_idle(is_idle: bool) -> bool {
 }
 
 /// Whether the cluster is idle.
-#[must_use]
 pub fn is_idle() -> bool {
     *IS_IDLE.borrow()
 }

@@ -54,7 +54,6 @@ impl WriteProbe {
     }
 
     /// Why the directory cannot be written to. Does not access the disk.
-    #[must_use]
     pub fn problem(&self) -> Option<String> {
         self.lock().problem(clock::moment())
     }

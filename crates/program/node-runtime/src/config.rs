@@ -41,7 +41,6 @@ pub struct Watchdog {
 
 impl Watchdog {
     /// The device as it appears in messages.
-    #[must_use]
     pub fn device_label(&self) -> &Path {
         self.device.as_deref().unwrap_or(Path::new("(auto-detected)"))
     }

@@ -114,7 +114,6 @@ pub fn inputs_for_hypotheses(node: &Node) -> (Arc<ClusterState>, View) {
 }
 
 /// The forecast for a new configuration. `view` is the leader's.
-#[must_use]
 pub fn after_apply(state: &ClusterState, view: View, spec: &ClusterSpec) -> Forecast {
     forecast::forecast_after_apply(state, view, spec)
 }

@@ -36,7 +36,6 @@ pub struct HeartbeatReport {
 
 impl HeartbeatReport {
     /// The report of a member that has been running since `started`.
-    #[must_use]
     pub fn new(incarnations: &Incarnations, started: Moment) -> Self {
         let now = clock::moment();
         let age_ms = |at: Moment| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
@@ -126,7 +125,6 @@ impl LivenessState {
 }
 
 /// This node's response to [`paths::HEARTBEAT_AGES`].
-#[must_use]
 pub fn own_report(node: &Node) -> HeartbeatReport {
     node.incarnations(|incarnations| HeartbeatReport::new(incarnations, node.heartbeats.liveness.started))
 }

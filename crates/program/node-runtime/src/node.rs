@@ -192,25 +192,21 @@ impl Node {
     }
 
     /// The current incarnation of the daemon.
-    #[must_use]
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation_history.last().copied().unwrap_or(Incarnation([0; 8]))
     }
 
     /// This node's name.
-    #[must_use]
     pub fn name(&self) -> &NodeName {
         &self.config.node
     }
 
     /// This node's ID, once it is a member.
-    #[must_use]
     pub fn id(&self) -> Option<NodeId> {
         self.identity.borrow().as_ref().map(|identity| identity.node)
     }
 
     /// The heartbeat key, once this node is a member. Cached, because it is needed for every datagram.
-    #[must_use]
     pub fn heartbeat_key(&self) -> Option<Key> {
         use base64::Engine as _;
         let identity = self.identity.borrow().clone()?;
@@ -264,7 +260,6 @@ impl Node {
     }
 
     /// The engine, while it runs.
-    #[must_use]
     pub fn engine(&self) -> Option<NodeEngine> {
         self.engine.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -275,43 +270,36 @@ impl Node {
     }
 
     /// The locally applied state of the cluster database; empty while the engine is not running.
-    #[must_use]
     pub fn state(&self) -> Arc<ClusterState> {
         self.engine().map(|engine| engine.state()).unwrap_or_default()
     }
 
     /// The database with runtime names, by which the runner, the monitors and the outage history know the groups.
-    #[must_use]
     pub fn runtime_state(&self) -> Arc<ClusterState> {
         self.running.runtime_states.translate(self.state())
     }
 
     /// The leader, as far as this node knows.
-    #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.engine()?.leader()
     }
 
     /// The Raft status of the engine.
-    #[must_use]
     pub fn raft_status(&self) -> Option<RaftStatus> {
         self.engine().map(|engine| engine.raft_status())
     }
 
     /// The current Raft term; 0 while the engine is stopped.
-    #[must_use]
     pub fn raft_term(&self) -> u64 {
         self.engine().map_or(0, |engine| engine.term())
     }
 
     /// The active timers.
-    #[must_use]
     pub fn timers(&self) -> Timers {
         *self.timers.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The timers for heartbeats and failure detection. They differ from [`Self::timers`] just after a profile change.
-    #[must_use]
     pub fn heartbeat_timers(&self) -> Timers {
         let timers = self.timers();
         let mut previous = self.previous_timers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -344,32 +332,27 @@ impl Node {
     }
 
     /// Whether a member is up: it is this node, its heartbeats arrive, or it is a tiebreaker that passed its check.
-    #[must_use]
     pub fn is_up(&self, id: NodeId) -> bool {
         Some(id) == self.id() || self.peers(|peers| peers.is_up(id)) || self.tiebreaker.is_up(id)
     }
 
     /// Whether heartbeats from another node arrive on one of its networks.
-    #[must_use]
     pub fn is_network_up(&self, id: NodeId, network: usize) -> bool {
         self.peers(|peers| peers.is_network_up(id, network))
     }
 
     /// The time since the last heartbeat from another node.
-    #[must_use]
     pub fn last_seen(&self, id: NodeId) -> Option<Duration> {
         let now = node_data::clock::moment();
         self.peers(|peers| peers.last_seen(now, id))
     }
 
     /// The other nodes.
-    #[must_use]
     pub fn other_nodes(&self) -> Vec<MemberHint> {
         self.other_members().into_iter().filter(|member| !member.witness).collect()
     }
 
     /// The other members that run a process: nodes and witnesses.
-    #[must_use]
     pub fn other_members(&self) -> Vec<MemberHint> {
         let own = self.id();
         let runs = |member: &MemberHint| Some(member.id) != own && !member.endpoints.is_empty();

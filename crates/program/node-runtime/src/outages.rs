@@ -67,7 +67,6 @@ impl OutageHistory {
     }
 
     /// A number that changes whenever the history changes.
-    #[must_use]
     pub fn change_count(&self) -> u64 {
         self.additions.load(Ordering::Relaxed)
     }

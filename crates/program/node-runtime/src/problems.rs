@@ -4,7 +4,6 @@ use api::{Problem, ProblemKind};
 use model::stored::Rejection;
 
 /// Converts a rejection by the cluster database into a problem.
-#[must_use]
 pub fn rejected(rejection: &Rejection) -> Problem {
     let kind = match rejection {
         Rejection::UnknownNode { .. }
@@ -18,7 +17,6 @@ pub fn rejected(rejection: &Rejection) -> Problem {
 }
 
 /// A problem for a bug or a local failure that the request did not cause.
-#[must_use]
 pub fn internal(context: &str, error: &dyn std::fmt::Display) -> Problem {
     Problem::new(ProblemKind::Internal, format!("{context}: {error}")).next("journalctl -u steadfast -e")
 }

@@ -135,7 +135,6 @@ pub fn now() -> Clock {
 
 impl LocalResources {
     /// Creates the state of a node that runs no resources yet.
-    #[must_use]
     pub fn new(config: &Config) -> Self {
         let (runner, calls) = (None, BTreeMap::new());
         let tickles = tickle::TickleQueue::default();

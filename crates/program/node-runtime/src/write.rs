@@ -188,7 +188,6 @@ impl Node {
     }
 
     /// The problem for a write that failed for lack of quorum. `undecided`: an earlier attempt may have been committed.
-    #[must_use]
     pub fn no_quorum(&self, quorum: &Quorum, undecided: bool) -> Problem {
         self.no_quorum_error(quorum, undecided).into()
     }

@@ -109,7 +109,6 @@ impl std::fmt::Debug for Links {
 
 impl Links {
     /// Creates an empty pool. Requests fail until [`Self::become_member`] is called.
-    #[must_use]
     pub fn new(own: Vec<IpAddr>, incarnation: Incarnation) -> Self {
         Self(Arc::new(Inner { local_ips: own, incarnation, membership: RwLock::default() }))
     }
@@ -305,7 +304,6 @@ impl Links {
 
 /// Returns the local address that shares the longest prefix with `remote`. Each network then carries only its own
 /// traffic, so the loss of one network does not affect the others.
-#[must_use]
 pub fn source_address_for(own: &[IpAddr], remote: IpAddr) -> Option<IpAddr> {
     let bits = |ip: &IpAddr| match ip {
         IpAddr::V4(v4) => u128::from(u32::from(*v4)) << 96,

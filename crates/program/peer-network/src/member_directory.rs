@@ -126,7 +126,6 @@ impl MemberDirectory {
     }
 
     /// Returns every address of the selected members. Unlike [`Self::members`], it copies no names or certificates.
-    #[must_use]
     pub fn all_endpoints(&self, is_selected: impl Fn(NodeId) -> bool) -> Vec<(NodeId, Endpoint)> {
         let entries = self.read();
         let mut all = Vec::new();
@@ -137,7 +136,6 @@ impl MemberDirectory {
     }
 
     /// Returns the owner of the certificate with this fingerprint.
-    #[must_use]
     pub fn certificate_owner(&self, fingerprint: &str) -> CertificateOwner {
         let entries = self.read();
         if let Some(name) = entries.evicted.get(fingerprint) {
@@ -152,7 +150,6 @@ impl MemberDirectory {
     }
 
     /// Returns the member with this id, which may be an introduced one.
-    #[must_use]
     pub fn member(&self, id: NodeId) -> Option<MemberHint> {
         let entries = self.read();
         let listed = entries.members.get(&id).or_else(|| entries.introduced.get(&id))?;
@@ -160,33 +157,28 @@ impl MemberDirectory {
     }
 
     /// Returns whether a member is a witness.
-    #[must_use]
     pub fn is_witness(&self, id: NodeId) -> bool {
         self.member(id).is_some_and(|member| member.witness)
     }
 
     /// Returns all members, including introduced ones.
-    #[must_use]
     pub fn members(&self) -> Vec<MemberHint> {
         let entries = self.read();
         entries.all().map(|listed| entries.with_current_endpoints(listed)).collect()
     }
 
     /// Returns a member's name, or its node id if the name is unknown.
-    #[must_use]
     pub fn name(&self, id: NodeId) -> String {
         self.member(id).map_or_else(|| format!("node number {id}"), |member| member.name.to_string())
     }
 
     /// Returns a member's addresses, or none if the member is unknown.
-    #[must_use]
     pub fn endpoints(&self, id: NodeId) -> Vec<Endpoint> {
         self.member(id).map(|member| member.endpoints).unwrap_or_default()
     }
 }
 
 /// Returns the members that the cluster database lists.
-#[must_use]
 pub fn members_of(state: &ClusterState) -> Vec<MemberHint> {
     let hint = |(id, node): (NodeId, &model::stored::NodeRecord)| MemberHint {
         id,

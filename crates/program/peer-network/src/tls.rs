@@ -26,7 +26,6 @@ use std::sync::Arc;
 pub use api::client::SERVER_NAME;
 
 /// Returns the server name (SNI) of a witness in `cluster`. A witness serves several clusters on one port.
-#[must_use]
 pub fn witness_name(cluster: model::ClusterId) -> String {
     format!("{cluster}.witness.steadfast.internal")
 }
@@ -49,19 +48,16 @@ pub enum TlsError {
 }
 
 /// Returns the cryptography provider. ring is selected explicitly, so that other crates' features cannot change it.
-#[must_use]
 pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// Returns the SHA-256 of a certificate in hexadecimal, by which the cluster database identifies it.
-#[must_use]
 pub fn fingerprint(certificate: &CertificateDer<'_>) -> String {
     to_hex(&sha256(certificate.as_ref()))
 }
 
 /// Computes a SHA-256 digest.
-#[must_use]
 pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     let mut out = [0; 32];
     out.copy_from_slice(digest(&SHA256, bytes).as_ref());
@@ -69,7 +65,6 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
 }
 
 /// Returns the BLAKE3 hash of a secret in hexadecimal. The cluster database stores the hash instead of the secret.
-#[must_use]
 pub fn secret_hash(secret: &[u8]) -> String {
     blake3::hash(secret).to_hex().to_string()
 }

@@ -141,7 +141,6 @@ impl Witness {
 }
 
 /// Runs the witness until SIGTERM or SIGINT. `data_dir` and `socket` apply if the file does not set them.
-#[must_use]
 pub fn run(config_file: &Path, data_dir: &'static str, socket: &'static str) -> ExitCode {
     daemon::init_logging();
     let started = Config::load_with_defaults(config_file, DefaultPaths { data_dir, socket })

@@ -38,7 +38,6 @@ use messages::Role;
 use std::process::ExitCode;
 
 /// Runs one of a drill's processes if the command line asks for it.
-#[must_use]
 pub fn run_if_requested() -> Option<ExitCode> {
     let argument = std::env::args_os().nth(1)?;
     let result = match Role::ALL.into_iter().find(|role| argument == role.argument())? {

@@ -36,7 +36,6 @@ pub struct Overlap {
 
 impl Overlap {
     /// Begins the period.
-    #[must_use]
     pub fn begin(run_dir: &Path) -> Self {
         let path = announcement_path(run_dir);
         Self { modified: modified(&path), path }

@@ -22,7 +22,6 @@ pub struct Inspection {
 
 impl Inspection {
     /// Paths below `cluster_mounts`, below `/run` and on network file systems are never accessed.
-    #[must_use]
     pub fn new(cluster_mounts: &BTreeSet<PathBuf>) -> Self {
         let table = std::fs::read("/proc/self/mounts").unwrap_or_default();
         let mounts = MountTable::parse(&String::from_utf8_lossy(&table), cluster_mounts);

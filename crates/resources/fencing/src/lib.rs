@@ -130,7 +130,6 @@ impl Device {
     }
 
     /// Whether a fenced node stays off until an administrator starts it.
-    #[must_use]
     pub fn stays_off(&self) -> bool {
         self.stays_off || self.outlets.iter().any(|outlet| agents::cannot_power_on(&outlet.agent))
     }
@@ -145,7 +144,6 @@ impl Device {
     }
 
     /// The longest time that [`Self::fence`] can take.
-    #[must_use]
     pub fn timeout(&self) -> Duration {
         // After a failure, a device with several outlets switches each of them on again.
         let rollbacks = u32::from(self.outlets.len() > 1);
@@ -155,7 +153,6 @@ impl Device {
     }
 
     /// The modification time of the device's file.
-    #[must_use]
     pub fn modified(&self) -> Option<SystemTime> {
         self.modified
     }
@@ -234,7 +231,6 @@ impl Device {
     }
 
     /// Whether the device works only while `sbd` runs on the node.
-    #[must_use]
     pub fn needs_sbd(&self) -> bool {
         self.outlets.iter().any(|outlet| outlet.agent == "fence_sbd")
     }
@@ -280,13 +276,11 @@ impl Device {
     }
 
     /// The name of the first outlet's agent.
-    #[must_use]
     pub fn agent(&self) -> &str {
         self.outlets.first().map_or("", |outlet| &outlet.agent)
     }
 
     /// Whether the device loses power together with the node, and so cannot fence a node that has lost power.
-    #[must_use]
     pub fn shares_power(&self) -> bool {
         self.outlets.iter().any(|outlet| agents::shares_power(&outlet.agent))
     }

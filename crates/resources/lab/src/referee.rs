@@ -77,19 +77,16 @@ impl Host {
 
 impl Referee {
     /// Returns the number of the host that replied last, or `None` if none has replied.
-    #[must_use]
     pub fn latest(&self) -> Option<u8> {
         Some(self.latest.load(Ordering::Relaxed)).filter(|host| *host > 0)
     }
 
     /// Returns the time since the referee started.
-    #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
 
     /// Returns the observations since `from` (see [`Referee::elapsed`]). Probing continues.
-    #[must_use]
     pub fn since(&self, from: Duration) -> Verdict {
         let probes = self.probes.lock().unwrap_or_else(PoisonError::into_inner);
         let first = probes.partition_point(|probe| probe.at < from);
@@ -100,7 +97,6 @@ impl Referee {
     ///
     /// # Panics
     /// If the probing thread panicked.
-    #[must_use]
     pub fn end(self) -> Verdict {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().expect("the referee's thread does not panic");
@@ -111,14 +107,12 @@ impl Referee {
 
 impl Verdict {
     /// Returns the time and the host numbers of each probe to which more than one host replied.
-    #[must_use]
     pub fn multiple_owners(&self) -> Vec<(Duration, Vec<u8>)> {
         let several = self.probes.iter().filter(|probe| probe.responders.len() > 1);
         several.map(|probe| (probe.at, probe.responders.iter().copied().collect())).collect()
     }
 
     /// Returns the host numbers of the successive owners.
-    #[must_use]
     pub fn owners(&self) -> Vec<u8> {
         let mut owners: Vec<u8> =
             self.probes.iter().flat_map(|probe| probe.responders.iter().copied()).collect();
@@ -127,7 +121,6 @@ impl Verdict {
     }
 
     /// Returns the periods in which consecutive probes got no reply, in chronological order.
-    #[must_use]
     pub fn outages(&self) -> Vec<Outage> {
         let mut outages = Vec::new();
         let mut last: Option<(usize, Duration)> = None;
@@ -144,7 +137,6 @@ impl Verdict {
     }
 
     /// Returns the duration of the longest outage, or zero.
-    #[must_use]
     pub fn longest_outage(&self) -> Duration {
         self.outages().iter().map(|outage| outage.lasted).max().unwrap_or_default()
     }

@@ -7,7 +7,6 @@ use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
 /// The current `CLOCK_BOOTTIME` in nanoseconds.
-#[must_use]
 pub fn boot_now_ns() -> u64 {
     let now = clock_gettime(ClockId::Boottime);
     // Neither field is negative, because the clock counts from boot.
@@ -16,7 +15,6 @@ pub fn boot_now_ns() -> u64 {
 }
 
 /// The time remaining until a deadline, or zero if it has passed.
-#[must_use]
 pub fn time_until(deadline_boot_ns: u64) -> Duration {
     Duration::from_nanos(deadline_boot_ns.saturating_sub(boot_now_ns()))
 }

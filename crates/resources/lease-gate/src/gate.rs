@@ -155,7 +155,6 @@ impl Gate {
     }
 
     /// The backend in use.
-    #[must_use]
     pub fn kind(&self) -> BackendKind {
         match self.0 {
             Backend::Bpf(_) => BackendKind::Bpf,
@@ -164,7 +163,6 @@ impl Gate {
     }
 
     /// Describes the cases in which this gate does not filter traffic, for display.
-    #[must_use]
     pub fn limitations(&self) -> Vec<&'static str> {
         match &self.0 {
             Backend::Bpf(_) => BPF_LIMITATIONS.to_vec(),
@@ -307,7 +305,6 @@ impl Gate {
     }
 
     /// Whether any port is gated. [`Gate::entries`] lists only addresses.
-    #[must_use]
     pub fn has_gated_ports(&self) -> bool {
         matches!(&self.0, Backend::Nftables(gate) if gate.has_gated_ports())
     }
@@ -321,7 +318,6 @@ impl Gate {
 
     /// Whether `nft flush ruleset` opens the gate even while its socket is held. This is true of the nftables backend
     /// before Linux 6.9.
-    #[must_use]
     pub fn is_flushable(&self) -> bool {
         match &self.0 {
             Backend::Bpf(_) => false,

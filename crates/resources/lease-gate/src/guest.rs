@@ -32,7 +32,6 @@ const VIRTUAL_DMI_NAMES: [&str; 16] = [
 const VIRTUAL_BOARDS: [&str; 3] = ["linux,dummy-virt", "qemu,", "xen,xenvm"];
 
 /// Whether this machine runs under a hypervisor.
-#[must_use]
 pub fn is_guest() -> bool {
     is_guest_at(Path::new("/"))
 }

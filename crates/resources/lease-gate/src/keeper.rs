@@ -54,7 +54,6 @@ pub struct Keeper {
 impl Keeper {
     /// Connects to an existing keeper at `path`, and receives the socket that it holds. A keeper that does not respond
     /// (because it is frozen) is killed, which leaves the table without an owner so that it can be taken over.
-    #[must_use]
     pub fn connect(path: &Path) -> Option<(Self, OwnedFd)> {
         let connection = UnixStream::connect(path).ok()?;
         let peer = sockopt::socket_peercred(&connection).ok()?;
@@ -97,7 +96,6 @@ impl Keeper {
     }
 
     /// Whether the keeper has exited.
-    #[must_use]
     pub fn has_exited(&self) -> bool {
         let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
         let peeked = rustix::net::recv(&self.connection, &mut [0; 1][..], flags);

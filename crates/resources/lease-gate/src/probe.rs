@@ -64,7 +64,6 @@ impl fmt::Display for Probe {
 }
 
 /// Probes which gates this process may use in the network namespace of the calling thread.
-#[must_use]
 pub fn probe() -> Probe {
     let environment = Environment::current();
     let explain = |error: &io::Error| environment.explain_error(error);

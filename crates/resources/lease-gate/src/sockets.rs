@@ -64,7 +64,6 @@ pub struct TcpConnection {
 
 impl TcpConnection {
     /// Whether the client is a single host other than `local`, and can be reached from that address.
-    #[must_use]
     pub fn has_remote_client(&self, local: IpAddr) -> bool {
         let ip = self.remote_ip;
         let is_special =

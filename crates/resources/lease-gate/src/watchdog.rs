@@ -187,20 +187,17 @@ impl Watchdog {
     }
 
     /// The identity that the driver reports.
-    #[must_use]
     pub fn identity(&self) -> &str {
         &self.identity
     }
 
     /// Whether this is the Intel TCO watchdog of a virtual machine. QEMU resets the guest at the timer's second expiry,
     /// that is, after twice the timeout. Machine types up to 7.2 do not reset by default, which a guest cannot detect.
-    #[must_use]
     pub fn is_emulated_tco(&self) -> bool {
         self.identity == TCO_DRIVER && crate::is_guest()
     }
 
     /// The error of the most recent feed, if it failed. The thread keeps trying.
-    #[must_use]
     pub fn last_feed_error(&self) -> Option<String> {
         self.feed_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

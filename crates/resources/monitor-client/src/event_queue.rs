@@ -69,7 +69,6 @@ enum EventKey {
 }
 
 /// Creates the event queue for one monitor.
-#[must_use]
 pub fn event_channel() -> (EventSender, EventReceiver) {
     let shared = Arc::<Shared>::default();
     (EventSender(shared.clone()), EventReceiver(shared))

@@ -13,7 +13,6 @@ use tokio::sync::mpsc;
 ///
 /// # Panics
 /// Outside a tokio runtime.
-#[must_use]
 pub fn monitor(socket: UnixStream, events: EventSender) -> Monitor {
     let (to, _) = mpsc::unbounded_channel();
     let inner = Inner::new(0, to, events);

@@ -122,7 +122,6 @@ impl Monitor {
     }
 
     /// The process id.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.0.pid
     }
@@ -181,13 +180,11 @@ impl Monitor {
 
     /// When the monitor last stopped a leased group at its deadline. This is known before any call that the stop has
     /// cancelled returns.
-    #[must_use]
     pub fn expired_at(&self, group: &GroupName) -> Option<Moment> {
         self.0.expiries().get(group).copied().flatten()
     }
 
     /// All groups for which [`Self::expired_at`] has a value.
-    #[must_use]
     pub fn expired_groups(&self) -> BTreeMap<GroupName, Moment> {
         self.0.expiries().iter().filter_map(|(group, at)| at.map(|at| (group.clone(), at))).collect()
     }

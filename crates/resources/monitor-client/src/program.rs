@@ -28,7 +28,6 @@ pub struct Program {
 impl Program {
     /// The running executable as the monitor of the built-in types, OCF agents and systemd units. `/proc/self/exe`
     /// refers to the running version even after its file has been replaced.
-    #[must_use]
     pub fn built_in() -> Self {
         Self {
             description: "the built-in types, agents and units".to_owned(),
@@ -40,7 +39,6 @@ impl Program {
 
     /// The plug-in host: a small, dynamically linked executable that is installed with the running one. It takes a
     /// library as its argument.
-    #[must_use]
     pub fn plugin_host() -> Self {
         let running = std::env::current_exe().unwrap_or_default();
         Self {

@@ -159,7 +159,6 @@ impl Monitors {
     /// Creates the supervisor. `built_in` is the program for the built-in types, agents and units. `host` is the
     /// program for plug-ins, and gets the library as its last argument. No monitor runs until
     /// [`Self::supervise_built_in`] or [`Self::register`] is called.
-    #[must_use]
     pub fn new(
         dirs: RuntimeDirs,
         built_in: Program,
@@ -186,13 +185,11 @@ impl Monitors {
     }
 
     /// The directory for state that is valid only during the current boot.
-    #[must_use]
     pub fn run_dir(&self) -> &std::path::Path {
         self.0.shared.dirs.run_dir()
     }
 
     /// The parent of the per-resource cgroups, if cgroups are in use.
-    #[must_use]
     pub fn resources_cgroup(&self) -> Option<std::path::PathBuf> {
         self.0.shared.dirs.resources_cgroup()
     }
@@ -257,19 +254,16 @@ impl Monitors {
 
     /// When the built-in monitor last stopped a leased group at its deadline. This is known before any call that the
     /// stop has cancelled returns, whereas [`Change::Expired`] may arrive later.
-    #[must_use]
     pub fn expired_at(&self, group: &GroupName) -> Option<Moment> {
         self.0.built_in.running()?.expired_at(group)
     }
 
     /// All groups for which [`Self::expired_at`] has a value.
-    #[must_use]
     pub fn expired_groups(&self) -> BTreeMap<GroupName, Moment> {
         self.0.built_in.running().map(|monitor| monitor.expired_groups()).unwrap_or_default()
     }
 
     /// The watched resources, in all monitors, whose latest report since [`Self::watch`] is a failure.
-    #[must_use]
     pub fn failed_resources(&self) -> BTreeMap<ResourceId, Outcome> {
         let plugins = self.registered().slots();
         plugins.iter().chain([&self.0.built_in]).flat_map(|slot| slot.failed_resources()).collect()
@@ -284,7 +278,6 @@ impl Monitors {
     }
 
     /// The notes set by agents on all nodes.
-    #[must_use]
     pub fn notes(&self) -> Vec<Note> {
         self.0.shared.notes.lock().unwrap_or_else(PoisonError::into_inner).iter().collect()
     }
@@ -296,7 +289,6 @@ impl Monitors {
     }
 
     /// The type of an open resource.
-    #[must_use]
     pub fn kind_of(&self, id: &ResourceId) -> Option<TypeName> {
         self.slot(id)?.kind_of(id)
     }
@@ -375,13 +367,11 @@ impl Monitors {
     }
 
     /// Subscribes to future resource changes.
-    #[must_use]
     pub fn subscribe(&self) -> Subscription {
         self.0.shared.changes.subscribe()
     }
 
     /// Subscribes to a counter that is incremented whenever the availability of types on this node changes.
-    #[must_use]
     pub fn subscribe_availability(&self) -> watch::Receiver<u64> {
         self.0.shared.availability_changed.subscribe()
     }

@@ -123,7 +123,6 @@ impl Monitors {
     }
 
     /// The availability of the registered types on this node. Omits the types of a library that is still being loaded.
-    #[must_use]
     pub fn type_availability(&self) -> TypeAvailabilityMap {
         let known = self.registered().type_availability();
         known.into_iter().filter_map(|(name, availability)| Some((name, availability?))).collect()

@@ -24,7 +24,6 @@ pub struct RuntimeDirs {
 impl RuntimeDirs {
     /// The paths for a node with this local socket. `id` distinguishes the node's data directory from all others on
     /// this machine. Cgroups are used if cgroup v2 is mounted and this process may create cgroups.
-    #[must_use]
     pub fn of_node(node: &str, socket: &Path, id: &str) -> Self {
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let boot = boot.split('-').next().unwrap_or_default().trim();
@@ -40,7 +39,6 @@ impl RuntimeDirs {
     }
 
     /// Uses the given directory and no cgroups.
-    #[must_use]
     pub fn without_cgroups(node: &str, run_dir: PathBuf) -> Self {
         Self { node: node.to_owned(), run_dir, cgroup_name: None, cgroup: OnceLock::new() }
     }

@@ -42,13 +42,11 @@ impl KnownSecrets {
 
 impl Monitors {
     /// The instance with the values of its secrets, for a monitor that this supervisor does not run.
-    #[must_use]
     pub fn resolve_secrets(&self, instance: Instance) -> Instance {
         self.0.shared.secrets.resolve_instance(instance)
     }
 
     /// Masks the secrets in the output of such a monitor.
-    #[must_use]
     pub fn mask_secrets(&self, text: &str) -> String {
         self.0.shared.secrets.mask_text(text)
     }

@@ -78,7 +78,6 @@ impl Queue {
 
 impl Subscription {
     /// Whether no change is queued.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.changes.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }

@@ -150,7 +150,6 @@ impl Drop for MonitorContext {
 }
 
 /// The outcome for a verb that a type does not implement.
-#[must_use]
 pub fn unimplemented(verb: Verb) -> Outcome {
     let reason = format!("the resource type does not support `{verb}`");
     Outcome::failed(resource_api::Failure::Unimplemented, reason)

@@ -42,7 +42,6 @@ use std::process::ExitCode;
 use tokio::net::UnixStream;
 
 /// Serves the daemon on standard input until it disconnects or sends `Quit`.
-#[must_use]
 pub fn run() -> ExitCode {
     let served = || -> std::io::Result<()> {
         let socket = std::os::unix::net::UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);

@@ -60,7 +60,6 @@ pub(crate) struct ToolResponse {
 
 /// Runs as a Pacemaker tool if `argv0` names one, and returns its exit code; otherwise returns `None`. Call this first
 /// in `main`, with the arguments that follow `argv0`.
-#[must_use]
 pub fn run(argv0: &OsStr, args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let name = Path::new(argv0).file_name()?.to_str()?;
     if USER_TOOLS.contains(&name) {

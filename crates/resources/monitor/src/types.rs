@@ -36,7 +36,6 @@ pub struct Registry {
 
 impl Registry {
     /// Creates the registry of the built-in types and of this machine's OCF agents and systemd units.
-    #[must_use]
     pub fn for_this_machine() -> Self {
         Self::with_types([
             ("dummy", Arc::new(dummy::Dummy) as Arc<dyn ResourceType>),

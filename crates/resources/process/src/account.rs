@@ -40,7 +40,6 @@ pub async fn lookup_account(name: &str) -> Result<Account, UnknownUser> {
 }
 
 /// Looks up a user in `/etc/passwd` only.
-#[must_use]
 pub fn local_account(name: &str) -> Option<Account> {
     find_passwd_entry(&std::fs::read_to_string("/etc/passwd").ok()?, name)
 }

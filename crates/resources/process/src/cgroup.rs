@@ -21,7 +21,6 @@ pub struct CgroupError {
 
 impl Cgroup {
     /// Returns the directory of this process's own v2 cgroup, if child cgroups can be created in it.
-    #[must_use]
     pub fn writable_base() -> Option<PathBuf> {
         let own = fs::read_to_string("/proc/self/cgroup").ok()?;
         let path = own.lines().find_map(|line| line.strip_prefix("0::"))?;
@@ -56,13 +55,11 @@ impl Cgroup {
     }
 
     /// Opens an existing cgroup.
-    #[must_use]
     pub fn open(path: &Path) -> Option<Self> {
         (path.is_absolute() && path.join("cgroup.procs").exists()).then(|| Self(path.to_owned()))
     }
 
     /// The cgroup's directory.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.0
     }
@@ -74,7 +71,6 @@ impl Cgroup {
     }
 
     /// The PIDs in the cgroup and its descendants. An unreadable cgroup is treated as empty.
-    #[must_use]
     pub fn pids(&self) -> Vec<i32> {
         let mut found: Vec<i32> = fs::read_to_string(self.0.join("cgroup.procs"))
             .unwrap_or_default()
@@ -90,7 +86,6 @@ impl Cgroup {
     }
 
     /// Whether the cgroup contains no processes.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         match fs::read_to_string(self.0.join("cgroup.events")) {
             Ok(events) => events.lines().any(|line| line == "populated 0"),

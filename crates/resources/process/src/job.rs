@@ -67,7 +67,6 @@ pub struct Job {
 
 impl Job {
     /// Creates a job with no arguments and an empty environment.
-    #[must_use]
     pub fn new(program: impl Into<PathBuf>) -> Self {
         Self {
             program: program.into(),
@@ -260,25 +259,21 @@ pub struct ChildProcess {
 
 impl ChildProcess {
     /// The child's PID, which is also its process group ID.
-    #[must_use]
     pub fn pid(&self) -> Pid {
         self.pid
     }
 
     /// The output captured so far.
-    #[must_use]
     pub fn output(&self) -> &Output {
         &self.output
     }
 
     /// The standard error captured so far, or the merged output if the streams are not captured separately.
-    #[must_use]
     pub fn errors(&self) -> &Output {
         &self.errors
     }
 
     /// Returns a watcher for the child's exit that can outlive this handle, or `None` if the child has exited.
-    #[must_use]
     pub fn watch(&self) -> Option<WatchedProcess> {
         WatchedProcess::open(self.pid)
     }

@@ -22,20 +22,17 @@ pub struct EnvironmentMarker(Vec<(OsString, OsString)>);
 
 impl EnvironmentMarker {
     /// Creates a marker from `variables`. An empty marker matches no process.
-    #[must_use]
     pub fn new(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Self {
         Self(variables.into_iter().collect())
     }
 
     /// The variables to add to the environment of started programs.
-    #[must_use]
     pub fn variables(&self) -> &[(OsString, OsString)] {
         &self.0
     }
 
     /// Returns all running processes that have the marker. Reads one file for every process on the machine, which takes
     /// several milliseconds, so it is unsuitable for frequent checks.
-    #[must_use]
     pub fn find(&self) -> Vec<ProcessIdentity> {
         let own_namespace = fs::read_link("/proc/self/ns/pid").ok();
         let pids = fs::read_dir("/proc").into_iter().flatten().flatten();

@@ -17,13 +17,11 @@ struct TailBuffer {
 
 impl Output {
     /// Creates a buffer that keeps the last `at_most` bytes.
-    #[must_use]
     pub fn with_limit(at_most: usize) -> Self {
         Self(Arc::new(Mutex::new(TailBuffer { bytes: VecDeque::new(), bytes_max: at_most, dropped: 0 })))
     }
 
     /// Returns the tail as text. Invalid UTF-8 is replaced, and a first line reports any discarded bytes.
-    #[must_use]
     pub fn text(&self) -> String {
         let tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (first, second) = tail.bytes.as_slices();
@@ -35,13 +33,11 @@ impl Output {
     }
 
     /// Returns the raw bytes in the buffer.
-    #[must_use]
     pub fn bytes(&self) -> Vec<u8> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).bytes.iter().copied().collect()
     }
 
     /// Whether any output was discarded because it exceeded the limit.
-    #[must_use]
     pub fn overflowed(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).dropped > 0
     }

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 const PROC_SELF_EXE: &str = "/proc/self/exe";
 
 /// The path from which this process was started. After an upgrade it refers to the new version.
-#[must_use]
 pub fn installed_program() -> PathBuf {
     let path = std::env::current_exe().unwrap_or_else(|_| PROC_SELF_EXE.into());
     let bytes = path.as_os_str().as_bytes();
@@ -15,7 +14,6 @@ pub fn installed_program() -> PathBuf {
 }
 
 /// Whether the file at [`installed_program`] differs from the running executable.
-#[must_use]
 pub fn is_program_replaced() -> bool {
     let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
     identity(&installed_program())

@@ -15,7 +15,6 @@ pub struct ProcessIdentity {
 
 impl ProcessIdentity {
     /// Returns the identity of a running process.
-    #[must_use]
     pub fn from_pid(pid: i32) -> Option<Self> {
         Self::from_pid_with_lineage(pid).map(|(identity, _)| identity)
     }
@@ -37,7 +36,6 @@ impl ProcessIdentity {
     }
 
     /// Signals the process; safe against PID reuse. Returns `false` if it has exited or permission is denied.
-    #[must_use]
     pub fn signal(self, signal: Signal) -> bool {
         let Some(pid) = Pid::from_raw(self.pid) else { return false };
         // Open the pidfd first and then verify the identity: a pidfd always refers to the same process.
@@ -69,7 +67,6 @@ impl WatchedProcess {
     ///
     /// # Panics
     /// Panics if called outside a tokio runtime.
-    #[must_use]
     pub fn open(pid: Pid) -> Option<Self> {
         let handle = pidfd_open(pid, PidfdFlags::NONBLOCK).ok()?;
         let identity = ProcessIdentity::from_pid(pid.as_raw_nonzero().get())?;
@@ -77,13 +74,11 @@ impl WatchedProcess {
     }
 
     /// Watches the process with exactly this identity, if it is still running.
-    #[must_use]
     pub fn from_identity(identity: ProcessIdentity) -> Option<Self> {
         Self::open(Pid::from_raw(identity.pid)?).filter(|found| found.identity == identity)
     }
 
     /// The identity of the process.
-    #[must_use]
     pub fn identity(&self) -> ProcessIdentity {
         self.identity
     }
@@ -95,7 +90,6 @@ impl WatchedProcess {
     }
 
     /// Whether the process has exited.
-    #[must_use]
     pub fn has_exited(&self) -> bool {
         ProcessIdentity::from_pid(self.identity.pid) != Some(self.identity)
     }

@@ -62,13 +62,11 @@ impl SharedBlock {
     }
 
     /// The block size in bytes.
-    #[must_use]
     pub fn block_bytes(&self) -> usize {
         self.extent.block_bytes
     }
 
     /// Whether the device is one of several partitions of its disk.
-    #[must_use]
     pub fn has_sibling_partitions(&self) -> bool {
         self.extent.has_siblings
     }

@@ -32,7 +32,6 @@ pub struct KnownPaths {
 
 impl KnownPaths {
     /// Whether the disk has responded to every registration.
-    #[must_use]
     pub fn are_settled(&self) -> bool {
         self.unanswered.is_empty()
     }
@@ -54,7 +53,6 @@ impl SharedDisk {
     }
 
     /// Finds the current paths of a disk. Sends no command.
-    #[must_use]
     pub fn new(unit: &LogicalUnit) -> Self {
         let paths = unit.paths().into_iter().map(|path| -> Arc<dyn DiskPath> {
             if is_nvme(&path.device) { Arc::new(NvmePath(path)) } else { Arc::new(ScsiPath(path)) }

@@ -9,7 +9,6 @@ pub struct Key(pub u64);
 
 impl Key {
     /// The key of a node. Node numbers start at 1, so the key is never 0, which means "no key" in SCSI.
-    #[must_use]
     pub fn new(cluster_mark: u32, node_number: u32) -> Self {
         Self(u64::from(cluster_mark) << 32 | u64::from(node_number))
     }
@@ -21,7 +20,6 @@ impl Key {
     }
 
     /// The node number in this key, or `None` if the key does not belong to the given cluster.
-    #[must_use]
     pub fn node_number(self, cluster_mark: u32) -> Option<u32> {
         let number = u32::try_from(self.0 & u64::from(u32::MAX)).ok().filter(|number| *number > 0)?;
         (self.0 >> 32 == u64::from(cluster_mark)).then_some(number)

@@ -62,25 +62,21 @@ impl LogicalUnit {
     }
 
     /// The block device of the whole disk.
-    #[must_use]
     pub fn device(&self) -> &Path {
         &self.device
     }
 
     /// Whether the disk is a multipath device.
-    #[must_use]
     pub fn is_multipath(&self) -> bool {
         self.multipath_wwid.is_some()
     }
 
     /// Whether the disk is an NVMe namespace without a multipath device on top.
-    #[must_use]
     pub fn is_nvme(&self) -> bool {
         is_nvme(&self.device)
     }
 
     /// The canonical device paths of the disk's partitions, except for an extended partition.
-    #[must_use]
     pub fn partitions(&self) -> Vec<PathBuf> {
         let native = child_entries(&self.entry).filter(|entry| entry.join("partition").exists());
         let mapped = linked_entries(&self.entry.join("holders"));
@@ -94,7 +90,6 @@ impl LogicalUnit {
     }
 
     /// The configuration file that makes multipathd register a key on this disk, if there is one.
-    #[must_use]
     pub fn multipathd_key_file(&self) -> Option<PathBuf> {
         crate::multipath_conf::find_reservation_key(Path::new("/etc"), self.multipath_wwid.as_deref()?)
     }
@@ -131,7 +126,6 @@ pub(crate) fn is_nvme(device: &Path) -> bool {
 }
 
 /// Returns the canonical paths of the physical volumes to which an active logical volume is mapped.
-#[must_use]
 pub fn mapped_physical_volumes(volume: &Path) -> Vec<PathBuf> {
     sysfs_entry(volume).map(|entry| physical_volumes_below(&entry)).unwrap_or_default()
 }

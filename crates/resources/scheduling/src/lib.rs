@@ -37,7 +37,6 @@ pub fn make_low_real_time() -> io::Result<()> {
 }
 
 /// Whether the calling thread has a real-time priority.
-#[must_use]
 pub fn is_real_time() -> bool {
     policy::is_real_time()
 }

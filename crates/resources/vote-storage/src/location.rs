@@ -83,7 +83,6 @@ impl VoteLocation {
     }
 
     /// Whether the address has an option that daemons of protocol 2 cannot parse.
-    #[must_use]
     pub fn needs_protocol_3(&self) -> bool {
         matches!(&self.kind, LocationKind::Object(address) if address.is_virtual_hosted || address.proxy.is_some())
     }

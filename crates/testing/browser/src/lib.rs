@@ -19,7 +19,6 @@ const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disab
     about:blank 3<&0 4>&1 </dev/null >/dev/null 2>&1";
 
 /// Whether `chromium` is in the search path.
-#[must_use]
 pub fn is_installed() -> bool {
     std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
         .any(|dir| dir.join("chromium").is_file())
@@ -37,7 +36,6 @@ pub struct Browser {
 
 impl Browser {
     /// Starts a browser with a window 1180 pixels wide and the light colour scheme.
-    #[must_use]
     pub fn start(host: &lab::Host) -> Self {
         let command = host.command("sh").args(["-c", START]).env("HOME", "/run/chromium");
         let mut process =

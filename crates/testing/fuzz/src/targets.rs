@@ -75,7 +75,6 @@ pub static TARGETS: [Target; 33] = [
 ];
 
 /// Looks up a target by name.
-#[must_use]
 pub fn find_target(name: &str) -> Option<&'static Target> {
     TARGETS.iter().find(|target| target.name == name)
 }

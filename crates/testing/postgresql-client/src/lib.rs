@@ -45,7 +45,6 @@ pub struct Client {
 
 impl Client {
     /// Creates a client. It connects with its first request.
-    #[must_use]
     pub fn new(address: Ipv4Addr, timeouts: Timeouts) -> Self {
         Self { address: (address, PORT).into(), timeouts, session: None }
     }

@@ -32,7 +32,6 @@ impl Power {
     }
 
     /// Returns whether this incarnation is still running.
-    #[must_use]
     pub fn is_on(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
@@ -80,14 +79,12 @@ pub struct SimDisk {
 
 impl SimDisk {
     /// Creates an empty disk.
-    #[must_use]
     pub fn new(rng: SharedRng, sync: SyncMode) -> Self {
         let state = DiskState { sync, ..DiskState::default() };
         Self { state: Arc::new(Mutex::new(state)), rng }
     }
 
     /// Opens the file for a new incarnation of the node's process.
-    #[must_use]
     pub fn open(&self) -> (SimFile, Power) {
         let power = Power::on();
         self.lock_state().power = Some(power.clone());
@@ -132,7 +129,6 @@ impl SimDisk {
     }
 
     /// Returns the contents that a process would read now.
-    #[must_use]
     pub fn content(&self) -> Vec<u8> {
         self.lock_state().cache.clone()
     }

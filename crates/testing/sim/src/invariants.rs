@@ -52,7 +52,6 @@ pub const ALL: [(&str, Oracle); 12] = [
 ];
 
 /// Runs all oracles. Each violation starts with the name of its oracle.
-#[must_use]
 pub fn violations(history: &History) -> Vec<String> {
     let evaluate =
         |(name, oracle): &(&str, Oracle)| oracle(history).err().map(|error| format!("{name}: {error}"));

@@ -27,7 +27,6 @@ pub struct NetworkConditions {
 
 impl NetworkConditions {
     /// Returns the conditions of a healthy data center network.
-    #[must_use]
     pub fn healthy() -> Self {
         Self { cuts: BTreeSet::new(), loss_percent: 0, duplicate_percent: 0, delay_micros: 500 }
     }

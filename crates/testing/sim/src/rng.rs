@@ -12,37 +12,31 @@ pub struct SharedRng(Arc<Mutex<SmallRng>>);
 
 impl SharedRng {
     /// Creates a generator from a seed.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(SmallRng::seed_from_u64(seed))))
     }
 
     /// Returns a number in `from..end`, or `from` if that range is empty.
-    #[must_use]
     pub fn between(&self, from: u64, end: u64) -> u64 {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).random_range(from..end.max(from + 1))
     }
 
     /// Returns `true` with a probability of `chance` percent.
-    #[must_use]
     pub fn percent(&self, chance: u64) -> bool {
         self.between(0, 100) < chance
     }
 
     /// Returns a random element, or `None` if the slice is empty.
-    #[must_use]
     pub fn pick<'a, T>(&self, items: &'a [T]) -> Option<&'a T> {
         if items.is_empty() { None } else { items.get(self.between(0, items.len() as u64) as usize) }
     }
 
     /// Returns a duration in `from..end` microseconds.
-    #[must_use]
     pub fn micros(&self, from: u64, end: u64) -> Duration {
         Duration::from_micros(self.between(from, end))
     }
 
     /// Returns a duration in `from..end` milliseconds.
-    #[must_use]
     pub fn millis(&self, from: u64, end: u64) -> Duration {
         Duration::from_millis(self.between(from, end))
     }

@@ -46,7 +46,6 @@ pub struct Report {
 
 impl Report {
     /// Returns the shell command that reruns this seed and prints its event log.
-    #[must_use]
     pub fn replay_command(&self) -> String {
         format!(
             "STEADFAST_SEED={} STEADFAST_SCENARIO='{}' cargo test -p sim replay_store_seed -- --ignored --nocapture",
@@ -56,7 +55,6 @@ impl Report {
 }
 
 /// Runs a scenario with a seed.
-#[must_use]
 pub fn run(scenario: &Scenario, seed: u64, mutation: Option<Mutation>, keep_log: bool) -> Report {
     let simulation = Simulation::new(seed, mutation, keep_log);
     let mut runtime = SimRuntime::with_seed(seed);

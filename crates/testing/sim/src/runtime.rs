@@ -37,7 +37,6 @@ thread_local! {
 
 /// Returns the number of tasks that have panicked in this thread's latest simulation. The executor catches panics, so a
 /// failed assertion in the product or in openraft would otherwise go unnoticed.
-#[must_use]
 pub fn task_panics() -> u32 {
     TASK_PANICS.get()
 }

@@ -251,7 +251,6 @@ pub enum Mutation {
 }
 
 /// Returns timers for a fast network, and a snapshot interval short enough that every run takes many snapshots.
-#[must_use]
 pub fn settings() -> EngineSettings {
     let ms = Duration::from_millis;
     EngineSettings {

@@ -36,7 +36,6 @@ pub enum FindingClass {
 
 impl FindingClass {
     /// Returns the readiness of a node that has a difference of this class.
-    #[must_use]
     pub fn degree(self) -> Option<ReadinessDegree> {
         match self {
             Self::Broken
@@ -55,7 +54,6 @@ impl FindingClass {
     }
 
     /// Returns whether a difference of this class excludes the affected resources from the node.
-    #[must_use]
     pub fn excludes(self) -> bool {
         self.degree() >= Some(ReadinessDegree::NotReady)
     }

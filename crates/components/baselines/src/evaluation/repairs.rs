@@ -20,7 +20,6 @@ pub struct FileRepair {
 
 /// Returns the required repairs, by path. With `exact_match`, also repairs files that are newer or that differ only
 /// in owner or permissions.
-#[must_use]
 pub fn plan_repairs(input: &EvaluationInput<'_>, exact_match: bool) -> BTreeMap<AbsolutePath, FileRepair> {
     let dependents = collect_dependents(input);
     let mut repairs = BTreeMap::new();
@@ -58,7 +57,6 @@ pub fn plan_repairs(input: &EvaluationInput<'_>, exact_match: bool) -> BTreeMap<
 }
 
 /// Returns the baseline files that no subject depends on. Only bundles add such files.
-#[must_use]
 pub fn unreferenced_files(baseline: &Baseline) -> Vec<&AbsolutePath> {
     // Fast path, because this runs on every scan: without bundles there are no such files.
     if baseline.bundles.is_empty() {

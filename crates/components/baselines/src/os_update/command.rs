@@ -73,7 +73,6 @@ pub fn validate(update: &OsUpdate) -> Result<(), InvalidUpdate> {
 ///
 /// The command is not on the unit's command line, because systemd would expand `$NAME` there. With `set -C`, the script
 /// exits if the output file exists, so a restart of the unit does not repeat the command.
-#[must_use]
 pub fn script(update: &OsUpdate) -> String {
     format!(
         "set -C\nexec >\"${{0%/*}}/{OUTPUT_FILE}\" 2>&1 </dev/null\n(exec {update})\n\
@@ -110,7 +109,6 @@ pub enum CommandStep {
 }
 
 /// Whether the command is zypper, and has reported success and the need for a reboot.
-#[must_use]
 pub fn requests_reboot(update: &OsUpdate, status: Option<i32>) -> bool {
     let program = update.command.first().and_then(|program| program.rsplit('/').next());
     program == Some("zypper") && status == Some(ZYPPER_REBOOT_NEEDED)
@@ -120,7 +118,6 @@ pub fn requests_reboot(update: &OsUpdate, status: Option<i32>) -> bool {
 ///
 /// A command that has succeeded is never repeated. Any other is repeated only after an administrator has resumed the
 /// rollout, which begins the stage again.
-#[must_use]
 pub fn decide(update: &OsUpdate, stage_since: Timestamp, facts: &CommandFacts<'_>) -> CommandStep {
     if facts.is_running {
         return CommandStep::Wait;
@@ -153,7 +150,6 @@ pub fn last_lines(output: &str) -> impl Iterator<Item = String> {
 }
 
 /// Returns the end of `output` as one line of limited length.
-#[must_use]
 pub fn output_tail(output: &str) -> String {
     let mut lines: Vec<String> = last_lines(output).take(TAIL_LINES_MAX).collect();
     lines.reverse();

@@ -17,7 +17,6 @@ pub enum RebootCheck {
 
 impl RebootCheck {
     /// The program and its arguments.
-    #[must_use]
     pub fn command(self) -> (&'static str, &'static [&'static str]) {
         match self {
             Self::Dnf => ("/usr/bin/dnf", &["needs-restarting", "-r"]),
@@ -28,7 +27,6 @@ impl RebootCheck {
     /// Interprets the exit status and output of the check. Returns the reason for a reboot.
     ///
     /// A check that fails counts as a request: the node is drained, so an unnecessary reboot costs only time.
-    #[must_use]
     pub fn interpret(self, status: Option<i32>, output: &str) -> Option<String> {
         let (program, arguments) = self.command();
         let command = format!("`{program} {}`", arguments.join(" "));
@@ -74,7 +72,6 @@ pub enum RebootStep {
 }
 
 /// Decides whether a node that has not rebooted since its update command started must do so.
-#[must_use]
 pub fn decide(policy: RebootPolicy, facts: RebootFacts) -> RebootStep {
     let flag_file = facts.flag_file.map(|path| format!("{path} exists"));
     let new_kernel = facts.new_kernel.map(|path| format!("{path} was installed after the last boot"));

@@ -83,7 +83,6 @@ pub enum ConnectionError {
 
 impl ClientError {
     /// Returns a one-line summary of the failure.
-    #[must_use]
     pub fn summary(&self) -> String {
         match self {
             Self::Unreachable { tried } if tried.iter().all(Attempt::is_local) => {
@@ -99,7 +98,6 @@ impl ClientError {
     }
 
     /// Returns the causes, one line each.
-    #[must_use]
     pub fn causes(&self) -> Vec<String> {
         match self {
             Self::Unreachable { tried } => tried.iter().map(ToString::to_string).collect(),
@@ -110,7 +108,6 @@ impl ClientError {
     }
 
     /// Returns the suggested next command, if there is one.
-    #[must_use]
     pub fn next_command(&self) -> Option<String> {
         match self {
             Self::Unreachable { tried } => tried.first().map(Attempt::next_command),

@@ -307,7 +307,6 @@ pub struct BaselineDraftRequest {
 
 impl BaselineDraftRequest {
     /// Creates a request of this kind with no options set.
-    #[must_use]
     pub fn new(kind: BaselineKind) -> Self {
         Self {
             kind,
@@ -440,7 +439,6 @@ word_enum! {
 
 impl ComponentState {
     /// Returns whether this is a difference with which the node can still take over groups.
-    #[must_use]
     pub fn is_non_blocking_difference(self) -> bool {
         matches!(self, Self::Newer | Self::PermissionChanged | Self::OutOfOrder | Self::Installing)
     }

@@ -26,7 +26,6 @@ pub struct ConfigVersionInfo {
 
 impl ConfigVersionInfo {
     /// Returns the summary, with the version that the change restored.
-    #[must_use]
     pub fn description(&self) -> String {
         match self.restores {
             Some(restored) => format!("restores version {restored}: {}", self.summary),
@@ -99,7 +98,6 @@ impl WaitRequest {
     pub const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3_600);
 
     /// Returns the requested or the default timeout.
-    #[must_use]
     pub fn timeout(&self) -> Duration {
         self.timeout_ms.map_or(Self::TIMEOUT_DEFAULT, Duration::from_millis)
     }
@@ -158,7 +156,6 @@ pub struct RollbackResult {
 
 impl ChangeResult {
     /// Returns a one-line summary.
-    #[must_use]
     pub fn headline(&self) -> String {
         let state = match self.state {
             ChangeState::Done => "is in effect",
@@ -182,7 +179,6 @@ impl ChangeResult {
     }
 
     /// Returns one line for each group. If the change did not succeed, only the groups that explain this are listed.
-    #[must_use]
     pub fn details(&self) -> Vec<String> {
         let causes = self.groups.iter().filter(|group| group.state == self.state);
         let after_rollback = self.rollback.iter().flat_map(|rollback| &rollback.groups);

@@ -43,7 +43,6 @@ word_enum! {
 
 impl Evidence {
     /// A few words, such as `drill passed 3 min ago`.
-    #[must_use]
     pub fn label(&self) -> String {
         let age = self.drill_age_ms.unwrap_or_default();
         let unit_ms = if age < 120_000 { 1_000 } else { 60_000 };
@@ -60,7 +59,6 @@ impl Evidence {
     }
 
     /// The label with the reason, and with the last real start if there is no better evidence.
-    #[must_use]
     pub fn description(&self) -> String {
         let start = match (&self.basis, &self.last_start) {
             (EvidenceBasis::Static, _) if let Some(at) = &self.failed_start => {

@@ -56,7 +56,6 @@ pub struct Events {
 }
 
 /// Whether an event names a node in one of its fields, or is a local event of that node that has no other subject.
-#[must_use]
 pub fn is_about_node(event: &EventRecord, node: &str) -> bool {
     const NODE_FIELDS: [&str; 8] = ["node", "nodes", "leader", "from", "to", "holder", "bound", "missing"];
     let names_node = |value: &serde_json::Value| match value {

@@ -75,7 +75,6 @@ pub struct GroupHistory {
 
 impl GroupHistory {
     /// Formats the availability. It is rounded down, so that only a group without downtime shows 100%.
-    #[must_use]
     pub fn describe_availability(&self) -> String {
         let format = |percent: f64| format!("{:.4}%", (percent * 10_000.0).floor() / 10_000.0);
         self.availability_percent.map_or_else(|| "no data".to_owned(), format)
@@ -115,13 +114,11 @@ word_enum! {
 
 impl PeriodKind {
     /// Whether the group served clients in the period.
-    #[must_use]
     pub fn is_online(self) -> bool {
         matches!(self, Self::Online | Self::Moved | Self::Promoted)
     }
 
     /// The state of the group in the period: `online`, `down` or `offline`.
-    #[must_use]
     pub fn state_name(&self) -> &str {
         if self.is_online() { "online" } else { self.as_str() }
     }
@@ -156,7 +153,6 @@ pub struct Incident {
 
 impl Incident {
     /// Formats the phases: `detection 1.4 s, lease wait 60 ms, start 12 ms`.
-    #[must_use]
     pub fn describe_phases(&self) -> String {
         let describe = |part: &IncidentPhase| {
             format!("{} {}", part.phase.as_str().replace('-', " "), HumanDuration::from_ms(part.duration_ms))
@@ -165,7 +161,6 @@ impl Incident {
     }
 
     /// Describes how the incident ended.
-    #[must_use]
     pub fn describe_outcome(&self) -> String {
         match (&self.recovered_on, &self.end) {
             (Some(node), _) if self.is_failover => format!("failed over to {node}"),

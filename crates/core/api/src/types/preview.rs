@@ -76,7 +76,6 @@ pub struct GroupEffect {
 
 impl GroupEffect {
     /// Describes the effect as the rest of a sentence that begins with the group name.
-    #[must_use]
     pub fn describe(&self) -> String {
         let nodes = self.nodes.join(", ");
         let effect = match self.outcome {

@@ -55,7 +55,6 @@ pub enum ProblemKind {
 
 impl Problem {
     /// Creates a problem with only a kind and a message.
-    #[must_use]
     pub fn new(kind: ProblemKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), next: None, diagnostics: Vec::new(), missing: Vec::new() }
     }
@@ -70,7 +69,6 @@ impl Problem {
 
 impl ProblemKind {
     /// Returns the HTTP status code for this kind.
-    #[must_use]
     pub fn http_status(self) -> u16 {
         match self {
             Self::BadRequest => 400,

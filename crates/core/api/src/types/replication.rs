@@ -34,7 +34,6 @@ pub struct ReplicaStatus {
 impl ReplicaStatus {
     /// Describes how far the instance is: the progress of a clone, the lag of a streaming replica, or the position of a
     /// disconnected one, by which an administrator chooses the replica to promote.
-    #[must_use]
     pub fn describe_progress(&self) -> Option<String> {
         match self.state {
             ReplicaState::Streaming => self.lag_bytes.map(|bytes| format!("lag {}", format_bytes(bytes))),

@@ -19,7 +19,6 @@ pub struct ReportQuery {
 }
 
 /// Returns the name of a report without its extension, such as `steadfast-report-20261122T183000Z`.
-#[must_use]
 pub fn report_name(created: Timestamp) -> String {
     let time = created.to_string().replace(['-', ':'], "");
     format!("steadfast-report-{}Z", time.split('.').next().unwrap_or_default())

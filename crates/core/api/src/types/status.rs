@@ -284,13 +284,11 @@ impl GroupStatus {
     }
 
     /// Returns whether `node` is one of the owners.
-    #[must_use]
     pub fn is_owned_by(&self, node: &str) -> bool {
         self.owners.iter().any(|owner| owner == node)
     }
 
     /// Returns the value of `owner` for these owners.
-    #[must_use]
     pub fn join_owners(owners: &[String]) -> Option<String> {
         (!owners.is_empty()).then(|| owners.join(", "))
     }
@@ -392,7 +390,6 @@ word_enum! {
 
 impl GroupState {
     /// Returns whether the group has failed completely or in part.
-    #[must_use]
     pub fn is_failed_or_partial(self) -> bool {
         matches!(self, Self::Failed | Self::Partial)
     }

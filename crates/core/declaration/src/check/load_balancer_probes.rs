@@ -92,7 +92,6 @@ fn check_replica_probe(
 }
 
 /// Reports the load balancer probes that use the port of a possible owner's daemon, which would answer in their place.
-#[must_use]
 pub fn check_probe_ports(parsed: &Parsed, daemon_ports: &[(&NodeName, u16)]) -> Vec<Diagnostic> {
     let mut conflicts = Vec::new();
     for group in &parsed.spec.groups {

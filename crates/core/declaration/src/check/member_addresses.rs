@@ -22,7 +22,6 @@ pub fn virtual_ips(spec: &ClusterSpec) -> impl Iterator<Item = (ResourceId, &Res
 }
 
 /// Reports each virtual IP that is one of `addresses`, on which the daemons of the nodes and the witness listen.
-#[must_use]
 pub fn check_member_addresses(parsed: &Parsed, addresses: &[(&NodeName, IpAddr)]) -> Vec<Diagnostic> {
     let conflict = |(id, _, address): (ResourceId, _, IpAddr)| {
         let (member, _) = addresses.iter().find(|(_, own)| own.to_canonical() == address.to_canonical())?;

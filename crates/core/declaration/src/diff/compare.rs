@@ -6,7 +6,6 @@ use model::desired::{ClusterSpec, NodeSpec, ResourceSpec, TypeSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the changes from `old` to `new`. The list of changes is empty if and only if the specs are equal.
-#[must_use]
 pub fn diff(old: &ClusterSpec, new: &ClusterSpec, text_differs: bool) -> Diff {
     let mut changes = Vec::new();
     let mut keys = diff_keys(&cluster_keys(old), &cluster_keys(new));

@@ -33,7 +33,6 @@ impl StopReason {
 type Stopped = BTreeMap<ResourceName, StopReason>;
 
 /// Describes each resource that the new configuration interrupts, one per line. Moves are shown by `plan` instead.
-#[must_use]
 pub fn interruptions(before: &ClusterSpec, after: &ClusterSpec) -> Vec<String> {
     let mut stopped: BTreeMap<&GroupName, Stopped> = BTreeMap::new();
     for old in &before.groups {

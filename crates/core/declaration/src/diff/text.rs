@@ -6,7 +6,6 @@ use std::fmt;
 impl Diff {
     /// Returns the diff as lines without control characters. The result is never empty: if nothing changes,
     /// one line states that.
-    #[must_use]
     pub fn lines(&self) -> Vec<String> {
         if self.changes.is_empty() {
             let only_text = "only comments or formatting changed; cluster behavior is unchanged";
@@ -22,7 +21,6 @@ impl Diff {
     }
 
     /// Returns a one-line summary for an event: the first few changes by name, then a count of the rest.
-    #[must_use]
     pub fn summary(&self) -> String {
         if self.changes.is_empty() {
             return self.lines().concat();

@@ -62,7 +62,6 @@ pub struct Progress {
 
 impl ProgressQuery {
     /// Reports every group as pending for the same reason.
-    #[must_use]
     pub fn all_pending(&self, reason: &str) -> Vec<Progress> {
         let pending = |group: &GroupName| Progress {
             group: group.clone(),
@@ -73,7 +72,6 @@ impl ProgressQuery {
     }
 
     /// Evaluates each group. `view` must be built from `state` and `reports`, and `plan` from `view`.
-    #[must_use]
     pub fn evaluate(
         &self,
         state: &ClusterState,

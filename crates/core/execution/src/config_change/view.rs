@@ -25,7 +25,6 @@ pub fn follow_edit_in_view(view: &mut View, edit: &Edit, next: &ClusterState) {
 }
 
 /// One line for each resource that is interrupted because its group has acquired data on another node.
-#[must_use]
 pub fn describe_moves_to_data(next: &ClusterState) -> Vec<String> {
     let moves = next.spec.groups.iter().filter_map(|group| {
         let record = next.groups.get(&group.name).filter(|record| record.asked.is_none())?;
@@ -45,7 +44,6 @@ pub fn describe_moves_to_data(next: &ClusterState) -> Vec<String> {
 }
 
 /// One line for each group that is stopped because it cannot run with the new configuration. `view` is the leader's.
-#[must_use]
 pub fn describe_outages(mut view: View, edit: &Edit, next: &ClusterState) -> Vec<String> {
     follow_edit_in_view(&mut view, edit, next);
     let reports = planner::plan(&next.spec, &view).report.groups.into_iter();

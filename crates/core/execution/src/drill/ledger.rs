@@ -115,7 +115,6 @@ pub struct Ledger {
 }
 
 /// Whether a node may own a group.
-#[must_use]
 pub fn is_possible_owner(state: &ClusterState, group: &GroupSpec, node: NodeId) -> bool {
     let is_listed = |name| group.possible_owners.is_empty() || group.possible_owners.contains(name);
     state.nodes.get(&node).is_some_and(|member| member.confirmed && is_listed(&member.name))
@@ -123,7 +122,6 @@ pub fn is_possible_owner(state: &ClusterState, group: &GroupSpec, node: NodeId) 
 
 impl Ledger {
     /// Creates the ledger from its [stored part](Self::history).
-    #[must_use]
     pub fn new(history: BTreeMap<GroupName, GroupHistory>) -> Self {
         let entries =
             history.into_iter().map(|(name, history)| (name, Entry { history, ..Entry::default() }));
@@ -131,7 +129,6 @@ impl Ledger {
     }
 
     /// The part that must survive a restart.
-    #[must_use]
     pub fn history(&self) -> BTreeMap<GroupName, GroupHistory> {
         let known = self.groups.iter().filter(|(_, it)| {
             it.history != GroupHistory { definition: it.history.definition, ..Default::default() }
@@ -207,7 +204,6 @@ impl Ledger {
     }
 
     /// The group to drill now. One whose result has changed comes before those that await their first.
-    #[must_use]
     pub fn next_due(&self, now: Moment) -> Option<&GroupName> {
         let (divisor, burst) = CPU_BUDGET;
         let debt = self.paid_until.since(now);
@@ -304,7 +300,6 @@ impl Ledger {
     }
 
     /// Whether this node is a standby of a group that runs.
-    #[must_use]
     pub fn is_standby(&self, group: &GroupName) -> bool {
         self.groups.get(group).is_some_and(|entry| entry.is_standby)
     }
@@ -325,7 +320,6 @@ impl Ledger {
     }
 
     /// The failed static checks of a group, if this node is its standby.
-    #[must_use]
     pub fn fault(&self, group: &GroupName) -> Option<String> {
         self.groups.get(group)?.fault()
     }
@@ -340,7 +334,6 @@ impl Ledger {
     }
 
     /// The faults that are accepted for every group that has them.
-    #[must_use]
     pub fn accepted_faults(&self) -> BTreeSet<String> {
         let pending: BTreeSet<&String> =
             self.groups.values().flat_map(|entry| entry.faults.texts()).collect();
@@ -356,7 +349,6 @@ impl Ledger {
     }
 
     /// The footprints that must be scanned for changes.
-    #[must_use]
     pub fn footprints(&self) -> Vec<(GroupName, Arc<Footprint>)> {
         let watched = self.groups.iter().filter_map(|(name, entry)| Some((name, entry.current.as_ref()?)));
         watched.map(|(name, current)| (name.clone(), current.footprint.clone())).collect()

@@ -89,7 +89,6 @@ pub fn plan_drill(cluster: &ClusterSpec, group: &GroupSpec) -> Result<DrillPlan,
 }
 
 /// The same drill, with at most this long for each start.
-#[must_use]
 pub fn with_timeout_limit(mut plan: DrillPlan, limit_ms: u64) -> DrillPlan {
     for step in &mut plan.steps {
         if let DrillStep::Resource { timeout_ms, .. } = step {
@@ -134,7 +133,6 @@ fn virtual_ips(cluster: &ClusterSpec, group: &GroupSpec) -> BTreeSet<IpAddr> {
 }
 
 /// A hash of the settings that decide what a drill starts. Results are comparable only under the same definition.
-#[must_use]
 pub fn definition_hash(group: &GroupSpec) -> u64 {
     let mut hasher = blake3::Hasher::new();
     for resource in

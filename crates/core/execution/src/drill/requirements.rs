@@ -42,7 +42,6 @@ pub struct ResourceChecks {
 
 impl GroupChecks {
     /// Derives the checks. A group that stays with its data has none, because no node takes it over.
-    #[must_use]
     pub fn of(cluster: &ClusterSpec, group: &GroupSpec) -> Self {
         if group.policy.unmanaged || !group.has_primaries() && group.local_database().is_some() {
             return Self::default();
@@ -77,7 +76,6 @@ impl GroupChecks {
     }
 
     /// Whether the requirement must hold before the group's resources have started.
-    #[must_use]
     pub fn applies(&self, requirement: &Requirement) -> bool {
         match requirement {
             Requirement::Program(path) | Requirement::Path(path) => {

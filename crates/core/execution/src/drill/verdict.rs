@@ -24,14 +24,12 @@ pub struct Progress {
 
 impl Progress {
     /// The progress of a result.
-    #[must_use]
     pub fn of(plan: &DrillPlan, result: &DrillResult) -> Self {
         let steps = result.failure.as_ref().map_or(plan.steps.len(), |failure| failure.step);
         Self { steps, has_refusals: result.has_refusals }
     }
 
     /// Whether an earlier drill on the same node came further, and the isolation has refused nothing new since.
-    #[must_use]
     pub fn is_regression_from(self, earlier: Self) -> bool {
         self.steps < earlier.steps && (earlier.has_refusals || !self.has_refusals)
     }
@@ -72,7 +70,6 @@ pub struct FailedDrill<'a> {
 
 impl FailedDrill<'_> {
     /// Judges the failure. `exists` tells whether this node has a file.
-    #[must_use]
     pub fn judge(self, exists: impl Fn(&Path) -> bool) -> Comparison {
         let unproven = if self.progress.steps > 0 { Verdict::Partial } else { Verdict::Inconclusive };
         let has_regressed = self.best.is_some_and(|best| self.progress.is_regression_from(best));
@@ -110,7 +107,6 @@ impl FailedDrill<'_> {
 }
 
 /// One line with the reason of a failure and the last lines of the program's output.
-#[must_use]
 pub fn quote_error(reason: &str, output: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for line in output.lines().rev().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")) {

@@ -65,7 +65,6 @@ pub fn lost_cause(
 }
 
 /// The cause for fencing a node that is up, from its latest report.
-#[must_use]
 pub fn stop_failed_cause(report: &Report) -> Option<Cause> {
     let failed = report.groups.iter().filter_map(|(group, copy)| {
         let (resource, _) =

@@ -27,7 +27,6 @@ impl Condition {
     pub const ALL: [Self; 3] = [Self::Down, Self::Degraded, Self::Unprotected];
 
     /// The reason for this condition, if the group is in it.
-    #[must_use]
     pub fn reason(self, group: &GroupForecast) -> Option<&str> {
         match (self, &group.health) {
             (Self::Down, Health::Down(reason)) => Some(reason),

@@ -25,7 +25,6 @@ pub struct VoterFindings {
 }
 
 /// The failover conditions, without takeover waits. `link_faults` lists each broken link with the node that reports it.
-#[must_use]
 pub fn failover_conditions(
     state: &ClusterState,
     observed: &Observations,

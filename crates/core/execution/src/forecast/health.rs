@@ -25,13 +25,11 @@ pub enum Health {
 
 impl Health {
     /// Whether clients can use the group.
-    #[must_use]
     pub fn provides_service(&self) -> bool {
         matches!(self, Self::Healthy | Self::Degraded(_))
     }
 
     /// Why a running clone is degraded.
-    #[must_use]
     pub fn degradation_reason(&self) -> Option<&str> {
         match self {
             Self::NoPrimary(reason) | Self::Degraded(reason) => Some(reason),

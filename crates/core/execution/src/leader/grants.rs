@@ -52,13 +52,11 @@ impl Grantor {
     }
 
     /// The term that this node leads.
-    #[must_use]
     pub fn term(&self) -> Option<u64> {
         self.0.as_ref().map(|term| term.number)
     }
 
     /// The term that this node leads, once it has applied an entry of that term and so knows all owners.
-    #[must_use]
     pub fn known_term(&self) -> Option<u64> {
         self.0.as_ref().filter(|term| term.authority.knows_ownerships()).map(|term| term.number)
     }
@@ -106,7 +104,6 @@ impl Grantor {
 
     /// When another node may take over an instance whose bound is `wait`. The clock of one of `peers` must confirm that
     /// the wait has elapsed. `group` is the runtime name.
-    #[must_use]
     pub fn earliest_takeover(
         &self,
         clock: Clock,

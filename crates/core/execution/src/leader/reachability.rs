@@ -23,14 +23,12 @@ const CONTACT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 const HAND_OVER_BACKOFF: Duration = Duration::from_secs(30);
 
 /// How long a node may be without contact in one direction. Also the timeout of a probe.
-#[must_use]
 pub fn contact_timeout(timers: &Timers) -> Duration {
     (timers.lease * 2).max(CONTACT_TIMEOUT_MIN)
 }
 
 /// The interval between ticks while the cluster is idle. It is less than a lease, so that a node that requests its
 /// lease regularly does not appear to have lost it.
-#[must_use]
 pub fn idle_tick_interval(timers: &Timers) -> Duration {
     (timers.heartbeat * 10).min(timers.lease * 3 / 4)
 }
@@ -50,7 +48,6 @@ pub enum Fault {
 
 impl Fault {
     /// Describes the fault, including its direction.
-    #[must_use]
     pub fn describe(self, leader: &str, node: &str) -> String {
         match self {
             Self::NoContact => format!(
@@ -87,13 +84,11 @@ pub enum Reach {
 
 impl Reach {
     /// Whether the planner treats the node as down.
-    #[must_use]
     pub fn counts_as_down(self) -> bool {
         matches!(self, Self::Unconfirmed | Self::Lost(_))
     }
 
     /// The fault that needs an alarm.
-    #[must_use]
     pub fn fault(self) -> Option<Fault> {
         match self {
             Self::Reachable | Self::Unconfirmed => None,
@@ -242,14 +237,12 @@ impl Reachability {
     }
 
     /// The verdicts other than [`Reach::Reachable`].
-    #[must_use]
     pub fn verdicts(&self) -> BTreeMap<NodeId, Reach> {
         let verdicts = self.peers.iter().map(|(id, peer)| (*id, peer.reachability()));
         verdicts.filter(|(_, reach)| *reach != Reach::Reachable).collect()
     }
 
     /// The broken links that need an alarm, each with the node that reports it.
-    #[must_use]
     pub fn link_faults(&self) -> Vec<(NodeId, LinkFault)> {
         self.peers.iter().flat_map(|(id, peer)| peer.link_faults().map(|fault| (*id, fault))).collect()
     }

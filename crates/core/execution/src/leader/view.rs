@@ -29,14 +29,12 @@ pub struct Observations {
 
 impl Observations {
     /// Whether a member is up and can be given orders.
-    #[must_use]
     pub fn is_available(&self, id: NodeId) -> bool {
         let counts_as_down = self.reach.get(&id).is_some_and(|reach| reach.counts_as_down());
         self.me == Some(id) || self.heartbeat_networks.contains_key(&id) && !counts_as_down
     }
 
     /// The availability of a member, as the planner sees it.
-    #[must_use]
     pub fn node_availability(
         &self,
         state: &ClusterState,
@@ -111,7 +109,6 @@ pub struct Inputs<'a> {
 
 impl Inputs<'_> {
     /// The planner's input.
-    #[must_use]
     pub fn build_view(&self) -> View {
         let Self { state, reports, observed, environment } = *self;
         let (standings, occupied) = (self.node_availabilities(), self.blocked_resources());
@@ -174,21 +171,18 @@ impl Inputs<'_> {
     }
 
     /// The availability of every node.
-    #[must_use]
     pub fn node_availabilities(&self) -> BTreeMap<NodeId, NodeAvailability> {
         let availability = |id, record| self.observed.node_availability(self.state, self.reports, id, record);
         self.state.nodes.iter().map(|(id, record)| (*id, availability(*id, record))).collect()
     }
 
     /// When another node may take over `owner`'s instance of a group.
-    #[must_use]
     pub fn earliest_takeover(&self, group: &GroupName, owner: NodeId) -> Takeover {
         self.instance_record(group, owner)
             .map_or(Takeover::Now, |copy| self.takeover_of_instance(group, owner, copy))
     }
 
     /// The resources that cannot start on any node because another group or a lost node still holds their disk or address.
-    #[must_use]
     pub fn blocked_resources(&self) -> Vec<NotReady> {
         let takeover = |group: &GroupName, owner: NodeId, resource: &ResourceName| {
             let Some(mut copy) = self.instance_record(group, owner).cloned() else { return Takeover::Now };

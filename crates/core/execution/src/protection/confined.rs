@@ -28,7 +28,6 @@ pub const CONFINED_AGENTS: [&str; 14] = [
 
 /// Whether the resource's agent calls `su`, and each node confirms that the server is in the resource's cgroup. It is
 /// not if version 0.2.0 started it, or if the PAM service `runuser` opens a login session.
-#[must_use]
 pub fn needs_confirmation(spec: &ResourceSpec) -> bool {
     spec.kind.as_str() == "ocf:heartbeat:redis"
 }
@@ -120,7 +119,6 @@ impl fmt::Display for GateGap {
 }
 
 /// Why the process gate cannot contain all effects of a resource, regardless of the node's storage.
-#[must_use]
 pub fn gate_gap(spec: &ResourceSpec) -> Option<GateGap> {
     if !spec.policy.default_exclusive {
         return Some(GateGap::Declared);
@@ -133,7 +131,6 @@ pub fn gate_gap(spec: &ResourceSpec) -> Option<GateGap> {
 }
 
 /// Whether an OCF agent is known or declared to act only through its own processes.
-#[must_use]
 pub fn is_confined_agent(spec: &ResourceSpec) -> bool {
     spec.exclusive == model::desired::Exclusive::Gate || gap_of_type(spec).is_none()
 }

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 impl Runner {
     /// Whether a group is online here, and primary if it has primaries. Returns `None` while the group is being probed,
     /// started or stopped.
-    #[must_use]
     pub fn is_active(&self, group: &GroupName) -> Option<bool> {
         let local = self.groups.get(group)?;
         let any = |test: fn(&LocalResource) -> bool| local.resources.values().any(test);
@@ -28,7 +27,6 @@ impl Runner {
     }
 
     /// Whether no resource of a group may be running here. The group need not be configured any more.
-    #[must_use]
     pub fn is_stopped(&self, group: &GroupName) -> bool {
         self.groups.get(group).is_none_or(|local| local.resources.values().all(|it| !it.state.may_run()))
     }
@@ -36,7 +34,6 @@ impl Runner {
 
 /// The state of a running node on which a group is not active, given the attributes that were set at run time. Returns
 /// `None` while a check that decides it has no result.
-#[must_use]
 pub fn inactive_state(
     spec: &ClusterSpec,
     group: &GroupSpec,

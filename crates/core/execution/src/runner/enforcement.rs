@@ -201,7 +201,6 @@ impl Runner {
     }
 
     /// The resources of a group whose processes the monitor kills at the deadline, without a grace period.
-    #[must_use]
     pub fn killed_at_deadline(&self, group: &GroupName) -> Vec<ResourceName> {
         let resources = self.groups.get(group).into_iter().flat_map(|local| &local.resources);
         resources
@@ -211,7 +210,6 @@ impl Runner {
     }
 
     /// The address of a resource that is a virtual IP.
-    #[must_use]
     pub fn address_of(&self, id: &ResourceId) -> Option<IpAddr> {
         match gate_target(&id.group, &self.groups.get(&id.group)?.resources.get(&id.resource)?.spec)? {
             Target::Address(address) => Some(address),

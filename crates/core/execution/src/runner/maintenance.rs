@@ -24,7 +24,6 @@ impl Runner {
     }
 
     /// The open groups that are in maintenance mode and are not being migrated.
-    #[must_use]
     pub fn open_in_maintenance(&self) -> BTreeMap<GroupName, Generation> {
         let copies = self.records.instances.iter().filter(|(group, _)| !self.migrations.contains_key(*group));
         let open =
@@ -33,7 +32,6 @@ impl Runner {
     }
 
     /// Whether no group is open except these.
-    #[must_use]
     pub fn is_all_closed_except(&self, exempt: &BTreeMap<GroupName, Generation>) -> bool {
         self.groups.iter().all(|(group, local)| local.opened.is_none() || exempt.contains_key(group))
     }

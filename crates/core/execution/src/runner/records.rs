@@ -55,7 +55,6 @@ impl Runner {
 
     /// Whether a resource runs the data that its group's replica record describes, and so may change that record. An
     /// edit moves the record with the data, before the resource has restarted.
-    #[must_use]
     pub fn has_configured_data(&self, id: &resource_api::ResourceId) -> bool {
         let resource = self.groups.get(&id.group).and_then(|local| local.resources.get(&id.resource));
         resource.is_some_and(|resource| match &resource.pending_spec {

@@ -8,7 +8,6 @@ use resource_api::ResourceId;
 impl Runner {
     /// The command for a request of the monitor; `None` if the request does not apply. `state` is at least as new as
     /// the view on which the monitor acted.
-    #[must_use]
     pub fn reservation_command(
         &self,
         state: &ClusterState,

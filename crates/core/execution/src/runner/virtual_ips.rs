@@ -20,7 +20,6 @@ pub enum VirtualIpState {
 
 impl Runner {
     /// The virtual IPs of the cluster configuration, except those that may be active on several nodes at once.
-    #[must_use]
     pub fn virtual_ips(&self) -> BTreeMap<IpAddr, VirtualIpState> {
         let mut all = BTreeMap::new();
         for local in self.groups.values() {

@@ -39,7 +39,6 @@ impl WatchdogDeadline {
 
 impl Runner {
     /// Whether every resource here is known to be stopped, or runs under a valid lease.
-    #[must_use]
     pub fn runs_only_under_lease(&self, clock: super::Clock) -> bool {
         self.groups.values().all(|local| match local.opened {
             Some(opened) => {
@@ -56,7 +55,6 @@ impl Runner {
     }
 
     /// The systemd services that run here, with the names of their units.
-    #[must_use]
     pub fn services_online(&self) -> Vec<(ResourceId, String)> {
         let running = self.groups.iter().flat_map(|(group, local)| {
             let online = local.resources.values().filter(|resource| resource.state.is_serving());

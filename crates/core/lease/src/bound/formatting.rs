@@ -8,7 +8,6 @@ use std::time::Duration;
 
 impl Protection {
     /// Returns the keyword that `status` and the API use for this protection.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Gate => "gate",

@@ -123,31 +123,26 @@ pub struct Volume {
 
 impl Volume {
     /// The path on the node; `None` for a named volume.
-    #[must_use]
     pub fn host_path(&self) -> Option<&Path> {
         self.source.starts_with('/').then(|| Path::new(&self.source))
     }
 
     /// The path in the container.
-    #[must_use]
     pub fn target(&self) -> &Path {
         Path::new(&self.target)
     }
 
     /// The path on the node, or the name of the volume.
-    #[must_use]
     pub fn source(&self) -> &str {
         &self.source
     }
 
     /// Whether the container can write to the volume.
-    #[must_use]
     pub fn is_writable(&self) -> bool {
         !self.options.iter().any(|option| option == "ro")
     }
 
     /// Whether the volume exposes devices, cgroups or sockets of the node. A read-only mount does not prevent their use.
-    #[must_use]
     pub fn exposes_host(&self) -> bool {
         self.host_path().is_some_and(|path| {
             let overlaps = |dir: &&str| path.starts_with(dir) || Path::new(dir).starts_with(path);
@@ -194,20 +189,17 @@ impl fmt::Display for Volume {
 
 /// Podman's name for a resource, from its runtime names. Doubling the hyphens of the group makes it unique, because no
 /// resource name begins with a hyphen.
-#[must_use]
 pub fn container_name(group: &str, resource: &str) -> String {
     format!("steadfast-{}-{resource}", group.replace('-', "--"))
 }
 
 impl ResourceSpec {
     /// Whether the resource has the type `container`.
-    #[must_use]
     pub fn is_container(&self) -> bool {
         self.kind.as_str() == CONTAINER
     }
 
     /// The image name, if the resource is a container.
-    #[must_use]
     pub fn container_image(&self) -> Option<&str> {
         match self.parameters.get("image") {
             Some(Value::Text(image)) if self.is_container() => Some(image),
@@ -225,7 +217,6 @@ impl ResourceSpec {
     }
 
     /// The mount point, if the resource mounts a file system.
-    #[must_use]
     pub fn mounted_directory(&self) -> Option<&Path> {
         let key = match self.kind.as_str() {
             "physical-disk" => "mount_point",

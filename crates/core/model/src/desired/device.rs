@@ -1,7 +1,6 @@
 //! Device specifications in `fstab` syntax: `UUID=…`, `LABEL=…`.
 
 /// Returns the udev path under `/dev/disk` for such a specification.
-#[must_use]
 pub fn device_path(text: &str) -> Option<String> {
     let (tag, value) = text.split_once('=')?;
     let dir = match tag.to_ascii_uppercase().as_str() {

@@ -26,7 +26,6 @@ impl fmt::Display for ExclusiveClaim {
 
 impl ResourceSpec {
     /// The address or disk that the resource claims cluster-wide, with the name of the parameter that specifies it.
-    #[must_use]
     pub fn exclusive_claim(&self) -> Option<(&'static str, ExclusiveClaim)> {
         let text = |key: &'static str| match self.parameters.get(key) {
             Some(Value::Text(text)) => Some(text.as_str()),
@@ -54,7 +53,6 @@ impl ResourceSpec {
 
 impl ResourceSpec {
     /// Whether one can replace the other without a restart: the type and the parameters that need one are equal.
-    #[must_use]
     pub fn runs_like(&self, other: &Self) -> bool {
         self.has_same_definition(other) && self.policy.instance_name == other.policy.instance_name
     }
@@ -65,7 +63,6 @@ impl ResourceSpec {
 
     /// Whether two resources are duplicates, regardless of their names: they claim the same disk or address, or have
     /// the same type and parameters. Resources with `exclusive = "none"` are never duplicates.
-    #[must_use]
     pub fn is_duplicate_of(&self, other: &Self) -> bool {
         if self.exclusive == Exclusive::None || other.exclusive == Exclusive::None {
             return false;
@@ -97,7 +94,6 @@ fn disk(text: &str) -> Option<ExclusiveClaim> {
 }
 
 /// Removes repeated and trailing slashes from a path.
-#[must_use]
 pub fn normalize_path(path: &str) -> String {
     let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
     format!("/{}", parts.join("/"))

@@ -36,7 +36,6 @@ pub struct GroupSpec {
 
 impl GroupSpec {
     /// Whether the group is a clone with primary instances.
-    #[must_use]
     pub fn has_primaries(&self) -> bool {
         self.policy.clones.is_some_and(|clones| clones.primaries > 0)
     }
@@ -175,7 +174,6 @@ impl OnFail {
         [Self::Restart, Self::Failover, Self::Demote, Self::Ignore, Self::Stop, Self::Block, Self::Drain];
 
     /// The keyword in the cluster configuration.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Restart => "restart",
@@ -203,7 +201,6 @@ pub enum Exclusive {
 
 impl Exclusive {
     /// The keyword in the cluster configuration.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Gate => "gate",
@@ -213,7 +210,6 @@ impl Exclusive {
     }
 
     /// The default for a resource type if the cluster configuration omits `exclusive`.
-    #[must_use]
     pub fn default_for(kind: &TypeName) -> Self {
         match kind.as_str() {
             "ip-address" | "ocf:heartbeat:IPaddr2" => Self::Gate,

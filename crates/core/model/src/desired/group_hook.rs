@@ -22,7 +22,6 @@ pub struct GroupHook {
 
 impl GroupHook {
     /// Whether the command runs when `node` enters `state`.
-    #[must_use]
     pub fn applies(&self, node: &NodeName, state: HookState) -> bool {
         self.on.contains(&state) && (self.nodes.is_empty() || self.nodes.contains(node))
     }
@@ -47,7 +46,6 @@ impl HookState {
     pub const ALL: [Self; 4] = [Self::Active, Self::Standby, Self::Fault, Self::Shutdown];
 
     /// The keyword in the cluster configuration.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Active => "active",

@@ -54,14 +54,12 @@ pub struct WebhookSpec {
 
 impl WebhookSpec {
     /// The settings that [`Channel::Webhook`] stands for.
-    #[must_use]
     pub fn from_url(url: &str) -> Self {
         let (url, format) = (TextOrSecret::Text(url.to_owned()), WebhookFormat::Event);
         Self { url, format, headers: BTreeMap::new(), routing_key: None, proxy: None }
     }
 
     /// Whether `url` is acceptable as the URL of a webhook or a proxy.
-    #[must_use]
     pub fn is_valid_url(url: &str) -> bool {
         let is_plain = |c: char| c.is_ascii_graphic() && !"\"\\<>".contains(c);
         let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
@@ -69,7 +67,6 @@ impl WebhookSpec {
     }
 
     /// Whether `value` is acceptable as the value of a header or as a routing key.
-    #[must_use]
     pub fn is_valid_header_value(value: &str) -> bool {
         !value.trim().is_empty() && !value.contains(char::is_control)
     }
@@ -96,7 +93,6 @@ impl WebhookFormat {
     pub const ALL: [Self; 5] = [Self::Event, Self::Alertmanager, Self::Slack, Self::Teams, Self::Pagerduty];
 
     /// The keyword in the cluster configuration.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Event => "event",
@@ -141,7 +137,6 @@ impl CheckSpec {
     pub const FAILED: &'static str = "failed";
 
     /// Whether the check runs on this node.
-    #[must_use]
     pub fn runs_on(&self, node: &NodeName) -> bool {
         self.nodes.is_empty() || self.nodes.contains(node)
     }

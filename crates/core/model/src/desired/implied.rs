@@ -56,13 +56,11 @@ impl ResourceSpec {
     }
 
     /// Whether the resource is a volume or a file system.
-    #[must_use]
     pub fn is_disk(&self) -> bool {
         matches!(self.layer(), Layer::Volume | Layer::FileSystem)
     }
 
     /// Whether the resource assigns an IP address to a node.
-    #[must_use]
     pub fn is_address(&self) -> bool {
         self.layer() == Layer::Address
     }
@@ -81,7 +79,6 @@ pub struct ImpliedOrder<'a> {
 
 impl ImpliedOrder<'_> {
     /// Whether there are no implied dependencies.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.required.is_empty() && self.ordered.is_empty()
     }
@@ -89,7 +86,6 @@ impl ImpliedOrder<'_> {
 
 impl GroupSpec {
     /// The implied dependencies of a resource. Empty if it has a `depends_on`, even an empty one.
-    #[must_use]
     pub fn implied_order(&self, resource: &ResourceSpec) -> ImpliedOrder<'_> {
         let mut implied = ImpliedOrder::default();
         for dependency in self.implied_candidates(resource) {
@@ -109,7 +105,6 @@ impl GroupSpec {
     }
 
     /// Whether `path` is on a file system that the group mounts before `resource` starts.
-    #[must_use]
     pub fn mounts_before(&self, resource: &ResourceSpec, path: &std::path::Path) -> bool {
         self.resources.iter().any(|disk| {
             disk.mounted_directory().is_some_and(|mount_point| path.starts_with(mount_point))

@@ -22,7 +22,6 @@ pub struct InitialAttribute {
 
 impl ClusterSpec {
     /// The initial attributes that `before` does not list, with any value.
-    #[must_use]
     pub fn added_initial_attributes(&self, before: &Self) -> Vec<&InitialAttribute> {
         let known: BTreeSet<_> = before.initial_attributes.iter().map(|old| (&old.node, &old.name)).collect();
         self.initial_attributes.iter().filter(|new| !known.contains(&(&new.node, &new.name))).collect()

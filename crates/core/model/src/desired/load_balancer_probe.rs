@@ -7,13 +7,11 @@ pub const LOAD_BALANCER_PROBE: &str = "load-balancer-probe";
 
 impl ResourceSpec {
     /// Whether the resource has the type `load-balancer-probe`.
-    #[must_use]
     pub fn is_load_balancer_probe(&self) -> bool {
         self.kind.as_str() == LOAD_BALANCER_PROBE
     }
 
     /// The TCP port of a load balancer probe; `None` for other types.
-    #[must_use]
     pub fn probe_port(&self) -> Option<u16> {
         match self.parameters.get("port") {
             Some(Value::Number(port)) if self.is_load_balancer_probe() => u16::try_from(*port).ok(),

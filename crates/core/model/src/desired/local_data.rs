@@ -52,7 +52,6 @@ const DATABASE_PROGRAMS: [&str; 25] = [
 
 impl ResourceSpec {
     /// Whether the resource is a known database or a container with a writable volume, and so stores data written by clients.
-    #[must_use]
     pub fn is_database(&self) -> bool {
         let is_program = |name: &str| DATABASE_PROGRAMS.iter().any(|program| name.starts_with(program));
         match self.kind.as_str().split_once(':') {
@@ -75,7 +74,6 @@ impl ResourceSpec {
 impl GroupSpec {
     /// Whether the resource is a container with a writable local volume, or a database that has no disk resource in its
     /// group and no explicit `exclusive` setting. As far as the configuration shows, each node then has its own data.
-    #[must_use]
     pub fn has_local_data(&self, resource: &ResourceSpec) -> bool {
         match resource.is_container() {
             _ if self.policy.clones.is_some() => false,
@@ -89,7 +87,6 @@ impl GroupSpec {
     }
 
     /// Returns a resource that [has local data](Self::has_local_data), preferably a container.
-    #[must_use]
     pub fn local_database(&self) -> Option<&ResourceSpec> {
         let local = self.resources.iter().filter(|resource| self.has_local_data(resource));
         local.min_by_key(|resource| !resource.is_container())

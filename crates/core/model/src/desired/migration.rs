@@ -4,7 +4,6 @@ use super::{ClusterSpec, GroupSpec, ResourceSpec};
 
 impl GroupSpec {
     /// The resource that is live-migrated when the group moves. It must be the only one, in a group that is not a clone.
-    #[must_use]
     pub fn migratable_resource(&self) -> Option<&ResourceSpec> {
         match self.resources.as_slice() {
             [resource] if resource.policy.live_migration && self.policy.clones.is_none() => Some(resource),
@@ -23,7 +22,6 @@ impl GroupSpec {
 
 /// Storage that rules out the live migration of a group, because both nodes need it during the hand-over. Only direct
 /// followers of the group and the transitive targets of its `runs_with` are considered.
-#[must_use]
 pub fn storage_preventing_migration<'a>(
     groups: impl Iterator<Item = &'a GroupSpec> + Clone,
     group: &'a GroupSpec,
@@ -50,7 +48,6 @@ pub fn storage_preventing_migration<'a>(
 
 impl ClusterSpec {
     /// Whether the configuration permits the live migration of a group.
-    #[must_use]
     pub fn permits_migration(&self, group: &GroupSpec) -> bool {
         group.migratable_resource().is_some()
             && storage_preventing_migration(self.groups.iter(), group).is_none()

@@ -25,7 +25,6 @@ impl Profile {
     pub const ALL: [Self; 4] = [Self::Default, Self::Fast, Self::Patient, Self::Dedicated];
 
     /// The name in the cluster configuration.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Default => "default",
@@ -59,7 +58,6 @@ impl WhenNoneReady {
     pub const ALL: [Self; 2] = [Self::BestEffort, Self::Stay];
 
     /// The keyword in the cluster configuration.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::BestEffort => "best_effort",
@@ -126,7 +124,6 @@ impl From<StallPolicy> for String {
 }
 
 /// Parses an integer with a unit, such as `250ms`, `10s`, `15m`, `2h` or `7d`. No other form is accepted.
-#[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
     let (number, unit) = text.split_at(digits);

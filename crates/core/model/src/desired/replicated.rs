@@ -45,7 +45,6 @@ pub enum ReplicaTracking {
 
 impl ResourceSpec {
     /// How the resource's replicas are tracked; `None` if the cluster cannot see their replication state.
-    #[must_use]
     pub fn replica_tracking(&self) -> Option<ReplicaTracking> {
         match self.kind.as_str() {
             POSTGRESQL | DRBD => Some(ReplicaTracking::BuiltIn),
@@ -63,7 +62,6 @@ impl ResourceSpec {
 
 impl GroupSpec {
     /// The resource whose replicas the cluster tracks: the only such resource of a clone with one primary.
-    #[must_use]
     pub fn replicated_resource(&self) -> Option<(&ResourceSpec, ReplicaTracking)> {
         self.policy.clones.filter(|clones| clones.primaries == 1)?;
         let mut all = self.resources.iter().filter_map(|spec| Some((spec, spec.replica_tracking()?)));
@@ -71,14 +69,12 @@ impl GroupSpec {
     }
 
     /// Whether the group is configured to keep no replica in sync.
-    #[must_use]
     pub fn is_asynchronous(&self) -> bool {
         self.replicated_resource()
             .is_some_and(|(spec, _)| spec.parameters.get("synchronous_replicas") == Some(&Value::Number(0)))
     }
 
     /// Whether a replica that lacks acknowledged writes is promoted if no current one is available.
-    #[must_use]
     pub fn promotes_stale(&self) -> bool {
         self.policy.clones.is_some_and(|clones| clones.promote_stale)
     }
@@ -138,7 +134,6 @@ impl std::str::FromStr for PostgresqlSetting {
 }
 
 /// The directories in which distributions install the programs of PostgreSQL `major`, most specific first.
-#[must_use]
 pub fn postgresql_bin_dirs(major: u32) -> [String; 6] {
     [
         format!("/usr/lib/postgresql/{major}/bin"),

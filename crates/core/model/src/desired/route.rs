@@ -63,7 +63,6 @@ pub enum ParseRouteError {
 
 impl Route {
     /// A unicast route to the network that contains `address`, without options.
-    #[must_use]
     pub fn to_network_of(address: Network) -> Self {
         let host_bits = |size: u32| size.saturating_sub(address.prefix_bits.into());
         let first = match address.address {

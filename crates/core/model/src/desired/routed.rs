@@ -8,7 +8,6 @@ const METRIC_BASE: u32 = 4_000_000_000;
 
 impl ResourceSpec {
     /// Whether the resource is an `ip-address` with `routed = true`.
-    #[must_use]
     pub fn is_routed_address(&self) -> bool {
         self.kind.as_str() == "ip-address" && self.parameters.get("routed") == Some(&Value::Flag(true))
     }
@@ -20,7 +19,6 @@ impl Generation {
 
     /// The metric with which the owner of this generation announces a routed address. It is lower, and thus preferred,
     /// for every later generation. Returns `None` when the metrics are exhausted; 0 would mean "no metric".
-    #[must_use]
     pub fn route_metric(self) -> Option<u32> {
         METRIC_BASE.checked_sub(u32::try_from(self.0).ok()?).filter(|metric| *metric > 0)
     }

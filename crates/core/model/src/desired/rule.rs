@@ -67,7 +67,6 @@ pub struct ParseConditionError(String);
 
 impl Condition {
     /// Whether an attribute value satisfies the condition. `None` means that the attribute is not set.
-    #[must_use]
     pub fn matches(&self, value: Option<&str>) -> bool {
         let number = || value.and_then(|value| value.parse::<i64>().ok());
         match self {
@@ -172,7 +171,6 @@ impl Day {
     pub const ALL: [Self; 7] = [Self::Mon, Self::Tue, Self::Wed, Self::Thu, Self::Fri, Self::Sat, Self::Sun];
 
     /// The keyword in the cluster configuration.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         ["mon", "tue", "wed", "thu", "fri", "sat", "sun"][self as usize]
     }

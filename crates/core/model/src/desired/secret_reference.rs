@@ -30,7 +30,6 @@ pub struct SecretReference {
 impl SecretReference {
     /// The string with the secret's value. The database rejects a configuration that refers to an unknown secret, so
     /// the value is missing only for a resource of an earlier configuration that has yet to stop. It is empty then.
-    #[must_use]
     pub fn resolve(&self, secrets: &Secrets) -> String {
         let value = secrets.get(&self.secret).map_or("", |record| record.value.expose_secret());
         [&self.prefix, value, &self.suffix].concat()
@@ -62,7 +61,6 @@ pub enum TextOrSecret {
 
 impl TextOrSecret {
     /// The string, unless it contains a secret.
-    #[must_use]
     pub fn as_text(&self) -> Option<&str> {
         match self {
             Self::Text(text) => Some(text),
@@ -71,7 +69,6 @@ impl TextOrSecret {
     }
 
     /// The string, with the secret's value if it refers to one.
-    #[must_use]
     pub fn resolve(&self, secrets: &Secrets) -> String {
         match self {
             Self::Text(text) => text.clone(),
@@ -80,7 +77,6 @@ impl TextOrSecret {
     }
 
     /// The secret that the string refers to.
-    #[must_use]
     pub fn secret_name(&self) -> Option<&SecretName> {
         match self {
             Self::Text(_) => None,
@@ -100,7 +96,6 @@ impl fmt::Display for TextOrSecret {
 
 impl Value {
     /// The secrets that the value refers to.
-    #[must_use]
     pub fn secret_names(&self) -> Vec<&SecretName> {
         match self {
             Self::Secret(reference) => vec![&reference.secret],
@@ -141,7 +136,6 @@ impl fmt::Display for SecretUser<'_> {
 
 impl ClusterSpec {
     /// The secrets that the configuration refers to, each with its users.
-    #[must_use]
     pub fn secret_users(&self) -> BTreeMap<&SecretName, BTreeSet<SecretUser<'_>>> {
         let mut users = BTreeMap::<_, BTreeSet<_>>::new();
         for group in &self.groups {

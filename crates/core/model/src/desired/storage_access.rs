@@ -134,7 +134,6 @@ pub fn programs_of_command(command: &[String]) -> impl Iterator<Item = &str> {
 
 impl ResourceSpec {
     /// How the resource writes to disks outside its own processes, as far as its type and command show.
-    #[must_use]
     pub fn storage_access(&self) -> Option<StorageAccess> {
         if self.is_disk() {
             return Some(StorageAccess::Storage);
@@ -157,7 +156,6 @@ impl ResourceSpec {
     }
 
     /// The problem, if the resource has `exclusive = "gate"` although a gate cannot protect it.
-    #[must_use]
     pub fn unsafe_gate(&self) -> Option<UnsafeGate> {
         self.storage_access().filter(|_| self.exclusive == Exclusive::Gate).map(UnsafeGate)
     }

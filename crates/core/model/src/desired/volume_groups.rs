@@ -4,7 +4,6 @@ use super::{ResourceSpec, Value};
 
 impl ResourceSpec {
     /// The volume group that a `physical-disk` reserves and activates.
-    #[must_use]
     pub fn volume_group(&self) -> Option<&str> {
         match self.parameters.get("volume_group") {
             Some(Value::Text(name)) if self.kind.as_str() == "physical-disk" => Some(name),
@@ -14,7 +13,6 @@ impl ResourceSpec {
 }
 
 /// The name of the logical volume, if `device` is `/dev/VOLUME_GROUP/VOLUME` and both names are valid in LVM.
-#[must_use]
 pub fn logical_volume_name<'d>(volume_group: &str, device: &'d str) -> Option<&'d str> {
     let is_valid = |name: &str| {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "+_.-".contains(c);

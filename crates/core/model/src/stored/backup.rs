@@ -29,7 +29,6 @@ pub struct Backup {
 
 impl Backup {
     /// Creates a backup of `state`; `None` if no cluster has been formed.
-    #[must_use]
     pub fn of_state(state: &ClusterState, created: Timestamp, by: String) -> Option<Self> {
         let cluster = state.cluster.as_ref()?;
         Some(Self {
@@ -69,7 +68,6 @@ impl ClusterState {
 
     /// Whether the cluster was restored, and the old cluster may still be running. It then assigns no group and uses
     /// no fence device.
-    #[must_use]
     pub fn awaits_old_nodes(&self) -> bool {
         self.unconfirmed_old_nodes().next().is_some()
     }

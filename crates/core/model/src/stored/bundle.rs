@@ -92,7 +92,6 @@ impl SignedBundle {
 impl Bundle {
     /// The hashes and sizes of the bundle's contents in archive order, without duplicates: packages first, then files
     /// by path.
-    #[must_use]
     pub fn blobs(&self) -> Vec<(ContentHash, u64)> {
         let package_blobs = self.packages.iter().map(|archive| (archive.package.blake3, archive.size));
         let file_blobs = self.files.values().filter_map(|file| match file.content {
@@ -106,7 +105,6 @@ impl Bundle {
 
 impl BundledPackage {
     /// The name, version and scheme of the package, without its hash.
-    #[must_use]
     pub fn package_version(&self) -> PackageVersion {
         PackageVersion { name: self.name.clone(), version: self.version.clone(), scheme: self.scheme }
     }

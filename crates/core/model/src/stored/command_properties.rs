@@ -6,7 +6,6 @@ use crate::desired::Profile;
 impl Command {
     /// The first protocol version that supports the command. A cluster on an older version rejects it before it is
     /// written to the log.
-    #[must_use]
     pub fn since_version(&self) -> u32 {
         match self {
             Self::ConfirmConfiguration { .. }
@@ -49,7 +48,6 @@ impl Command {
     }
 
     /// A short verb phrase that describes the command in logs and errors. It never contains a secret.
-    #[must_use]
     pub fn verb(&self) -> &'static str {
         match self {
             Self::Form { .. } | Self::Restore { .. } => "form the cluster",

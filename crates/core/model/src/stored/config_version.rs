@@ -55,7 +55,6 @@ impl ConfigVersion {
 
 impl ClusterState {
     /// The retained versions, oldest first. Never empty: before the first recorded change, it is version 0 alone.
-    #[must_use]
     pub fn config_history(&self) -> Arc<Vec<Arc<ConfigVersion>>> {
         if !self.config_versions.is_empty() {
             return Arc::clone(&self.config_versions);
@@ -66,13 +65,11 @@ impl ClusterState {
     }
 
     /// The version that was current at `revision`, if it is retained.
-    #[must_use]
     pub fn config_version_at(&self, revision: Revision) -> Option<Arc<ConfigVersion>> {
         self.config_history().iter().rfind(|version| version.revision <= revision).cloned()
     }
 
     /// Reconstructs the text of a version, if it is retained. This copies the text once for each later version.
-    #[must_use]
     pub fn config_text(&self, number: u64) -> Option<String> {
         let history = self.config_history();
         let index = history.iter().position(|version| version.number == number)?;

@@ -27,32 +27,27 @@ pub struct RuntimeGroup {
 
 impl RuntimeNames {
     /// Whether all runtime names equal the configured ones.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The runtime name of a group that is configured or has a record.
-    #[must_use]
     pub fn runtime_group<'n>(&'n self, group: &'n GroupName) -> &'n GroupName {
         self.0.get(group).map_or(group, |runtime| &runtime.name)
     }
 
     /// The runtime name of a resource, given the names that the leader uses. The resource may have been removed.
-    #[must_use]
     pub fn runtime_resource<'n>(&'n self, group: &GroupName, resource: &'n ResourceName) -> &'n ResourceName {
         let pairs = self.0.get(group).into_iter().flat_map(|runtime| &runtime.resources);
         permute(&pairs, resource)
     }
 
     /// The configured name of the group with this runtime name.
-    #[must_use]
     pub fn configured_group<'n>(&'n self, group: &'n GroupName) -> &'n GroupName {
         permute(&self.0.iter().map(|(name, runtime)| (&runtime.name, name)), group)
     }
 
     /// The configured name of a resource, given the runtime names.
-    #[must_use]
     pub fn configured_resource<'n>(
         &'n self,
         group: &GroupName,
@@ -89,7 +84,6 @@ pub struct RemovedData {
 impl ClusterState {
     /// The revision from which the current configuration applies; 0 before protocol 4. A plan from an earlier revision
     /// may start a resource that now controls something else.
-    #[must_use]
     pub fn configured_as_of(&self) -> Revision {
         let current = self.config_versions.last().filter(|_| self.supports_protocol(4));
         current.map_or(Revision(0), |version| version.revision)

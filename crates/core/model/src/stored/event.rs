@@ -31,7 +31,6 @@ pub struct EventRecord {
 
 impl EventRecord {
     /// The group that the event concerns, if any.
-    #[must_use]
     pub fn group(&self) -> Option<&str> {
         let field = |name| self.fields.get(name)?.as_str();
         let of_resource = || Some(field("resource")?.split_once('/')?.0);

@@ -59,7 +59,6 @@ pub struct GroupRecord {
 
 impl GroupRecord {
     /// The grace period of the instance that `node` owns in `generation`.
-    #[must_use]
     pub fn restart_grace_of(&self, node: NodeId, generation: Generation) -> Option<&RestartGrace> {
         self.restart_grace.get(&node).filter(|grace| grace.generation == generation)
     }
@@ -212,7 +211,6 @@ pub struct NodeMeans {
 impl NodeMeans {
     /// Whether this record claims any protection that `actual` does not provide. Until the database has been corrected,
     /// the node must not run anything that relies on the recorded protection.
-    #[must_use]
     pub fn overstates(&self, actual: &Self) -> bool {
         let strength = |gate: Option<GateKind>| match gate {
             None => 0,

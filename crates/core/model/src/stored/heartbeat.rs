@@ -42,7 +42,6 @@ pub enum HeartbeatError {
 
 impl Heartbeat {
     /// Encodes the body.
-    #[must_use]
     pub fn encode(&self) -> [u8; HEARTBEAT_BODY_LEN] {
         let mut out = [0; HEARTBEAT_BODY_LEN];
         out[..4].copy_from_slice(&MAGIC);

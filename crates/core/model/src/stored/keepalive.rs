@@ -37,7 +37,6 @@ pub enum Keepalive {
 
 impl Keepalive {
     /// Encodes the body.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(2 * KEEPALIVE_BODY_LEN_MAX);
         match *self {
@@ -62,7 +61,6 @@ impl Keepalive {
     }
 
     /// Decodes a body. Returns `None` if the kind is unknown or the length does not match it.
-    #[must_use]
     pub fn decode(body: &[u8]) -> Option<Self> {
         let (kind, rest) = body.split_first()?;
         let (fields, []) = rest.as_chunks::<8>() else { return None };

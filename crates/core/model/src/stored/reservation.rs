@@ -20,7 +20,6 @@ pub struct Reservations {
 
 impl Reservations {
     /// The record of a resource.
-    #[must_use]
     pub fn record(&self, group: &GroupName, resource: &ResourceName) -> Option<&ReservationRecord> {
         self.records.get(group)?.get(resource)
     }

@@ -270,13 +270,11 @@ pub struct FileBefore {
 
 impl RolloutRecord {
     /// Whether the rollout has finished or was aborted, so that another one may start.
-    #[must_use]
     pub fn has_ended(&self) -> bool {
         matches!(self.state, RolloutState::Aborted { .. } | RolloutState::Finished { .. })
     }
 
     /// The parameters of the rollout if it is an OS update.
-    #[must_use]
     pub fn os_update(&self) -> Option<&OsUpdate> {
         match &self.purpose {
             RolloutPurpose::OsUpdate(update) => Some(update),
@@ -285,13 +283,11 @@ impl RolloutRecord {
     }
 
     /// Whether the leader completes this stage, and not the node that is being updated.
-    #[must_use]
     pub fn is_completed_by_leader(&self, stage: RolloutStage) -> bool {
         stage == RolloutStage::Soaking || (stage == RolloutStage::Draining && self.os_update().is_some())
     }
 
     /// Whether the rollout currently keeps this node drained.
-    #[must_use]
     pub fn drains(&self, node: NodeId) -> bool {
         let drained = |turn: &RolloutTurn| {
             turn.node == node && !matches!(turn.stage, RolloutStage::Preparing | RolloutStage::Soaking)
@@ -300,7 +296,6 @@ impl RolloutRecord {
     }
 
     /// Whether this node should match the rollout's target instead of the current baseline.
-    #[must_use]
     pub fn has_target(&self, node: NodeId) -> bool {
         let has_begun_applying = |turn: &RolloutTurn| {
             use RolloutStage::{Applying, Probing, Restarting, Soaking};

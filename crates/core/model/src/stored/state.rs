@@ -135,13 +135,11 @@ pub struct ClusterState {
 impl ClusterState {
     /// Whether every member understands and preserves the features of protocol `version`. Check this before storing,
     /// sending or assuming anything that version 0.1.0 lacks, including new defaults.
-    #[must_use]
     pub fn supports_protocol(&self, version: u32) -> bool {
         version <= self.version()
     }
 
     /// The protocol version in effect. `steadfast cluster upgrade` raises it, and it never decreases.
-    #[must_use]
     pub fn version(&self) -> u32 {
         let members = self.nodes.values().filter(|member| member.confirmed);
         members.map(|member| member.protocol.min).max().unwrap_or(PROTOCOL.min)
@@ -149,7 +147,6 @@ impl ClusterState {
 
     /// The protocol range that a member with this software advertises. It excludes versions older than the one in
     /// effect.
-    #[must_use]
     pub fn advertised_protocol(&self) -> ProtocolRange {
         ProtocolRange { min: self.version().max(PROTOCOL.min), max: PROTOCOL.max }
     }
@@ -157,19 +154,16 @@ impl ClusterState {
 
 impl ClusterState {
     /// Whether no user has requested a change since `revision`.
-    #[must_use]
     pub fn unchanged_since(&self, revision: Revision) -> bool {
         (self.requested..=self.revision).contains(&revision)
     }
 
     /// Whether an administrator has taken the group offline, or stopped the cluster.
-    #[must_use]
     pub fn is_wanted_offline(&self, group: &GroupName) -> bool {
         self.stopped || self.groups.get(group).is_some_and(|record| record.wanted_offline)
     }
 
     /// The groups that a node may run under its lease, with their generations.
-    #[must_use]
     pub fn held_instances(&self, node: NodeId) -> BTreeMap<GroupName, Generation> {
         let held = self.groups.iter().filter_map(|(name, record)| {
             let copy = record.copies.get(&node).filter(|copy| copy.stage == CopyStage::Held)?;
@@ -179,26 +173,22 @@ impl ClusterState {
     }
 
     /// The node's groups whose ownership directly follows a previous one (see [`super::CopyRecord::follows`]).
-    #[must_use]
     pub fn handed_over_groups(&self, node: NodeId) -> BTreeSet<GroupName> {
         let follows = |record: &GroupRecord| record.copies.get(&node).is_some_and(|copy| copy.follows);
         self.groups.iter().filter(|(_, record)| follows(record)).map(|(name, _)| name.clone()).collect()
     }
 
     /// Looks up a node by name.
-    #[must_use]
     pub fn node_named(&self, name: &NodeName) -> Option<(NodeId, &NodeRecord)> {
         self.nodes.iter().find(|(_, node)| node.name == *name).map(|(id, node)| (*id, node))
     }
 
     /// Whether the node has a fence device.
-    #[must_use]
     pub fn has_fence_device(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|record| !self.spec.fence_devices(&record.name).is_empty())
     }
 
     /// The file share, disk or cloud witness, with its id as a voter.
-    #[must_use]
     pub fn vote_place(&self) -> Option<(NodeId, &VotePlace)> {
         self.witnesses.iter().find_map(|(id, record)| Some((*id, record.place.as_ref()?)))
     }
@@ -209,7 +199,6 @@ impl ClusterState {
     }
 
     /// Looks up a node or witness by name.
-    #[must_use]
     pub fn member_named(&self, name: &NodeName) -> Option<(NodeId, &NodeRecord)> {
         self.members().find(|(_, member)| member.name == *name)
     }
@@ -222,7 +211,6 @@ impl ClusterState {
 
 impl ClusterState {
     /// The baseline that applies to a node: the target of a rollout that has reached it, otherwise the current one.
-    #[must_use]
     pub fn baseline_of(&self, node: NodeId) -> Option<&Arc<SignedBaseline>> {
         let target = self.rollout.as_ref().filter(|rollout| rollout.has_target(node) && !rollout.has_ended());
         target.and_then(|rollout| rollout.target.as_ref()).or(self.baselines.last())
@@ -231,7 +219,6 @@ impl ClusterState {
 
 impl NodeRecord {
     /// The reason why a resource type is unavailable on the node; `None` if no problem is known.
-    #[must_use]
     pub fn type_problem(&self, kind: &TypeName) -> Option<&TypeProblem> {
         self.types.get(kind)?.as_ref()
     }
@@ -364,7 +351,6 @@ impl Role {
     pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Administrator];
 
     /// The keyword in commands and JSON.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Viewer => "viewer",

@@ -25,7 +25,6 @@ pub struct StorageReach {
 
 impl StorageReach {
     /// Whether there is a disk or shared storage that `other` does not have.
-    #[must_use]
     pub fn has_storage_not_in(&self, other: &Self) -> bool {
         let mut disks = self.used.iter().chain(&self.unused);
         !self.shared.is_subset(&other.shared)
@@ -44,13 +43,11 @@ impl StorageReach {
 impl ClusterState {
     /// Describes storage of a node that other machines may also write to. Returns `None` only if all members have
     /// reported their storage and all of this node's is local.
-    #[must_use]
     pub fn shared_storage(&self, node: NodeId) -> Option<String> {
         self.shared_storage_except(node, |_| false)
     }
 
     /// Like [`Self::shared_storage`], but ignores the disks whose identifiers `is_exempt` accepts.
-    #[must_use]
     pub fn shared_storage_except(&self, node: NodeId, is_exempt: impl Fn(&str) -> bool) -> Option<String> {
         let member = self.nodes.get(&node).map(|member| (&member.name, &member.means));
         let former = || self.evicted.get(&node).map(|evicted| (&evicted.name, &evicted.means));

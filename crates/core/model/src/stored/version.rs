@@ -38,7 +38,6 @@ impl<T: Serialize> Versioned<T> {
     ///
     /// # Panics
     /// Never: serialization fails only for map keys that JSON cannot represent, and no stored type has those.
-    #[must_use]
     pub fn encode(body: T) -> Vec<u8> {
         serde_json::to_vec(&Self { version: DOCUMENT_VERSION, body }).expect("stored types are JSON")
     }
@@ -88,7 +87,6 @@ impl ProtocolRange {
     }
 
     /// The newest version in both ranges.
-    #[must_use]
     pub fn newest_common(self, other: Self) -> Option<u32> {
         let newest = self.max.min(other.max);
         (self.min <= self.max && other.min <= other.max && newest >= self.min.max(other.min))
@@ -113,7 +111,6 @@ pub struct SoftwareVersion(pub String);
 
 impl SoftwareVersion {
     /// The version of the running program.
-    #[must_use]
     pub fn current() -> Self {
         Self(env!("CARGO_PKG_VERSION").to_owned())
     }

@@ -7,7 +7,6 @@ use model::{NodeName, ResourceName};
 use std::collections::BTreeMap;
 
 /// Simulates the execution of a plan: every step succeeds, leases expire, and nothing else happens.
-#[must_use]
 pub fn simulate_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
     let mut result = view.clone();
     for step in &plan.steps {

@@ -27,7 +27,6 @@ impl DiskError {
     }
 
     /// Returns the kind of I/O error. Only [`io::ErrorKind::StorageFull`] is recovered from automatically.
-    #[must_use]
     pub fn kind(&self) -> io::ErrorKind {
         self.source.kind()
     }

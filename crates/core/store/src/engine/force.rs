@@ -80,7 +80,6 @@ pub struct LogSummary {
 
 impl<R: AsyncRuntime> Engine<R> {
     /// Summarises the log of this node.
-    #[must_use]
     pub fn log_summary(&self) -> LogSummary {
         let voters =
             self.with_metrics(|metrics| metrics.membership_config.membership().get_joint_config().clone());

@@ -218,7 +218,6 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Returns the state that this node has applied.
-    #[must_use]
     pub fn state(&self) -> Arc<ClusterState> {
         Arc::clone(&self.0.states.borrow_watched().state)
     }
@@ -261,31 +260,26 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Returns a watcher for subsequent changes of the state.
-    #[must_use]
     pub fn changes(&self) -> StateWatcher<R> {
         StateWatcher(self.0.states.clone())
     }
 
     /// Returns the current leader, if known. Cheaper than reading `leader` from [`Self::raft_status`].
-    #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.with_metrics(|metrics| metrics.current_leader)
     }
 
     /// Returns the current term. Cheaper than reading `term` from [`Self::raft_status`].
-    #[must_use]
     pub fn term(&self) -> u64 {
         self.with_metrics(|metrics| metrics.current_term)
     }
 
     /// Returns whether openraft has stopped. `stopped` in [`Self::raft_status`] gives the reason.
-    #[must_use]
     pub fn has_stopped(&self) -> bool {
         self.with_metrics(|metrics| !self.is_core_running(metrics))
     }
 
     /// Returns the replication status of this node.
-    #[must_use]
     pub fn raft_status(&self) -> RaftStatus {
         // Clone the metrics instead of holding the borrow, because `quorum` borrows them too.
         let metrics = self.with_metrics(RaftMetrics::clone);

@@ -62,14 +62,12 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Returns whether the next tick sends an acknowledgement that can carry a lease request.
-    #[must_use]
     pub fn can_carry_lease_request(&self) -> bool {
         self.sessions().lock().following.as_ref().is_some_and(|session| session.rounds.can_carry_request())
     }
 
     /// Returns the keepalives that are due, and suspends or resumes openraft's timers. `request` is sent with the
     /// acknowledgement, if there is one.
-    #[must_use]
     pub fn keepalive_tick(&self, request: Option<LeaseRequest>) -> KeepaliveTick {
         if self.sessions().secret.get().is_none() {
             return KeepaliveTick::default();
@@ -104,7 +102,6 @@ impl<R: AsyncRuntime> Engine<R> {
 
     /// Processes a keepalive that claims to be from `from`. Returns `None` if it is not authentic, is a duplicate, or
     /// belongs to another term.
-    #[must_use]
     pub fn receive_keepalive(&self, from: NodeId, sealed: &[u8]) -> Option<ReceivedKeepalive> {
         let (role, term) = self.with_metrics(|metrics| {
             self.is_core_running(metrics).then_some((metrics.state, metrics.current_term))
@@ -120,7 +117,6 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Returns the keepalive that carries a grant of `term` to the node that requested it.
-    #[must_use]
     pub fn seal_grant(&self, term: u64, grant: LeaseGrant) -> Option<Vec<u8>> {
         Some(self.sessions().key_for(term, grant.request.node)?.seal(&Keepalive::Grant(grant)))
     }

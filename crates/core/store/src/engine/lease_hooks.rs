@@ -91,7 +91,6 @@ impl<R: AsyncRuntime> QuorumWatcher<R> {
 
 impl<R: AsyncRuntime> Engine<R> {
     /// Returns the term and its voters if this node considers itself the leader.
-    #[must_use]
     pub fn leading_term(&self) -> Option<LeadingTerm> {
         self.with_metrics(|metrics| {
             let leads = metrics.state == ServerState::Leader && self.is_core_running(metrics);
@@ -104,7 +103,6 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Reads the clock that timestamps replication rounds, in nanoseconds, for comparison with [`Self::quorum_mark`].
-    #[must_use]
     pub fn mark_now(&self) -> u64 {
         self.to_mark(<InstantOf<Types<R>> as Instant>::now())
     }
@@ -113,7 +111,6 @@ impl<R: AsyncRuntime> Engine<R> {
     /// leader of `term`. The quorum covers requests that arrived before this mark, and implies nothing about later
     /// ones. openraft timestamps an acknowledgement with the time at which the acknowledged message was sent, not with
     /// the time at which the acknowledgement arrived.
-    #[must_use]
     pub fn quorum_mark(&self, term: u64) -> Option<u64> {
         self.with_metrics(|metrics| {
             let leads = metrics.state == ServerState::Leader && metrics.current_term == term;
@@ -130,13 +127,11 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Returns a watcher for quorum acknowledgements.
-    #[must_use]
     pub fn watch_quorum(&self) -> QuorumWatcher<R> {
         QuorumWatcher { metrics: self.metrics_receiver(), last_metrics: None }
     }
 
     /// Returns the applied state and the term of its last entry, read atomically.
-    #[must_use]
     pub fn applied_state_and_term(&self) -> (Arc<ClusterState>, Option<u64>) {
         self.state_and_term()
     }

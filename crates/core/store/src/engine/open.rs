@@ -170,7 +170,6 @@ impl OpenStore {
     }
 
     /// Returns whether this node is the only voter according to its log.
-    #[must_use]
     pub fn is_sole_voter(&self) -> bool {
         self.voters == BTreeSet::from([self.node])
     }

@@ -50,14 +50,12 @@ pub enum VoteRecordError {
 }
 
 /// Returns the encoded initial record of a tiebreaker, which has not voted yet.
-#[must_use]
 pub fn first_vote_record(place: &VotePlace) -> Vec<u8> {
     let vote = Vote::new(0, NodeId(0));
     Versioned::encode(VoteRecord { name: place.record.clone(), number: place.number, vote, last: None })
 }
 
 /// Returns the name that identifies a stored vote record, or `None` if `stored` is not a valid record.
-#[must_use]
 pub fn vote_record_name(stored: &[u8]) -> Option<String> {
     Versioned::<VoteRecord>::decode(stored).ok().map(|record| record.name)
 }

@@ -99,14 +99,12 @@ pub struct RaftPeerStatus {
 impl RaftStatus {
     /// Returns whether the cluster had a quorum within the last `age`, according to this node or its leader. The
     /// transit time of the leader's message (at most one heartbeat interval) is not included.
-    #[must_use]
     pub fn has_quorum_within(&self, age: Duration) -> bool {
         self.stopped.is_none() && self.quorum_age.is_some_and(|quorum_age| quorum_age <= age)
     }
 
     /// Returns, on the leader, whether `learner` has nearly the whole log, so that promoting it does not stall commits.
     /// The leader itself has: a node can be elected before its join is confirmed.
-    #[must_use]
     pub fn is_caught_up(&self, learner: NodeId) -> bool {
         /// The number of entries that may still be in flight.
         const LAG_MAX: u64 = 10;

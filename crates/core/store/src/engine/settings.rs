@@ -27,7 +27,6 @@ impl EngineSettings {
     /// Returns settings with these timers and a snapshot policy for a small, rarely changing database. 1,000 entries
     /// occupy about one megabyte and are replayed in a few milliseconds at startup. A peer that has missed up to 200
     /// entries catches up from the log; otherwise it receives a snapshot, which is not much larger.
-    #[must_use]
     pub fn with_timers(heartbeat: Duration, election_min: Duration, election_max: Duration) -> Self {
         Self { heartbeat, election_min, election_max, snapshot_every: 1_000, retained_log_entries: 200 }
     }

@@ -18,7 +18,6 @@ const BACKSTOP_TIMEOUT: Duration = Duration::from_secs(1);
 const APPEND_TIMEOUT_FACTOR: u32 = 5;
 
 /// Returns the timeout that an `AsyncRuntime` for the engine must apply when openraft asks for `requested`.
-#[must_use]
 pub fn runtime_timeout(requested: Duration) -> Duration {
     if requested < REQUEST_TIMEOUT_MIN { BACKSTOP_TIMEOUT } else { requested }
 }

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 impl<R: AsyncRuntime> Engine<R> {
     /// Returns the other node of a two-node cluster, if this node is the leader and only voter, and the other responds.
-    #[must_use]
     pub fn responsive_partner(&self) -> Option<NodeId> {
         let state = self.state();
         let mut others = state.nodes.iter().filter(|(id, node)| **id != self.0.node && node.confirmed);

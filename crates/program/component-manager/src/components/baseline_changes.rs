@@ -104,7 +104,6 @@ fn abbreviate_list(all: &[String]) -> String {
 }
 
 /// Returns the signers that have not expired at `now`.
-#[must_use]
 pub fn valid_signers(state: &ClusterState, now: Timestamp) -> BTreeMap<String, SignerRecord> {
     let is_valid = |record: &SignerRecord| record.expires.is_none_or(|expires| now < expires);
     let valid = state.signers.iter().filter(|(_, record)| is_valid(record));
@@ -247,7 +246,6 @@ fn change_order(baseline: &mut Baseline, request: &BaselineDraftRequest) -> Resu
 }
 
 /// Returns the serialized form of a baseline, which signatures cover.
-#[must_use]
 pub fn signed_text(baseline: &Baseline) -> String {
     String::from_utf8_lossy(&Versioned::encode(baseline)).into_owned()
 }
@@ -369,7 +367,6 @@ async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError>
 }
 
 /// Converts a signed baseline from its API representation.
-#[must_use]
 pub fn signed_baseline(text: &api::SignedText) -> SignedBaseline {
     let convert = |entry: &api::SignatureInfo| BaselineSignature {
         signer: entry.signer.clone(),
@@ -379,7 +376,6 @@ pub fn signed_baseline(text: &api::SignedText) -> SignedBaseline {
 }
 
 /// Returns the components that differ between two baselines, in their API representation.
-#[must_use]
 pub fn changed_components(
     from: &BTreeMap<AbsolutePath, Component>,
     to: &BTreeMap<AbsolutePath, Component>,

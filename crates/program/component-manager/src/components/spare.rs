@@ -21,7 +21,6 @@ pub struct GroupWithoutSpare {
 }
 
 /// All groups without a spare node.
-#[must_use]
 pub fn groups_without_spare(state: &ClusterState) -> Vec<GroupWithoutSpare> {
     state.spec.groups.iter().filter_map(|group| check_group(state, group)).collect()
 }

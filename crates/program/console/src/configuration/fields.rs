@@ -37,13 +37,11 @@ pub struct Target {
 
 impl Target {
     /// Whether the form adds the section.
-    #[must_use]
     pub fn is_new(&self) -> bool {
         self.name.is_empty() && self.section != SectionKind::Cluster
     }
 
     /// Returns the section of this kind with the given name.
-    #[must_use]
     pub fn section_named<'n>(&'n self, name: &'n str) -> Section<'n> {
         match self.section {
             SectionKind::Cluster => Section::Cluster,
@@ -175,7 +173,6 @@ fn agent_field(parameter: &ParameterInfo) -> Field {
 }
 
 /// Returns the fields of a form, without values. `described` lists the parameters of an agent or a plug-in.
-#[must_use]
 pub fn fields(target: &Target, described: &[ParameterInfo]) -> Vec<Field> {
     let mut fields: Vec<Field> = target.is_new().then(|| field_from_spec(&NAME_FIELD)).into_iter().collect();
     match declaration::resource_type(&target.kind) {

@@ -13,7 +13,6 @@ use maud::{Markup, html};
 const ALWAYS_VISIBLE_FIELDS: usize = 4;
 
 /// Renders the first step of adding a resource: choosing its type. `installed` lists the types on the nodes.
-#[must_use]
 pub fn type_choice_page(frame: &Frame, group: &str, installed: &[String]) -> Markup {
     let built_in = declaration::types().iter().map(|kind| {
         let query = [("section", "resource"), ("group", group), ("type", kind.name)];
@@ -40,7 +39,6 @@ pub fn type_choice_page(frame: &Frame, group: &str, installed: &[String]) -> Mar
 }
 
 /// Renders the form for a section. `problem` is the error of the previous submission, if it was rejected.
-#[must_use]
 pub fn section_form(
     frame: &Frame,
     target: &Target,
@@ -108,13 +106,11 @@ pub(super) fn input(index: usize, field: &Field) -> Markup {
 }
 
 /// Renders the form that edits the cluster configuration as text.
-#[must_use]
 pub fn text_form(frame: &Frame, text: &str, revision: u64, problem: Option<&Problem>) -> Markup {
     text_editor(frame, text, revision, &submission_errors(problem))
 }
 
 /// Renders the text editor after an edit could only partly be merged into the current version.
-#[must_use]
 pub fn conflict_form(frame: &Frame, merged: &Merged, revision: u64) -> Markup {
     let explanation = "The text below is the current version with the rest of your change. The following parts of your \
                        change are not in it. Add them again if they still apply.";

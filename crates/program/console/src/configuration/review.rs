@@ -43,7 +43,6 @@ pub enum AfterApply {
 }
 
 /// Renders the review page.
-#[must_use]
 pub fn page(frame: &Frame, review: &Review) -> Markup {
     let response = &review.response;
     let is_touched = |group: &String| review.effects.iter().any(|effect| effect.group == *group);

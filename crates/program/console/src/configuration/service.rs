@@ -189,7 +189,6 @@ static SERVICES: [Service; 9] = [
 ];
 
 /// Renders the list of services.
-#[must_use]
 pub fn choice_page(frame: &Frame) -> Markup {
     let row = |service: &Service| {
         vec![html! { a href={ (PATH) "/" (service.name) } { (service.title) } }, html! { (service.summary) }]
@@ -204,7 +203,6 @@ pub fn choice_page(frame: &Frame) -> Markup {
 
 impl Service {
     /// Looks up a service by the name of its example.
-    #[must_use]
     pub fn find(name: &str) -> Option<&'static Self> {
         SERVICES.iter().find(|service| service.name == name)
     }
@@ -241,7 +239,6 @@ impl Service {
     }
 
     /// Renders the form. `sent` and `problem` are the values and the error of a rejected submission.
-    #[must_use]
     pub fn form_page(
         &self,
         frame: &Frame,

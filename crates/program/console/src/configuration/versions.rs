@@ -21,7 +21,6 @@ fn change_time(info: &ConfigVersionInfo) -> Markup {
 }
 
 /// Renders the list of versions, which are given oldest first.
-#[must_use]
 pub fn list_page(frame: &Frame, versions: &[ConfigVersionInfo]) -> Markup {
     let row = |info: &ConfigVersionInfo| {
         vec![
@@ -45,7 +44,6 @@ pub fn list_page(frame: &Frame, versions: &[ConfigVersionInfo]) -> Markup {
 }
 
 /// Renders one version. `previous` is the text of the version before it, if that is retained.
-#[must_use]
 pub fn version_page(frame: &Frame, info: &ConfigVersionInfo, previous: Option<&str>, text: &str) -> Markup {
     let title = format!("Configuration version {}", info.version);
     let main = html! {
@@ -62,7 +60,6 @@ pub fn version_page(frame: &Frame, info: &ConfigVersionInfo, previous: Option<&s
 }
 
 /// Renders the result of waiting for a change.
-#[must_use]
 pub fn result_page(frame: &Frame, result: &ChangeResult) -> Markup {
     let main = html! {
         h1 { "Configuration " (result.headline()) "." }

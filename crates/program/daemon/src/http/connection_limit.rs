@@ -46,7 +46,6 @@ impl ConnectionLimiter {
     }
 
     /// Allocates a slot. `from_member` is true if the connection comes from a member's address.
-    #[must_use]
     pub fn allocate_slot(&self, from_member: bool) -> ConnectionSlot {
         let mut pools = self.lock_pools();
         pools.last_number += 1;
@@ -79,7 +78,6 @@ impl ConnectionLimiter {
 
 impl ConnectionSlot {
     /// Returns the slot number, for [`ConnectionLimiter::register_task`].
-    #[must_use]
     pub fn number(&self) -> u64 {
         self.number
     }

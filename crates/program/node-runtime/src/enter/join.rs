@@ -98,7 +98,6 @@ async fn send_request(node: &Node, address: Endpoint, token: &JoinToken) -> Resu
 }
 
 /// Converts a failed join into the problem that is shown to the administrator, with the next command.
-#[must_use]
 pub fn admission_problem(error: AdmissionError, address: Endpoint) -> Problem {
     let text = error.to_string();
     match error {

@@ -62,7 +62,6 @@ pub async fn confirm_joined(node: &Node, token: &str) -> Result<Option<JoinRespo
 }
 
 /// Whether the token pins the CA of the identity's cluster.
-#[must_use]
 pub fn is_issued_by_cluster_of(token: &JoinToken, identity: &Identity) -> bool {
     tls::parse_certificate(&identity.ca_certificate).is_ok_and(|ca| tls::sha256(ca.as_ref()) == token.ca_pin)
 }

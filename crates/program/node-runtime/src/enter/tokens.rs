@@ -66,7 +66,6 @@ pub async fn create(node: &Node, actor: Actor, options: TokenOptions) -> Result<
 }
 
 /// Lists the tokens in the cluster database.
-#[must_use]
 pub fn list(node: &Node) -> Vec<TokenInfo> {
     let now = clock::wall();
     let state = node.state();

@@ -6,7 +6,6 @@ use execution::protection::wait_ms;
 use model::GroupName;
 
 /// The field `protection`.
-#[must_use]
 pub fn protection_to_api(forecast: &GroupForecast) -> Protection {
     let first = forecast.losses.first();
     let takeover = forecast.losses.iter().find(|loss| loss.outcome == LossOutcome::Takeover);
@@ -55,7 +54,6 @@ fn node_loss(loss: &NodeLoss) -> api::NodeLoss {
 }
 
 /// The field `if_lost`, and an entry of `takeovers`: the loss of the owner alone.
-#[must_use]
 pub fn expected_takeover(group: &GroupName, forecast: &GroupForecast) -> Option<ExpectedTakeover> {
     let terms = forecast.terms.as_ref()?;
     let by_terms = ExpectedTakeover {

@@ -96,7 +96,6 @@ async fn probe(node: Arc<Node>, id: NodeId) {
 }
 
 /// This node's response to a probe.
-#[must_use]
 pub fn broken_links(node: &Node) -> BrokenLinks {
     let members = node.other_members().into_iter().map(|member| member.id);
     BrokenLinks {

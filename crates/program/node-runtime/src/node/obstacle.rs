@@ -55,7 +55,6 @@ pub enum Obstacle {
 
 impl Obstacle {
     /// Whether the engine must not run.
-    #[must_use]
     pub fn blocks_engine(&self) -> bool {
         !matches!(self, Self::None | Self::Stopped { .. })
     }

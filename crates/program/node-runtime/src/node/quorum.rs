@@ -22,19 +22,16 @@ pub struct Quorum {
 
 impl Quorum {
     /// Whether enough voters are up to elect a leader.
-    #[must_use]
     pub fn is_reachable(&self) -> bool {
         self.votes > 0 && self.present >= self.needed
     }
 
     /// Whether quorum would survive the loss of one more voter.
-    #[must_use]
     pub fn can_lose_one(&self) -> bool {
         self.has && self.present > self.needed
     }
 
     /// A sentence that explains why there is no quorum although enough voters are up.
-    #[must_use]
     pub fn obstacle(&self) -> Option<&'static str> {
         (!self.has && self.is_reachable()).then_some(
             "No leader has been elected yet. If this lasts more than a few seconds, this node lacks changes that \
@@ -45,7 +42,6 @@ impl Quorum {
 
 impl Node {
     /// The quorum as currently seen from this node.
-    #[must_use]
     pub fn quorum(&self) -> Quorum {
         let no_quorum =
             Quorum { has: false, votes: 0, needed: 0, present: 0, missing: Vec::new(), leader: None };

@@ -5,7 +5,6 @@ use model::stored::ClusterState;
 
 /// One alarm for each resource that writes to disks and has `exclusive = "gate"`. It names the owner of the group, or
 /// `here` if there is none.
-#[must_use]
 pub fn unsafe_gates(state: &ClusterState, here: &str) -> Vec<Alarm> {
     let alarms = state.spec.unsafe_gates().map(|(group, resource, problem)| {
         let owner = state.groups.get(&group.name).and_then(|record| record.copies.keys().next());

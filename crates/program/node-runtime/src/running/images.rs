@@ -195,7 +195,6 @@ fn image_problems<'s>(
 }
 
 /// One alarm for each container for which a node lacks the right image.
-#[must_use]
 pub fn image_alarms(state: &ClusterState, member: &NodeRecord) -> Vec<Alarm> {
     let alarms = image_problems(state, member).map(|(path, reason)| Alarm {
         event: events::ImageNotReady::ENTRY.id,

@@ -167,7 +167,6 @@ fn record_ban(node: &Arc<Node>, id: &ResourceId, target: &str, on: bool) {
 }
 
 /// The notes about this node, except those that are replicated through the database.
-#[must_use]
 pub fn own_notes(node: &Node) -> OwnNotes {
     let here = node.name();
     let in_database = node.state().supports_protocol(2);

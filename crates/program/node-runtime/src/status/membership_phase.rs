@@ -16,7 +16,6 @@ pub(super) fn membership_status(node: &Node, quorum: &Quorum) -> MembershipStatu
 }
 
 /// The reason why this node cannot serve a request, and the next command.
-#[must_use]
 pub fn unavailable_reason(node: &Node) -> (String, Option<String>) {
     let (_, text, next) = describe(node, &node.quorum());
     (text, next)

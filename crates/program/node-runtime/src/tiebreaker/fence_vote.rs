@@ -115,7 +115,6 @@ pub enum Interruption {
 
 /// The interruption of the survivor's groups if `lost` were lost now. `None` unless the survivor would need the vote of
 /// the fence devices. The groups of the lost node start at the end of the same interruption.
-#[must_use]
 pub fn predict_interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<Interruption> {
     let (voter, _) = state.vote_place().filter(|(_, place)| is_fence(place) && state.nodes.len() == 2)?;
     let survivor_availability =

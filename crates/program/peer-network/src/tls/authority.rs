@@ -78,7 +78,6 @@ impl SigningRequest {
     }
 
     /// The public key (`SubjectPublicKeyInfo`, DER).
-    #[must_use]
     pub fn public_key(&self) -> Vec<u8> {
         self.0.public_key.subject_public_key_info()
     }

@@ -79,7 +79,6 @@ pub async fn open(
 }
 
 /// Returns the certificate that the server presented.
-#[must_use]
 pub fn server_certificate(stream: &TlsStream<TcpStream>) -> Option<CertificateDer<'static>> {
     stream.get_ref().1.peer_certificates()?.first().map(|certificate| certificate.clone().into_owned())
 }

@@ -37,13 +37,11 @@ fn pin_error(error: &std::io::Error) -> Option<&(dyn std::error::Error + Send + 
 }
 
 /// Returns whether a server was rejected because it belongs to another cluster.
-#[must_use]
 pub fn is_foreign_cluster(error: &std::io::Error) -> bool {
     pin_error(error).is_some_and(|reason| reason.is::<ForeignClusterError>())
 }
 
 /// Formats a connection error for display.
-#[must_use]
 pub fn describe_error(error: &std::io::Error) -> String {
     pin_error(error).map_or_else(|| error.to_string(), ToString::to_string)
 }
@@ -57,7 +55,6 @@ pub struct PinVerifier {
 
 impl PinVerifier {
     /// Creates a verifier for `pin`.
-    #[must_use]
     pub fn new(pin: Pin) -> Self {
         Self { pin, provider: crypto_provider() }
     }

@@ -52,7 +52,6 @@ pub(super) fn build_job(port: u16, needs_confirmation: bool) -> Job {
 
 /// Runs as the responder of a load balancer probe if the program's arguments request that, and returns the exit code.
 /// Call this first in `main`, while the process has one thread.
-#[must_use]
 pub fn run_probe_responder_if_requested() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     arguments.next().filter(|command| *command == *COMMAND)?;

@@ -21,7 +21,6 @@ const STATUS_FAILURES_MAX: u32 = 5;
 ///
 /// DRBD calls the handler once for each lost connection, and a failure leaves the I/O suspended. The handler therefore
 /// repeats its request for as long as the I/O is suspended, for example while the daemon restarts.
-#[must_use]
 pub fn fence_peer() -> ExitCode {
     run_handler("fence-peer", |resource| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -43,7 +42,6 @@ pub fn fence_peer() -> ExitCode {
 
 /// Makes the primary's monitor check whether it can add a peer to the set. It never waits, because DRBD's worker
 /// thread waits for it. On any other node it does nothing.
-#[must_use]
 pub fn unfence_peer() -> ExitCode {
     run_handler("unfence-peer", |resource| {
         drop(send_request(resource, UNFENCE_REQUEST));
@@ -52,7 +50,6 @@ pub fn unfence_peer() -> ExitCode {
 }
 
 /// Records a split brain, which the monitor reports until the resource is connected again.
-#[must_use]
 pub fn split_brain() -> ExitCode {
     run_handler("split-brain", |resource| {
         socket::create_directory()?;
