@@ -13,6 +13,9 @@ type Edges = BTreeMap<String, BTreeSet<String>>;
 const LAYERS: [&str; 5] =
     ["crates/core/", "crates/components/", "crates/resources/", "crates/program/", "crates/testing/"];
 
+/// The crate that the rows of ARCHITECTURE.md do not list.
+const USED_EVERYWHERE: &str = "nonpoison";
+
 /// Crates of pure decisions: values in, values out.
 const PURE: [&str; 13] = [
     "articles",
@@ -131,7 +134,7 @@ fn a_crate_depends_only_on_what_its_row_lists() {
     for (path, name) in &workspace.names {
         let may = table.get(path).unwrap_or_else(|| panic!("ARCHITECTURE.md has no row for {path}"));
         let does = &workspace.normal[name];
-        let more: Vec<_> = does.difference(may).collect();
+        let more: Vec<_> = does.difference(may).filter(|name| *name != USED_EVERYWHERE).collect();
         assert!(
             more.is_empty(),
             "{path} depends on {more:?}, which its row in ARCHITECTURE.md does not list"

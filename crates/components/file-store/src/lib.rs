@@ -12,7 +12,7 @@ mod path_state;
 mod place;
 mod store;
 
-pub use atomic_write::{sync_dir, write_atomic};
+pub use atomic_write::{TEMP_SUFFIX, sync_dir, write_atomic, write_unsynced};
 pub use path_state::{Access, EntryContent, PathState, read_path_state};
 pub use place::{PlaceError, apply_path_state, remove_temp_files};
 pub use store::{Store, StoreError};

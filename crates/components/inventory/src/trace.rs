@@ -11,10 +11,11 @@ use nix::sys::ptrace::{self, Options};
 use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use nonpoison::Mutex;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// `PTRACE_SYSCALL_INFO_EXIT` from `linux/ptrace.h`, which is part of the stable kernel ABI.
 const PTRACE_SYSCALL_INFO_EXIT: u8 = 2;
@@ -30,7 +31,7 @@ pub struct TracedFiles(Arc<Mutex<BTreeSet<PathBuf>>>);
 impl TracedFiles {
     /// Returns a snapshot of the set.
     pub fn files(&self) -> BTreeSet<PathBuf> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     fn add(&self, path: PathBuf) {
@@ -39,7 +40,7 @@ impl TracedFiles {
         if is_cache || is_ignored || !super::is_installed(&path) || !path.is_file() {
             return;
         }
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(path);
+        self.0.lock().insert(path);
     }
 }
 

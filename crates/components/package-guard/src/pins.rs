@@ -78,10 +78,8 @@ pub fn refresh(baseline: &Baseline) -> io::Result<Option<usize>> {
     if std::fs::read_to_string(path).is_ok_and(|existing| existing == text) {
         return Ok(None);
     }
-    // World-readable, as apt requires, and replaced atomically, because apt may be reading it. apt ignores `*.new`.
-    let temp = path.with_extension("new");
-    std::fs::write(&temp, &text)?;
-    std::fs::rename(&temp, path)?;
+    // World-readable, as apt requires, and replaced atomically, because apt may be reading it.
+    file_store::write_unsynced(path, &text)?;
     Ok(Some(text.matches("Pin-Priority").count()))
 }
 

@@ -22,12 +22,12 @@ use crate::archive::file_name;
 use crate::dpkg::{Dpkg, Package};
 use archive::DebWriter;
 use model::stored::{PackageScheme, PackageVersion};
+use nonpoison::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 /// Fields of `status` that describe the installation instead of the package.
 const INSTALLATION_FIELDS: [&str; 5] =
@@ -128,7 +128,7 @@ pub enum RepackError {
 ///
 /// After a [`RepackError`], the destination has no package file or still has the previous one.
 pub fn repack(root: &Path, name: &str, into: &Path) -> Result<Repacked, RepackError> {
-    let _packing = REPACK_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    let _packing = REPACK_LOCK.lock();
     let not_installed = || RepackError::NotInstalled { name: name.to_owned() };
     let dpkg = Dpkg::read(root)?.ok_or_else(not_installed)?;
     let package = match dpkg.find_by_name(name).collect::<Vec<_>>()[..] {

@@ -13,6 +13,8 @@
 //!
 //! [`OPENAPI`] describes the same interface for programs. A test in the daemon checks it against the routes.
 
+#![warn(missing_docs)]
+
 pub mod backup_file;
 pub mod client;
 #[cfg(test)]

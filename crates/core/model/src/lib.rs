@@ -9,6 +9,8 @@
 //!
 //! Read next: [`stored`], then the header of the `store` crate's `machine`.
 
+#![warn(missing_docs)]
+
 pub mod address;
 pub mod desired;
 pub mod duration;

@@ -18,6 +18,8 @@
 //! This crate contains only data and its encoding, and uses no clock, process or socket. The plug-in host, which must
 //! start even on a damaged system, depends on little else.
 
+#![warn(missing_docs)]
+
 pub mod abi;
 pub mod check;
 pub mod cluster;

@@ -44,11 +44,12 @@ use inventory::StaleMapping;
 use model::stored::{Baseline, NodeInventory, NodeSubject};
 use model::{AbsolutePath, NodeName, Revision};
 use node_data::clock;
+use nonpoison::Mutex;
 use rustix::event::{EventfdFlags, eventfd};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -127,12 +128,12 @@ impl ComponentState {
     }
 
     fn job(&self) -> Arc<WatchJob> {
-        self.job.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.job.lock().clone()
     }
 
     /// Modifies the job, and wakes the observer if the job has changed.
     fn set_job(&self, change: impl FnOnce(&mut WatchJob)) -> Arc<WatchJob> {
-        let mut job = self.job.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut job = self.job.lock();
         let mut next = (**job).clone();
         change(&mut next);
         if **job != next {

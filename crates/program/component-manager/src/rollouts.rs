@@ -45,7 +45,7 @@ pub use turn::take_turns;
 
 use crate::Node;
 use file_store::{Store, StoreError};
-use std::sync::{Mutex, PoisonError};
+use nonpoison::Mutex;
 
 /// Descriptions of this node's current rollout activity, for display.
 #[derive(Debug, Default)]
@@ -59,16 +59,16 @@ pub(crate) struct RolloutProgress {
 impl RolloutProgress {
     /// Returns the current activity. This node's own turn takes precedence over its activity as the leader.
     pub(crate) fn activity(&self) -> Option<String> {
-        let read = |part: &Mutex<Option<String>>| part.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let read = |part: &Mutex<Option<String>>| part.lock().clone();
         read(&self.turn).or_else(|| read(&self.lead))
     }
 
     fn set_turn(&self, activity: Option<String>) {
-        *self.turn.lock().unwrap_or_else(PoisonError::into_inner) = activity;
+        *self.turn.lock() = activity;
     }
 
     fn set_lead(&self, activity: Option<String>) {
-        *self.lead.lock().unwrap_or_else(PoisonError::into_inner) = activity;
+        *self.lead.lock() = activity;
     }
 }
 

@@ -19,10 +19,11 @@ use disk::{Disk, PendingEvent};
 use events::Draft;
 use model::stored::EventRecord;
 use model::{NodeName, Revision, Timestamp};
+use nonpoison::Mutex;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{broadcast, oneshot};
 
@@ -113,14 +114,14 @@ impl EventLog {
         limit: usize,
         filter: impl Fn(&EventRecord) -> bool,
     ) -> Result<Vec<EventRecord>, redb::Error> {
-        let reader = self.disk.lock().unwrap_or_else(PoisonError::into_inner).reader();
+        let reader = self.disk.lock().reader();
         disk::query(&reader, after, limit, filter)
     }
 
     /// Closes the file, so that the next write fails and reopens it.
     #[cfg(test)]
     pub(crate) fn close_file(&self) {
-        self.disk.lock().unwrap().close();
+        self.disk.lock().close();
     }
 
     /// Subscribes to events as they are written. A receiver that lags is told how many events it missed.
@@ -175,7 +176,7 @@ impl Writer {
             let draft = events::EventsLost { count: lost, reason }.into();
             waiting.push(PendingEvent { draft, time: clock::wall() });
         }
-        let mut disk = self.log.disk.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disk = self.log.disk.lock();
         match disk.append(&self.node, waiting) {
             Ok(records) => {
                 drop(disk);

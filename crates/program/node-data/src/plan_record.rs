@@ -14,11 +14,12 @@ use api::{PlanInputs, PlanSummary};
 use disk::Disk;
 use model::stored::{ClusterState, SoftwareVersion};
 use model::{NodeName, Revision, Timestamp};
+use nonpoison::Mutex;
 use planner::{Plan, View};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// The number of plans that can be queued. In a large cluster, each can take several megabytes.
 const PENDING_PLANS_MAX: usize = 16;
@@ -115,7 +116,7 @@ impl PlanRecord {
     }
 
     fn reader(&self) -> Result<disk::Reader, String> {
-        let disk = self.disk.lock().unwrap_or_else(PoisonError::into_inner);
+        let disk = self.disk.lock();
         disk.as_ref().map(Disk::reader).map_err(Clone::clone)
     }
 
@@ -168,7 +169,7 @@ impl Writer {
     fn write(&self, plans: &[MadePlan]) -> Result<(), String> {
         // Serialization and compression are slow, so they run before the lock is taken.
         let packed: Vec<_> = plans.iter().map(|made| disk::pack(&self.node, made)).collect();
-        let mut disk = self.disk.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disk = self.disk.lock();
         let disk = disk.as_mut().map_err(|problem| problem.clone())?;
         disk.append(packed).map_err(|error| error.to_string())
     }

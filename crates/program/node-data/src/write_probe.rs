@@ -5,11 +5,12 @@
 
 use crate::clock;
 use model::{HumanDuration, Moment};
+use nonpoison::Mutex;
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -59,7 +60,7 @@ impl WriteProbe {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -18,9 +18,10 @@ use model::desired::ClusterSpec;
 use model::stored::ClusterState;
 use model::{GroupName, Moment, NodeId, Revision};
 use node_data::clock;
+use nonpoison::Mutex;
 use planner::{FailoverConditions, View};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 /// How often the leader checks whether the inputs have changed, and advances the alarms.
@@ -65,7 +66,7 @@ struct Computed {
 
 impl Forecaster {
     fn lock_shared(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 }
 
@@ -130,7 +131,7 @@ pub(crate) fn current_forecast(node: &Node) -> Option<Arc<Forecast>> {
 
 /// Computes the forecast, unless its inputs are those of the latest one.
 fn refresh(node: &Node) -> Arc<Computed> {
-    let _guard = node.forecaster.computing.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = node.forecaster.computing.lock();
     let (at, cpu_before) = (clock::moment(), thread_cpu_time());
     let (state, mut view) = gather_inputs(node);
     let (latest, were_protected) = {

@@ -11,10 +11,11 @@ use membership::peers::PeerChange;
 use model::stored::Heartbeat;
 use model::{Endpoint, NodeId};
 use node_data::{clock, idle};
+use nonpoison::Mutex;
 use peer_network::links::source_address_for;
 use std::net::{IpAddr, UdpSocket};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use store::engine::{KEEPALIVE_LEN_MAX, ReceivedKeepalive};
 use timer::{HeartbeatTimer, until_next_tick};
 use tokio::io::Interest;
@@ -103,7 +104,7 @@ fn send_heartbeats(node: &Node, keepalives: &[(NodeId, Vec<u8>)], is_recipient: 
     let recipients = node.members.all_endpoints(|member| member != id && is_recipient(member));
     let mut buffer = [0; DATAGRAM_LEN_MAX];
     for (network, own) in own_ips.iter().enumerate() {
-        let socket = node.sockets[network].lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let socket = node.sockets[network].lock().clone();
         let Some(socket) = socket else { continue };
         let beat = Heartbeat {
             node: id,

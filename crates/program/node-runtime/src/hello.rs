@@ -9,13 +9,14 @@ use membership::incarnation::Claim;
 use model::stored::{ClusterState, Hello, HelloAnswer, MemberHint, PROTOCOL, ProtocolRange, SoftwareVersion};
 use model::{NodeId, NodeName};
 use node_data::clock;
+use nonpoison::Mutex;
 use peer_network::links::CallError;
 use peer_network::member_directory::CertificateOwner;
 use peer_network::paths;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 /// The timeout for a peer's response.
@@ -249,7 +250,7 @@ fn is_older_copy(node: &Node, state: &ClusterState, from: IpAddr, name: &NodeNam
 /// Records `what` for this node, and returns whether it is new. Suppresses duplicate events from repeated hellos.
 fn is_first_report(node: NodeId, what: &str) -> bool {
     static REPORTED: LazyLock<Mutex<BTreeMap<NodeId, BTreeSet<String>>>> = LazyLock::new(Mutex::default);
-    let mut reported = REPORTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut reported = REPORTED.lock();
     let keys = reported.entry(node).or_default();
     if keys.len() > 64 {
         keys.clear();
@@ -262,7 +263,7 @@ fn is_first_report(node: NodeId, what: &str) -> bool {
 pub fn look_up_certificate(node: &Arc<Node>, certificate: &str, from: IpAddr) {
     static LAST_LOOKUP: Mutex<Option<Instant>> = Mutex::new(None);
     {
-        let mut last_lookup = LAST_LOOKUP.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_lookup = LAST_LOOKUP.lock();
         if last_lookup.is_some_and(|at| at.elapsed() < Duration::from_secs(1)) {
             return;
         }

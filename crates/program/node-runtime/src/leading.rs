@@ -26,9 +26,10 @@ use model::stored::{ClusterState, SoftwareVersion};
 use node_data::clock;
 use node_data::idle::{self, IDLE_POLL_INTERVAL};
 use node_data::plan_record::MadePlan;
+use nonpoison::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use steps::StepDispatcher;
 use tokio::runtime::Handle;
@@ -69,7 +70,7 @@ struct Inner {
 
 impl LeaderState {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Wakes the leader loop after an input of the planner has changed.
@@ -85,7 +86,7 @@ impl LeaderState {
 
     /// The semaphore that limits the order requests to a node.
     fn order_semaphore(&self, node: NodeId) -> Arc<Semaphore> {
-        let mut permits = self.order_permits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut permits = self.order_permits.lock();
         permits.entry(node).or_insert_with(|| Arc::new(Semaphore::new(CONCURRENT_ORDERS_MAX))).clone()
     }
 
@@ -125,7 +126,7 @@ impl LeaderState {
     }
 
     pub(crate) fn reachability(&self) -> MutexGuard<'_, Reachability> {
-        self.reachability.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reachability.lock()
     }
 }
 

@@ -14,9 +14,10 @@ use model::desired::Profile;
 use model::stored::{Actor, ClusterState, Command, Heartbeat, LeaseGrant, LeaseRequest};
 use model::{GroupName, Moment, NodeId};
 use node_data::clock;
+use nonpoison::Mutex;
 use planner::Takeover;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use store::engine::{LeadingTerm, LeaseHooks};
 use tokio::sync::watch;
@@ -70,15 +71,15 @@ impl Default for Leases {
 
 impl Leases {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     fn voter(&self) -> MutexGuard<'_, Voter> {
-        self.voter.lock().unwrap_or_else(PoisonError::into_inner)
+        self.voter.lock()
     }
 
     fn lock_clocks(&self) -> MutexGuard<'_, PeerClocks> {
-        self.clocks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.clocks.lock()
     }
 
     fn set_term(&self, me: NodeId, leading: Option<LeadingTerm>) {
@@ -96,7 +97,7 @@ impl Leases {
     }
 
     fn report_acknowledged(&self) -> MutexGuard<'_, Option<Moment>> {
-        self.report_acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
+        self.report_acknowledged.lock()
     }
 
     /// Records the outcome of this node's latest report.

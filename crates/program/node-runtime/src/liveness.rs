@@ -10,10 +10,11 @@ use membership::liveness::{HeartbeatAges, Liveness, RECORD_SILENCE, RECORD_UPDAT
 use model::stored::{ClusterState, MemberHint, VotePlace};
 use model::{Moment, NodeId};
 use node_data::clock;
+use nonpoison::Mutex;
 use peer_network::paths;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 /// The timeout for a member's response.
@@ -120,7 +121,7 @@ impl Default for LivenessState {
 
 impl LivenessState {
     fn lock_sightings(&self) -> MutexGuard<'_, Vec<Sighting>> {
-        self.sightings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sightings.lock()
     }
 }
 

@@ -25,13 +25,14 @@ use monitor_supervisor::{Monitors, Program, RuntimeDirs};
 use node_data::DataDir;
 use node_data::EventLog;
 use node_data::PlanRecord;
+use nonpoison::{Mutex, RwLock};
 use obstacle::Obstacle;
 use peer_network::tls::{self, TlsError};
 use peer_network::{CallError, Links, MemberDirectory};
 use rustls::ServerConfig;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use store::engine::{Engine, RaftStatus, Tokio};
 use tokio::sync::{Notify, watch};
@@ -210,7 +211,7 @@ impl Node {
     pub fn heartbeat_key(&self) -> Option<Key> {
         use base64::Engine as _;
         let identity = self.identity.borrow().clone()?;
-        let mut known = self.heartbeat_key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.heartbeat_key.lock();
         if let Some((_, key)) = known.as_ref().filter(|(from, _)| Arc::ptr_eq(from, &identity)) {
             return Some(*key);
         }
@@ -261,12 +262,12 @@ impl Node {
 
     /// The engine, while it runs.
     pub fn engine(&self) -> Option<NodeEngine> {
-        self.engine.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.engine.read().clone()
     }
 
     /// Installs or removes the engine, and returns the previous one.
     pub fn set_engine(&self, engine: Option<NodeEngine>) -> Option<NodeEngine> {
-        std::mem::replace(&mut *self.engine.write().unwrap_or_else(PoisonError::into_inner), engine)
+        std::mem::replace(&mut *self.engine.write(), engine)
     }
 
     /// The locally applied state of the cluster database; empty while the engine is not running.
@@ -296,13 +297,13 @@ impl Node {
 
     /// The active timers.
     pub fn timers(&self) -> Timers {
-        *self.timers.read().unwrap_or_else(PoisonError::into_inner)
+        *self.timers.read()
     }
 
     /// The timers for heartbeats and failure detection. They differ from [`Self::timers`] just after a profile change.
     pub fn heartbeat_timers(&self) -> Timers {
         let timers = self.timers();
-        let mut previous = self.previous_timers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut previous = self.previous_timers.lock();
         previous.take_if(|(_, until)| *until <= node_data::clock::moment());
         previous.map_or(timers, |(previous, _)| timers.during_transition_from(&previous))
     }
@@ -310,9 +311,8 @@ impl Node {
     /// Sets the timers. `is_transition`: other members may still be using the current ones.
     pub fn set_timers(&self, timers: Timers, is_transition: bool) {
         let (previous, now) = (self.timers(), node_data::clock::moment());
-        *self.timers.write().unwrap_or_else(PoisonError::into_inner) = timers;
-        *self.previous_timers.lock().unwrap_or_else(PoisonError::into_inner) =
-            is_transition.then(|| (previous, now.plus(TRANSITION_PERIOD)));
+        *self.timers.write() = timers;
+        *self.previous_timers.lock() = is_transition.then(|| (previous, now.plus(TRANSITION_PERIOD)));
         let silence = self.heartbeat_timers().silence;
         self.peers(|peers| {
             peers.set_silence(silence);
@@ -323,12 +323,12 @@ impl Node {
 
     /// Calls `access` with the peer table locked. `access` must not call other methods of the node, which may deadlock.
     pub fn peers<R>(&self, access: impl FnOnce(&mut PeerTable) -> R) -> R {
-        access(&mut self.peers.lock().unwrap_or_else(PoisonError::into_inner))
+        access(&mut self.peers.lock())
     }
 
     /// As [`Self::peers`], for the table of each node's accepted incarnation.
     pub fn incarnations<R>(&self, access: impl FnOnce(&mut Incarnations) -> R) -> R {
-        access(&mut self.incarnations.lock().unwrap_or_else(PoisonError::into_inner))
+        access(&mut self.incarnations.lock())
     }
 
     /// Whether a member is up: it is this node, its heartbeats arrive, or it is a tiebreaker that passed its check.

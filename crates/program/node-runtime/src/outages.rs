@@ -18,8 +18,9 @@ use history::{Recorder, Selection, Store, Tracker};
 use model::stored::ClusterState;
 use model::{ClusterId, Timestamp};
 use node_data::{HistoryFile, clock};
+use nonpoison::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
 /// The time for which a shutdown waits until the last observations are saved and sent.
@@ -58,7 +59,7 @@ struct Loaded {
 }
 
 fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl OutageHistory {

@@ -1,8 +1,8 @@
 //! Rate-limits the events that unauthenticated clients can cause, so that they cannot flood the event log.
 
+use nonpoison::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The minimum interval between two events about the same source.
@@ -24,7 +24,7 @@ impl SourceRateLimiter {
     /// Counts an occurrence from `source`. If an event is due, returns the number of occurrences since the last one.
     pub fn record_occurrence(&self, source: IpAddr) -> Option<u64> {
         let now = Instant::now();
-        let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.0.lock();
         if let Some(known) = sources.get_mut(&source) {
             known.unreported += 1;
             if now.duration_since(known.reported_at) < REPORT_INTERVAL {
@@ -55,6 +55,6 @@ mod tests {
         for last in 0..=255 {
             rate.record_occurrence(IpAddr::from([10, 0, 1, last]));
         }
-        assert!(rate.0.lock().unwrap().len() <= SOURCES_MAX);
+        assert!(rate.0.lock().len() <= SOURCES_MAX);
     }
 }

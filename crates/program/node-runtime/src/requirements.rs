@@ -10,13 +10,14 @@ use membership::timers::Timers;
 use model::Moment;
 use model::desired::Profile;
 use node_data::clock;
+use nonpoison::Mutex;
 use peer_network::paths;
 use std::fs::File;
 use std::io;
 use std::mem::discriminant;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 /// The interval between two samples of the disk and the network.
@@ -34,7 +35,7 @@ pub(crate) struct RequirementWatch(Mutex<(Measurements, Vec<Shortfall>)>);
 
 impl RequirementWatch {
     fn lock(&self) -> MutexGuard<'_, (Measurements, Vec<Shortfall>)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records that a heartbeat was sent late by `length`.

@@ -76,9 +76,10 @@ use model::stored::{Actor, ClusterState, Command, NodeMeans, Outcome, Proposal};
 use model::{ClusterId, GroupName, Moment, NodeId, RequestId, Revision};
 use monitor_supervisor::Change;
 use node_data::clock;
+use nonpoison::Mutex;
 use resource_api::{ResourceId, Verb};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::AbortHandle;
@@ -173,7 +174,7 @@ impl LocalResources {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// This node's report, with runtime names and the changes after report number `since`; `None` until this node is a member.

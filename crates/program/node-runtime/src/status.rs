@@ -21,7 +21,7 @@ use node_data::{clock, disk_space};
 use peer_network::links::source_address_for;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use store::engine::EngineStopReason;
 
 /// The cluster status as seen from this node. The daemon adds the baseline generation and the alarms about it.
@@ -177,10 +177,7 @@ fn network_up(node: &Node, is_local: bool, id: NodeId, network: usize) -> bool {
     if !is_local {
         return node.is_network_up(id, network);
     }
-    let served = node
-        .sockets
-        .get(network)
-        .is_some_and(|socket| socket.lock().unwrap_or_else(PoisonError::into_inner).is_some());
+    let served = node.sockets.get(network).is_some_and(|socket| socket.lock().is_some());
     let own_ips: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     let others = node.other_nodes();
     let any_peer_up = others.iter().any(|other| node.is_up(other.id));

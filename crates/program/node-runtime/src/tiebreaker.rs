@@ -15,9 +15,10 @@ use health::Health;
 use model::NodeId;
 use model::stored::{Actor, ClusterState, Command, VotePlace};
 use node_data::clock;
+use nonpoison::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use store::engine::{BoxFuture, RaftStatus, Role, VotePlaceError, VotePlaces};
 use tokio::time::Instant;
@@ -59,7 +60,7 @@ pub struct VoteLocations {
 
 impl VoteLocations {
     fn open(&self, place: &VotePlace) -> Result<Arc<OpenLocation>, VotePlaceError> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let key = (place.at.clone(), place.credentials.clone());
         if let Some(known) = open.get(&key) {
             return Ok(Arc::clone(known));
@@ -110,7 +111,7 @@ impl VotePlaces for VoteLocations {
             let opened = opened?;
             let found = opened.storage.read(Instant::now() + within).await;
             let found = found.map_err(VotePlaceError::storage)?;
-            *opened.version.lock().unwrap_or_else(PoisonError::into_inner) = Some(found.version);
+            *opened.version.lock() = Some(found.version);
             Ok(found.record)
         })
     }
@@ -127,13 +128,13 @@ impl VotePlaces for VoteLocations {
         let opened = self.open(place);
         Box::pin(async move {
             let opened = opened?;
-            let expected = opened.version.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let expected = opened.version.lock().take();
             let Some(expected) = expected else { return Ok(false) };
             let replaced = opened.storage.replace(&expected, &record, Instant::now() + within).await;
             let ReplaceOutcome::Replaced(version) = replaced.map_err(VotePlaceError::storage)? else {
                 return Ok(false);
             };
-            *opened.version.lock().unwrap_or_else(PoisonError::into_inner) = Some(version);
+            *opened.version.lock() = Some(version);
             Ok(true)
         })
     }
@@ -159,7 +160,7 @@ pub struct TiebreakerState {
 
 impl TiebreakerState {
     fn lock_check_result(&self) -> MutexGuard<'_, Option<CheckResults>> {
-        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.checked.lock()
     }
 
     /// Records a request from another node. That node is evidently powered on, so the fence devices' vote is revoked.

@@ -21,11 +21,12 @@ use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use model::stored::MemberHint;
 use model::{ClusterId, Endpoint, Incarnation, NodeId};
+use nonpoison::{Mutex, RwLock};
 use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -85,7 +86,7 @@ struct Membership {
 
 impl Membership {
     fn with_link<R>(&self, key: LinkKey, change: impl FnOnce(&mut Link) -> R) -> R {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         change(links.entry(key).or_default())
     }
 }
@@ -116,7 +117,7 @@ impl Links {
     /// Uses this identity for all further requests, and closes the open connections.
     pub fn become_member(&self, client: Arc<ClientConfig>, cluster: ClusterId) {
         let membership = Membership { client: Some((client, cluster)), links: Mutex::default() };
-        *self.0.membership.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(membership);
+        *self.0.membership.write() = Arc::new(membership);
     }
 
     /// Sends `body` to a member in a POST request, and returns the response body.
@@ -148,7 +149,7 @@ impl Links {
 
     /// Returns the certificate fingerprint of the node or witness at `endpoint`.
     pub async fn certificate_at(&self, endpoint: Endpoint, timeout: Duration) -> io::Result<String> {
-        let client = self.0.membership.read().unwrap_or_else(PoisonError::into_inner).client.clone();
+        let client = self.0.membership.read().client.clone();
         let (client, cluster) = client.ok_or_else(|| io::Error::other("this node is not a member yet"))?;
         let from = source_address_for(&self.0.local_ips, endpoint.0.ip());
         let stream = match connect::open(client.clone(), endpoint, tls::SERVER_NAME, from, timeout).await {
@@ -170,7 +171,7 @@ impl Links {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let membership = self.0.membership.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let membership = self.0.membership.read().clone();
         let deadline = Instant::now() + timeout;
         let mut paths: Vec<(usize, Endpoint)> = to.endpoints.iter().copied().enumerate().collect();
         let now = Instant::now();

@@ -14,8 +14,9 @@
 
 use model::stored::{ClusterState, MemberHint};
 use model::{Endpoint, NodeId, NodeName};
+use nonpoison::RwLock;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
 /// The owner of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,11 +66,11 @@ pub struct MemberDirectory(Arc<RwLock<Entries>>);
 
 impl MemberDirectory {
     fn read(&self) -> RwLockReadGuard<'_, Entries> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Entries> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 
     /// Replaces the contents with `members`, for example those from a join response.

@@ -11,11 +11,12 @@ use model::stored::{Identity, WitnessBriefing};
 use model::{Incarnation, Moment, NodeId, Revision};
 use node_data::identity::IdentityError;
 use node_data::{DataDir, clock, disk_space, identity};
+use nonpoison::Mutex;
 use peer_network::tls::{self, TlsError};
 use peer_network::{Links, MemberDirectory};
 use rustls::ServerConfig;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 use store::engine::{Engine, Tokio};
 use tokio::sync::Notify;
@@ -134,14 +135,14 @@ impl ClusterMembership {
             tokio::spawn(heartbeat::run_sender(membership.clone())),
             tokio::spawn(engine::supervise(membership.clone())),
         ];
-        *membership.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
+        *membership.tasks.lock() = tasks;
         witness.lock_memberships().insert(membership.identity.cluster, membership.clone());
         Ok(membership)
     }
 
     /// Stops voting. The database is closed when this returns.
     pub(crate) async fn leave(&self) {
-        for task in self.tasks.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+        for task in self.tasks.lock().drain(..) {
             task.abort();
         }
         self.left.notify_waiters();
@@ -151,7 +152,7 @@ impl ClusterMembership {
     }
 
     fn lock_learned(&self) -> MutexGuard<'_, LearnedState> {
-        self.learned.lock().unwrap_or_else(PoisonError::into_inner)
+        self.learned.lock()
     }
 
     pub(crate) fn id(&self) -> NodeId {
@@ -208,19 +209,19 @@ impl ClusterMembership {
     }
 
     pub(crate) fn incarnations(&self) -> MutexGuard<'_, Incarnations> {
-        self.incarnations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.incarnations.lock()
     }
 
     pub(crate) fn voter(&self) -> MutexGuard<'_, Voter> {
-        self.voter.lock().unwrap_or_else(PoisonError::into_inner)
+        self.voter.lock()
     }
 
     pub(crate) fn engine(&self) -> Option<Engine<Tokio>> {
-        self.engine.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.engine.lock().clone()
     }
 
     pub(crate) fn set_engine(&self, engine: Option<Engine<Tokio>>) -> Option<Engine<Tokio>> {
-        std::mem::replace(&mut *self.engine.lock().unwrap_or_else(PoisonError::into_inner), engine)
+        std::mem::replace(&mut *self.engine.lock(), engine)
     }
 
     /// Describes the witness's role in the cluster, as a phrase that follows "this witness".

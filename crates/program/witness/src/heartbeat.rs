@@ -8,8 +8,8 @@ use model::stored::Heartbeat;
 use node_data::{clock, disk_space};
 use peer_network::links::source_address_for;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 use store::engine::{KEEPALIVE_LEN_MAX, ReceivedKeepalive};
 use tokio::net::UdpSocket;
 
@@ -40,7 +40,7 @@ fn send_heartbeat(membership: &ClusterMembership, keepalives: &[(NodeId, Vec<u8>
     let Some(witness) = membership.witness.upgrade() else { return };
     let own_ips: Vec<IpAddr> = witness.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     for (network, (own, socket)) in own_ips.iter().zip(&witness.sockets).enumerate() {
-        let Some(socket) = socket.lock().unwrap_or_else(PoisonError::into_inner).clone() else { continue };
+        let Some(socket) = socket.lock().clone() else { continue };
         let beat = Heartbeat {
             node: membership.id(),
             incarnation: membership.incarnation(),

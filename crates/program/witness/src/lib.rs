@@ -25,12 +25,13 @@ use model::ClusterId;
 use node_data::data_dir::DataDirError;
 use node_data::{DataDir, clock, identity};
 use node_runtime::config::{Config, ConfigError, DefaultPaths};
+use nonpoison::Mutex;
 use peer_network::tls::{self, TlsError, authority};
 use rustls::ServerConfig;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use tokio::net::UdpSocket;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -95,7 +96,7 @@ impl Witness {
     }
 
     fn lock_memberships(&self) -> MutexGuard<'_, BTreeMap<ClusterId, Arc<ClusterMembership>>> {
-        self.memberships.lock().unwrap_or_else(PoisonError::into_inner)
+        self.memberships.lock()
     }
 
     fn all_memberships(&self) -> Vec<Arc<ClusterMembership>> {

@@ -24,7 +24,7 @@ use peer_network::paths::{HEARTBEAT_AGES, HELLO, INCARNATION, RAFT, RETIRE};
 use peer_network::tls;
 use rustls::server::Acceptor;
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::engine::MAX_MESSAGE_BYTES;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -58,7 +58,7 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
         let problem = match bound.await {
             Ok((tcp, udp)) => {
                 let udp = Arc::new(udp);
-                *witness.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = Some(udp.clone());
+                *witness.sockets[index].lock() = Some(udp.clone());
                 tokio::select! {
                     problem = accept_connections(&witness, &router, &tcp) => problem,
                     problem = heartbeat::listen(&witness, &udp) => problem,
@@ -66,7 +66,7 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
             }
             Err(problem) => problem,
         };
-        *witness.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *witness.sockets[index].lock() = None;
         let problem = problem.to_string();
         if last_reported != problem {
             tracing::error!("could not listen on {endpoint}: {problem}; retrying every second");

@@ -23,8 +23,7 @@ pub(crate) fn announce(run_dir: &Path, cgroup: Option<&Cgroup>, plan: &DrillPlan
             text.extend(["\n", instance.kind.as_str()]);
         }
     }
-    let (path, temporary) = (announcement_path(run_dir), run_dir.join("drill-cgroup.new"));
-    fs::write(&temporary, text).and_then(|()| fs::rename(temporary, path))
+    file_store::write_unsynced(&announcement_path(run_dir), text)
 }
 
 /// The period of one check.

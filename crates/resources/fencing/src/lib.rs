@@ -13,10 +13,10 @@ mod file;
 mod metadata;
 
 use metadata::Metadata;
+use nonpoison::Mutex;
 use process::{Job, RunResult, Termination};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::OnceCell;
 
@@ -242,7 +242,7 @@ impl Device {
     /// Caches the metadata by the agent's path and modification time, so that a fence does not wait for the query.
     async fn load_metadata(&self, outlet: &Outlet) -> Option<Metadata> {
         static CACHE: Mutex<BTreeMap<(PathBuf, SystemTime), Option<Metadata>>> = Mutex::new(BTreeMap::new());
-        let cache = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || CACHE.lock();
         let program = self.agent_dir.join(&outlet.agent);
         let version = (program.clone(), tokio::fs::metadata(&program).await.ok()?.modified().ok()?);
         if let Some(metadata) = cache().get(&version) {

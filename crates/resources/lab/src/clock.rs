@@ -8,7 +8,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
 
 use crate::error::IoContext;
 use crate::{Host, LabError};
@@ -38,13 +37,13 @@ impl Host {
             fs::write(&temp_path, format!("{seconds:+}\n")).with_context(what)?;
             fs::rename(&temp_path, OFFSET_FILE).with_context(what)
         })??;
-        *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Some(library);
+        *self.clock.lock() = Some(library);
         Ok(())
     }
 
     /// Returns the environment variables that apply the clock offset to a program.
     pub(crate) fn clock_environment(&self) -> Vec<(&'static str, PathBuf)> {
-        let library = self.clock.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let library = self.clock.lock().clone();
         let Some(library) = library else { return Vec::new() };
         vec![
             ("LD_PRELOAD", library),

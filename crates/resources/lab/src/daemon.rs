@@ -1,9 +1,10 @@
 //! A daemon on a host: signals, freezing and logs.
 
+use nonpoison::Mutex;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -98,7 +99,7 @@ impl Daemon {
     }
 
     fn child(&self) -> MutexGuard<'_, Child> {
-        self.0.child.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.child.lock()
     }
 
     fn signal(&self, signal: Signal) -> Result<(), LabError> {

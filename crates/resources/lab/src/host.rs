@@ -1,12 +1,13 @@
 //! A host: booting, power loss, and running code in its namespaces.
 
+use nonpoison::Mutex;
 use std::fs;
 use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use rustix::thread::{ThreadNameSpaceType, UnshareFlags, move_into_thread_name_spaces};
@@ -91,7 +92,7 @@ impl Host {
 
     /// Sets the init process, with effect from the next boot.
     pub fn set_init(&self, init: Init) {
-        *self.init.lock().unwrap_or_else(PoisonError::into_inner) = init;
+        *self.init.lock() = init;
     }
 
     /// Boots the host from its existing disk, with its links up and no daemons. Does nothing if the host
@@ -116,7 +117,7 @@ impl Host {
 
     /// Returns whether the host's init is [`Init::OwnKernel`].
     pub fn has_own_kernel(&self) -> bool {
-        *self.init.lock().unwrap_or_else(PoisonError::into_inner) == Init::OwnKernel
+        *self.init.lock() == Init::OwnKernel
     }
 
     /// Simulates a power loss: all processes are killed at once, and peers see no connection close.
@@ -221,7 +222,7 @@ impl Host {
     }
 
     fn running(&self) -> MutexGuard<'_, Option<Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 
     fn clone_pidfd(&self) -> Result<OwnedFd, LabError> {
@@ -264,7 +265,7 @@ impl Host {
     }
 
     fn boot(&self) -> Result<Running, LabError> {
-        let start = self.init.lock().unwrap_or_else(PoisonError::into_inner).start()?;
+        let start = self.init.lock().start()?;
         let mut init_process = self.spawn_init(&start)?;
         let configured = open_pidfd(&init_process).and_then(|handle| {
             self.context.switch.plug(&self.name, self.number, init_process.id())?;
@@ -361,7 +362,7 @@ impl LabContext {
         }
         // PID 1 cannot exit until all processes of its host are reaped, and the caller owns those from
         // `HostCommand::spawn`. So do not block; reap only the init processes that have already exited.
-        let mut dying = self.dying.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut dying = self.dying.lock();
         dying.push(running.init_process);
         dying.retain_mut(|init_process| matches!(init_process.try_wait(), Ok(None)));
     }

@@ -8,13 +8,14 @@ use crate::error::LabError;
 use crate::host::Host;
 use crate::network::Network;
 use nix::sys::socket::SockaddrStorage;
+use nonpoison::Mutex;
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, eth};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -88,7 +89,7 @@ impl Referee {
 
     /// Returns the observations since `from` (see [`Referee::elapsed`]). Probing continues.
     pub fn since(&self, from: Duration) -> Verdict {
-        let probes = self.probes.lock().unwrap_or_else(PoisonError::into_inner);
+        let probes = self.probes.lock();
         let first = probes.partition_point(|probe| probe.at < from);
         Verdict { probes: probes[first..].to_vec() }
     }
@@ -100,7 +101,7 @@ impl Referee {
     pub fn end(self) -> Verdict {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().expect("the referee's thread does not panic");
-        let mut probes = self.probes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut probes = self.probes.lock();
         Verdict { probes: std::mem::take(&mut probes) }
     }
 }
@@ -192,7 +193,7 @@ fn run_probes(
                 Err(_) => std::thread::sleep(Duration::from_micros(500)),
             }
         }
-        probes.lock().unwrap_or_else(PoisonError::into_inner).push(current);
+        probes.lock().push(current);
     }
 }
 

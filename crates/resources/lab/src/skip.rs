@@ -1,9 +1,10 @@
 //! The only way for a test to be skipped: by name, in the list that `cargo xtask test` prints at the end.
 
+use nonpoison::Mutex;
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::Write;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use crate::{Init, Lab, LabError, Slot};
 
@@ -47,9 +48,8 @@ pub fn exclusive_or_skip(test: &str, hosts: usize) -> Option<Lab> {
 /// The labs of one test share a slot. Otherwise a test with several labs could wait for itself.
 fn slot_of(test: &str) -> Arc<Slot> {
     static SLOTS: Mutex<BTreeMap<String, Arc<Mutex<Weak<Slot>>>>> = Mutex::new(BTreeMap::new());
-    let entry =
-        Arc::clone(SLOTS.lock().unwrap_or_else(PoisonError::into_inner).entry(test.to_owned()).or_default());
-    let mut held = entry.lock().unwrap_or_else(PoisonError::into_inner);
+    let entry = Arc::clone(SLOTS.lock().entry(test.to_owned()).or_default());
+    let mut held = entry.lock();
     let slot =
         held.upgrade().unwrap_or_else(|| Arc::new(Slot::shared().expect("the slot files can be locked")));
     *held = Arc::downgrade(&slot);

@@ -3,9 +3,9 @@
 //! Only a descriptor in this value keeps the namespace alive. However the process exits, the kernel removes
 //! the namespace with its bridges, ports and rules, so nothing can leak.
 
+use nonpoison::Mutex;
 use std::fs::{self, File};
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::{Mutex, PoisonError};
 
 use rustix::thread::{LinkNameSpaceType, UnshareFlags};
 
@@ -74,7 +74,7 @@ impl Switch {
 
     /// Changes the faults and applies them.
     pub(crate) fn update_faults(&self, change: impl FnOnce(&mut Faults)) -> Result<(), LabError> {
-        let mut faults = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut faults = self.faults.lock();
         change(&mut faults);
         self.within(|| tool::run_with_input("nft", &["-f", "-"], &faults.to_nft()))
     }

@@ -6,9 +6,10 @@
 
 use crate::fuse::FileHandler;
 use crate::{Host, LabError};
+use nonpoison::Mutex;
 use rustix::io::Errno;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// The properties in which watchdog devices differ.
@@ -100,7 +101,7 @@ impl Watchdog {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn check_expired(&self) -> bool {

@@ -1,9 +1,10 @@
 //! The [`Lab`] type: creation, network faults and cleanup.
 
+use nonpoison::Mutex;
 use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::{io, thread};
 
 use crate::error::IoContext;

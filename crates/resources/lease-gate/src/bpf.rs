@@ -21,13 +21,14 @@ use attachment::TcAttachment;
 use cgroup::CgroupGates;
 use netlink::route::{Link, list_links};
 use netlink::{Protocol, Socket};
+use nonpoison::Mutex;
 use program::{Direction, Framing, address_gate};
 use rustix::io::Errno;
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use syscall::{Map, MapKind, Program, ProgramKind};
 
 /// Capacity of the address map: twice the number of addresses in the largest cluster that the planner is designed for.
@@ -202,7 +203,7 @@ impl BpfGate {
 
     /// Detaches the programs from all interfaces and from the cgroups that this value knows.
     pub(crate) fn uninstall(self) -> Result<(), GateError> {
-        self.interface_programs.lock().unwrap_or_else(PoisonError::into_inner).detach_all()?;
+        self.interface_programs.lock().detach_all()?;
         self.cgroups.remove_all()
     }
 }

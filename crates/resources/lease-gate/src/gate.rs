@@ -8,7 +8,6 @@ use crate::scan::{InterfaceScan, InterfaceScanner, ScanResult};
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::sync::PoisonError;
 
 /// Passes the packets of virtual IPs, and of the processes of resources, until their deadlines.
 ///
@@ -95,8 +94,7 @@ fn migrate_from_nftables(
     for entry in old.entries()? {
         gate.set_deadline(entry.address, entry.deadline_boot_ns)?;
     }
-    let coverage =
-        gate.interface_programs().lock().unwrap_or_else(PoisonError::into_inner).attach_missing()?;
+    let coverage = gate.interface_programs().lock().attach_missing()?;
     if coverage.uncovered.is_empty() { old.uninstall() } else { Ok(()) }
 }
 

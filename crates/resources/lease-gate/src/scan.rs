@@ -10,7 +10,8 @@ use crate::error::{GateError, system_error};
 use crate::gate::Coverage;
 use netlink::route::{Link, list_links};
 use netlink::{Protocol, Socket};
-use std::sync::{Arc, Mutex, PoisonError};
+use nonpoison::Mutex;
+use std::sync::Arc;
 
 /// Scans for interfaces that lack the gate. It can be reused for as long as the gate exists.
 #[derive(Debug)]
@@ -49,9 +50,7 @@ impl InterfaceScanner {
     /// so it must not be called from a thread that renews deadlines.
     pub fn scan(&mut self) -> Result<InterfaceScan, GateError> {
         Ok(InterfaceScan(match &mut self.0 {
-            ScannerBackend::Bpf(programs) => {
-                ScanResult::Bpf(programs.lock().unwrap_or_else(PoisonError::into_inner).attach_missing()?)
-            }
+            ScannerBackend::Bpf(programs) => ScanResult::Bpf(programs.lock().attach_missing()?),
             ScannerBackend::Nftables(route) => {
                 ScanResult::Nftables(list_links(route).map_err(system_error("list the network interfaces"))?)
             }

@@ -33,10 +33,11 @@ pub use holder::run_holder_if_requested;
 
 use device::Device;
 use holder::HolderProcess;
+use nonpoison::Mutex;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -199,7 +200,7 @@ impl Watchdog {
 
     /// The error of the most recent feed, if it failed. The thread keeps trying.
     pub fn last_feed_error(&self) -> Option<String> {
-        self.feed_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.feed_error.lock().clone()
     }
 
     /// Disarms the watchdog. Call this only when nothing depends on it any more.
@@ -228,7 +229,7 @@ fn run_feed_loop(
     loop {
         if crate::boot_now_ns() < deadline_boot_ns.load(Ordering::SeqCst) {
             let failed = device.feed().err().map(|error| error.to_string());
-            *feed_error.lock().unwrap_or_else(PoisonError::into_inner) = failed;
+            *feed_error.lock() = failed;
         }
         match disarm.recv_timeout(feed_interval) {
             Ok(()) => return device.disarm().map(|()| true),

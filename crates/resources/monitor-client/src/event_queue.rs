@@ -7,11 +7,12 @@
 //! are not open are dropped.
 
 use model::{GroupName, Moment};
+use nonpoison::Mutex;
 use resource_api::message::{DuplicateAddress, NoticedBy};
 use resource_api::notes::NoteKey;
 use resource_api::replication::ReplicationMessage;
 use resource_api::{CoalescingQueue, Note, Notes, Outcome, ResourceId};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use tokio::sync::Notify;
 
 /// An unsolicited event from a monitor.
@@ -76,7 +77,7 @@ pub fn event_channel() -> (EventSender, EventReceiver) {
 
 impl Shared {
     fn lock_queue(&self) -> MutexGuard<'_, EventQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 

@@ -5,12 +5,13 @@ use crate::event_queue::EventSender;
 use crate::lifecycle::{self, MonitorExit};
 use crate::program::{Program, StartError, spawn};
 use model::{GroupName, HumanDuration, Moment, ResourceName, TypeName};
+use nonpoison::Mutex;
 use resource_api::message::{Hello, MonitorEnvironment, TypeAvailability};
 use resource_api::{Cluster, Failure, Instance, Note, Outcome, ResourceId, ToMonitor, TypeDescription, Verb};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{timeout, timeout_at};
@@ -66,11 +67,11 @@ impl Inner {
     }
 
     pub(crate) fn calls(&self) -> MutexGuard<'_, PendingCalls> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+        self.calls.lock()
     }
 
     fn expiries(&self) -> MutexGuard<'_, BTreeMap<GroupName, Option<Moment>>> {
-        self.expiries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.expiries.lock()
     }
 
     /// Records that the monitor has stopped a group. Returns `false` if the group has no lease.

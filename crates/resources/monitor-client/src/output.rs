@@ -1,7 +1,8 @@
 //! The output of a monitor, logged line by line with a rate limit. The last lines are kept.
 
+use nonpoison::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::task::JoinHandle;
@@ -54,7 +55,7 @@ struct OutputTail(Arc<Mutex<VecDeque<String>>>);
 
 impl OutputTail {
     fn joined(&self) -> String {
-        let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lines = self.0.lock();
         lines.iter().map(String::as_str).collect::<Vec<_>>().join(" | ")
     }
 
@@ -79,7 +80,7 @@ impl OutputTail {
     fn push_line(&self, log: &mut RateLimitedLog, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes).trim_end().to_owned();
         log.write_line(&text);
-        let mut tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tail = self.0.lock();
         if tail.len() == TAIL_LINES_MAX {
             tail.pop_front();
         }

@@ -45,10 +45,11 @@ use crate::registered::PluginRegistry;
 use crate::slot::Slot;
 use model::{AbsolutePath, GroupName, Moment, ResourceName, TypeName};
 use monitor_client::MonitorEvent;
+use nonpoison::Mutex;
 use resource_api::message::{DuplicateAddress, NoticedBy, TypeAvailability};
 use resource_api::{Cluster, Failure, Instance, Note, Notes, Outcome, ResourceId, TypeDescription, Verb};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -140,12 +141,12 @@ struct Shared {
 
 impl Shared {
     fn configured_id(&self, id: &ResourceId) -> ResourceId {
-        id.to_configured(&self.names.lock().unwrap_or_else(PoisonError::into_inner))
+        id.to_configured(&self.names.lock())
     }
 
     /// Stores an agent's note. Returns whether it changed anything.
     fn store_note(&self, note: &Note) -> Result<bool, resource_api::notes::NoteLimitError> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner).apply(note.clone())
+        self.notes.lock().apply(note.clone())
     }
 }
 
@@ -203,7 +204,7 @@ impl Monitors {
     /// a monitor restart.
     pub fn open(&self, instance: Instance) {
         // Lock first, so that no other library takes over the type between the lookup and the insert.
-        let mut resources = self.0.resources.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut resources = self.0.resources.lock();
         let slot = self.slot_of(&instance.kind);
         if let Some(before) = resources.insert(instance.id.clone(), slot.clone())
             && !Arc::ptr_eq(&before, &slot)
@@ -215,11 +216,11 @@ impl Monitors {
 
     /// Closes a resource without stopping it.
     pub fn close(&self, id: &ResourceId) {
-        let slot = self.0.resources.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+        let slot = self.0.resources.lock().remove(id);
         if let Some(slot) = slot {
             let _ = slot.close(id);
         }
-        self.0.shared.notes.lock().unwrap_or_else(PoisonError::into_inner).remove_resource(id);
+        self.0.shared.notes.lock().remove_resource(id);
     }
 
     /// Turns health checks of a resource on or off. The setting survives a monitor restart.
@@ -279,12 +280,12 @@ impl Monitors {
 
     /// The notes set by agents on all nodes.
     pub fn notes(&self) -> Vec<Note> {
-        self.0.shared.notes.lock().unwrap_or_else(PoisonError::into_inner).iter().collect()
+        self.0.shared.notes.lock().iter().collect()
     }
 
     /// Sets the cluster status that agents can query.
     pub fn set_cluster(&self, cluster: Cluster) {
-        *self.0.shared.names.lock().unwrap_or_else(PoisonError::into_inner) = cluster.names.clone();
+        *self.0.shared.names.lock() = cluster.names.clone();
         self.0.built_in.set_cluster(cluster);
     }
 
@@ -294,7 +295,7 @@ impl Monitors {
     }
 
     fn slot(&self, id: &ResourceId) -> Option<Arc<Slot>> {
-        self.0.resources.lock().unwrap_or_else(PoisonError::into_inner).get(id).cloned()
+        self.0.resources.lock().get(id).cloned()
     }
 
     /// Runs an operation on an open resource. Always returns an outcome, at the latest shortly after the deadline.

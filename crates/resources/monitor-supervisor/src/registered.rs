@@ -8,7 +8,7 @@ use model::{AbsolutePath, TypeName};
 use monitor_client::Monitor;
 use resource_api::TypeDescription;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use tokio::task::JoinHandle;
 
 /// The registered types, and their libraries.
@@ -52,7 +52,7 @@ impl PluginRegistry {
 
 impl Monitors {
     pub(super) fn registered(&self) -> MutexGuard<'_, PluginRegistry> {
-        self.0.registered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.registered.lock()
     }
 
     /// Replaces the mapping from types to libraries. Starts a monitor for each new library, and stops the monitor of
@@ -93,7 +93,7 @@ impl Monitors {
     }
 
     fn has_open_resource(&self, kind: &TypeName) -> bool {
-        let resources = self.0.resources.lock().unwrap_or_else(PoisonError::into_inner);
+        let resources = self.0.resources.lock();
         resources.iter().any(|(id, slot)| slot.kind_of(id).as_ref() == Some(kind))
     }
 
@@ -109,7 +109,7 @@ impl Monitors {
 
     /// Moves each resource whose type is now served by another monitor to that monitor.
     fn move_resources(&self) {
-        let mut resources = self.0.resources.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut resources = self.0.resources.lock();
         for (id, slot) in resources.iter_mut() {
             let Some(kind) = slot.kind_of(id) else { continue };
             let next = self.slot_of(&kind);

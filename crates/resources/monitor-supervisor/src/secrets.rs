@@ -5,9 +5,10 @@
 use crate::Monitors;
 use model::SecretMask;
 use model::stored::Secrets;
+use nonpoison::Mutex;
 use resource_api::{Instance, Outcome};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The secrets of the latest database state.
 #[derive(Default)]
@@ -21,7 +22,7 @@ struct Snapshot {
 
 impl KnownSecrets {
     fn current_snapshot(&self) -> Arc<Snapshot> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     /// The instance as a monitor receives it.
@@ -60,7 +61,7 @@ impl Monitors {
             return;
         }
         let snapshot = Snapshot { secrets: secrets.clone(), mask: SecretMask::new(secrets) };
-        *known.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(snapshot);
+        *known.0.lock() = Arc::new(snapshot);
         let changed = secrets.iter().filter(|(name, record)| before.secrets.get(*name) != Some(*record));
         let changed: BTreeSet<_> = changed.map(|(name, _)| name).collect();
         let is_affected = |instance: &Instance| {

@@ -12,12 +12,13 @@ use super::{Change, Shared};
 use futures::StreamExt as _;
 use model::{GroupName, Moment, ResourceName, TypeName};
 use monitor_client::{Monitor, MonitorExit, Program};
+use nonpoison::Mutex;
 use resource_api::deadline::must_send_renewal;
 use resource_api::message::TypeAvailability;
 use resource_api::{Checks, Cluster, Instance, Note, Outcome, ResourceId, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -111,7 +112,7 @@ impl Slot {
     }
 
     fn tracked(&self) -> MutexGuard<'_, BTreeMap<ResourceId, TrackedResource>> {
-        self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tracked.lock()
     }
 
     /// The monitor process, if it is running.
@@ -124,17 +125,17 @@ impl Slot {
 
     /// Sets the types that are registered to this monitor.
     pub(super) fn set_types(&self, types: BTreeSet<TypeName>) {
-        *self.types.lock().unwrap_or_else(PoisonError::into_inner) = types;
+        *self.types.lock() = types;
     }
 
     fn type_names(&self) -> BTreeSet<String> {
-        let types = self.types.lock().unwrap_or_else(PoisonError::into_inner);
+        let types = self.types.lock();
         types.iter().map(ToString::to_string).collect()
     }
 
     /// Whether its types can be used.
     pub(super) fn availability(&self) -> Availability {
-        self.availability.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.availability.lock().clone()
     }
 
     pub(super) fn open(&self, instance: Instance) {
@@ -178,7 +179,7 @@ impl Slot {
     }
 
     fn failed(&self) -> MutexGuard<'_, BTreeMap<ResourceId, Outcome>> {
-        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failed.lock()
     }
 
     /// Records the state that the monitor has reported for a resource.
@@ -206,7 +207,7 @@ impl Slot {
     /// Sends the cluster status to the monitor if it has changed.
     pub(super) fn set_cluster(&self, cluster: Cluster) {
         let _lock = self.tracked();
-        let mut known = self.cluster.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.cluster.lock();
         if known.as_ref() == Some(&cluster) {
             return;
         }
@@ -264,7 +265,7 @@ impl Slot {
     }
 
     fn leases(&self) -> MutexGuard<'_, BTreeMap<GroupName, Lease>> {
-        self.leases.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leases.lock()
     }
 
     /// The type of a resource.
@@ -277,7 +278,7 @@ impl Slot {
     }
 
     pub(super) fn failure_limiter(&self) -> MutexGuard<'_, FailureRateLimiter<DetectedFailure>> {
-        self.failure_limiter.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failure_limiter.lock()
     }
 
     /// Waits up to `limit` for the monitor to run. The error is the reason why it is not running.
@@ -392,7 +393,7 @@ impl Slot {
             (_, ProcessState::Starting | ProcessState::Stopped) => return,
         };
         let before = {
-            let mut availability = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut availability = self.availability.lock();
             std::mem::replace(&mut *availability, next.clone())
         };
         if before == next {
@@ -452,11 +453,11 @@ impl Slot {
         let tracked = self.tracked();
         if self.library.is_none() {
             // Only agents use notes.
-            self.shared.notes.lock().unwrap_or_else(PoisonError::into_inner).iter().for_each(|note| {
+            self.shared.notes.lock().iter().for_each(|note| {
                 monitor.send_note(note);
             });
         }
-        if let Some(cluster) = &*self.cluster.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(cluster) = &*self.cluster.lock() {
             monitor.set_cluster(cluster.clone());
         }
         for (group, Lease { until, stops, kills, .. }) in &*self.leases() {

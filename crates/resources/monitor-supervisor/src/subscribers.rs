@@ -5,9 +5,10 @@
 
 use super::Change;
 use model::GroupName;
+use nonpoison::Mutex;
 use resource_api::notes::NoteKey;
 use resource_api::{CoalescingQueue, ResourceId};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 
 /// All subscriptions.
@@ -50,20 +51,20 @@ impl ChangeKey {
 impl Subscribers {
     pub(super) fn subscribe(&self) -> Subscription {
         let queue = Arc::<Queue>::default();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&queue));
+        self.0.lock().push(Arc::downgrade(&queue));
         Subscription(queue)
     }
 
     /// Queues a change for every subscriber, and forgets the subscriptions that were dropped.
     pub(super) fn publish(&self, change: &Change) {
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.0.lock();
         queues.retain(|queue| queue.upgrade().map(|queue| queue.push(change.clone())).is_some());
     }
 }
 
 impl Queue {
     fn push(&self, mut change: Change) {
-        let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changes = self.changes.lock();
         changes.push(ChangeKey::of(&change), |superseded| {
             if let (Change::Changed { left_out, .. }, Some(Change::Changed { left_out: before, .. })) =
                 (&mut change, superseded)
@@ -79,7 +80,7 @@ impl Queue {
 impl Subscription {
     /// Whether no change is queued.
     pub fn is_empty(&self) -> bool {
-        self.0.changes.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        self.0.changes.lock().is_empty()
     }
 
     /// Waits for the oldest change that has not been superseded.
@@ -87,7 +88,7 @@ impl Subscription {
         // Let other tasks run during a long backlog.
         tokio::task::coop::consume_budget().await;
         loop {
-            if let Some(change) = self.0.changes.lock().unwrap_or_else(PoisonError::into_inner).pop() {
+            if let Some(change) = self.0.changes.lock().pop() {
                 return change;
             }
             self.0.wakeup.notified().await;

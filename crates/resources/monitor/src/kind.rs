@@ -2,11 +2,12 @@
 
 use crate::outbox::Outbox;
 use model::{GroupName, TypeName};
+use nonpoison::Mutex;
 use resource_api::message::{MonitorEnvironment, TypeAvailability};
 use resource_api::{Cluster, FromMonitor, Instance, Notes, Outcome, TypeDescription, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 /// A boxed future. Dropping it cancels its unfinished work, including any process that it started for that work.
@@ -116,7 +117,7 @@ impl MonitorContext {
     }
 
     pub(crate) fn cluster_facts(&self) -> MutexGuard<'_, ClusterFacts> {
-        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.facts.lock()
     }
 
     /// The name by which administrators know the group with this runtime name.

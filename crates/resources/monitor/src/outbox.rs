@@ -4,9 +4,10 @@
 //! each resource, with the number of changes superseded, and the latest note or replication message of each kind.
 //! The number of other messages is bounded by the daemon's own requests.
 
+use nonpoison::Mutex;
 use resource_api::notes::NoteKey;
 use resource_api::{CoalescingQueue, FromMonitor, ResourceId};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use tokio::sync::Notify;
 
 /// The messages that wait to be written.
@@ -31,7 +32,7 @@ enum CoalescingKey {
 
 impl Outbox {
     fn lock_state(&self) -> MutexGuard<'_, OutboxState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(crate) fn push(&self, message: FromMonitor) {

@@ -3,11 +3,12 @@
 
 use crate::main_loop::Event;
 use crate::text;
+use nonpoison::Mutex;
 use resource_api::abi::{ABI_NEWEST, ABI_OLDEST, Host};
 use std::ffi::c_char;
 use std::io::Write as _;
+use std::sync::OnceLock;
 use std::sync::mpsc::Sender;
-use std::sync::{Mutex, OnceLock, PoisonError};
 
 /// The callback table passed to the plug-in's startup function.
 pub(crate) static HOST: Host = Host {
@@ -49,7 +50,7 @@ unsafe extern "C" fn failed(group: *const c_char, name: *const c_char, why: *con
         unsafe { text::read_lossy(why) }
     };
     if let Some(events) = EVENTS.get() {
-        let events = events.lock().unwrap_or_else(PoisonError::into_inner);
+        let events = events.lock();
         // The main loop lives as long as the process.
         let _ = events.send(Event::Failed { group, name, why });
     }

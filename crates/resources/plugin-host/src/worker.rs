@@ -7,13 +7,14 @@
 use crate::library::NativeType;
 use crate::main_loop::Event;
 use crate::text::TextBuffer;
+use nonpoison::RwLock;
 use resource_api::instance::as_text;
 use resource_api::{Failure, Instance, Outcome, ResourceId, Verb, abi};
 use std::ffi::{CString, c_char, c_void};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::thread;
 
 /// A command for the worker thread.
@@ -81,7 +82,7 @@ impl Worker {
     pub(crate) fn terminate(&self, kind: Arc<NativeType>) -> io::Result<()> {
         let (slot, events, id) = (self.slot.clone(), self.events.clone(), self.id.clone());
         thread_builder(&id).spawn(move || {
-            let open = slot.read().unwrap_or_else(PoisonError::into_inner);
+            let open = slot.read();
             let outcome = match (&*open, kind.entry_point(Verb::Terminate)) {
                 (Some(handle), Some(call)) => {
                     invoke_entry_point(Verb::Terminate, call, handle.load(Ordering::Acquire))
@@ -164,7 +165,7 @@ impl WorkerThread {
 
     /// The open handle. It stays valid after the lock is released, because only this thread opens and closes.
     fn handle(&self) -> Option<abi::Handle> {
-        let slot = self.slot.read().unwrap_or_else(PoisonError::into_inner);
+        let slot = self.slot.read();
         slot.as_ref().map(|handle| handle.load(Ordering::Acquire))
     }
 
@@ -195,7 +196,7 @@ impl WorkerThread {
         let mut handle = std::ptr::null_mut();
         let mut buffer = TextBuffer::new();
         let (text, size) = buffer.as_raw_parts();
-        let mut slot = self.slot.write().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.slot.write();
         // SAFETY: this is the type's `open`. The structure and all strings that it points to outlive the call,
         // and the buffer has `size` bytes.
         let status = unsafe { (kind.open)(&raw const resource, &raw mut handle, text, size) };
@@ -209,7 +210,7 @@ impl WorkerThread {
     }
 
     fn close(&mut self) {
-        let mut slot = self.slot.write().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.slot.write();
         if let (Some((_, kind)), Some(handle)) = (self.open.take(), slot.take()) {
             // SAFETY: the handle is closed exactly once, by the type that returned it. No other call can use it,
             // because the write lock is held and the slot is now empty.

@@ -1,7 +1,8 @@
 //! Bounded capture of a program's output.
 
+use nonpoison::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// The tail of the output captured so far. Clones share the buffer with the tasks that read from the program.
@@ -23,7 +24,7 @@ impl Output {
 
     /// Returns the tail as text. Invalid UTF-8 is replaced, and a first line reports any discarded bytes.
     pub fn text(&self) -> String {
-        let tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let tail = self.0.lock();
         let (first, second) = tail.bytes.as_slices();
         let text = String::from_utf8_lossy(&[first, second].concat()).into_owned();
         match tail.dropped {
@@ -34,16 +35,16 @@ impl Output {
 
     /// Returns the raw bytes in the buffer.
     pub fn bytes(&self) -> Vec<u8> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).bytes.iter().copied().collect()
+        self.0.lock().bytes.iter().copied().collect()
     }
 
     /// Whether any output was discarded because it exceeded the limit.
     pub fn overflowed(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).dropped > 0
+        self.0.lock().dropped > 0
     }
 
     fn append(&self, new: &[u8]) {
-        let mut tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tail = self.0.lock();
         tail.bytes.extend(new);
         let surplus = tail.bytes.len().saturating_sub(tail.bytes_max);
         tail.bytes.drain(..surplus);

@@ -3,10 +3,11 @@
 use crate::error::ReservationError;
 use crate::key::Key;
 use crate::protocol::{Registrations, ReservationHolder};
+use nonpoison::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{MutexGuard, mpsc};
 use std::time::Duration;
 
 /// A command that changes the registrations or the reservation.
@@ -69,7 +70,7 @@ const NEXT_PATH_DELAY: Duration = Duration::from_millis(20);
 static OUTSTANDING: Mutex<BTreeMap<PathBuf, usize>> = Mutex::new(BTreeMap::new());
 
 fn outstanding() -> MutexGuard<'static, BTreeMap<PathBuf, usize>> {
-    OUTSTANDING.lock().unwrap_or_else(PoisonError::into_inner)
+    OUTSTANDING.lock()
 }
 
 /// Counts as an outstanding read until it is dropped.
@@ -139,7 +140,7 @@ mod tests {
     fn hung_path_does_not_block_a_read() {
         let ids = ["hung", "failed", "working"].map(Path::new);
         let transport = Arc::new(Mutex::new(()));
-        let blocked = transport.lock().unwrap();
+        let blocked = transport.lock();
         let shared = transport.clone();
         let read = move |index| match index {
             0 => Err(format!("{:?}", shared.lock().is_ok())),

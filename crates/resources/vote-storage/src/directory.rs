@@ -33,11 +33,12 @@ use crate::StorageError;
 use crate::limiter::AccessPermit;
 use crate::record::{hex, random_tag};
 use crate::worker::FileWorker;
+use nonpoison::Mutex;
 pub(crate) use numbered::FileVersion;
 use numbered::{NumberedFiles, RECORD_PREFIX, TRIAL_PREFIX};
 use problem::DirectoryError;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// A record in a directory.
@@ -127,5 +128,5 @@ impl Directory {
 }
 
 fn lock(files: &Mutex<NumberedFiles>) -> std::sync::MutexGuard<'_, NumberedFiles> {
-    files.lock().unwrap_or_else(PoisonError::into_inner)
+    files.lock()
 }

@@ -31,13 +31,14 @@ use bytes::Bytes;
 use client::StoreClient;
 use hyper::Method;
 use hyper::header::{CACHE_CONTROL, HeaderName, IF_MATCH, IF_NONE_MATCH};
+use nonpoison::Mutex;
 use resolver::Resolver;
 use response::{StoreResponse, describe_error_response};
 use rusty_s3::actions::{DeleteObject, GetObject, PutObject};
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 /// How long a signature is valid. Equal to the maximum clock skew that S3 allows.
@@ -97,7 +98,7 @@ impl ObjectStore {
     }
 
     fn lock_session(&self) -> MutexGuard<'_, Session> {
-        self.session.lock().unwrap_or_else(PoisonError::into_inner)
+        self.session.lock()
     }
 
     fn session(&self) -> Session {

@@ -7,9 +7,9 @@ use crate::limiter::{AccessLimiter, AccessPermit};
 use crate::location::{LocationKind, VoteLocation};
 use crate::object::ObjectStore;
 use crate::record::{RECORD_BYTES_MAX, WriterTag, decode, encode, random_tag};
+use nonpoison::Mutex;
 use std::fmt;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use tokio::time::{Instant, timeout_at};
 
 /// A version of the record. Each update produces a new, unique version.
@@ -155,7 +155,7 @@ impl VoteStorage {
             location: self.location.clone(),
             problem: problem.to_owned(),
         })?;
-        let latest = *self.latest_tag.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = *self.latest_tag.lock();
         let is_latest_change = decoded.as_ref().is_some_and(|(tag, _)| latest == Some(*tag));
         let record = decoded.map(|(_, record)| record);
         Ok(RecordSnapshot { version: Version(version), record, is_own_write: is_latest_change })
@@ -181,7 +181,7 @@ impl VoteStorage {
         let content = encode(&tag, record);
         let replace = async {
             let permit = self.acquire_permit().await?;
-            *self.latest_tag.lock().unwrap_or_else(PoisonError::into_inner) = Some(tag);
+            *self.latest_tag.lock() = Some(tag);
             match (&self.backend, &expected.0) {
                 (Backend::Directory(directory), VersionKind::File(current)) => {
                     let version = directory.replace(permit, *current, content, deadline).await?;

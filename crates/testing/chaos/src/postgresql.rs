@@ -1,9 +1,9 @@
 //! The client of the workload `postgresql`: each record is a row.
 
+use nonpoison::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use postgresql_client::{Client, Timeouts};

@@ -9,10 +9,11 @@
 //! The store also records the order in which instances reach it. One thread reads the connections in the order
 //! in which they were accepted, so that scheduling delays cannot reorder requests.
 
+use nonpoison::Mutex;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lab::Host;

@@ -1,9 +1,9 @@
 //! The client of the workload `redis`: each record is a member of one set.
 
+use nonpoison::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::client::{Instance, lock};

@@ -6,12 +6,13 @@
 //! in the cache but marks it clean, as the kernel does.
 
 use crate::rng::SharedRng;
+use nonpoison::Mutex;
 use redb::StorageBackend;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 const SECTOR_BYTES: usize = 512;
 const SECTORS_PER_BLOCK: usize = 8;
@@ -142,7 +143,7 @@ impl SimDisk {
     }
 
     fn lock_state(&self) -> MutexGuard<'_, DiskState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

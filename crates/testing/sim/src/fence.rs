@@ -9,9 +9,10 @@ use crate::vote_storage::record_exchange;
 use membership::fence_vote::{FenceDelays, FenceVote, FenceVoteAction, FenceVoteView};
 use model::stored::{ClusterState, Command, VotePlace};
 use model::{Incarnation, Moment, NodeId};
+use nonpoison::Mutex;
 use openraft::async_runtime::AsyncRuntime;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use store::engine::{BoxFuture, RaftStatus, Role, VotePlaceError, VotePlaces, first_vote_record};
 
@@ -51,7 +52,7 @@ impl Fence {
     }
 
     fn vote(&self) -> MutexGuard<'_, FenceVote> {
-        self.vote.lock().unwrap_or_else(PoisonError::into_inner)
+        self.vote.lock()
     }
 
     /// Records a response from the peer.

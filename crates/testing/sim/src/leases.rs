@@ -15,9 +15,10 @@ use lease::authority::AppliedOwnerships;
 use lease::{Authority, Ownership, RoundMark, Stage, Takeover, Voter};
 use model::stored::LeaseRequest;
 use model::{Generation, Incarnation, Moment, NodeId, Revision};
+use nonpoison::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use store::engine::{LeadingTerm, LeaseHooks};
 
@@ -60,11 +61,11 @@ impl LeaseDriver {
     }
 
     fn voter(&self) -> MutexGuard<'_, Voter> {
-        self.voter.lock().unwrap_or_else(PoisonError::into_inner)
+        self.voter.lock()
     }
 
     fn lock_leader_state(&self) -> MutexGuard<'_, LeaderState> {
-        self.leader_state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leader_state.lock()
     }
 
     /// Grants leases until this incarnation ends.

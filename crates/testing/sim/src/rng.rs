@@ -1,8 +1,9 @@
 //! The seeded random number generator of a simulation.
 
+use nonpoison::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A random number generator shared by all parts of a simulation. The simulation is single-threaded, so the seed
@@ -18,7 +19,7 @@ impl SharedRng {
 
     /// Returns a number in `from..end`, or `from` if that range is empty.
     pub fn between(&self, from: u64, end: u64) -> u64 {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).random_range(from..end.max(from + 1))
+        self.0.lock().random_range(from..end.max(from + 1))
     }
 
     /// Returns `true` with a probability of `chance` percent.

@@ -10,12 +10,13 @@ use crate::scenario::{Mutation, settings};
 use crate::vote_storage::VoteStorage;
 use blake3::Hasher;
 use model::NodeId;
+use nonpoison::Mutex;
 use openraft::async_runtime::{AsyncRuntime, Instant};
 use openraft_rt_sim::SimInstant;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use store::engine::{Engine, EngineSettings, PositionNote};
 
@@ -74,17 +75,17 @@ pub(crate) struct SimPositionNote(Arc<Mutex<Option<Vec<u8>>>>);
 impl SimPositionNote {
     /// Clears the note, as a reboot does.
     pub(crate) fn clear(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.0.lock().take();
     }
 }
 
 impl PositionNote for SimPositionNote {
     fn read(&self) -> Option<Vec<u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     fn write(&self, record: &[u8]) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).replace(record.to_vec());
+        self.0.lock().replace(record.to_vec());
     }
 }
 
@@ -119,7 +120,7 @@ impl Simulation {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Adds an event to the trace hash, by which runs are compared, and to the event log if one is kept.

@@ -10,9 +10,10 @@ use futures::channel::oneshot;
 use membership::voters::{Member, Tiebreaker, choose};
 use model::NodeId;
 use model::stored::{ClusterState, Command, VotePlace};
+use nonpoison::Mutex;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::engine::{BoxFuture, RaftStatus, Role, VotePlaceError, VotePlaces, first_vote_record};
 
@@ -92,7 +93,7 @@ impl VotePlaces for VoteStorageClient {
             transmit(&simulation, STORAGE_ADDRESS, from).await;
             let (version, record) =
                 found.ok_or_else(|| VotePlaceError::storage("there is no vote storage"))?;
-            *known.lock().unwrap_or_else(PoisonError::into_inner) = Some(version);
+            *known.lock() = Some(version);
             Ok(record)
         })
     }
@@ -106,9 +107,9 @@ impl VotePlaces for VoteStorageClient {
         let (simulation, from, known) = (self.simulation.clone(), self.from, Arc::clone(&self.known_version));
         let (power, place) = (self.power.clone(), place.clone());
         Box::pin(async move {
-            let expected = known.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let expected = known.lock().take();
             if simulation.mutation == Some(Mutation::StorageRespondsFromCache) && simulation.rng.percent(50) {
-                *known.lock().unwrap_or_else(PoisonError::into_inner) = expected;
+                *known.lock() = expected;
                 return Ok(true);
             }
             let (sent, (sender, receiver)) = (now(), oneshot::channel());
@@ -129,7 +130,7 @@ impl VotePlaces for VoteStorageClient {
             if version.is_some() {
                 record_exchange(&simulation, from, &place, (sent, arrived), &record);
             }
-            *known.lock().unwrap_or_else(PoisonError::into_inner) = version;
+            *known.lock() = version;
             Ok(version.is_some())
         })
     }

@@ -16,9 +16,10 @@ use super::raft_status::LostEntries;
 use super::record::{self, RecordName};
 use super::types::{LogId, Vote};
 use model::NodeId;
+use nonpoison::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The reason for which a node that has lost entries refuses to request or grant a vote.
 pub(crate) const LOST_ENTRIES_REASON: &str =
@@ -75,7 +76,7 @@ impl AckTracker {
     }
 
     pub(crate) fn position(&self) -> Position {
-        *self.position.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.position.lock()
     }
 
     /// Records that `vote` is durable.
@@ -126,11 +127,11 @@ impl AckTracker {
     }
 
     fn with_peer<T>(&self, peer: NodeId, access: impl FnOnce(&mut PeerPosition) -> T) -> T {
-        access(self.peers.lock().unwrap_or_else(PoisonError::into_inner).entry(peer).or_default())
+        access(self.peers.lock().entry(peer).or_default())
     }
 
     fn update(&self, change: impl FnOnce(&mut Position)) {
-        let mut position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut position = self.position.lock();
         let before = *position;
         change(&mut position);
         if let Some(note) = self.note.as_ref().filter(|_| *position != before) {

@@ -14,11 +14,12 @@
 use super::settings::EngineSettings;
 use super::types::{LogId, Types};
 use model::NodeId;
+use nonpoison::Mutex;
 use openraft::Instant;
 use openraft::alias::InstantOf;
 use openraft::async_runtime::AsyncRuntime;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 /// The reason for which a node refuses to request or grant a pre-vote.
@@ -85,7 +86,7 @@ impl<R: AsyncRuntime> CampaignTracker<R> {
     pub(crate) fn defers_candidate(&self, candidate: NodeId, quorum_age: Option<Duration>) -> bool {
         let now = self.now();
         let quorum_at = quorum_age.and_then(|age| now.checked_sub(age));
-        let mut candidates = self.candidates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut candidates = self.candidates.lock();
         candidates.entry(candidate).or_default().record_request(now, quorum_at, self.unreachable_deferral)
     }
 
@@ -95,7 +96,7 @@ impl<R: AsyncRuntime> CampaignTracker<R> {
     }
 
     fn lock(&self) -> MutexGuard<'_, CampaignHistory<Option<LogId>>> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 }
 

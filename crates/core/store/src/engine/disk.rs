@@ -10,10 +10,11 @@ use super::failure::{DiskError, catch_redb_panic};
 use super::open::tables::{LOG, SINGLE};
 use super::record::RecordName;
 use futures::channel::oneshot;
+use nonpoison::{Mutex, RwLock};
 use redb::{Database, Durability, ReadableDatabase};
 use std::mem;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::MutexGuard;
 use std::task::{Poll, Waker};
 
 /// One modification of the database file.
@@ -135,7 +136,7 @@ impl Disk {
 
     fn read_entries(&self, range: Range<u64>) -> Result<Vec<(u64, Vec<u8>)>, DiskError> {
         let operation = "reading the log";
-        let file = self.file.read().unwrap_or_else(PoisonError::into_inner);
+        let file = self.file.read();
         let transaction =
             file.as_ref().ok_or_else(closed_error)?.begin_read().map_err(|e| DiskError::new(operation, e))?;
         let log = transaction.open_table(LOG).map_err(|e| DiskError::new(operation, e))?;
@@ -148,7 +149,7 @@ impl Disk {
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
         // No code panics while holding this lock.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 
@@ -177,7 +178,7 @@ impl Disk {
             return Err(failure);
         }
         let operation = "writing the database";
-        let file = self.file.read().unwrap_or_else(PoisonError::into_inner);
+        let file = self.file.read();
         let file = file.as_ref().ok_or_else(closed_error)?;
         let mut transaction = file.begin_write().map_err(|e| DiskError::new(operation, e))?;
         transaction.set_durability(Durability::Immediate).map_err(|e| DiskError::new(operation, e))?;
@@ -209,7 +210,7 @@ impl Disk {
 
     /// Closes the file. The file lock has been released when this returns.
     pub(super) fn release(&self) {
-        let file = self.file.write().unwrap_or_else(PoisonError::into_inner).take();
+        let file = self.file.write().take();
         if let Some(Err(error)) = file.map(Database::close)
             && self.failure().is_none()
         {

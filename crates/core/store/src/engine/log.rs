@@ -11,6 +11,7 @@ use super::raft_status::LostEntries;
 use super::record::{self, RecordName};
 use super::sealing::Sealing;
 use super::types::{Entry, LogId, Types, Vote};
+use nonpoison::Mutex;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 /// How long the write of a commit pointer is deferred, so that it can join another batch. This is long enough to add
@@ -111,7 +112,7 @@ impl LogStore {
 
     fn lock_log(&self) -> MutexGuard<'_, Log> {
         // No code panics while holding this lock.
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock()
     }
 
     /// Reads the entries in `first..end` from the file and the overlay.
@@ -227,7 +228,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
         };
         let (log, acknowledged) = (Arc::clone(&self.log), Arc::clone(&self.acknowledged));
         let done = move |outcome: Result<(), DiskError>| {
-            let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut log = log.lock();
             // These indexes cannot have been reused: openraft appends at a truncated index only after the truncation
             // has completed, and the truncation is queued after this job.
             for index in indexes {

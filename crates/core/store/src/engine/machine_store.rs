@@ -16,12 +16,13 @@ use events::Draft;
 use futures::{Stream, TryStreamExt};
 use model::stored::Outcome;
 use model::{NodeId, Revision, Timestamp};
+use nonpoison::Mutex;
 use openraft::alias::WatchSenderOf;
 use openraft::async_runtime::{AsyncRuntime, WatchSender};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Receives the events of every accepted change, in order, on every node.
 ///
@@ -120,7 +121,7 @@ impl<R: AsyncRuntime> MachineStore<R> {
     }
 
     fn publish(&self) {
-        let readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        let readers = self.readers.lock();
         // This fails only if there are no receivers.
         let _ = readers.send(AppliedState::new(&self.state, self.applied));
     }
@@ -176,7 +177,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for MachineStore<R> {
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<SnapshotBuilder> {
         let mut builder = <Self as RaftStateMachine<Types<R>>>::get_snapshot_builder(self).await;
         if let Some(fetched) = &self.fetched {
-            let mut fetched = fetched.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut fetched = fetched.lock();
             (builder.meta, builder.state) = fetched.take_if(|(meta, _)| meta.last_log_id <= self.applied)?;
         }
         Some(builder)
@@ -204,7 +205,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for MachineStore<R> {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let newest = self.newest.lock();
         Ok(newest.clone().map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
@@ -238,7 +239,7 @@ async fn write_snapshot(
 ) -> io::Result<()> {
     let written = {
         // Compare and queue under one lock, so that snapshots are queued in log order.
-        let mut newest = newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = newest.lock();
         if newest.as_ref().is_some_and(|(existing, _)| existing.last_log_id >= meta.last_log_id) {
             return Ok(());
         }

@@ -15,11 +15,12 @@ use super::settings::EngineSettings;
 use super::stall::StallDetector;
 use super::types::Types;
 use model::NodeId;
+use nonpoison::Mutex;
 use openraft::alias::{InstantOf, WatchReceiverOf};
 use openraft::async_runtime::{AsyncRuntime, WatchReceiver};
 use openraft::{Instant, RaftMetrics, ServerState};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 type Metrics<R> = WatchReceiverOf<Types<R>, RaftMetrics<Types<R>>>;
@@ -99,7 +100,7 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
 
     /// Returns how long the same entry has been the first uncommitted one, or `None` if all entries are committed.
     fn uncommitted_for(&self, metrics: &RaftMetrics<Types<R>>) -> Option<Duration> {
-        let mut uncommitted = self.uncommitted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut uncommitted = self.uncommitted.lock();
         let first = metrics.cluster_committed.map_or(0, |committed| committed.index + 1);
         if metrics.last_log_index.is_none_or(|last| last < first) {
             *uncommitted = None;
@@ -112,7 +113,7 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
 
     /// Returns whether this follower heard from a leader so recently that the leader may yet continue without it.
     pub(crate) fn has_recent_leader_contact(&self) -> bool {
-        let contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        let contact = self.leader_contact.lock();
         contact.as_ref().is_some_and(|contact| contact.at.elapsed() < self.lease * 2)
     }
 
@@ -157,7 +158,7 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
     /// Returns the quorum age `age`. If there has been no quorum, returns the time since the leader of `term` sent its
     /// first message without one.
     fn time_without_quorum(&self, age: Option<Duration>, term: u64) -> Duration {
-        let mut without = self.no_quorum_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut without = self.no_quorum_since.lock();
         let since = without.take().filter(|(recorded_term, _)| *recorded_term == term);
         match age {
             Some(age) => age,
@@ -176,7 +177,7 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
         age: Option<Duration>,
     ) {
         let quorum_at = age.map(|age| at - age);
-        let mut contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut contact = self.leader_contact.lock();
         // Messages can be reordered, so keep the latest of each timestamp.
         *contact = Some(match contact.take() {
             Some(before) if before.leader == leader => {
@@ -188,13 +189,13 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
 
     /// Returns the time since the last quorum of the leader from which this node heard most recently.
     pub(crate) fn leader_quorum_age(&self) -> Option<Duration> {
-        let contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        let contact = self.leader_contact.lock();
         Some(contact.as_ref()?.quorum_at?.elapsed())
     }
 
     /// Returns, on a follower of `leader`, the time since the leader's last message and the age of its quorum.
     pub(crate) fn ages_as_follower(&self, leader: Option<NodeId>) -> (Option<Duration>, Option<Duration>) {
-        let contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        let contact = self.leader_contact.lock();
         match contact.as_ref().filter(|contact| Some(contact.leader) == leader) {
             Some(contact) => (Some(contact.at.elapsed()), contact.quorum_at.map(|at| at.elapsed())),
             None => (None, None),

@@ -17,11 +17,12 @@
 
 use super::settings::EngineSettings;
 use super::types::Types;
+use nonpoison::Mutex;
 use openraft::Instant;
 use openraft::alias::InstantOf;
 use openraft::async_runtime::AsyncRuntime;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The number of heartbeat intervals for which elections are deferred. The leader resumes at the same time as this
@@ -57,7 +58,7 @@ impl<R: AsyncRuntime> StallDetector<R> {
     /// Returns the time since this node resumed from its last stall, or `None` if it has never stalled.
     pub(crate) fn time_since_stall(&self) -> Option<Duration> {
         let now = self.base.elapsed();
-        self.ticks.lock().unwrap_or_else(PoisonError::into_inner).record_tick(now)
+        self.ticks.lock().record_tick(now)
     }
 
     /// Records a tick of a caller that will tick once per heartbeat interval from now on.

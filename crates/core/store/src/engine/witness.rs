@@ -14,7 +14,7 @@ use model::NodeId;
 use model::stored::ClusterState;
 use openraft::Instant as _;
 use openraft::async_runtime::AsyncRuntime;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time that a data node has to send a snapshot.
@@ -65,7 +65,7 @@ impl<R: AsyncRuntime> Engine<R> {
             let last = index(snapshot.meta.last_log_id);
             if last > covered && last <= applied {
                 let state = Arc::new(snapshot.state);
-                *fetched.lock().unwrap_or_else(PoisonError::into_inner) = Some((snapshot.meta, state));
+                *fetched.lock() = Some((snapshot.meta, state));
                 return self.0.raft.trigger().snapshot().await.is_ok();
             }
         }

@@ -17,11 +17,12 @@ use inventory::{FileScanner, ProcessScanner, ScannedState, StaleMapping, Watch, 
 use model::AbsolutePath;
 use model::stored::Component;
 use node_data::clock;
+use nonpoison::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsString;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The interval between scans. Scanning 100 files takes 0.25 ms.
@@ -61,7 +62,7 @@ pub(super) fn run(channels: &Channels, stop: &std::sync::atomic::AtomicBool) {
             // No resource depends on files, which is typical of a cluster that has only virtual IPs.
             observer = None;
             wait_for_wake(&channels.wake);
-            *channels.last_scan.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+            *channels.last_scan.lock() = Instant::now();
             continue;
         }
         scans = job.scans;
@@ -71,7 +72,7 @@ pub(super) fn run(channels: &Channels, stop: &std::sync::atomic::AtomicBool) {
         if let Some(observation) = observer.changed_observation() {
             (channels.publish)(observation);
         }
-        *channels.last_scan.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *channels.last_scan.lock() = Instant::now();
         observer.wait_for_next_scan(&channels.wake);
     }
 }

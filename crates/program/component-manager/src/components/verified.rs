@@ -2,8 +2,9 @@
 
 use model::NodeId;
 use model::stored::{Baseline, ClusterState, SignedBaseline, SignerRecord};
+use nonpoison::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// A baseline whose signatures have been verified.
 #[derive(Debug, PartialEq)]
@@ -46,7 +47,7 @@ impl BaselineReader {
     ) -> (Option<Arc<VerifiedBaseline>>, Option<String>) {
         let for_node = node.and_then(|node| state.baseline_of(node));
         let Some(last) = for_node.or(state.baselines.last()) else { return (None, None) };
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.lock();
         let is_known = cached
             .as_ref()
             .is_some_and(|(signed, signers, _)| Arc::ptr_eq(signed, last) && *signers == state.signers);

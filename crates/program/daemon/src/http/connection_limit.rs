@@ -5,8 +5,9 @@
 //! clients at other addresses cannot fill. A connection that has authenticated as a member leaves the pools, so that
 //! not even a program on a member's host can evict it.
 
+use nonpoison::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use tokio::task::AbortHandle;
 
 /// The pool size for unauthenticated connections: joining nodes, remote administrators and unknown clients.
@@ -42,7 +43,7 @@ pub struct ConnectionSlot {
 
 impl ConnectionLimiter {
     fn lock_pools(&self) -> MutexGuard<'_, Pools> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Allocates a slot. `from_member` is true if the connection comes from a member's address.

@@ -5,9 +5,10 @@ use api::EventQuery;
 use model::stored::EventRecord;
 use model::{Incarnation, NodeId};
 use node_runtime::Node;
+use nonpoison::Mutex;
 use peer_network::paths;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// The minimum interval between two fetches from a node, regardless of the number of readers.
@@ -38,7 +39,7 @@ pub(crate) struct EventTails(Arc<Mutex<BTreeMap<NodeId, Tail>>>);
 
 impl EventTails {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Tail>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Refreshes stale tails, waits at most `READER_WAIT_MAX` for the responses, and returns each node's tail.

@@ -16,7 +16,7 @@ use peer_network::member_directory::CertificateOwner;
 use peer_network::tls;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::LazyConfigAcceptor;
@@ -42,12 +42,12 @@ pub async fn run(node: Arc<Node>, router: Router, limiter: ConnectionLimiter, in
                     node.log.raise(events::InterfaceServed { address: endpoint });
                 }
                 let udp = Arc::new(udp);
-                *node.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = Some(udp.clone());
+                *node.sockets[index].lock() = Some(udp.clone());
                 let problem = tokio::select! {
                     problem = accept_connections(&node, &router, &limiter, &tcp) => problem,
                     problem = heartbeat::receive_heartbeats(node.clone(), udp) => problem,
                 };
-                *node.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = None;
+                *node.sockets[index].lock() = None;
                 problem.to_string()
             }
             Err(problem) => problem.to_string(),

@@ -13,9 +13,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::Timestamp;
 use model::stored::{Actor, ClusterState, Role};
+use nonpoison::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The lifetime of a session.
@@ -175,7 +175,7 @@ impl SignInCodes {
     /// Creates a code for `actor`.
     pub(super) fn create(&self, actor: Actor) -> String {
         let code = URL_SAFE_NO_PAD.encode(node_data::clock::random::<24>());
-        let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut codes = self.0.lock();
         codes.retain(|_, (_, created)| created.elapsed() < CODE_LIFETIME);
         if codes.len() >= CODES_MAX {
             codes.pop_first();
@@ -186,7 +186,7 @@ impl SignInCodes {
 
     /// Consumes a code. Returns its actor, or `None` if the code is unknown or has expired.
     pub(super) fn redeem(&self, code: &str) -> Option<Actor> {
-        let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut codes = self.0.lock();
         let (actor, created) = codes.remove(&peer_network::tls::secret_hash(code.as_bytes()))?;
         (created.elapsed() < CODE_LIFETIME).then_some(actor)
     }

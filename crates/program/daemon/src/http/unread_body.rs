@@ -10,7 +10,8 @@ use axum::http::Version;
 use axum::middleware::Next;
 use axum::response::Response;
 use futures::StreamExt as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use nonpoison::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The amount that is discarded: twice the limit of an API request, so that an oversized one also gets its error.
@@ -28,9 +29,7 @@ pub(super) async fn discard_unread_body(request: Request, next: Next) -> Respons
     let body = Arc::new(Mutex::new(body.into_data_stream().fuse()));
     let create_reader = || {
         let body = body.clone();
-        futures::stream::poll_fn(move |cx| {
-            body.lock().unwrap_or_else(PoisonError::into_inner).poll_next_unpin(cx)
-        })
+        futures::stream::poll_fn(move |cx| body.lock().poll_next_unpin(cx))
     };
     let (for_handler, mut rest) = (create_reader(), create_reader());
     let response = next.run(Request::from_parts(parts, Body::from_stream(for_handler))).await;

@@ -102,7 +102,7 @@ async fn sequence_numbers_continue_after_restart() {
     let record = fixture.open(SMALL);
     record.add(sample_plan("c", &["a"]));
     record.flush();
-    *record.disk.lock().unwrap() = Err("closed".to_owned());
+    *record.disk.lock() = Err("closed".to_owned());
     assert!(record.latest(1).unwrap_err().contains("closed"));
     drop(record);
     let record = fixture.open(SMALL);
@@ -120,7 +120,7 @@ async fn damaged_record_is_renamed_and_write_failure_reported_once() {
     record.add(sample_plan("c", &["a"]));
     record.flush();
     assert_eq!(record.latest(9).unwrap().len(), 1);
-    *record.disk.lock().unwrap() = Err("the disk is gone".to_owned());
+    *record.disk.lock() = Err("the disk is gone".to_owned());
     for _ in 0..3 {
         record.add(sample_plan("c", &["a"]));
         record.flush();

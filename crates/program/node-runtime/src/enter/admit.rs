@@ -237,10 +237,10 @@ fn reject_join(node: &Node, from: SocketAddr, request: &JoinRequest, rejection: 
 
 /// Logs an event at most once a minute per source and event ID, because unauthenticated clients can cause a flood.
 fn raise_rate_limited(node: &Node, from: SocketAddr, event: impl Into<Draft>) {
-    static LIMITERS: LazyLock<std::sync::Mutex<std::collections::BTreeMap<u32, SourceRateLimiter>>> =
-        LazyLock::new(std::sync::Mutex::default);
+    static LIMITERS: LazyLock<nonpoison::Mutex<std::collections::BTreeMap<u32, SourceRateLimiter>>> =
+        LazyLock::new(nonpoison::Mutex::default);
     let event = event.into();
-    let mut limiters = LIMITERS.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let mut limiters = LIMITERS.lock();
     if limiters.entry(event.entry.id).or_default().record_occurrence(from.ip()).is_some() {
         drop(limiters);
         node.log.raise(event);

@@ -29,11 +29,12 @@ use model::desired::{Channel, ClusterSpec, NotifySpec, WebhookFormat};
 use model::stored::{EventRecord, Secrets};
 use model::{HookName, NodeId};
 use node_data::clock;
+use nonpoison::Mutex;
 use occurrence::Subject;
 use peer_network::paths;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -127,7 +128,7 @@ pub struct ExchangeResponse {
 
 impl Notifier {
     fn lock_shared(&self) -> MutexGuard<'_, Shared> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn current_settings(&self, node: &Node) -> Settings {

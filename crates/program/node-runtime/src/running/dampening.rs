@@ -7,9 +7,9 @@
 //! Every node keeps the timers, because any node can become the leader.
 
 use execution::leader::view::NodeAttributes;
+use nonpoison::Mutex;
 use resource_api::notes::Dampening;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The running timers, by attribute name.
@@ -31,7 +31,7 @@ impl DampenedAttributes {
         name: &str,
         dampening: Option<&Dampening>,
     ) -> Option<Instant> {
-        let mut timers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut timers = self.0.lock();
         timers.retain(|_, timer| timer.expiry > now);
         let Some(Dampening { delay_ms, previous }) = dampening else {
             timers.get_mut(name)?.previous.remove(node);
@@ -46,7 +46,7 @@ impl DampenedAttributes {
 
     /// Replaces the values whose change is still delayed with their previous values.
     pub(crate) fn restore_previous_values(&self, now: Instant, attributes: &mut NodeAttributes) {
-        let timers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let timers = self.0.lock();
         for (name, timer) in timers.iter().filter(|(_, timer)| timer.expiry > now) {
             for (node, previous) in &timer.previous {
                 let of_node = attributes.entry(node.clone()).or_default();

@@ -9,9 +9,10 @@
 use crate::node::Node;
 use model::Moment;
 use node_data::clock;
+use nonpoison::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -56,7 +57,7 @@ struct WrittenLifetime {
 
 impl Lifetimes {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     /// Queues an extension of the addresses' lifetimes, unless an earlier one already covers `until`.

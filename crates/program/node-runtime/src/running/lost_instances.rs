@@ -14,7 +14,7 @@ use model::{GroupName, NodeId, NodeName};
 use node_data::clock;
 use resource_api::{ResourceId, Verb};
 use std::collections::BTreeSet;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// How long after a release an owner that is up may take to announce the stop itself.
@@ -55,7 +55,7 @@ impl KnownInstances {
 }
 
 pub(super) fn lock_known(node: &Node) -> MutexGuard<'_, KnownInstances> {
-    node.running.known_instances.lock().unwrap_or_else(PoisonError::into_inner)
+    node.running.known_instances.lock()
 }
 
 /// Starts the notifications for the instances that `state` has released.

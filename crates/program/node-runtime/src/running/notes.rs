@@ -241,11 +241,8 @@ fn save(node: &Node) {
     let is_saved =
         |note: &Note| note.is_transient() && !crate::hooks::checks::is_result(&state.spec.checks, note);
     let notes: Vec<Note> = own_notes(node).notes.into_iter().filter(is_saved).collect();
-    let written = || -> io::Result<()> {
-        let new = notes_path(node).with_extension("new");
-        fs::write(&new, serde_json::to_vec(&notes)?)?;
-        fs::rename(&new, notes_path(node))
-    };
+    let written =
+        || -> io::Result<()> { file_store::write_unsynced(&notes_path(node), serde_json::to_vec(&notes)?) };
     if let Err(error) = written() {
         tracing::warn!(%error, "could not save the scores and attributes of agents");
     }

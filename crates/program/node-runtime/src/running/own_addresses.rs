@@ -13,6 +13,7 @@ use model::stored::ClusterState;
 use netlink::route::{Address, INFINITY_LIFE_TIME, Link, dump_addresses, list_links};
 use netlink::{Protocol, Socket};
 use node_data::clock;
+use nonpoison::Mutex;
 use resource_api::cluster::{AddressLocation, ReservedAddress, ignores_loopback};
 use serde::{Deserialize, Serialize};
 use static_files::StaticAddresses;
@@ -20,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 /// The interval at which the network configuration is reread while it contains a virtual IP.
@@ -56,7 +57,7 @@ impl OwnAddresses {
     }
 
     fn lock_configured(&self) -> MutexGuard<'_, StaticAddresses> {
-        self.configured.lock().unwrap_or_else(PoisonError::into_inner)
+        self.configured.lock()
     }
 }
 

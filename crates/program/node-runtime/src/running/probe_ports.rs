@@ -7,9 +7,9 @@ use crate::node::Node;
 use api::Alarm;
 use execution::Report;
 use model::stored::ClusterState;
+use nonpoison::Mutex;
 use resource_api::{Failure, Outcome, ResourceId, Verdict};
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
 /// The probes whose port was in use at their latest validation on this node.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(super) fn log_validation(node: &Node, id: &ResourceId, outcome: &Outcome) {
     if !resources.any(|resource| resource.name == id.resource && resource.is_load_balancer_probe()) {
         return;
     }
-    let mut busy = node.running.busy_probe_ports.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut busy = node.running.busy_probe_ports.0.lock();
     if outcome.is_success() {
         busy.remove(id);
     } else if outcome.verdict == (Verdict::Failed { failure: Failure::Generic }) && busy.insert(id.clone()) {

@@ -2,7 +2,8 @@
 
 use continuity::Translator;
 use model::stored::ClusterState;
-use std::sync::{Arc, Mutex, PoisonError};
+use nonpoison::Mutex;
+use std::sync::Arc;
 
 #[derive(Debug, Default)]
 pub(crate) struct RuntimeStates(Mutex<Latest>);
@@ -20,11 +21,11 @@ impl RuntimeStates {
         if state.runtime_names.is_empty() {
             return state;
         }
-        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut latest = self.0.lock().clone();
         if !Arc::ptr_eq(&latest.source, &state) {
             latest.translated = Arc::new(latest.translator.runtime_state(&state).into_owned());
             latest.source = state;
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = latest.clone();
+            *self.0.lock() = latest.clone();
         }
         latest.translated
     }

@@ -19,9 +19,6 @@ struct StartNote {
     started_as: ResourceSpec,
 }
 
-/// The suffix of a file that is still being written. No resource name ends with it.
-const TEMP_SUFFIX: char = '~';
-
 fn notes_dir(node: &Node) -> PathBuf {
     node.monitors.run_dir().join("started")
 }
@@ -29,7 +26,8 @@ fn notes_dir(node: &Node) -> PathBuf {
 /// The resources that earlier incarnations have started and not stopped since the machine booted.
 pub(super) fn read(node: &Node) -> BTreeMap<ResourceId, ResourceSpec> {
     let files = fs::read_dir(notes_dir(node)).into_iter().flatten().flatten();
-    let finished = files.filter(|file| !file.file_name().to_string_lossy().ends_with(TEMP_SUFFIX));
+    let finished =
+        files.filter(|file| !file.file_name().to_string_lossy().ends_with(file_store::TEMP_SUFFIX));
     let notes = finished.filter_map(|file| {
         let content = fs::read(file.path()).ok()?;
         let note = serde_json::from_slice::<StartNote>(&content);
@@ -45,9 +43,10 @@ pub(super) fn write(node: &Node, id: &ResourceId, spec: ResourceSpec) {
     let path = notes_dir(node).join(id.file_name());
     let written = || -> io::Result<()> {
         fs::create_dir_all(notes_dir(node))?;
-        let new = notes_dir(node).join(format!("{}{TEMP_SUFFIX}", id.file_name()));
-        fs::write(&new, serde_json::to_vec(&StartNote { id: id.clone(), started_as: spec })?)?;
-        fs::rename(&new, &path)
+        file_store::write_unsynced(
+            &path,
+            serde_json::to_vec(&StartNote { id: id.clone(), started_as: spec })?,
+        )
     };
     if let Err(error) = written() {
         tracing::warn!(%id, %error, "could not save the start parameters of a resource");

@@ -22,8 +22,9 @@ use execution::WatchdogDeadline;
 use membership::timers::Timers;
 use model::stored::WatchdogRecord;
 use node_data::clock;
+use nonpoison::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 /// Watchdog devices count in seconds, and may fire up to one second late.
@@ -148,7 +149,7 @@ impl Watchdog {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn may_be_fed(&self) -> bool {

@@ -11,7 +11,8 @@ use membership::fence_vote::{FenceDelays, FenceVote, FenceVoteAction, FenceVoteV
 use model::stored::{ClusterState, NodeRecord, VotePlace};
 use model::{NodeId, NodeName};
 use node_data::clock;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use nonpoison::Mutex;
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use store::engine::{RaftStatus, Role, VotePlaceError, first_vote_record};
 
@@ -34,7 +35,7 @@ pub struct SharedVote(Mutex<FenceVote>);
 
 impl SharedVote {
     pub(super) fn lock(&self) -> MutexGuard<'_, FenceVote> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Whether this node has the vote, because the other node is powered off.

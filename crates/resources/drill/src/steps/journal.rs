@@ -1,10 +1,11 @@
 //! Collects what the services of a drill send to the journal and to syslog, neither of which runs in the copy.
 
+use nonpoison::Mutex;
 use std::collections::VecDeque;
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::{UnixDatagram, UnixListener, UnixStream};
 
@@ -42,11 +43,11 @@ impl Journal {
     }
 
     pub(super) fn text(&self) -> String {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().flat_map(|line| [line, "\n"]).collect()
+        self.0.lock().iter().flat_map(|line| [line, "\n"]).collect()
     }
 
     fn push(&self, line: &str) {
-        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.0.lock();
         if lines.len() == LINES_MAX {
             lines.pop_front();
         }

@@ -71,7 +71,7 @@ fn detached_or_displaced_programs_are_reattached_first() {
 fn check_repair_after_interference() {
     let mut gate = BpfGate::open_or_adopt("n1", false).unwrap();
     let programs = gate.interface_programs();
-    let mut programs = programs.lock().unwrap();
+    let mut programs = programs.lock();
     let TcAttachment::Tcx = programs.attachment else {
         return lab::kernel_lacks("detached_or_displaced_programs_are_reattached_first", "tcx");
     };

@@ -48,7 +48,7 @@ fn call_fails_for_unopened_resource_or_unknown_type() {
 #[test]
 fn hung_call_times_out_and_next_call_runs() {
     let script = Arc::new(Script::default());
-    script.hang.lock().unwrap().push(Verb::Online);
+    script.hang.lock().push(Verb::Online);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
         daemon.open("b", "scripted", Checks::default()).await;
@@ -64,7 +64,7 @@ fn hung_call_times_out_and_next_call_runs() {
 #[test]
 fn offline_cancels_running_check() {
     let script = Arc::new(Script::default());
-    script.hang.lock().unwrap().push(Verb::IsAlive);
+    script.hang.lock().push(Verb::IsAlive);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
         let check = daemon.start_call("a", Verb::IsAlive, LONG_TIMEOUT).await;
@@ -78,7 +78,7 @@ fn offline_cancels_running_check() {
 #[test]
 fn terminate_cancels_running_and_queued_calls() {
     let script = Arc::new(Script::default());
-    script.hang.lock().unwrap().push(Verb::Offline);
+    script.hang.lock().push(Verb::Offline);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
         let stop = daemon.start_call("a", Verb::Offline, LONG_TIMEOUT).await;
@@ -95,7 +95,7 @@ fn terminate_cancels_running_and_queued_calls() {
 #[test]
 fn cancelled_call_gets_response_whether_running_or_queued() {
     let script = Arc::new(Script::default());
-    script.hang.lock().unwrap().push(Verb::Online);
+    script.hang.lock().push(Verb::Online);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
         let runs = daemon.start_call("a", Verb::Online, LONG_TIMEOUT).await;
@@ -111,7 +111,7 @@ fn cancelled_call_gets_response_whether_running_or_queued() {
 #[test]
 fn monitor_responds_to_ping_while_call_hangs() {
     let script = Arc::new(Script::default());
-    script.hang.lock().unwrap().push(Verb::Online);
+    script.hang.lock().push(Verb::Online);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
         daemon.start_call("a", Verb::Online, LONG_TIMEOUT).await;

@@ -53,7 +53,7 @@ fn expiry_is_reported_and_health_checks_continue() {
         daemon.send(&lease(deadline)).await;
         assert!(wait_for_expiry(&mut daemon).await >= deadline);
         script.wait_for_start(Verb::Offline).await;
-        *script.broken.lock().unwrap() = true;
+        *script.broken.lock() = true;
         assert_eq!(daemon.wait_for_change("a").await, Outcome::not_running());
         daemon.send(&renew(u64::MAX)).await;
         let refused = daemon.call("a", Verb::Online).await;
@@ -88,10 +88,10 @@ fn stop_that_the_expiry_interrupts_is_repeated_and_does_not_fail() {
     let script = Arc::new(Script::default());
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
-        script.hang.lock().unwrap().push(Verb::Offline);
+        script.hang.lock().push(Verb::Offline);
         let stop = daemon.start_call("a", Verb::Offline, Duration::from_secs(60)).await;
         script.wait_for_start(Verb::Offline).await;
-        script.hang.lock().unwrap().clear();
+        script.hang.lock().clear();
         daemon.send(&lease(now_ns())).await;
         assert_eq!(daemon.wait_for_outcome(stop).await, Outcome::done());
     });

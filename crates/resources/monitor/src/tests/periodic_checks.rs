@@ -17,9 +17,9 @@ fn failure_and_recovery_are_each_reported_once() {
         daemon.open("a", "scripted", frequent_checks()).await;
         daemon.send(&ToMonitor::Watch { id: id("a"), on: true }).await;
         for _ in 0..3 {
-            *script.broken.lock().unwrap() = true;
+            *script.broken.lock() = true;
             assert_eq!(daemon.wait_for_change("a").await, Outcome::not_running());
-            *script.broken.lock().unwrap() = false;
+            *script.broken.lock() = false;
             assert_eq!(daemon.wait_for_change("a").await, Outcome::running());
         }
     });
@@ -30,7 +30,7 @@ fn check_timeout_is_retried_once_before_failure() {
     let script = Arc::new(Script::default());
     with_monitor(registry(&script), async |mut daemon| {
         let checks = Checks { looks_alive_deadline_ms: 50, ..frequent_checks() };
-        script.hang.lock().unwrap().push(Verb::LooksAlive);
+        script.hang.lock().push(Verb::LooksAlive);
         daemon.open("a", "scripted", checks).await;
         daemon.send(&ToMonitor::Watch { id: id("a"), on: true }).await;
         let change = daemon.wait_for_change("a").await;
@@ -41,13 +41,13 @@ fn check_timeout_is_retried_once_before_failure() {
             script.log()
         );
         // A single timeout between two completed checks is not reported.
-        script.hang.lock().unwrap().clear();
+        script.hang.lock().clear();
         assert_eq!(daemon.wait_for_change("a").await, Outcome::running());
-        script.log.lock().unwrap().clear();
-        script.hang.lock().unwrap().push(Verb::LooksAlive);
+        script.log.lock().clear();
+        script.hang.lock().push(Verb::LooksAlive);
         script.wait_for_start(Verb::LooksAlive).await;
-        script.hang.lock().unwrap().clear();
-        *script.broken.lock().unwrap() = true;
+        script.hang.lock().clear();
+        *script.broken.lock() = true;
         assert_eq!(daemon.wait_for_change("a").await, Outcome::not_running());
     });
 }
@@ -93,7 +93,7 @@ fn unwatched_resource_is_not_checked() {
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", frequent_checks()).await;
         daemon.send(&ToMonitor::Watch { id: id("a"), on: true }).await;
-        *script.broken.lock().unwrap() = true;
+        *script.broken.lock() = true;
         daemon.wait_for_change("a").await;
         daemon.send(&ToMonitor::Watch { id: id("a"), on: false }).await;
         daemon.call("a", Verb::Offline).await;

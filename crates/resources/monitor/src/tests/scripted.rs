@@ -2,8 +2,9 @@
 
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType};
 use crate::types::Registry;
+use nonpoison::Mutex;
 use resource_api::{Instance, Outcome, TypeDescription, Verb};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// The state that all resources of the type share.
@@ -21,7 +22,7 @@ pub(super) struct Script {
 
 impl Script {
     pub(super) fn log(&self) -> String {
-        self.log.lock().unwrap().join(" ")
+        self.log.lock().join(" ")
     }
 
     /// Waits until a call of this verb has started.
@@ -35,7 +36,7 @@ impl Script {
     }
 
     fn record(&self, sign: char, verb: Verb) {
-        self.log.lock().unwrap().push(format!("{sign}{verb}"));
+        self.log.lock().push(format!("{sign}{verb}"));
     }
 }
 
@@ -72,19 +73,19 @@ impl Resource for ScriptedResource {
         Box::pin(async move {
             script.record('+', request.verb);
             let _guard = CallEndGuard(script.clone(), request.verb);
-            if script.hang.lock().unwrap().contains(&request.verb) {
+            if script.hang.lock().contains(&request.verb) {
                 std::future::pending::<()>().await;
             }
             match request.verb.is_read_only() {
                 false => Outcome::done(),
-                true if *script.broken.lock().unwrap() => Outcome::not_running(),
+                true if *script.broken.lock() => Outcome::not_running(),
                 true => Outcome::running(),
             }
         })
     }
 
     fn kill_processes(self: Arc<Self>) -> Future<()> {
-        Box::pin(async move { self.0.log.lock().unwrap().push("kill".to_owned()) })
+        Box::pin(async move { self.0.log.lock().push("kill".to_owned()) })
     }
 
     fn changed(self: Arc<Self>) -> Future<Outcome> {

@@ -13,11 +13,12 @@ use super::params;
 use super::process::{Children, Program};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use model::desired::CONTAINER;
+use nonpoison::Mutex;
 use podman::Podman;
 use resource_api::{Failure, Instance, Kind, Outcome, ResourceId, TypeDescription, Verb};
 use spec::ContainerSpec;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -103,8 +104,7 @@ impl ResourceType for Container {
                 pid_file,
             ))
         });
-        let lock =
-            self.locks.lock().unwrap_or_else(PoisonError::into_inner).entry(id.clone()).or_default().clone();
+        let lock = self.locks.lock().entry(id.clone()).or_default().clone();
         let has_cgroup = context.place.cgroup.is_some();
         Ok(Arc::new(ContainerResource { spec, podman, program, health, lock, has_cgroup }))
     }

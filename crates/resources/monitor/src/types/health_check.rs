@@ -8,13 +8,14 @@ use super::http::{ExpectedResponse, Trust, Url};
 use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use model::desired::Value;
+use nonpoison::Mutex;
 use process::{Job, SEARCH_PATH, Termination, run};
 use resource_api::{Failure, Instance, Kind, Outcome, TypeDescription, Verb};
 use std::fs;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -281,7 +282,7 @@ impl HealthCheckResource {
     }
 
     fn record_result(&self, checked: Result<(), Outcome>) {
-        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut history = self.history.lock();
         history.last_checked = Some(Instant::now());
         history.consecutive_failures =
             if checked.is_ok() { 0 } else { history.consecutive_failures.saturating_add(1) };
@@ -290,7 +291,7 @@ impl HealthCheckResource {
 
     /// Derives the state of the resource from the checks so far.
     fn verdict(&self) -> Outcome {
-        let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let history = self.history.lock();
         match &history.last_failure {
             Some(why) if history.consecutive_failures >= self.failures => Outcome {
                 text: format!("{} ({} times in a row)", why.text, history.consecutive_failures),
@@ -302,7 +303,7 @@ impl HealthCheckResource {
 
     /// Returns the time until the next check is due.
     fn time_until_next_check(&self) -> Duration {
-        let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let history = self.history.lock();
         history.last_checked.map_or(Duration::ZERO, |last| self.interval.saturating_sub(last.elapsed()))
     }
 }

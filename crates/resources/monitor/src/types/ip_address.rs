@@ -40,6 +40,7 @@ use message::{InterfaceAddress, Notification};
 use model::address::Network;
 use model::desired::{Route, VirtualMac};
 use netlink::route::Link;
+use nonpoison::Mutex;
 use probe::ConflictingHost;
 use resource_api::message::DuplicateAddress;
 use resource_api::{
@@ -49,7 +50,7 @@ use restore::RestoreTracker;
 use rtnetlink::{Notifications, RouteSocket};
 use rustix::io::Errno;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 pub(super) struct IpAddress;
 
@@ -364,12 +365,12 @@ impl AddressResource {
         });
         let announcing =
             start_announcing(link, address, own, report).map_err(|error| failed(&what(), &error))?;
-        *self.announcing.lock().unwrap_or_else(PoisonError::into_inner) = announcing;
+        *self.announcing.lock() = announcing;
         Ok(())
     }
 
     fn offline(&self) -> Result<Outcome, Outcome> {
-        self.announcing.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.announcing.lock().take();
         let mut snapshot = self.take_snapshot()?;
         let assignments: Vec<InterfaceAddress> =
             self.find_assignments(&snapshot).map(|(assigned, _)| assigned.clone()).collect();

@@ -32,10 +32,11 @@ use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimp
 use host::Host;
 use instance::{RoleFile, Supervised};
 use model::desired::POSTGRESQL;
+use nonpoison::Mutex;
 use resource_api::{Failure, Instance, Outcome, ResourceId, Role, TypeDescription, Verb, Verdict};
 use spec::Spec;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A server is hung if this many connections in a row time out. The total is below the deadline of a health check.
@@ -75,7 +76,7 @@ impl ResourceType for Postgresql {
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
-        let mut all = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.shared.lock();
         Ok(Arc::new(Database {
             spec: Arc::new(Spec::from_instance(instance)?),
             program: Arc::new(Program::new(
@@ -152,7 +153,7 @@ impl Database {
     }
 
     fn recorded_failure(&self) -> std::sync::MutexGuard<'_, Option<Outcome>> {
-        self.shared.failure.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.failure.lock()
     }
 
     /// The loop decides whether an exit of the server is a failure, unless no loop has run in this monitor.

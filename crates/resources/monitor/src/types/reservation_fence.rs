@@ -10,6 +10,7 @@
 
 use crate::kind::MonitorContext;
 use model::stored::ReservationChange;
+use nonpoison::Mutex;
 use resource_api::replication::ReplicationMessage;
 use resource_api::reservation::{ReservationView, disk_identities};
 use resource_api::{FromMonitor, ResourceId};
@@ -19,7 +20,7 @@ use std::fs::{self, File};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
@@ -135,7 +136,7 @@ impl Registration<'_> {
 
 impl Shared {
     fn phase(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock().unwrap_or_else(PoisonError::into_inner)
+        self.phase.lock()
     }
 
     fn view(&self) -> Option<ReservationView> {
@@ -154,8 +155,8 @@ impl Shared {
     }
 
     fn save_view(&self, view: &ReservationView) -> Result<(), String> {
-        let Some((new, path)) = self.path("new").zip(self.path("view")) else { return Ok(()) };
-        let written = fs::write(&new, view.to_json()).and_then(|()| fs::rename(&new, &path));
+        let Some(path) = self.path("view") else { return Ok(()) };
+        let written = file_store::write_unsynced(&path, view.to_json());
         written.map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 

@@ -22,13 +22,14 @@ use super::params;
 use crate::kind::{Future, MonitorContext, Resource, ResourceType, TypeFamily};
 use bus::Bus;
 use model::TypeName;
+use nonpoison::Mutex;
 use permission::{InstalledSlice, StartPermission};
 use resource_api::message::TypeAvailability;
 use resource_api::{Failure, Instance, Outcome, TypeDescription};
 use service::Service;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Maximum number of units to list. A machine with all of Debian's services has fewer.
 const LIST_MAX: usize = 2_000;
@@ -62,7 +63,7 @@ impl TypeFamily for Systemd {
     fn find(&self, kind: &TypeName) -> Option<Arc<dyn ResourceType>> {
         let named = unit::full_name(kind.as_str().strip_prefix("systemd:")?).ok()?;
         self.booted.is_dir().then(|| {
-            let mut slices = self.installed_slices.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut slices = self.installed_slices.lock();
             let installed_slice = slices.entry(named.clone()).or_default().clone();
             Arc::new(Unit { name: named, bus: self.bus.clone(), installed_slice }) as Arc<dyn ResourceType>
         })

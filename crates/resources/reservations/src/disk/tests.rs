@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::protocol::{ReservationHolder, WRITE_EXCLUSIVE_REGISTRANTS_ONLY};
+use nonpoison::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 const N1: Key = Key(0xabcd_0000_0000_0001);
 const N2: Key = Key(0xabcd_0000_0000_0002);
@@ -57,7 +57,7 @@ struct ModelPath(Model, &'static str);
 
 impl Model {
     fn target(&self) -> std::sync::MutexGuard<'_, Target> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     fn registrants(&self) -> Vec<&'static str> {

@@ -8,10 +8,11 @@ use hyper::http::request::Parts;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
+use nonpoison::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
@@ -80,10 +81,10 @@ impl MockStore {
             // Dropping this task also closes all connections.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
-                for_server.lock().unwrap().connections += 1;
+                for_server.lock().connections += 1;
                 let (state, tls) = (for_server.clone(), tls.clone());
                 connections.spawn(async move {
-                    let fault = state.lock().unwrap().fault;
+                    let fault = state.lock().fault;
                     if let Fault::ConnectsSlowly(delay) = fault {
                         tokio::time::sleep(delay).await;
                     }
@@ -102,20 +103,20 @@ impl MockStore {
     }
 
     pub(super) fn set_fault(&self, fault: Fault) {
-        self.state.lock().unwrap().fault = fault;
+        self.state.lock().fault = fault;
     }
 
     pub(super) fn connections(&self) -> u32 {
-        self.state.lock().unwrap().connections
+        self.state.lock().connections
     }
 
     pub(super) fn latest_uri(&self) -> String {
-        self.state.lock().unwrap().latest_uri.clone()
+        self.state.lock().latest_uri.clone()
     }
 
     /// The keys of all objects.
     pub(super) fn keys(&self) -> Vec<String> {
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         state
             .objects
             .iter()
@@ -126,7 +127,7 @@ impl MockStore {
 
     pub(super) fn put(&self, key: &str, content: &[u8]) {
         let content = Bytes::copy_from_slice(content);
-        self.state.lock().unwrap().objects.entry(key.to_owned()).or_default().push(content);
+        self.state.lock().objects.entry(key.to_owned()).or_default().push(content);
     }
 }
 
@@ -142,10 +143,10 @@ async fn handle_request(
 ) -> io::Result<Response<Full<Bytes>>> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
-    let fault = state.lock().unwrap().fault;
-    state.lock().unwrap().latest_uri = head.uri.to_string();
+    let fault = state.lock().fault;
+    state.lock().latest_uri = head.uri.to_string();
     if fault == Fault::DropsOneRequest {
-        state.lock().unwrap().fault = Fault::None;
+        state.lock().fault = Fault::None;
         return Err(io::ErrorKind::ConnectionReset.into());
     }
     if fault == Fault::Hangs {
@@ -157,7 +158,7 @@ async fn handle_request(
     if !is_signed(&head) || (fault == Fault::DeniesWrites && head.method == Method::PUT) {
         return Ok(response(403, None, "<Error><Code>AccessDenied</Code></Error>"));
     }
-    let response = state.lock().unwrap().apply_request(&head, &body);
+    let response = state.lock().apply_request(&head, &body);
     match fault {
         Fault::DropsResponses => Err(io::ErrorKind::ConnectionReset.into()),
         Fault::HasNoETags => {

@@ -8,12 +8,13 @@
 //! loads the system's NSS modules, which can crash the daemon.
 
 use hyper_util::client::legacy::connect::dns::Name;
+use nonpoison::Mutex;
 use process::{Job, Termination};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -49,7 +50,7 @@ impl Resolver {
     }
 
     fn cache(&self) -> MutexGuard<'_, Option<Resolved>> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 
     async fn resolve(self, host: String) -> io::Result<Vec<IpAddr>> {

@@ -2,9 +2,10 @@
 
 use super::{Target, ensure};
 use model::NodeId;
+use nonpoison::Mutex;
 use redb::StorageBackend;
 use std::io;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use store::engine::{OpenStore, create_backend, open_backend};
 
 /// The node that owns the file.
@@ -98,12 +99,12 @@ pub(super) struct MemoryFile(Arc<Mutex<Vec<u8>>>);
 impl MemoryFile {
     /// Returns a copy of the contents.
     pub(super) fn bytes(&self) -> Vec<u8> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     /// Calls `action` with the `len` bytes at `offset`.
     fn with_range<R>(&self, offset: u64, len: usize, action: impl FnOnce(&mut [u8]) -> R) -> io::Result<R> {
-        let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bytes = self.0.lock();
         let from = usize::try_from(offset).unwrap_or(usize::MAX);
         let part = bytes.get_mut(from..from.saturating_add(len)).ok_or(io::ErrorKind::UnexpectedEof)?;
         Ok(action(part))
@@ -125,7 +126,7 @@ impl StorageBackend for MemoryFile {
         if len > 64 << 20 {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).resize(len, 0);
+        self.0.lock().resize(len, 0);
         Ok(())
     }
 

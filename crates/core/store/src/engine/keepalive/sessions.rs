@@ -5,10 +5,11 @@ use super::leader::Leading;
 use super::session_key::SessionKey;
 use crate::engine::types::{Types, Vote};
 use model::NodeId;
+use nonpoison::Mutex;
 use openraft::alias::InstantOf;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::{Instant, RaftMetrics};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{MutexGuard, OnceLock};
 use std::time::Duration;
 
 /// The keepalive sessions of one engine. If openraft's metrics are needed too, they are borrowed before the lock.
@@ -60,7 +61,7 @@ impl<R: AsyncRuntime> Sessions<R> {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn now(&self) -> Duration {

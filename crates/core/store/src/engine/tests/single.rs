@@ -87,12 +87,12 @@ async fn notices_are_ordered_and_replayed_with_same_revisions() {
         write(&engine, token(number)).await;
     }
     engine.shutdown().await;
-    let first = std::mem::take(&mut *fixture.notices.0.lock().unwrap());
+    let first = std::mem::take(&mut *fixture.notices.0.lock());
     let revisions: Vec<u64> = first.iter().map(|(revision, _)| revision.0).collect();
     assert_eq!(revisions, [1, 2, 3, 4, 5, 6]);
     assert_eq!(first[0].1, "CLUSTER_FORMED");
     let engine = start(&fixture.path, &fixture.notices).await;
-    assert_eq!(*fixture.notices.0.lock().unwrap(), first);
+    assert_eq!(*fixture.notices.0.lock(), first);
     engine.shutdown().await;
 }
 

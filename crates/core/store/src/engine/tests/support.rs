@@ -7,8 +7,9 @@ use crate::engine::{
 use events::Draft;
 use model::stored::{Actor, ClusterRecord, Command, NewNode, Outcome, PROTOCOL, Proposal, SoftwareVersion};
 use model::{ClusterId, NodeId, RequestId, Revision, Secret, Timestamp, TokenId};
+use nonpoison::Mutex;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const NODE: NodeId = NodeId(1);
@@ -32,7 +33,7 @@ pub(super) struct RecordedNotices(pub(super) Mutex<Vec<(Revision, String)>>);
 impl NoticeSink for RecordedNotices {
     fn deliver(&self, revision: Revision, _at: Timestamp, notices: Vec<Draft>) {
         let names = notices.into_iter().map(|notice| (revision, notice.entry.name.to_owned()));
-        self.0.lock().unwrap().extend(names);
+        self.0.lock().extend(names);
     }
 
     fn wait_until_durable(&self) -> BoxFuture<()> {

@@ -41,7 +41,5 @@ impl LedgerFile {
 }
 
 fn replace_file(path: &Path, ledgers: &Ledgers) -> std::io::Result<()> {
-    let temporary = path.with_extension("new");
-    std::fs::write(&temporary, serde_json::to_vec(ledgers)?)?;
-    std::fs::rename(temporary, path)
+    file_store::write_unsynced(path, serde_json::to_vec(ledgers)?)
 }

@@ -10,8 +10,9 @@ use model::stored::{
     ClusterState, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord, NodeRecord,
 };
 use model::{AbsolutePath, NodeId, NodeName};
+use nonpoison::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -50,7 +51,7 @@ pub(super) struct DeviceState {
 
 impl FenceDevices {
     pub(super) fn lock(&self) -> MutexGuard<'_, DeviceState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Whether a lost node is about to be fenced: no attempt has failed yet, and fencing is not known to be useless.

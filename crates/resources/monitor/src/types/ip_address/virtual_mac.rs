@@ -8,8 +8,9 @@ use super::rtnetlink::RouteSocket;
 use model::desired::VirtualMac;
 use netlink::route::{Link, RTM_DELLINK, RTM_NEWLINK};
 use netlink::{AttributeList, Message, NLM_F_CREATE, NLM_F_EXCL};
+use nonpoison::Mutex;
 use rustix::io::Errno;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::{fs, io};
 
 const IFLA_ADDRESS: u16 = 1;
@@ -28,7 +29,7 @@ const NAME_PREFIX: &str = "sfmac";
 /// Serializes the changes of these interfaces, which the addresses of a group can share.
 pub(super) fn lock() -> MutexGuard<'static, ()> {
     static LOCK: Mutex<()> = Mutex::new(());
-    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+    LOCK.lock()
 }
 
 /// The name of the interface for `mac` on `parent`. Both do not fit into 15 bytes, so they are hashed with FNV-1a.

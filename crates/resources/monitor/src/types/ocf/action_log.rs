@@ -6,10 +6,10 @@
 use super::code::describe_exit_code;
 use crate::types::process::Log;
 use model::Timestamp;
+use nonpoison::Mutex;
 use process::{RunResult, Termination};
 use resource_api::{Outcome, Verb, Verdict};
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The log of an agent's resource.
@@ -36,8 +36,7 @@ impl ActionLog {
             Termination::TimedOut => "timed out and was killed".to_owned(),
         };
         let hash = blake3::hash(format!("{action} {result} {output}").as_bytes());
-        let is_repeated =
-            self.previous.lock().unwrap_or_else(PoisonError::into_inner).replace(hash) == Some(hash);
+        let is_repeated = self.previous.lock().replace(hash) == Some(hash);
         if is_check && (is_repeated || (is_expected && output.is_empty())) {
             return;
         }

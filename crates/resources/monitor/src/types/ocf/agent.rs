@@ -11,6 +11,7 @@ use super::metadata::Metadata;
 use super::redis::Redis;
 use super::tools::{self, ToolServer};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
+use nonpoison::Mutex;
 use process::{Cgroup, Job, RunResult, SpawnError};
 use resource_api::instance::as_text;
 use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb, Verdict};
@@ -18,7 +19,7 @@ use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -193,8 +194,7 @@ impl AgentResource {
         promotable: bool,
     ) -> Outcome {
         let interval_ms = self.instance.checks.is_alive_ms.max(1);
-        let (mut at, proven) = match *self.working_level_index.lock().unwrap_or_else(PoisonError::into_inner)
-        {
+        let (mut at, proven) = match *self.working_level_index.lock() {
             Some(at) => (at, true),
             None => (0, false),
         };
@@ -209,7 +209,7 @@ impl AgentResource {
                 .run_action(&request, now + request.deadline, "monitor", level, interval_ms, promotable)
                 .await;
             if outcome.is_success() {
-                *self.working_level_index.lock().unwrap_or_else(PoisonError::into_inner) = Some(at);
+                *self.working_level_index.lock() = Some(at);
             }
             if last || outcome.is_success() || outcome.verdict == Verdict::NotRunning {
                 return outcome;

@@ -8,12 +8,13 @@ use super::environment::{ActionCall, AgentPaths};
 use super::metadata::{METADATA_MAX_BYTES, Metadata};
 use super::questions;
 use model::TypeName;
+use nonpoison::Mutex;
 use process::{Job, Termination};
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
@@ -98,7 +99,7 @@ impl Catalogue {
         let found = fs::metadata(&named.file).and_then(|found| Ok((found.modified()?, found.len())));
         let file = found.map_err(|error| format!("cannot stat {}: {error}", named.file.display()))?;
         let cache_entry = {
-            let mut known = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.cache.lock();
             known.entry(named.file.clone()).or_default().clone()
         };
         let mut cache_entry = cache_entry.lock().await;

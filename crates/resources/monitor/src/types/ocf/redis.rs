@@ -16,6 +16,7 @@ use crate::types::record_channel::RecordChannel;
 use info::{ConnectedReplica, ReplicationInfo};
 use model::NodeId;
 use model::stored::{DataIdentity, Lineage, ReplicaChange, ReplicationReport, ReplicationState};
+use nonpoison::Mutex;
 use process::{Cgroup, WatchedProcess};
 use resource_api::replication::{Peer, ReplicationView};
 use resource_api::unit_note::UnitNote;
@@ -24,7 +25,7 @@ use server::{Connection, Server};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use std::{fs, io};
 use tokio::time::Instant;
@@ -360,5 +361,5 @@ fn data_identity() -> DataIdentity {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

@@ -17,12 +17,13 @@ use super::record::Record;
 use crate::kind::MonitorContext;
 use crate::types::reservation_fence::ReservationFence;
 use model::desired::Value;
+use nonpoison::Mutex;
 use reservations::{KnownPaths, LogicalUnit, ReservationError, SharedDisk};
 use resource_api::cluster::RESERVATION_PREVENTED;
 use resource_api::{Instance, Outcome};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 /// The reservation of one resource's disks.
 pub(super) struct Reservation {
@@ -361,7 +362,7 @@ impl Reservation {
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.memory.lock()
     }
 
     /// Returns this node's reservation identity, if its cluster uses reservations.

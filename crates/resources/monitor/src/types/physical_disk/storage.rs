@@ -11,16 +11,17 @@ use super::reservation::{Reservation, ReservationState};
 use super::volume_group::{Scope, VolumeGroup};
 use crate::kind::MonitorContext;
 use model::GroupName;
+use nonpoison::Mutex;
 use resource_api::{Failure, Instance, Outcome};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 
 /// The lock of each group that has a disk resource.
 static GROUP_LOCKS: Mutex<BTreeMap<GroupName, Weak<Mutex<()>>>> = Mutex::new(BTreeMap::new());
 
 fn group_lock(group: &GroupName) -> Arc<Mutex<()>> {
-    let mut locks = GROUP_LOCKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut locks = GROUP_LOCKS.lock();
     locks.retain(|_, lock| lock.strong_count() > 0);
     let lock = locks.get(group).and_then(Weak::upgrade).unwrap_or_default();
     locks.insert(group.clone(), Arc::downgrade(&lock));
@@ -62,7 +63,7 @@ impl Storage {
     }
 
     fn lock(&self) -> MutexGuard<'_, ()> {
-        self.lock.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lock.lock()
     }
 
     /// Whether the device is a logical volume, which exists only after [`Self::take_over`].

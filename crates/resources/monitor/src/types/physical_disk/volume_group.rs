@@ -6,12 +6,13 @@
 // needs-packages-full: lvm2
 
 use super::online::run_system_program;
+use nonpoison::Mutex;
 use process::{RunResult, Termination};
 use resource_api::{Failure, Outcome};
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -41,7 +42,7 @@ impl VolumeGroup {
     }
 
     fn listed(&self) -> MutexGuard<'_, Vec<PathBuf>> {
-        self.listed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.listed.lock()
     }
 
     /// The physical volumes that [`Self::list_physical_volumes`] last found.

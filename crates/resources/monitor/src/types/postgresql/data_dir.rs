@@ -69,17 +69,6 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
-/// Replaces a file atomically and durably.
-pub(super) fn write_durably(path: &Path, text: &str) -> io::Result<()> {
-    use std::os::unix::fs::OpenOptionsExt as _;
-    let temporary = path.with_added_extension("tmp");
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(temporary, path)?;
-    sync_parent(path)
-}
-
 /// Removes what an interrupted clone or initialization has left.
 pub(super) fn discard_staging(dir: &Path) -> io::Result<()> {
     ignore_missing(fs::remove_dir_all(staging_dir(dir)))
@@ -174,7 +163,7 @@ pub(super) fn prepare_start(dir: &Path) -> io::Result<()> {
     };
     let kept: Vec<&str> = overrides.lines().filter(is_allowed).collect();
     if kept.len() != overrides.lines().count() {
-        write_durably(&path, &(kept.join("\n") + "\n"))?;
+        file_store::write_atomic(&path, (kept.join("\n") + "\n").as_bytes())?;
     }
     Ok(())
 }

@@ -198,7 +198,9 @@ impl Supervised {
             }
             let text = wanted.0.clone();
             self.host
-                .with_data_dir(move |dir| data_dir::write_durably(&dir.join(WORKING_CONFIG_FILE), &text))
+                .with_data_dir(move |dir| {
+                    file_store::write_atomic(&dir.join(WORKING_CONFIG_FILE), text.as_bytes())
+                })
                 .await?;
             return Ok(true);
         }

@@ -5,7 +5,7 @@
 //! a promotion, the missing files below the claimed epoch are therefore created, which makes the epoch the timeline.
 
 use super::control_data::parse_lsn;
-use super::data_dir::{sync_parent, unused_sibling, write_durably};
+use super::data_dir::{sync_parent, unused_sibling};
 use model::stored::{Lineage, LogPosition};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -42,7 +42,7 @@ pub(super) fn reserve_timeline(wal_dir: &Path, timeline: u64, epoch: u64) -> io:
             forks().filter(|(older, _)| *older < missing).map(|(_, line)| line).collect();
         let is_ancestor = forks().any(|(own, _)| own == missing);
         let text = if is_ancestor { ancestors.join("\n") + "\n" } else { PLACEHOLDER.to_owned() };
-        write_durably(&history_path(wal_dir, missing), &text)?;
+        file_store::write_atomic(&history_path(wal_dir, missing), text.as_bytes())?;
     }
     Ok(())
 }

@@ -29,11 +29,8 @@ impl IdentityFile {
         if let Some(dir) = self.0.parent() {
             fs::create_dir_all(dir)?;
         }
-        // Resource names cannot contain `~`, so this is not the file of another resource.
-        let new = self.0.with_added_extension("new~");
         let boot = boot_id().unwrap_or_default();
-        fs::write(&new, format!("{} {} {boot}\n", identity.pid, identity.start_ticks))?;
-        fs::rename(&new, &self.0)
+        file_store::write_unsynced(&self.0, format!("{} {} {boot}\n", identity.pid, identity.start_ticks))
     }
 
     /// Removes the file, if it exists.

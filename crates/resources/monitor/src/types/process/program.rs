@@ -15,6 +15,7 @@ use super::identity::IdentityFile;
 use super::log::Log;
 use super::process_set::ProcessSet;
 use crate::kind::MonitorContext;
+use nonpoison::Mutex;
 use process::{Job, ProcessIdentity, SpawnError, WatchedProcess};
 use resource_api::{Failure, Outcome, ResourceId};
 use rustix::process::Signal;
@@ -23,7 +24,7 @@ use std::future::pending;
 use std::io;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -51,12 +52,12 @@ pub(in crate::types) struct Children(Arc<Mutex<BTreeMap<ResourceId, (ProcessIden
 
 impl Children {
     fn exit_receiver(&self, id: &ResourceId, identity: ProcessIdentity) -> Option<ExitReceiver> {
-        let children = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let children = self.0.lock();
         children.get(id).filter(|(known, _)| *known == identity).map(|(_, ending)| ending.clone())
     }
 
     fn set(&self, id: &ResourceId, child: Option<(ProcessIdentity, ExitReceiver)>) {
-        let mut children = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut children = self.0.lock();
         match child {
             Some(child) => children.insert(id.clone(), child),
             None => children.remove(id),

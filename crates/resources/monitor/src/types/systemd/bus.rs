@@ -19,9 +19,10 @@ mod wire;
 
 use super::unit::UnitState;
 use message::{FIXED_HEADER_BYTES, Kind, Message};
+use nonpoison::Mutex;
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -85,7 +86,7 @@ struct PendingCalls {
 }
 
 fn lock_pending(pending: &Mutex<PendingCalls>) -> MutexGuard<'_, PendingCalls> {
-    pending.lock().unwrap_or_else(PoisonError::into_inner)
+    pending.lock()
 }
 
 impl Bus {

@@ -58,11 +58,8 @@ impl StartPermission {
                 return Ok(());
             }
         };
-        let mut temp_path = self.note.clone().into_os_string();
-        temp_path.push("~");
         self.note.parent().map_or(Ok(()), fs::create_dir_all)?;
-        fs::write(&temp_path, note.as_str())?;
-        fs::rename(temp_path, &self.note)
+        file_store::write_unsynced(&self.note, note.as_str())
     }
 
     pub(super) fn remove_note(&self) {

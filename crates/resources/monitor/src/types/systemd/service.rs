@@ -12,9 +12,10 @@ use super::permission::StartPermission;
 use super::shutdown_order;
 use super::unit::{self, UnitState};
 use crate::kind::{Future, Request, Resource, unimplemented};
+use nonpoison::Mutex;
 use resource_api::{Failure, Outcome, Verb};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -258,7 +259,7 @@ impl Service {
     async fn probe(&self) -> Result<Outcome, UnitError> {
         let mut watch = self.watch_unit().await?;
         // Only a watched unit is known to have been running before its start job.
-        let is_watched = self.cached_state.lock().unwrap_or_else(PoisonError::into_inner).is_some();
+        let is_watched = self.cached_state.lock().is_some();
         if is_watched && self.read_state(&watch).await?.is_restarting() {
             return Ok(Outcome::running());
         }
@@ -441,7 +442,7 @@ impl Service {
     }
 
     async fn check_health(&self, verb: Verb) -> Result<Outcome, UnitError> {
-        let cached = self.cached_state.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let cached = self.cached_state.lock().clone();
         match cached {
             Some(cached) if verb == Verb::LooksAlive => Ok(cached),
             _ => {
@@ -479,13 +480,13 @@ struct CachedStateGuard<'a>(&'a Service);
 
 impl CachedStateGuard<'_> {
     fn set(&self, outcome: Outcome) {
-        *self.0.cached_state.lock().unwrap_or_else(PoisonError::into_inner) = Some(outcome);
+        *self.0.cached_state.lock() = Some(outcome);
     }
 }
 
 impl Drop for CachedStateGuard<'_> {
     fn drop(&mut self) {
-        *self.0.cached_state.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.cached_state.lock() = None;
     }
 }
 

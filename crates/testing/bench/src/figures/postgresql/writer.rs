@@ -3,11 +3,12 @@
 use crate::figures::pacemaker::peer::until;
 use crate::problem::{BenchError, ErrorContext as _};
 use lab::Host;
+use nonpoison::Mutex;
 use postgresql_client::{Client, Timeouts};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -33,7 +34,7 @@ struct Shared {
 
 impl Shared {
     fn acknowledged(&self) -> MutexGuard<'_, Vec<Acknowledgement>> {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
+        self.acknowledged.lock()
     }
 
     fn write_until_stopped(&self, mut client: Client) {

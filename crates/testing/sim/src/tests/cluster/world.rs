@@ -23,12 +23,13 @@ use futures::future::select;
 use membership::timers::Timers;
 use model::Moment;
 use model::desired::{ClusterSpec, Profile};
+use nonpoison::Mutex;
 use openraft::async_runtime::Instant as _;
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use resource_api::{Outcome, ResourceId};
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 
 /// The duration of the fault phase. No faults are injected after it.
 const FAULT_PHASE_US: u64 = 20_000_000;
@@ -163,7 +164,7 @@ pub(crate) struct Shared(Arc<Mutex<World>>);
 
 impl Shared {
     pub(crate) fn lock(&self) -> MutexGuard<'_, World> {
-        let mut world = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut world = self.0.lock();
         world.now_us = true_us();
         world
     }

@@ -11,8 +11,9 @@ use axum::response::{IntoResponse, Response};
 use model::stored::{Actor, CredentialKind};
 use node_data::clock;
 use node_runtime::Node;
+use nonpoison::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The number of failed attempts within [`LOCKOUT_WINDOW`] after which an address is locked out.
@@ -28,7 +29,7 @@ pub(super) struct FailedAttempts(Mutex<VecDeque<(Instant, String)>>);
 
 impl FailedAttempts {
     fn is_locked_out(&self, address: &str, now: Instant) -> bool {
-        let mut failed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed = self.0.lock();
         while failed.len() > TRACKED_MAX || failed.front().is_some_and(|(at, _)| now - *at >= LOCKOUT_WINDOW)
         {
             failed.pop_front();
@@ -37,7 +38,7 @@ impl FailedAttempts {
     }
 
     fn add(&self, address: String, now: Instant) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push_back((now, address));
+        self.0.lock().push_back((now, address));
     }
 }
 

@@ -9,11 +9,12 @@ use crate::kind::MonitorContext;
 use crate::types::record_channel::RecordChannel;
 use model::NodeId;
 use model::stored::{ReplicaChange, ReplicationReport, ReplicationState};
+use nonpoison::Mutex;
 use resource_api::replication::ReplicationView;
 use resource_api::{Outcome, ResourceId, Verb};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
@@ -113,7 +114,7 @@ impl Supervisor {
         status: &Status,
         read: impl FnOnce(&Assessment<'_>) -> T,
     ) -> T {
-        let settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let settings = self.settings.lock().clone();
         let (resource, node) = (self.utilities.resource.as_str(), self.context.place.node.as_str());
         let has_split_brain = socket::split_brain_path(resource).exists();
         read(&Assessment { resource, node, view, status, settings: &settings, has_split_brain })
@@ -175,7 +176,7 @@ impl Supervisor {
         self.found_up.notify_one();
         if reads_settings {
             let settings = Arc::new(self.utilities.read_settings().await);
-            *self.settings.lock().unwrap_or_else(PoisonError::into_inner) = settings;
+            *self.settings.lock() = settings;
         }
         if status.is_connected() {
             // The file does not exist unless there was a split brain.
