@@ -90,7 +90,7 @@ impl InProcessNode {
 
     /// Forms a single-node cluster. The Raft engine runs on the caller's runtime.
     pub async fn form_cluster(&self) -> Result<(), String> {
-        tokio::spawn(engine::run(self.node.clone()));
+        scheduling::spawn(engine::run(self.node.clone()));
         let actor = Actor::Local { node: self.node.name().clone(), uid: 0 };
         let name = "c".parse().expect("the constant is a valid cluster name");
         enter::form(&self.node, actor, name).await.map(drop).map_err(|problem| problem.to_string())

@@ -164,7 +164,7 @@ async fn serve(config: Config, is_real_time: std::io::Result<()>) -> Result<&'st
         .map_err(|source| StartError::Socket { path: node.config.socket.clone(), source })?;
     let router = http::router(node.clone(), components.clone());
     let limiter = http::connection_limit::ConnectionLimiter::default();
-    tokio::spawn(http::local::run(socket, router.clone()));
+    scheduling::spawn(http::local::run(socket, router.clone()));
     for index in 0..node.config.endpoints.len() {
         let (router, limiter) = (router.clone(), limiter.clone());
         tasks::keep_running(&node, "API listener", move |node| {

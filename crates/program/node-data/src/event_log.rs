@@ -103,7 +103,7 @@ impl EventLog {
         let (done, wait) = oneshot::channel();
         let queue = self.queue.clone();
         // Sending to a full queue blocks, which must not happen on a runtime thread.
-        let sent = tokio::task::spawn_blocking(move || queue.send(Message::Flush(done))).await;
+        let sent = scheduling::spawn_blocking(move || queue.send(Message::Flush(done))).await;
         matches!(sent, Ok(Ok(()))) && wait.await.unwrap_or(false)
     }
 

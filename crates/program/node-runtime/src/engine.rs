@@ -128,7 +128,7 @@ async fn start(node: &Arc<Node>, identity: &Identity) -> Result<NodeEngine, Engi
     let _rewrite_guard = node.confirmation.rewriting.lock().await;
     let (path, id) = (node.dir.database(), identity.node);
     // Reading and verifying the database is blocking I/O.
-    let opened = tokio::task::spawn_blocking(move || open_file(&path, id, IfMissing::Refuse)).await;
+    let opened = scheduling::spawn_blocking(move || open_file(&path, id, IfMissing::Refuse)).await;
     let mut store = opened.unwrap_or_else(|error| {
         let (file, what) = (node.dir.database().display().to_string(), error.to_string());
         Err(OpenError::Damaged { file, what })
@@ -179,8 +179,8 @@ async fn on_started(node: &Arc<Node>, engine: &NodeEngine, identity: &Identity) 
     node.sync_peer_table();
     // The member directory may have been empty until now, as on the node that forms the cluster.
     node.hello_wakeup.notify_one();
-    tokio::spawn(follow_changes(node.clone(), engine.clone()));
-    tokio::spawn(vote_once_confirmed(node.clone(), engine.clone(), identity.clone()));
+    scheduling::spawn(follow_changes(node.clone(), engine.clone()));
+    scheduling::spawn(vote_once_confirmed(node.clone(), engine.clone(), identity.clone()));
     propose_formation(engine, identity).await;
 }
 

@@ -56,8 +56,7 @@ async fn install_identity(node: &Node, identity: Identity) -> Result<(), Problem
     // Removes the backup directory only if it is empty, that is, if there were no old files.
     let _ = std::fs::remove_dir(&backup_dir);
     let (path, id) = (node.dir.database(), identity.node);
-    let created =
-        tokio::task::spawn_blocking(move || open_file(&path, id, IfMissing::Create).map(drop)).await;
+    let created = scheduling::spawn_blocking(move || open_file(&path, id, IfMissing::Create).map(drop)).await;
     created
         .map_err(|error| internal("cannot create the cluster database", &error))?
         .map_err(|error| internal("cannot create the cluster database", &error))?;

@@ -287,7 +287,7 @@ async fn rewrite_database(node: &Arc<Node>, log: WitnessLog) -> Result<(), Probl
     crate::engine::stop(node).await;
     let (path, backup) =
         (node.dir.database(), node.dir.path().join(format!("before-force-{}.redb", clock::wall().unix_ms())));
-    let opened = tokio::task::spawn_blocking(move || {
+    let opened = scheduling::spawn_blocking(move || {
         std::fs::copy(&path, backup).map_err(|error| failed(&error))?;
         open_file(&path, own, IfMissing::Refuse).map_err(|error| failed(&error))
     });

@@ -270,7 +270,7 @@ pub fn look_up_certificate(node: &Arc<Node>, certificate: &str, from: IpAddr) {
         *last_lookup = Some(Instant::now());
     }
     let (node, certificate) = (node.clone(), certificate.to_owned());
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         let mut no_response = true;
         for member in node.other_nodes() {
             let known =

@@ -182,7 +182,7 @@ fn queue_request(node: &Node, engine: &NodeEngine, request: LeaseRequest, route:
     if inner.routes.insert(request.node, route).is_none() {
         // After an election, little remains of the node's lease, so do not wait for the next regular round.
         let engine = engine.clone();
-        tokio::spawn(async move { engine.send_heartbeat_now().await });
+        scheduling::spawn(async move { engine.send_heartbeat_now().await });
     }
     true
 }

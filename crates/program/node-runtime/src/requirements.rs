@@ -93,7 +93,7 @@ fn publish(node: &Node, current: &[Shortfall]) {
 /// Times one synchronous write. Returns the file for the next sample.
 async fn sample_fsync(node: &Node, file: Option<File>) -> Option<File> {
     let path = node.dir.path().join(PROBE_FILE);
-    let timed = tokio::task::spawn_blocking(move || time_fsync(file, &path)).await.ok()?;
+    let timed = scheduling::spawn_blocking(move || time_fsync(file, &path)).await.ok()?;
     // A full or failing disk has an alarm of its own.
     let (file, latency) =
         timed.inspect_err(|error| tracing::debug!(%error, "could not time an fsync")).ok()?;

@@ -350,7 +350,7 @@ fn apply_effect(
             let is_stopping = matches!(verb, Verb::Offline | Verb::Terminate | Verb::Demote);
             let cancelled = is_stopping.then(|| gates.lifetimes().cancel_extensions());
             let node = node.clone();
-            let task = tokio::spawn(async move {
+            let task = scheduling::spawn(async move {
                 if let Some(cancelled) = cancelled {
                     cancelled.await;
                 }
@@ -437,7 +437,7 @@ fn record_failure(node: &Arc<Node>, group: GroupName, failure: ObservedFailure) 
 
 fn propose_once(node: &Arc<Node>, command: Command) {
     let node = node.clone();
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
             tracing::debug!(%problem, "could not update a record of this node; the runner will retry");
         }
@@ -469,7 +469,7 @@ fn write_with_retry(
     let node = node.clone();
     let (request, actor) = (RequestId(clock::random()), Actor::Node(node.name().clone()));
     let proposal = Proposal { request, at, actor, command };
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         while node.running.propose_with_permit(&node, proposal.clone()).await.is_err() {
             tokio::time::sleep(WRITE_RETRY_DELAY).await;
         }

@@ -1,6 +1,7 @@
 //! Supervises the daemon's background tasks.
 
 use crate::node::Node;
+use scheduling::BoxedTask;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,10 +14,13 @@ pub fn keep_running<F>(node: &Arc<Node>, name: &'static str, task: impl Fn(Arc<N
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let node = node.clone();
-    tokio::spawn(async move {
+    supervise(node.clone(), name, Box::new(move |node| Box::pin(task(node))));
+}
+
+fn supervise(node: Arc<Node>, name: &'static str, task: Box<dyn Fn(Arc<Node>) -> BoxedTask<()> + Send>) {
+    scheduling::spawn(async move {
         loop {
-            let result = tokio::spawn(task(node.clone())).await;
+            let result = scheduling::spawn(task(node.clone())).await;
             let problem = match result {
                 Ok(()) => "the task exited".to_owned(),
                 Err(error) if error.is_cancelled() => return,

@@ -83,7 +83,7 @@ impl VoteLocations {
         reload: fn(&VoteStorage) -> Result<(), StorageError>,
     ) -> Result<(), VotePlaceError> {
         let opened = self.open(place)?;
-        let reloaded = tokio::task::spawn_blocking(move || reload(&opened.storage)).await;
+        let reloaded = scheduling::spawn_blocking(move || reload(&opened.storage)).await;
         reloaded.map_err(VotePlaceError::storage)?.map_err(VotePlaceError::storage)
     }
 

@@ -131,9 +131,9 @@ impl ClusterMembership {
             identity,
         });
         let tasks = vec![
-            tokio::spawn(hello::run_hello_loop(membership.clone())),
-            tokio::spawn(heartbeat::run_sender(membership.clone())),
-            tokio::spawn(engine::supervise(membership.clone())),
+            scheduling::spawn(hello::run_hello_loop(membership.clone())),
+            scheduling::spawn(heartbeat::run_sender(membership.clone())),
+            scheduling::spawn(engine::supervise(membership.clone())),
         ];
         *membership.tasks.lock() = tasks;
         witness.lock_memberships().insert(membership.identity.cluster, membership.clone());

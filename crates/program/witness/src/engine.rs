@@ -91,7 +91,7 @@ fn log_if_changed(membership: &ClusterMembership, last_reported: &mut String, pr
 
 async fn start_engine(membership: &Arc<ClusterMembership>, timers: Timers) -> Result<Engine<Tokio>, String> {
     let (path, id) = (membership.dir.database(), membership.id());
-    let opened = tokio::task::spawn_blocking(move || open_file(&path, id, IfMissing::Refuse)).await;
+    let opened = scheduling::spawn_blocking(move || open_file(&path, id, IfMissing::Refuse)).await;
     let mut store =
         opened.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?.for_witness();
     match AcknowledgedFile::open(&membership.acknowledged_path) {

@@ -108,7 +108,7 @@ impl Witness {
         membership.dir.set_aside(&clock::wall().unix_ms().to_string())?;
         self.lock_memberships().remove(&membership.identity.cluster);
         let membership = membership.clone();
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             // Allow time for the response to be sent.
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             membership.leave().await;
@@ -168,10 +168,10 @@ async fn serve(config: Config) -> Result<(), StartError> {
         .map_err(|source| StartError::Socket { path: path.clone(), source })?;
     witness.restore_memberships()?;
     let probed = witness.clone();
-    tokio::spawn(async move { probed.write_probe.run(probed.dir.path()).await });
-    tokio::spawn(daemon::http::local::run(socket, local::router(witness.clone())));
+    scheduling::spawn(async move { probed.write_probe.run(probed.dir.path()).await });
+    scheduling::spawn(daemon::http::local::run(socket, local::router(witness.clone())));
     for index in 0..witness.config.endpoints.len() {
-        tokio::spawn(network::run(witness.clone(), index));
+        scheduling::spawn(network::run(witness.clone(), index));
     }
     tracing::info!(
         "witness {} started (clusters: {})",

@@ -90,7 +90,7 @@ async fn accept_connections(
         };
         let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
         let (witness, router) = (witness.clone(), router.clone());
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             let _slot = slot;
             serve_connection(&witness, router, stream).await;
         });

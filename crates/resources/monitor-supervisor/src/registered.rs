@@ -84,7 +84,7 @@ impl Monitors {
         drop(registered);
         self.move_resources();
         for (_, SupervisedSlot { slot, task: keeper }) in libraries {
-            tokio::spawn(async move {
+            scheduling::spawn(async move {
                 slot.stop(QUIT_TIMEOUT).await;
                 keeper.abort();
             });
@@ -104,7 +104,7 @@ impl Monitors {
         // Set first, because events about the library name its types.
         slot.set_types(types);
         let supervised = slot.clone();
-        SupervisedSlot { slot, task: tokio::spawn(async move { supervised.supervise().await }) }
+        SupervisedSlot { slot, task: scheduling::spawn(async move { supervised.supervise().await }) }
     }
 
     /// Moves each resource whose type is now served by another monitor to that monitor.

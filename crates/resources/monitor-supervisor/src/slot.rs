@@ -429,7 +429,7 @@ impl Slot {
         let (sender, receiver) = monitor_client::event_channel();
         let started = Monitor::start(&self.program, place, dirs.monitors_cgroup().as_deref(), sender).await;
         let monitor = started.map_err(|error| unavailable::not_started(what, &error))?;
-        tokio::spawn(self.clone().forward_changes(receiver));
+        scheduling::spawn(self.clone().forward_changes(receiver));
         let Some(library) = &self.library else { return Ok((monitor, Vec::new())) };
         match monitor.types(LOAD_TIMEOUT).await {
             Ok(types) => Ok((monitor, types)),
@@ -495,7 +495,7 @@ impl Slot {
     /// Probes resources with bounded concurrency, and publishes the results as changes.
     fn probe(self: &Arc<Self>, monitor: Monitor, resources: Vec<(ResourceId, Checks)>) {
         let slot = self.clone();
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             let probe = |(id, checks): (ResourceId, Checks)| {
                 let (slot, monitor) = (&slot, &monitor);
                 async move {

@@ -220,7 +220,7 @@ impl RunningResource {
             }
             ResourceCommand::Forget => {
                 if let Ok(resource) = &self.resource {
-                    tokio::spawn(resource.clone().forget());
+                    scheduling::spawn(resource.clone().forget());
                 }
             }
             ResourceCommand::Watch(false) => {

@@ -26,7 +26,7 @@ pub async fn serve(socket: UnixStream, types: Registry) -> io::Result<()> {
     let (reader, writer) = socket.into_split();
     let mut inbox = Inbox::new(reader);
     let outbox = Arc::new(Outbox::default());
-    let writing = tokio::spawn(write_messages(writer, outbox.clone()));
+    let writing = scheduling::spawn(write_messages(writer, outbox.clone()));
     let ours = Hello::current(concat!("steadfast ", env!("CARGO_PKG_VERSION")));
     outbox.push(FromMonitor::Hello { hello: ours.clone() });
     let Some(first) = inbox.next().await? else { return Ok(()) };
@@ -141,7 +141,7 @@ impl ResourceTable {
         for passed in self.deadlines.take_expired(now, called) {
             let group = passed.0.clone();
             self.context.send(FromMonitor::Expired { group: group.clone(), at_boot_ns: deadlines::now_ns() });
-            let task = tokio::spawn(self.stop_group(passed));
+            let task = scheduling::spawn(self.stop_group(passed));
             self.expiry_stops.insert(group, task.abort_handle());
         }
         Ok(())
@@ -213,7 +213,7 @@ impl ResourceTable {
             ToMonitor::List => {
                 let (types, context) = (self.types.clone(), self.context.clone());
                 // Listing reads the agent directories, which may take a few milliseconds.
-                tokio::task::spawn_blocking(move || context.send(FromMonitor::Types { types: types.list() }));
+                scheduling::spawn_blocking(move || context.send(FromMonitor::Types { types: types.list() }));
             }
             ToMonitor::Describe { kind } => self.describe(kind),
             ToMonitor::Open { instance } => self.open_resource(instance),
@@ -255,7 +255,7 @@ impl ResourceTable {
     /// Describes a type in the background and sends the result.
     fn describe(&self, kind: TypeName) {
         let (types, context) = (self.types.clone(), self.context.clone());
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             let described = match types.find(&kind) {
                 Some(found) => found.describe().await,
                 None => Err(types.unavailable_reason(&kind)),
@@ -301,7 +301,7 @@ impl ResourceTable {
             }
             None => {
                 let (sender, receiver) = mpsc::unbounded_channel();
-                tokio::spawn(resource::run_resource(instance, resource, self.context.clone(), receiver));
+                scheduling::spawn(resource::run_resource(instance, resource, self.context.clone(), receiver));
                 if self.deadlines.has_stopped(&id) {
                     // The lease overtook this message, so the stop of the group did not reach the resource.
                     let until = Instant::now() + deadlines::GRACEFUL_STOP_TIMEOUT;
@@ -326,7 +326,7 @@ pub(crate) fn needs_lease(verb: Verb) -> bool {
 
 /// Runs all futures concurrently and waits for them.
 async fn spawn_and_join(futures: Vec<impl Future<Output = ()> + Send + 'static>) {
-    let tasks: Vec<_> = futures.into_iter().map(tokio::spawn).collect();
+    let tasks: Vec<_> = futures.into_iter().map(scheduling::spawn).collect();
     for task in tasks {
         // Ignore a panic: the task has stopped what it could.
         let _ = task.await;

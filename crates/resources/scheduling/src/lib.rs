@@ -1,4 +1,4 @@
-//! Real-time scheduling for latency-critical threads.
+//! Real-time scheduling for latency-critical threads, and the functions that start tasks on them.
 //!
 //! A daemon that gets no CPU time for a second loses its lease, and its node loses its services. The threads that
 //! handle heartbeats, consensus, leases and gates, and the threads of the resource monitors, therefore run under
@@ -14,6 +14,9 @@
 //! It is not fatal if the kernel denies real-time scheduling: everything still works unless the machine is overloaded.
 
 mod policy;
+mod spawn;
+
+pub use spawn::{BoxedTask, spawn, spawn_blocking};
 
 use policy::Policy;
 use std::io;
@@ -56,7 +59,7 @@ fn run_with_policy<T: Send + 'static>(
     policy: Policy,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
-    tokio::task::spawn_blocking(move || {
+    spawn_blocking(move || {
         let _lowered = LoweredPriorityGuard::new(policy);
         work()
     })

@@ -124,7 +124,7 @@ mod tests {
         if is_authenticated {
             slot.exempt_from_eviction();
         }
-        let task = tokio::spawn(async move {
+        let task = scheduling::spawn(async move {
             let _slot = slot;
             std::future::pending::<()>().await;
         });
@@ -146,7 +146,7 @@ mod tests {
     #[tokio::test]
     async fn unauthenticated_connections_do_not_evict_user() {
         let limiter = ConnectionLimiter::default();
-        let (slot, user) = (limiter.allocate_slot(false), tokio::spawn(std::future::pending::<()>()));
+        let (slot, user) = (limiter.allocate_slot(false), scheduling::spawn(std::future::pending::<()>()));
         limiter.register_task(slot.number(), user.abort_handle());
         slot.mark_authenticated_user();
         let mut unauthenticated: Vec<_> =

@@ -59,7 +59,7 @@ impl EventTails {
             }
             (tail.is_pending, tail.fetched_at) = (true, Some(Instant::now()));
             let after = tail.events.last().map_or(0, |event| event.seq);
-            fetches.push(tokio::spawn(self.clone().fetch(node.clone(), *id, after)));
+            fetches.push(scheduling::spawn(self.clone().fetch(node.clone(), *id, after)));
         }
         let _ = tokio::time::timeout(READER_WAIT_MAX, futures::future::join_all(fetches)).await;
         let mut tails = self.lock();

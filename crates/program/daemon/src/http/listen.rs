@@ -88,7 +88,9 @@ async fn accept_connections(
         let number = slot.number();
         let (node2, router) = (node.clone(), router.clone());
         let task =
-            tokio::spawn(async move { serve_connection(node2, router, stream, from, Arc::new(slot)).await });
+            scheduling::spawn(
+                async move { serve_connection(node2, router, stream, from, Arc::new(slot)).await },
+            );
         if limiter.register_task(number, task.abort_handle())
             && let Some(count) = evictions.record_occurrence(from.ip())
         {

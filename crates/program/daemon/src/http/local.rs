@@ -58,7 +58,7 @@ pub async fn run(listener: UnixListener, router: Router) {
         };
         let Some(slot) = slot else { continue };
         let router = router.clone();
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             let _slot = slot;
             serve_connection(stream, uid, router).await;
         });

@@ -76,7 +76,7 @@ impl Watcher {
         // The cluster may have changed between rendering the page and opening its stream.
         changes.mark_changed();
         if self.changed.receiver_count() == 1 || self.poll_lock.try_lock().is_ok() {
-            tokio::spawn(self.poll_for_changes());
+            scheduling::spawn(self.poll_for_changes());
         }
         Sse::new(futures::stream::unfold(Some((changes, is_allowed)), |open| async move {
             let (mut changes, is_allowed) = open?;

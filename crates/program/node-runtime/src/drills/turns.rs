@@ -103,7 +103,7 @@ pub(super) async fn run_drill(
     }
     let (sender, receiver) = oneshot::channel();
     // The task cleans up even if the caller has gone.
-    tokio::spawn(take_turn(node.clone(), plan, urgency, sender));
+    scheduling::spawn(take_turn(node.clone(), plan, urgency, sender));
     let mut result = receiver.await.unwrap_or(Err(DrillError::Interrupted))?;
     result.output = node.monitors.mask_secrets(&result.output);
     result

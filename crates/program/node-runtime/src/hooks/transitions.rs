@@ -62,7 +62,7 @@ pub(crate) async fn run(node: Arc<Node>) {
                 && entered.insert(group.name.clone(), current) != Some(current)
             {
                 let task = run_hooks(node.clone(), (*group).clone(), current);
-                running.insert(group.name.clone(), tokio::spawn(task));
+                running.insert(group.name.clone(), scheduling::spawn(task));
             }
         }
         let is_configured = |name: &GroupName| state.cluster.is_none() || state.spec.group(name).is_some();
@@ -75,7 +75,7 @@ pub(crate) async fn run(node: Arc<Node>) {
                 && with_runner(&node, |runner| runner.is_stopped(name)) == Some(true)
         };
         for (name, group) in active.extract_if(.., has_ended).collect::<Vec<_>>() {
-            running.insert(name, tokio::spawn(run_hooks(node.clone(), group, HookState::Standby)));
+            running.insert(name, scheduling::spawn(run_hooks(node.clone(), group, HookState::Standby)));
         }
         if entered != before {
             write_states(&node, &entered);

@@ -98,7 +98,7 @@ impl FencingDriver {
                 });
             }
             Effect::HandOver(cause) => {
-                tokio::spawn(async move { node.hand_over(&cause.to_string()).await });
+                scheduling::spawn(async move { node.hand_over(&cause.to_string()).await });
             }
             Effect::Deferred(cause) => {
                 if let Some(name) = execution::overview::node_name(&node.state(), id) {

@@ -56,8 +56,8 @@ fn tick(node: &Node, engine: &NodeEngine, interval: Duration) -> Vec<Action> {
 fn execute_action(node: &Arc<Node>, engine: &NodeEngine, action: Action) {
     let name = |id: NodeId| node.members.member(id).map(|member| member.name);
     match action {
-        Action::Probe(id) => drop(tokio::spawn(probe(node.clone(), id))),
-        Action::HandOver(id) => drop(tokio::spawn(hand_over(node.clone(), engine.clone(), id))),
+        Action::Probe(id) => drop(scheduling::spawn(probe(node.clone(), id))),
+        Action::HandOver(id) => drop(scheduling::spawn(hand_over(node.clone(), engine.clone(), id))),
         Action::Replan => node.leading.wake(),
         Action::FaultRaised(id, fault) => {
             if let Some(name) = name(id) {

@@ -33,7 +33,7 @@ pub fn on_heartbeat(node: &Arc<Node>, has_keepalive: bool) -> Option<LeaseReques
     let leader = engine.leader()?;
     if Some(leader) != node.id() {
         let node = node.clone();
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             if let Some(grant) = send_request(&node, leader, &request).await {
                 apply_grant(&node, &grant);
             }

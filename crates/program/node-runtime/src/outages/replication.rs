@@ -52,7 +52,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             }
             if cursor.complete_at != Some(node.outages.change_count()) {
                 let node = node.clone();
-                tokio::spawn(async move { send_next_batch(&node, id, &mut cursor).await });
+                scheduling::spawn(async move { send_next_batch(&node, id, &mut cursor).await });
             }
         }
     }

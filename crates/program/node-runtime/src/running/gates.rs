@@ -417,7 +417,7 @@ async fn cover_interfaces(node: &Node, cached: &mut Option<InterfaceScanner>) ->
     let scanner = cached.take().or_else(|| node.running.lock().gates.scanner());
     if let Some(mut scanner) = scanner
         // The scan blocks on a kernel lock.
-        && let Ok((scan, scanner)) = tokio::task::spawn_blocking(move || (scanner.scan(), scanner)).await
+        && let Ok((scan, scanner)) = scheduling::spawn_blocking(move || (scanner.scan(), scanner)).await
     {
         *cached = Some(scanner);
         return node.running.lock().gates.apply_scan(scan);

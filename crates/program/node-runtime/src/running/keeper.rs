@@ -111,7 +111,7 @@ pub(super) async fn ensure_running(node: &Arc<Node>) {
     };
     let started = match needed_fd {
         Ok(None) => return,
-        Ok(Some(socket)) => tokio::task::spawn_blocking(move || spawn_keeper(&path, socket))
+        Ok(Some(socket)) => scheduling::spawn_blocking(move || spawn_keeper(&path, socket))
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error))),
         Err(error) => Err(io::Error::other(error)),

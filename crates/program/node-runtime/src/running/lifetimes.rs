@@ -175,7 +175,7 @@ pub async fn apply_extensions(node: Arc<Node>) {
     loop {
         lifetimes.0.wakeup.notified().await;
         let pass = lifetimes.clone();
-        let result = tokio::task::spawn_blocking(move || pass.run_pass());
+        let result = scheduling::spawn_blocking(move || pass.run_pass());
         if result.await.is_err() {
             lifetimes.finish_pass();
         }

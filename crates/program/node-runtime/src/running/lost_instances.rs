@@ -67,7 +67,7 @@ pub(super) fn follow_database(node: &Arc<Node>, state: &ClusterState) {
         for resource in state.spec.group(&group).into_iter().flat_map(|spec| &spec.resources) {
             let id = ResourceId { group: group.clone(), resource: resource.name.clone() };
             let notice = CloneNotification::new(id, name.clone(), Verb::Offline, state.revision);
-            tokio::spawn(notify_unless_announced(node.clone(), notice.into_post(), owner));
+            scheduling::spawn(notify_unless_announced(node.clone(), notice.into_post(), owner));
         }
     }
 }

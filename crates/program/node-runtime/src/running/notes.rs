@@ -87,7 +87,7 @@ fn apply_note(node: &Arc<Node>, note: &Note) {
         let due = node.running.dampened.record_change(Instant::now(), subject, name, dampening.as_ref());
         if let Some(due) = due {
             let node = node.clone();
-            tokio::spawn(async move {
+            scheduling::spawn(async move {
                 tokio::time::sleep_until(due.into()).await;
                 node.leading.request_replan();
             });
@@ -100,7 +100,7 @@ fn apply_note(node: &Arc<Node>, note: &Note) {
 fn write_cluster_attribute(node: &Arc<Node>, name: &str, value: &Option<String>) {
     let command = Command::SetAttribute { node: None, name: name.to_owned(), value: value.clone() };
     let (node, name) = (node.clone(), name.to_owned());
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         let written = node.write(Actor::Node(node.name().clone()), command);
         match tokio::time::timeout(ATTRIBUTE_WRITE_TIMEOUT, written).await {
             Ok(Ok(written)) => node.catch_up(written.revision).await,
@@ -191,7 +191,7 @@ pub fn replace_peer_notes(node: &Arc<Node>, id: NodeId, reported: &OwnNotes) {
 /// Exchanges notes in the background with a node that has come up.
 pub fn exchange_notes(node: &Arc<Node>, peer: NodeId) {
     let node = node.clone();
-    tokio::spawn(async move { exchange_now(&node, peer).await });
+    scheduling::spawn(async move { exchange_now(&node, peer).await });
 }
 
 /// Marks the notes of a node that went down as outdated, because it may restart before it returns.
@@ -222,7 +222,7 @@ pub(super) async fn fetch_missing_notes(node: &Arc<Node>) {
 
 fn send_note(node: &Arc<Node>, peer: NodeId, note: Note) {
     let node = node.clone();
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         for _ in 0..SEND_ATTEMPTS {
             if node.call_json::<()>(peer, paths::NOTE, &note, REQUEST_TIMEOUT).await.is_ok() {
                 return;

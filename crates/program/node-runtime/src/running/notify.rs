@@ -118,7 +118,7 @@ pub(super) async fn call_with_notifications(
     if outcome.is_success() {
         let notice = CloneNotification { done: true, revision: node.runtime_state().revision, ..notice };
         let node = node.clone();
-        tokio::spawn(async move { notify_all(&node, &notice, NOTIFY_TIMEOUT).await });
+        scheduling::spawn(async move { notify_all(&node, &notice, NOTIFY_TIMEOUT).await });
     }
     outcome
 }

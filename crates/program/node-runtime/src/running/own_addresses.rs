@@ -105,9 +105,9 @@ pub(super) fn exempt_from_gate(node: &Node, state: &ClusterState) {
     for (.., address) in declaration::virtual_ips(&state.spec).filter(|(.., address)| added.contains(address))
     {
         let cancelled = node.running.lifetimes().cancel_extensions();
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             cancelled.await;
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || remove_lifetime(address)).await {
+            if let Ok(Err(error)) = scheduling::spawn_blocking(move || remove_lifetime(address)).await {
                 tracing::warn!(%error, %address, "could not remove the lifetime of an address of this node");
             }
         });

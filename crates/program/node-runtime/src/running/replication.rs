@@ -85,7 +85,7 @@ fn propose_request(node: &Arc<Node>, group: &GroupName, request: ReplicaRequest)
     let Some(instance) = state.groups.get(&group).and_then(|known| known.copies.get(&id)) else { return };
     let command = Command::ChangeReplicas { group, node: id, generation: instance.generation, request };
     let node = node.clone();
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         match node.write(Actor::Node(node.name().clone()), command).await {
             Ok(written) => node.catch_up(written.revision).await,
             Err(error) => tracing::debug!(%error, "could not change the replica record"),

@@ -17,7 +17,7 @@ pub(super) fn propose_change(node: &Arc<Node>, id: &ResourceId, change: Reservat
         return;
     };
     let node = node.clone();
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         match node.write(Actor::Node(node.name().clone()), command).await {
             Ok(written) => node.catch_up(written.revision).await,
             Err(error) => tracing::debug!(%error, "could not change the reservation record"),

@@ -57,13 +57,13 @@ async fn spawn_inhibitor() -> std::io::Result<Child> {
     let spawn = move || {
         Command::new(PROGRAM).args(ARGUMENTS).stdin(Stdio::piped()).stdout(null()).stderr(null()).spawn()
     };
-    tokio::task::spawn_blocking(spawn).await?
+    scheduling::spawn_blocking(spawn).await?
 }
 
 /// Stops the inhibitor when `idle` completes. Returns `true` if the inhibitor exited before that.
 async fn hold_until(mut inhibitor: Child, idle: impl Future<Output = ()>) -> bool {
     let pipe = inhibitor.stdin.take();
-    let mut waiting = tokio::task::spawn_blocking(move || inhibitor.wait());
+    let mut waiting = scheduling::spawn_blocking(move || inhibitor.wait());
     let exited_early = tokio::select! {
         _ = &mut waiting => true,
         () = idle => false,

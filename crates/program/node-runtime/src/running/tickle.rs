@@ -106,7 +106,7 @@ impl TickleQueue {
     pub(super) fn add_destroyed(&self, address: IpAddr, connections: Vec<TcpConnection>) {
         if !connections.is_empty() {
             let queue = self.clone();
-            tokio::spawn(async move { queue.send_input(Input::Destroyed(address, connections)).await });
+            scheduling::spawn(async move { queue.send_input(Input::Destroyed(address, connections)).await });
         }
     }
 
@@ -171,7 +171,7 @@ async fn drive_worker(node: &Arc<Node>) {
         };
         delay = output.delay;
         for (peer, body) in output.requests {
-            tokio::spawn(send_request(node.clone(), peer, body));
+            scheduling::spawn(send_request(node.clone(), peer, body));
         }
         for done in output.flushed {
             let _ = done.send(());

@@ -221,7 +221,7 @@ async fn arm(node: &Arc<Node>, config: &config::Watchdog, record: WatchdogRecord
     let feed_interval = node.timers().heartbeat.max(timeout / 10);
     let (device, until) = (config.device.clone(), watchdog.until_ns.clone());
     // The driver may block.
-    let armed = tokio::task::spawn_blocking(move || match device {
+    let armed = scheduling::spawn_blocking(move || match device {
         Some(device) => {
             let armed = lease_gate::Watchdog::arm(&device, timeout, feed_interval, until)?;
             Ok((device, armed))
@@ -307,7 +307,7 @@ fn stop_advertising(node: &Arc<Node>) {
 
 async fn disarm(node: &Arc<Node>, config: &config::Watchdog) {
     let Some(armed) = node.running.watchdog.state().armed.take() else { return };
-    let disarmed = tokio::task::spawn_blocking(move || armed.device.disarm()).await;
+    let disarmed = scheduling::spawn_blocking(move || armed.device.disarm()).await;
     if let Ok(Err(error)) = disarmed {
         report_problem(node, config, Some(error.to_string()));
     }

@@ -173,7 +173,7 @@ pub async fn run(node: Arc<Node>) {
         }
         // The vote is no longer held: this node is the only voter, or contact with the other node voided the fence.
         if let Some(powered_off) = powered_off.take_if(|_| !vote.is_held()) {
-            tokio::spawn(restore_power(node.clone(), other, powered_off));
+            scheduling::spawn(restore_power(node.clone(), other, powered_off));
         }
     }
 }

@@ -38,7 +38,7 @@ pub(super) fn with_monitor_at<F: Future<Output = ()>>(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let (ours, theirs) = UnixStream::pair().unwrap();
-        tokio::spawn(async move { crate::serve(theirs, types).await });
+        scheduling::spawn(async move { crate::serve(theirs, types).await });
         handshake_and_run(ours, place, test).await;
     });
 }

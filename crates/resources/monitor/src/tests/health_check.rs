@@ -40,7 +40,7 @@ async fn start_server(response: &'static [u8]) -> String {
 async fn start_server_at(address: &str, response: &'static [u8]) -> String {
     let listener = TcpListener::bind(address).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         let mut held = Vec::new();
         while let Ok((mut stream, _)) = listener.accept().await {
             if !response.is_empty() {
@@ -101,7 +101,7 @@ async fn start_tls_server((certificate, key): Identity, status: &'static str) ->
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}/", listener.local_addr().unwrap());
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let Ok(mut stream) = acceptor.accept(stream).await else { continue };
             let _ = stream.read(&mut [0; 1024]).await;
@@ -184,7 +184,7 @@ fn status_line_is_sufficient_on_open_connection() {
     with_monitor(Registry::for_this_machine(), async |mut daemon| {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             let mut held = Vec::new();
             while let Ok((mut stream, _)) = listener.accept().await {
                 stream.write_all(b"HTTP/1.1 200 OK\n").await.unwrap();

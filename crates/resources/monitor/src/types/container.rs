@@ -216,7 +216,7 @@ impl ContainerResource {
         if self.podman.is_removed() {
             return;
         }
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             let _lock = self.lock.lock().await;
             if self.program.members().is_empty()
                 && let Err(why) = self.podman.remove().await

@@ -236,7 +236,7 @@ fn write_config(share: &Share, state: &Path, run: &Path) -> Result<PathBuf, Outc
 async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Outcome> + Send + 'static,
 ) -> Result<T, Outcome> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = scheduling::spawn_blocking(work).await;
     done.unwrap_or_else(|error| Err(Outcome::failed(Failure::Crashed, error.to_string())))
 }
 

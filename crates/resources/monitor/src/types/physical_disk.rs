@@ -301,7 +301,7 @@ impl DiskResource {
         work: impl FnOnce(&Disk) -> Result<T, Outcome> + Send + 'static,
     ) -> Result<T, Outcome> {
         let disk = self.disk.clone();
-        let work = tokio::task::spawn_blocking(move || {
+        let work = scheduling::spawn_blocking(move || {
             let done = work(&disk);
             drop(guard);
             done

@@ -80,7 +80,7 @@ async fn exactly_one_racing_writer_wins_each_version() {
     let dir = tempfile::tempdir().unwrap();
     let race = |name: &'static [u8]| {
         let storage = open(dir.path());
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             let mut won = Vec::new();
             loop {
                 let version = read(&storage).await.version;

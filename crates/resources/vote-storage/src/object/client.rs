@@ -94,7 +94,7 @@ impl StoreClient {
             response.unwrap_or_else(|elapsed| Err(describe_connection_error(&elapsed)))
         };
         let Ok(permit) = self.detached.clone().try_acquire_owned() else { return exchange.await };
-        let task = tokio::spawn(async move {
+        let task = scheduling::spawn(async move {
             let _permit = permit;
             exchange.await
         });

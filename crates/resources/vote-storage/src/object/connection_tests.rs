@@ -171,14 +171,14 @@ async fn start_proxy(store: SocketAddr) -> (SocketAddr, UnboundedReceiver<String
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (sender, requests) = unbounded_channel();
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             let (mut client, mut head) = (BufReader::new(client), String::new());
             while !head.ends_with("\r\n\r\n") && client.read_line(&mut head).await.unwrap() > 0 {}
             sender.send(head.lines().next().unwrap().to_owned()).unwrap();
             client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
             let mut store = TcpStream::connect(store).await.unwrap();
-            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut store).await });
+            scheduling::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut store).await });
         }
     });
     (address, requests)

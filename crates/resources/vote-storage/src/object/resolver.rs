@@ -59,7 +59,7 @@ impl Resolver {
             if cached.at.elapsed() >= REFRESH_INTERVAL
                 && let Ok(permit) = self.lookups.clone().try_acquire_owned()
             {
-                tokio::spawn(self.refresh(host, permit));
+                scheduling::spawn(self.refresh(host, permit));
             }
             return Ok(cached.addresses);
         }
@@ -68,7 +68,7 @@ impl Resolver {
         match cached {
             Some(cached) => Ok(cached.addresses),
             // In a task, so that a slow lookup fills the cache even if the request is cancelled.
-            None => tokio::spawn(self.refresh(host, permit)).await?,
+            None => scheduling::spawn(self.refresh(host, permit)).await?,
         }
     }
 

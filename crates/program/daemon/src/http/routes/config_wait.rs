@@ -58,7 +58,7 @@ pub async fn wait_for_change(
         return Ok(Json(watch_change(&node, revision, timeout).await?));
     }
     // A separate task, because the failed change may be what disconnects the client.
-    let task = tokio::spawn(async move {
+    let task = scheduling::spawn(async move {
         let mut result = watch_change(&node, revision, timeout).await?;
         if let (ChangeState::Failed | ChangeState::Pending, Some(previous)) =
             (result.state, result.version.checked_sub(1))

@@ -46,7 +46,7 @@ pub async fn fence_node(
     let next = "steadfast explain GROUP; end its maintenance mode, or: steadfast group offline GROUP";
     require_successors(&node, &target).await.map_err(|problem| problem.next(next))?;
     fence.start(&node, actor.clone()).await?;
-    let finished = tokio::spawn(async move {
+    let finished = scheduling::spawn(async move {
         let _guard = guard;
         fence.finish(&node, actor, Duration::from_secs(timeout_s)).await
     });

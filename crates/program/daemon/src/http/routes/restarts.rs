@@ -167,7 +167,7 @@ async fn restart_here(node: &Arc<Node>) -> Result<(), Problem> {
     })?;
     node.is_leaving.store(true, Ordering::Relaxed);
     let node = node.clone();
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         // Allow time for the response to be sent.
         tokio::time::sleep(Duration::from_millis(200)).await;
         node.restart_requested.notify_one();

@@ -19,7 +19,7 @@ pub(super) struct LedgerFile {
 impl LedgerFile {
     pub(super) async fn load_from(data_dir: &Path) -> Self {
         let (path, source) = (data_dir.join(FILE_NAME), data_dir.join(FILE_NAME));
-        let read = tokio::task::spawn_blocking(move || {
+        let read = scheduling::spawn_blocking(move || {
             serde_json::from_slice::<Ledgers>(&std::fs::read(source).ok()?).ok()
         });
         Self { path, saved: read.await.ok().flatten().unwrap_or_default(), writing: None }
@@ -32,7 +32,7 @@ impl LedgerFile {
         }
         self.saved.clone_from(ledgers);
         let (path, ledgers) = (self.path.clone(), ledgers.clone());
-        self.writing = Some(tokio::task::spawn_blocking(move || {
+        self.writing = Some(scheduling::spawn_blocking(move || {
             if let Err(error) = replace_file(&path, &ledgers) {
                 tracing::warn!("cannot write {}: {error}", path.display());
             }

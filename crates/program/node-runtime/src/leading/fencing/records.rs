@@ -37,7 +37,7 @@ pub(super) async fn record_change(node: &Node, id: NodeId, change: FencingChange
 /// As [`record`], in the background and with retries.
 pub(crate) fn record_eventually(node: &Arc<Node>, id: NodeId, change: FencingChange) {
     let node = node.clone();
-    tokio::spawn(async move {
+    scheduling::spawn(async move {
         for _ in 0..WRITE_ATTEMPTS {
             if record_change(&node, id, change.clone()).await.is_ok() {
                 return;
@@ -50,7 +50,7 @@ pub(crate) fn record_eventually(node: &Arc<Node>, id: NodeId, change: FencingCha
 
 /// Records this node's boot ID, against which earlier fences of this node are verified. Never returns.
 pub(crate) async fn maintain_boot_id(node: Arc<Node>) {
-    let boot_id = tokio::task::spawn_blocking(node_data::boot::read_boot_id).await.ok().flatten();
+    let boot_id = scheduling::spawn_blocking(node_data::boot::read_boot_id).await.ok().flatten();
     let boot = BootRecord { incarnation: node.incarnation(), boot_id };
     loop {
         clock::next_tick(POLL_INTERVAL).await;

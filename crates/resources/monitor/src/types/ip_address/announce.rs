@@ -85,7 +85,7 @@ pub(super) fn start_announcing(
             }
         }
     };
-    Ok(Some(AnnounceTask(tokio::spawn(repeat))))
+    Ok(Some(AnnounceTask(scheduling::spawn(repeat))))
 }
 
 /// Probes for another host that uses the address. An error counts as no duplicate.

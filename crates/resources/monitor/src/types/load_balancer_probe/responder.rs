@@ -139,7 +139,7 @@ async fn serve_connections(mut listeners: Vec<TcpListener>, connections_max: usi
         if connections.len() >= connections_max {
             evict_connection(&mut connections).await;
         }
-        connections.push((client.ip(), tokio::spawn(serve_connection(stream))));
+        connections.push((client.ip(), scheduling::spawn(serve_connection(stream))));
     }
 }
 
@@ -187,7 +187,7 @@ mod tests {
     async fn start_responder(connections_max: usize) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(serve_connections(vec![listener], connections_max));
+        scheduling::spawn(serve_connections(vec![listener], connections_max));
         address
     }
 

@@ -52,7 +52,7 @@ impl Drbd {
             parameter("drbd_resource").filter(|_| instance.kind.as_str() == model::desired::DRBD)?;
         let utilities = Utilities { resource, config_file: parameter("drbdconf") };
         let supervisor = Arc::new(Supervisor::new(instance.id.clone(), context.clone(), utilities));
-        Some(Self { task: tokio::spawn(supervisor.clone().run()), supervisor })
+        Some(Self { task: scheduling::spawn(supervisor.clone().run()), supervisor })
     }
 
     /// Runs a call of the agent.

@@ -18,7 +18,7 @@ pub(super) async fn find_remaining_use(instance: &Instance, verb: Verb, outcome:
         return None;
     }
     let device = exclusive_device(instance)?;
-    let result = tokio::task::spawn_blocking(move || physical_disk::describe_remaining_use(&device)).await;
+    let result = scheduling::spawn_blocking(move || physical_disk::describe_remaining_use(&device)).await;
     // If the check itself failed, assume that the disk is still in use.
     result.unwrap_or_else(|error| Some(format!("cannot determine whether the disk is in use: {error}")))
 }

@@ -324,7 +324,7 @@ impl Redis {
             session.names_resolved_at = Some(Instant::now());
             for Peer { id, name, .. } in view.peers.iter().cloned() {
                 let this = self.clone();
-                tokio::spawn(async move {
+                scheduling::spawn(async move {
                     let found = tokio::net::lookup_host((name, 0)).await;
                     let mut resolved = lock(&this.resolved);
                     let known = resolved.entry(id).or_default();

@@ -83,7 +83,7 @@ impl ToolServer {
         // Some agents call the tools as the user of their service.
         fs::set_permissions(&socket, fs::Permissions::from_mode(0o666))?;
         let context = Arc::downgrade(context);
-        Ok(Self(tokio::spawn(async move {
+        Ok(Self(scheduling::spawn(async move {
             loop {
                 let Ok((stream, _)) = listener.accept().await else {
                     // The error may be temporary, such as too many open files.
@@ -91,7 +91,10 @@ impl ToolServer {
                     continue;
                 };
                 let Some(context) = context.upgrade() else { return };
-                tokio::spawn(tokio::time::timeout(CONNECTION_TIMEOUT, serve_connection(stream, context)));
+                scheduling::spawn(tokio::time::timeout(
+                    CONNECTION_TIMEOUT,
+                    serve_connection(stream, context),
+                ));
             }
         })))
     }

@@ -52,7 +52,7 @@ async fn watch_paths(resource: &DiskResource) -> io::Result<Infallible> {
     let events = Receiver::from_owned_fd_unchecked(socket)?;
     loop {
         let disk = resource.disk.clone();
-        tokio::task::spawn_blocking(move || disk.storage.register_new_paths()).await?;
+        scheduling::spawn_blocking(move || disk.storage.register_new_paths()).await?;
         next_block_event(&events).await?;
     }
 }

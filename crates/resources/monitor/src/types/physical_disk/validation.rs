@@ -30,7 +30,7 @@ impl Validation {
         let mut pending = self.0.lock().await;
         pending.take_if(|(began, task)| task.is_finished() && began.elapsed() > RESULT_AGE_MAX);
         let (began, task) =
-            pending.get_or_insert_with(|| (Instant::now(), tokio::task::spawn_blocking(validate)));
+            pending.get_or_insert_with(|| (Instant::now(), scheduling::spawn_blocking(validate)));
         if !task.is_finished() && began.elapsed() > RESPONSE_TIMEOUT {
             return Outcome::failed(Failure::Generic, format!("{} is not responding", device.display()));
         }

@@ -75,7 +75,7 @@ async fn create_parent(host: &Host) {
             fs::create_dir(&parent)?;
             std::os::unix::fs::lchown(&parent, Some(ids.uid), Some(ids.gid))
         };
-        drop(tokio::task::spawn_blocking(create).await);
+        drop(scheduling::spawn_blocking(create).await);
     }
 }
 

@@ -339,7 +339,7 @@ impl Supervised {
         if existing.first().is_some_and(|row| row.text_at(0) == comment) {
             return Ok(());
         }
-        let hashing = tokio::task::spawn_blocking(move || {
+        let hashing = scheduling::spawn_blocking(move || {
             postgres_protocol::password::scram_sha_256(password.as_bytes())
         });
         let verifier = hashing.await.map_err(|error| failed(error.to_string()))?;
@@ -365,7 +365,7 @@ impl Supervised {
             && view.peers.iter().any(|peer| peer.is_up && !replicas.contains_key(&peer.id));
         if is_needed && self.primary.checkpoint.as_ref().is_none_or(JoinHandle::is_finished) {
             let (socket, user) = (self.socket_path(), self.spec.user.clone());
-            self.primary.checkpoint = Some(tokio::spawn(async move {
+            self.primary.checkpoint = Some(scheduling::spawn(async move {
                 if let Ok(mut session) = Connection::open(&socket, &user, false).await {
                     drop(session.run_query("CHECKPOINT").await);
                 }

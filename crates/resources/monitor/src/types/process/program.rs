@@ -233,7 +233,7 @@ impl Program {
         // happens below.
         let identity = ProcessIdentity::from_pid(pid).unwrap_or(ProcessIdentity { pid, start_ticks: 0 });
         self.children.set(&self.id, Some((identity, ending)));
-        tokio::spawn(async move {
+        scheduling::spawn(async move {
             let exit_text = started.wait().await.map_or_else(|error| error.to_string(), describe_exit);
             exit_sender.send_replace(Some(exit_text));
         });

@@ -48,7 +48,7 @@ async fn withdraw(
     committed: impl Fn(u64) -> ReservationView,
 ) {
     let fence = fence.clone();
-    let begun = tokio::task::spawn_blocking(move || fence.begin_within(Duration::from_secs(60)).map(drop));
+    let begun = scheduling::spawn_blocking(move || fence.begin_within(Duration::from_secs(60)).map(drop));
     let ReservationChange::Withdraw { token } = next_request(context).await else { panic!("no withdrawal") };
     show(context, Some(committed(token)));
     begun.await.unwrap().unwrap();

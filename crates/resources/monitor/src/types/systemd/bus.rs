@@ -108,7 +108,7 @@ impl Bus {
             stream.map_err(|error| BusError::Disconnected(format!("{}: {error}", self.socket.display())))?;
         let (out, calls) = mpsc::channel(CALL_QUEUE_MAX);
         let pending = Arc::<Mutex<PendingCalls>>::default();
-        tokio::spawn(run_connection(stream, calls, pending.clone()));
+        scheduling::spawn(run_connection(stream, calls, pending.clone()));
         let connection = Connection { out, pending };
         *current = Some(connection.clone());
         Ok(connection)

@@ -294,7 +294,7 @@ impl Supervisor {
             tokio::select! {
                 () = channel.wait_for_view(REFRESH_INTERVAL) => {}
                 accepted = accept => match accepted {
-                    Ok((stream, _)) => drop(tokio::spawn(self.clone().serve_handler(stream))),
+                    Ok((stream, _)) => drop(scheduling::spawn(self.clone().serve_handler(stream))),
                     // The error may be temporary, such as too many open files.
                     Err(_) => sleep(COMMIT_RETRY_DELAY).await,
                 },

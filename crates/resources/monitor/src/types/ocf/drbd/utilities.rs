@@ -53,7 +53,7 @@ impl Utilities {
         command.args(["events2", &self.resource]).env_clear().env("PATH", SEARCH_PATH).kill_on_drop(true);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         // Starting a program blocks for as long as its disk is unresponsive.
-        let mut child = tokio::task::spawn_blocking(move || command.spawn()).await??;
+        let mut child = scheduling::spawn_blocking(move || command.spawn()).await??;
         let mut lines = BufReader::new(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?).lines();
         while lines.next_line().await?.is_some() {
             on_change();
