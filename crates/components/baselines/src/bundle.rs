@@ -53,7 +53,6 @@ pub enum BundleRuleError {
     OtherCluster {
         /// The cluster named in the bundle.
         given: ClusterId,
-        /// This cluster.
         here: ClusterId,
     },
     /// The bundle requires a later baseline.

@@ -53,7 +53,6 @@ pub struct Version {
 }
 
 impl Version {
-    /// Parses a version.
     pub fn parse(scheme: Scheme, text: &str) -> Result<Self, ParseVersionError> {
         let text = text.trim_matches([' ', '\t', '\n']);
         let checked = match scheme {

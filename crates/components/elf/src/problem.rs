@@ -90,7 +90,6 @@ pub enum Problem {
         library: PathBuf,
         /// The file that needs it.
         needed_by: Option<PathBuf>,
-        /// The reason.
         reason: String,
     },
     /// Further problems were omitted.

@@ -35,7 +35,6 @@ impl Fixture {
         self.dir.path().join(name)
     }
 
-    /// Compiles a library.
     fn compile_library(&self, name: &str, source: &str, options: &[&str]) {
         fs::write(self.path("source.c"), source).unwrap();
         let mut cc = Command::new("cc");

@@ -39,7 +39,6 @@ pub enum StoreError {
     /// The received data does not match the expected hash.
     #[error("hash mismatch (expected {expected}, found {found})")]
     HashMismatch {
-        /// The expected hash.
         expected: ContentHash,
         /// The hash of the received data.
         found: ContentHash,

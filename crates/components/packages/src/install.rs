@@ -35,7 +35,6 @@ pub enum InstallError {
     Failed {
         /// The package files.
         what: String,
-        /// The exit status.
         status: ExitStatus,
         /// The last lines of output.
         output: String,

@@ -17,7 +17,6 @@ pub enum Severity {
 /// file have been replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diagnostic {
-    /// The severity.
     pub severity: Severity,
     /// The line number, starting at 1.
     pub line: u32,

@@ -59,7 +59,6 @@ pub enum Item {
     Node(NodeName),
     /// A plug-in type.
     Type(TypeName),
-    /// A group.
     Group(GroupName),
     /// A resource of a group.
     Resource(GroupName, ResourceName),
@@ -68,7 +67,6 @@ pub enum Item {
 /// A key with its values in the file's notation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyChange {
-    /// The key.
     pub key: String,
     /// The old value; absent if the key was not set.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -10,7 +10,6 @@ use toml_edit::{Document, Item};
 /// An error or warning about a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResourceFinding {
-    /// The resource.
     pub id: ResourceId,
     /// Whether the finding prevents the change.
     pub severity: Severity,

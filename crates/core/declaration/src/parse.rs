@@ -47,7 +47,6 @@ pub struct Parsed {
     pub cluster: ClusterName,
     /// The desired state.
     pub spec: ClusterSpec,
-    /// The warnings.
     pub warnings: Vec<Diagnostic>,
     pub(crate) text: String,
     pub(crate) cluster_span: Span,

@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A resource that a change restarts with another type or other parameters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
-    /// The resource.
     pub id: ResourceId,
     /// The new configuration.
     pub spec: ResourceSpec,

@@ -22,7 +22,6 @@ use std::time::Duration;
 pub enum Dispatch {
     /// Assign a group to a node.
     Own {
-        /// The group.
         group: GroupName,
         /// The new owner.
         node: NodeId,
@@ -33,7 +32,6 @@ pub enum Dispatch {
     },
     /// Begin a live migration.
     Migrate {
-        /// The group.
         group: GroupName,
         /// The current owner.
         source: NodeId,
@@ -44,7 +42,6 @@ pub enum Dispatch {
     },
     /// Designate an instance as primary, or withdraw the designation.
     SetPrimary {
-        /// The group.
         group: GroupName,
         /// The node of the instance.
         node: NodeId,
@@ -72,7 +69,6 @@ pub enum Dispatch {
     Order {
         /// The recipient.
         node: NodeId,
-        /// The order.
         order: Order,
     },
 }

@@ -29,7 +29,6 @@ pub fn image_verdicts(state: &ClusterState, node: &NodeRecord) -> BTreeMap<Strin
 /// A container whose image name has been moved since it started, so that its next start would use an untried image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplacedImage<'s> {
-    /// The group.
     pub group: &'s GroupSpec,
     /// The container.
     pub resource: &'s ResourceSpec,

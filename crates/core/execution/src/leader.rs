@@ -43,7 +43,6 @@ const CAUSE_REPORT: &str = "a node reported a state change";
 /// The latest reports of all nodes, with a counter of their changes.
 #[derive(Debug, Clone, Default)]
 pub struct Inbox {
-    /// The reports.
     pub reports: Reports,
     /// Increases with every change. Increasing it forces a new plan.
     pub version: u64,
@@ -100,7 +99,6 @@ pub struct Decisions {
 pub struct Planned {
     /// The planner's input.
     pub view: View,
-    /// The plan.
     pub plan: Plan,
     /// Why the plan was made; `None` if it is not worth recording.
     pub cause: Option<String>,

@@ -125,7 +125,6 @@ pub fn is_gated(spec: &ResourceSpec) -> bool {
 /// The protection that a resource requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Requirement {
-    /// The resource.
     pub resource: ResourceName,
     /// The effective `exclusive` setting.
     pub exclusive: Exclusive,

@@ -149,7 +149,6 @@ pub enum Effect {
     },
     /// Extend the deadline of the gates and monitors.
     ExtendDeadline {
-        /// The group.
         group: GroupName,
         /// The group's gates.
         targets: Vec<Target>,
@@ -162,7 +161,6 @@ pub enum Effect {
     },
     /// The resources of an open group have changed. Send the monitors the new order for stopping them at the deadline.
     UpdateStopOrder {
-        /// The group.
         group: GroupName,
         /// Deadline, on CLOCK_BOOTTIME.
         until: Moment,
@@ -179,7 +177,6 @@ pub enum Effect {
     CloseGate(Vec<Target>),
     /// The group is closed on this node. Remove its gates and the monitors' deadline.
     GroupClosed {
-        /// The group.
         group: GroupName,
         /// The group's gates.
         targets: Vec<Target>,

@@ -25,7 +25,6 @@ pub struct Observation {
     /// The group; `None` for a fact about the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<GroupName>,
-    /// The fact.
     pub fact: Fact,
 }
 
@@ -44,7 +43,6 @@ pub struct Instance {
 pub enum Fact {
     /// From the owner: the instance serves clients. If it was serving already, this refutes an earlier [`Self::Lost`].
     Serving {
-        /// The instance.
         instance: Instance,
         /// The duration of the start or promotion that has just finished.
         start_ms: u64,
@@ -55,7 +53,6 @@ pub enum Fact {
     },
     /// From the owner: the instance no longer serves clients.
     Stopped {
-        /// The instance.
         instance: Instance,
         /// The kind of cause.
         cause: StopCause,
@@ -88,7 +85,6 @@ pub enum Fact {
 /// The details of [`Fact::Lost`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
-    /// The instance.
     pub instance: Instance,
     /// The time until the observer detected the loss.
     pub detection_ms: u64,

@@ -52,7 +52,6 @@ pub struct Situation<'s> {
     pub me: &'s NodeName,
     /// The end of the previous daemon.
     pub previous: PreviousDaemon,
-    /// The lease duration.
     pub lease: Duration,
     /// Whether this node had a lease before the transitions were taken from the tracker.
     pub has_lease: bool,

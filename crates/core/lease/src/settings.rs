@@ -79,7 +79,6 @@ pub enum LeaseConfigError {
         PreciseDuration(*.needed)
     )]
     LeaseTooShort {
-        /// The lease duration.
         lease: Duration,
         /// The maximum election timeout.
         election_max: Duration,

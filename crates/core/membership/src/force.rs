@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 /// The log state of a surviving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Survivor {
-    /// The node ID.
     pub id: NodeId,
     /// The term and index of its last log entry.
     pub last_entry: Option<(u64, u64)>,

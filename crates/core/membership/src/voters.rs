@@ -22,7 +22,6 @@ pub const VOTERS_MAX: usize = 7;
 /// The properties of a member that affect the selection of voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// The node ID.
     pub id: NodeId,
     /// The failure domain. A member without one is treated as its own domain.
     pub domain: Option<FailureDomain>,

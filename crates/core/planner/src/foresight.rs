@@ -34,7 +34,6 @@ pub struct FailureLoss {
 pub struct AffectedGroup {
     /// The name of the group.
     pub group: GroupName,
-    /// The reason.
     pub reason: String,
 }
 

@@ -46,7 +46,6 @@ pub(crate) struct ChosenNode {
 /// The placement decision for a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Choice {
-    /// The chosen nodes.
     pub(crate) places: Vec<ChosenNode>,
     pub(crate) reason: PlacementReason,
     /// The verdict on each evaluated node. Empty if the decision required no evaluation.

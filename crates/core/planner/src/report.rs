@@ -50,7 +50,6 @@ pub struct GroupReport {
 /// The node on which a group, or one instance of a clone, is placed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceReport {
-    /// The node.
     pub node: NodeName,
     /// Whether the instance is to be a primary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 /// A group and the role of each node for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupVerdicts {
-    /// The group.
     pub group: GroupName,
     /// All nodes, in join order.
     pub nodes: Vec<NodeVerdict>,
@@ -21,7 +20,6 @@ pub struct GroupVerdicts {
 /// The role of one node for a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeVerdict {
-    /// The node.
     pub node: NodeName,
     /// The node's role.
     pub part: PlacementRole,

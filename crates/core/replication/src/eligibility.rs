@@ -9,7 +9,6 @@ use model::stored::{DataIdentity, LogPosition, ReplicaRecord, ReplicationReport,
 /// A node that may own the group.
 #[derive(Debug, Clone, Copy)]
 pub struct Candidate<'a> {
-    /// The node.
     pub node: NodeId,
     /// The report of its running instance.
     pub report: Option<&'a ReplicationReport>,

@@ -16,7 +16,6 @@ pub const ADDITION_LAG_MAX_BYTES: u64 = 4 << 20;
 /// A replica, as the primary and its node observe it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replica {
-    /// The node.
     pub node: NodeId,
     /// The node is up and owns an instance.
     pub is_up: bool,

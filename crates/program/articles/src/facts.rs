@@ -72,9 +72,7 @@ pub enum Kind {
     NotReady,
     /// A member.
     Node,
-    /// A group.
     Group,
-    /// A resource.
     Resource,
     /// The whole cluster, as seen by the queried node.
     Cluster,

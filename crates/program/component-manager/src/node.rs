@@ -23,7 +23,6 @@ pub trait Cluster {
     fn id(&self) -> Option<NodeId>;
     /// The local copy of the cluster database; empty if the node has none yet.
     fn state(&self) -> Arc<ClusterState>;
-    /// The other members.
     fn others(&self) -> Vec<MemberHint>;
     /// Whether a member's heartbeats are arriving. Always true for this node.
     fn is_up(&self, id: NodeId) -> bool;

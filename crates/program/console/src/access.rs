@@ -11,11 +11,9 @@ use model::stored::{EventRecord, Role};
 /// The data shown on the Access page.
 #[derive(Debug)]
 pub struct Access {
-    /// The credentials.
     pub credentials: Vec<CredentialInfo>,
     /// The join tokens.
     pub tokens: Vec<TokenInfo>,
-    /// The secrets.
     pub secrets: Vec<SecretInfo>,
     /// The sessions, oldest first.
     pub sessions: Vec<SessionInfo>,

@@ -16,7 +16,6 @@ pub enum Section {
     WhatIf,
     /// The outage history.
     History,
-    /// Events.
     Events,
     /// Components and rollouts.
     Components,

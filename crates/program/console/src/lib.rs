@@ -38,7 +38,6 @@ pub use snapshot::Snapshot;
 /// The style sheet.
 pub const STYLE: &str = include_str!("../assets/console.css");
 
-/// The script.
 pub const SCRIPT: &str = include_str!("../assets/console.js");
 
 /// The favicon.

@@ -12,7 +12,6 @@ const LINE_COUNTS: [u32; 4] = [20, LogQuery::LINES_DEFAULT, 1_000, LogQuery::LIN
 /// The logs that the user has selected.
 #[derive(Debug)]
 pub struct Selection<'a> {
-    /// The group.
     pub group: &'a str,
     /// The names of all its resources.
     pub resources: Vec<&'a str>,

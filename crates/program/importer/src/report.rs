@@ -35,7 +35,6 @@ pub struct Finding {
 pub struct ParseError {
     /// The line number, starting at 1.
     pub line: u32,
-    /// The reason.
     pub reason: &'static str,
 }
 

@@ -48,7 +48,6 @@ pub fn load(dir: &DataDir) -> Result<Option<Identity>, IdentityError> {
     read(&dir.identity())
 }
 
-/// Stores the identity.
 pub fn store(dir: &DataDir, identity: &Identity) -> Result<(), IdentityError> {
     let path = dir.identity();
     write_atomic(&path, &Versioned::encode(identity)).map_err(|source| IdentityError::Io { path, source })

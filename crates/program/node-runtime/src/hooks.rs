@@ -28,7 +28,6 @@ pub enum HookError {
     /// The program did not exit with status 0 in time.
     #[error("{} {}{}", .program.display(), describe_termination(.termination, *.timeout), last_line(.output))]
     Failed {
-        /// The program.
         program: PathBuf,
         /// The way in which the program ended.
         termination: Termination,

@@ -48,7 +48,6 @@ pub struct Node {
     pub dir: Arc<DataDir>,
     /// The incarnations that have used this data directory, with the current one last.
     pub incarnation_history: Vec<Incarnation>,
-    /// The event log.
     pub log: EventLog,
     /// The plans that this node made.
     pub plan_record: PlanRecord,
@@ -68,7 +67,6 @@ pub struct Node {
     pub is_leaving: AtomicBool,
     /// The progress of a graceful shutdown.
     pub shutdown: crate::running::shutdown::ShutdownProgress,
-    /// The member directory.
     pub members: MemberDirectory,
     /// The connections to the other members.
     pub links: Links,
@@ -347,7 +345,6 @@ impl Node {
         self.peers(|peers| peers.last_seen(now, id))
     }
 
-    /// The other nodes.
     pub fn other_nodes(&self) -> Vec<MemberHint> {
         self.other_members().into_iter().filter(|member| !member.witness).collect()
     }

@@ -105,9 +105,7 @@ async fn description_from_library(
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LibraryType {
     #[serde(rename = "type")]
-    /// The type.
     pub kind: TypeName,
-    /// The library.
     pub library: AbsolutePath,
 }
 

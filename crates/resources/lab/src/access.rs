@@ -27,7 +27,6 @@ impl Host {
         written.with_context(|| format!("write {path} on {}", self.name()))
     }
 
-    /// Reads a file.
     pub fn read_file(&self, path: &str) -> Result<Vec<u8>, LabError> {
         let contents = if self.has_own_kernel() {
             self.run_on_file(r#"exec cat "$0""#, path, &[])?

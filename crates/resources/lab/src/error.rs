@@ -17,7 +17,6 @@ pub enum LabError {
     /// A helper program (`ip`, `nft`) ran and failed.
     #[error("`{program}` failed ({status}): {stderr}; its input was:\n{stdin}")]
     Tool {
-        /// The program.
         program: String,
         /// The exit status.
         status: String,

@@ -57,7 +57,6 @@ pub enum GateError {
     /// The path is not a cgroup v2 directory.
     #[error("{} is not a cgroup v2 directory: {source}; see `grep cgroup2 /proc/mounts`", path.display())]
     NoCgroup {
-        /// The path.
         path: PathBuf,
         /// The cause.
         #[source]

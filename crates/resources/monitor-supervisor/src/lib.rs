@@ -68,7 +68,6 @@ const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum Change {
     /// The state of a watched resource changed.
     Changed {
-        /// The resource.
         id: ResourceId,
         /// The new state.
         outcome: Outcome,
@@ -79,7 +78,6 @@ pub enum Change {
     },
     /// A monitor that has just started or restarted has probed the resource.
     Adopted {
-        /// The resource.
         id: ResourceId,
         /// The result of the probe.
         outcome: Outcome,
@@ -108,7 +106,6 @@ impl From<MonitorEvent> for Change {
     }
 }
 
-/// Raises an event.
 type RaiseEventFn = Arc<dyn Fn(events::Draft) + Send + Sync>;
 
 /// This node's resource monitors. Clones share the same state.

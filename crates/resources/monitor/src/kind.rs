@@ -13,7 +13,6 @@ use std::time::Duration;
 /// A boxed future. Dropping it cancels its unfinished work, including any process that it started for that work.
 pub type Future<T> = Pin<Box<dyn std::future::Future<Output = T> + Send>>;
 
-/// A resource type.
 pub trait ResourceType: Send + Sync {
     /// The reason why the type cannot be used on this node, if any. Must be cheap: it is called for each listed type.
     fn problem(&self) -> Option<String> {

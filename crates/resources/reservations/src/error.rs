@@ -10,7 +10,6 @@ pub enum ReservationError {
     /// The device does not support reservations, or not in a form that this crate can read.
     #[error("{} does not support persistent reservations: {why}", device.display())]
     Unsupported {
-        /// The device.
         device: PathBuf,
         /// The reason.
         why: String,
@@ -18,27 +17,19 @@ pub enum ReservationError {
     /// The reservation is held by a key that does not belong to a rival. The reservation is left unchanged.
     #[error("{} is reserved with the key {holder}", device.display())]
     Foreign {
-        /// The device.
         device: PathBuf,
         /// The key that holds the reservation.
         holder: Key,
     },
     /// Another node won a concurrent takeover of the reservation.
     #[error("another node reserved {} at the same time", device.display())]
-    Preempted {
-        /// The device.
-        device: PathBuf,
-    },
+    Preempted { device: PathBuf },
     /// All paths of a multipath device are down.
     #[error("{} has no working path; see `multipath -ll`", device.display())]
-    NoPath {
-        /// The device.
-        device: PathBuf,
-    },
+    NoPath { device: PathBuf },
     /// The disk responded to a command with an error.
     #[error("{} rejected the command {command}: {response}", device.display())]
     Refused {
-        /// The device.
         device: PathBuf,
         /// The command, as the SCSI or NVMe standard names it.
         command: &'static str,
@@ -48,7 +39,6 @@ pub enum ReservationError {
     /// The kernel could not send a command, or the disk did not respond.
     #[error("cannot send {command} to {}: {source}", device.display())]
     System {
-        /// The device.
         device: PathBuf,
         /// The command, as the SCSI or NVMe standard names it.
         command: &'static str,

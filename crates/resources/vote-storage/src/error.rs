@@ -19,16 +19,12 @@ pub enum StorageError {
         "{location} is still busy with an earlier request, and another is queued; \
          check that its server is running and reachable from this node"
     )]
-    Busy {
-        /// The location.
-        location: String,
-    },
+    Busy { location: String },
     /// The newest record is incomplete, or was not written by this crate.
     #[error(
         "the newest vote record in {location} is damaged: {problem}; use another location for the tiebreaker"
     )]
     Damaged {
-        /// The location.
         location: String,
         /// A description of the damage.
         problem: String,
@@ -36,7 +32,6 @@ pub enum StorageError {
     /// The location cannot store a vote safely, for example because concurrent updates overwrite each other.
     #[error("{location} is unsuitable as a tiebreaker: {problem}; use another location")]
     Unsuitable {
-        /// The location.
         location: String,
         /// The requirement that is not met.
         problem: String,
@@ -44,7 +39,6 @@ pub enum StorageError {
     /// The file system or server returned an error, or this node could not make the request.
     #[error("{location}: {problem}; {remedy}")]
     Failed {
-        /// The location.
         location: String,
         /// The cause.
         problem: String,

@@ -42,7 +42,6 @@ const PORT: u16 = 7400;
 pub(crate) enum Tiebreaker {
     /// A node like the others.
     Node,
-    /// A witness.
     Witness,
     /// A directory that both nodes mount.
     Directory,

@@ -56,7 +56,6 @@ impl Monitor {
         self.child.id()
     }
 
-    /// Sends a message.
     pub(crate) async fn send(&mut self, message: &ToMonitor) -> Result<(), BenchError> {
         let bytes =
             encode(message).map_err(io::Error::other).with_context(|| "write a message".to_owned())?;

@@ -41,7 +41,6 @@ impl Figure {
         Self::number(name, in_ms(measured), "ms")
     }
 
-    /// A number.
     pub(crate) fn number(name: impl Into<String>, measured: f64, unit: &'static str) -> Self {
         Self { name: name.into(), measured, unit, target: Target::None, note: String::new() }
     }

@@ -37,7 +37,6 @@ pub struct Target {
     pub dictionary: &'static [&'static str],
 }
 
-/// All targets.
 pub static TARGETS: [Target; 33] = [
     datagram::DATAGRAM,
     datagram::SEALED,

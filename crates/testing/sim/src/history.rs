@@ -122,7 +122,6 @@ pub struct Renewal {
 pub struct Wait {
     /// The leader's term.
     pub term: u64,
-    /// The leader.
     pub leader: NodeId,
     /// The earliest time at which a takeover may start.
     pub ends: Nanos,
@@ -162,6 +161,5 @@ pub struct History {
     pub first_commits: Vec<FirstCommit>,
     /// Errors that are violations by themselves, such as a rejected database file or a failed internal check.
     pub alarms: Vec<String>,
-    /// The final state.
     pub end: FinalState,
 }

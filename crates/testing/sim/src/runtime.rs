@@ -86,7 +86,6 @@ thread_local! {
 /// A simulated process. Each machine runs at most one at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Process {
-    /// The machine.
     pub machine: u64,
     /// The sequence number of this process on its machine.
     pub incarnation: u64,

@@ -10,7 +10,6 @@ use store::engine::EngineSettings;
 pub enum ThirdVoter {
     /// An ordinary node.
     Node,
-    /// A witness.
     Witness,
     /// A vote record in passive storage.
     Storage,
@@ -47,7 +46,6 @@ pub struct Scenario {
     pub idle: u64,
     /// Loss or rollback of the vote record.
     pub vote_storage: u64,
-    /// The third voter.
     pub third: ThirdVoter,
     /// The events that must occur across all seeds. Without them the scenario would not test what it is meant to.
     pub required_events: &'static [&'static str],
@@ -70,7 +68,6 @@ const NO_FAULTS: Scenario = Scenario {
     required_events: &[],
 };
 
-/// All scenarios.
 pub const SCENARIOS: [Scenario; 11] = [
     Scenario {
         name: "network: partitions, one-way cuts, loss, delay and duplication",

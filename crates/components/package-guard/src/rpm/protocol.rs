@@ -76,7 +76,6 @@ impl<R: BufRead, W: Write> Connection<R, W> {
         Self { input: input.take(INPUT_MAX), output }
     }
 
-    /// Reads the transaction.
     pub fn read_transaction(&mut self) -> io::Result<Transaction> {
         if self.read_text()? != VERSION {
             return Err(invalid(format!("the input does not begin with `{VERSION}`")));

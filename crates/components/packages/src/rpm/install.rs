@@ -31,7 +31,6 @@ pub enum RpmInstallError {
     Failed {
         /// The package files.
         what: String,
-        /// The exit status.
         status: ExitStatus,
         /// The last lines of output.
         output: String,

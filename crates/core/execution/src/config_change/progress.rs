@@ -52,9 +52,7 @@ pub enum Stage {
 /// The progress of a change in one group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// The group.
     pub group: GroupName,
-    /// The stage.
     pub stage: Stage,
     /// A clause that explains the stage.
     pub reason: String,

@@ -30,7 +30,6 @@ pub struct GroupChecks {
 /// The checks of one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResourceChecks {
-    /// The resource.
     pub name: ResourceName,
     /// The requirements that its parameters show.
     pub requirements: Vec<Requirement>,

@@ -38,7 +38,6 @@ impl Progress {
 /// The drill of the same group on another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Control {
-    /// The node.
     pub node: String,
     /// The number of steps that passed.
     pub steps: usize,
@@ -49,9 +48,7 @@ pub struct Control {
 /// The verdict on a failed step, and the clause that justifies it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Comparison {
-    /// The verdict.
     pub verdict: Verdict,
-    /// The clause.
     pub clause: String,
 }
 

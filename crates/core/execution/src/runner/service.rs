@@ -12,7 +12,6 @@ use std::time::Duration;
 /// The state of an instance from the point of view of its clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceStatus {
-    /// The group.
     pub group: GroupName,
     /// The ownership in which all required resources are online. In a group with primaries, only a primary serves.
     pub serving: Option<Generation>,

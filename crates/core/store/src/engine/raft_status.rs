@@ -44,7 +44,6 @@ pub enum EngineStopReason {
 /// The replication status of a node.
 #[derive(Debug, Clone)]
 pub struct RaftStatus {
-    /// This node.
     pub node: NodeId,
     /// The node's role. `Leader` alone never implies authority, because a partitioned leader keeps that role. Check
     /// [`RaftStatus::has_quorum_within`] as well.
@@ -64,7 +63,6 @@ pub struct RaftStatus {
     pub applied: Option<u64>,
     /// The voters. During joint consensus, this is the union of both sets.
     pub voters: BTreeSet<NodeId>,
-    /// The learners.
     pub learners: BTreeSet<NodeId>,
     /// Whether a membership change is incomplete. An interrupted change is completed by requesting it again.
     pub changing: bool,

@@ -47,10 +47,7 @@ pub enum Obstacle {
         next: String,
     },
     /// The cluster database has stopped after a failed write, and is restarted when the disk allows it.
-    Stopped {
-        /// The problem.
-        problem: String,
-    },
+    Stopped { problem: String },
 }
 
 impl Obstacle {

@@ -39,7 +39,6 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A notification about an action on one instance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CloneNotification {
-    /// The resource.
     pub id: ResourceId,
     /// The node of the instance.
     pub node: NodeName,

@@ -11,9 +11,7 @@ use std::time::Duration;
 /// A certificate and its private key, in PEM format.
 #[derive(Debug, Clone)]
 pub struct CertificateAndKey {
-    /// The certificate.
     pub certificate: String,
-    /// The key.
     pub key: Secret,
 }
 

@@ -20,7 +20,6 @@ struct Shared {
     requests: Mutex<Vec<RecordedRequest>>,
 }
 
-/// A recorded request.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordedRequest {
     /// The request line without the HTTP version, such as `GET /v1/status?x=y`.

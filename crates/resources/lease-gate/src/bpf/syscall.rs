@@ -166,7 +166,6 @@ pub(crate) struct Map {
 }
 
 impl Map {
-    /// Creates a map.
     pub(crate) fn create(kind: MapKind, key_bytes: u32, entries_max: u32, name: &str) -> io::Result<Self> {
         let attr = BpfAttr::new().with_u32(0, kind as u32).with_u32(4, key_bytes).with_u32(8, VALUE_BYTES);
         // SAFETY: the attribute contains no pointers.

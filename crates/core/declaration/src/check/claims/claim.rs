@@ -13,7 +13,6 @@ const POSTGRESQL_PORT: u16 = 5432;
 /// An item that only one resource can use at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Claim {
-    /// An IP address.
     Address(IpAddr),
     /// A disk, by its path.
     Device(String),
@@ -27,7 +26,6 @@ pub(super) enum Claim {
     PortOnAnyAddress {
         /// Whether the family is IPv4.
         is_ipv4: bool,
-        /// The port.
         port: u16,
     },
     /// A systemd unit name, including its suffix.

@@ -14,7 +14,6 @@ const READ_TIMEOUT: std::time::Duration = super::WAIT_TIMEOUT;
 
 const SOCKET: &str = "/run/steadfast/steadfast.sock";
 
-/// An HTTP response.
 #[derive(Debug)]
 pub(crate) struct HttpResponse {
     pub(crate) status: u16,

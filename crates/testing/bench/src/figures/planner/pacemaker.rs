@@ -15,7 +15,6 @@ use std::time::Duration;
 
 /// Nodes and groups of each comparison.
 const SIZES: [(usize, usize); 2] = [(32, 250), (32, 1_000)];
-/// The program.
 const PROGRAM: &str = "crm_simulate";
 
 /// Runs the comparison.

@@ -100,7 +100,6 @@ impl Monitor {
         self.calls.contains_key(&call)
     }
 
-    /// Cancels a call.
     pub(crate) fn cancel(&mut self, call: u64) {
         self.calls.remove(&call);
         self.queued_calls.retain(|(queued, ..)| *queued != call);

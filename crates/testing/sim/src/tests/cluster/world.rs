@@ -277,7 +277,6 @@ fn equip(machines: &mut [Machine], equipment: Vec<Equipment>, spec: &ClusterSpec
     oracle
 }
 
-/// Runs a seed.
 pub(crate) fn run(seed: u64, mutation: Mutation) -> RunResult {
     run_with(seed, Parameters::new(seed, mutation), mutation)
 }

@@ -55,7 +55,6 @@ pub(super) enum StatusFormat {
     Xml,
     /// The legacy XML format (`--as-xml`).
     LegacyXml,
-    /// Text.
     Text,
 }
 

@@ -21,7 +21,6 @@ pub(super) enum Kind {
     Return,
     /// The error response to a call.
     Error,
-    /// A signal.
     Signal,
     /// A method call or an unknown type. Both are ignored.
     Other,
