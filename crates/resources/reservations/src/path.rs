@@ -143,7 +143,7 @@ mod tests {
         let blocked = transport.lock();
         let shared = transport.clone();
         let read = move |index| match index {
-            0 => Err(format!("{:?}", shared.lock().is_ok())),
+            0 => Err(format!("{:?}", *shared.lock())),
             1 => Err("failed".to_owned()),
             _ => Ok("data"),
         };

@@ -183,7 +183,7 @@ fn readiness_record(node: &Node, record: &NodeRecord, observation: &Observation)
     let generation = observation.generation();
     let findings = judgement.findings.iter().take(FINDINGS_MAX).map(|finding| finding.to_record(generation));
     let mut resources = judgement.resources.clone();
-    let since_scan = node.components.last_scan.lock().map_or(Duration::ZERO, |last_scan| last_scan.elapsed());
+    let since_scan = node.components.last_scan.lock().elapsed();
     if since_scan > OBSERVER_STALL_TIMEOUT {
         // Whole minutes, so that the record is not rewritten every second.
         let minutes = since_scan.as_secs() / 60;

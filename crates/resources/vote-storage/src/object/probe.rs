@@ -25,7 +25,7 @@ impl ObjectStore {
     pub(crate) async fn time_cold_read(&self) -> Result<Duration, StorageError> {
         let mut session = self.session();
         session.client = session.client.without_connections();
-        let cold = Self { session: Arc::new(session.into()), ..self.clone() };
+        let cold = Self { session: Arc::new(nonpoison::Mutex::new(session)), ..self.clone() };
         let begun = Instant::now();
         cold.read().await.map(|_| begun.elapsed())
     }

@@ -6,7 +6,7 @@
 use super::preflight::find_postmaster;
 use super::timelines;
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Settings that `ALTER SYSTEM` must not override, and that the command line cannot fix because they change.

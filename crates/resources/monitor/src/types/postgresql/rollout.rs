@@ -9,7 +9,7 @@ use super::host::{TOOL_TIMEOUT, run_tool};
 use super::instance::Supervised;
 use super::server::{RESTART_TIMEOUT, StartOptions};
 use super::spec::Spec;
-use super::{Attempt, data_dir, failed};
+use super::{Attempt, failed};
 use resource_api::replication::{Peer, ReplicationView};
 use resource_api::{FromMonitor, Note, Role};
 use std::time::Duration;
