@@ -38,7 +38,7 @@ const WSFC: &str = "failover clustering system log events";
 
 /// Marks an id that is borrowed without a verified source, because the design requires it: 1059 is the
 /// companion of 1058, and administrators who know one will search for the other.
-const UNVERIFIED: &str = "required by the design; not verified in Microsoft's documentation";
+const UNVERIFIED: &str = "not verified in Microsoft's documentation";
 
 fn placeholders(entry: &Entry) -> Vec<&'static str> {
     let after_brace = entry.message.split('{').skip(1);
