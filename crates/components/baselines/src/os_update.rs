@@ -48,7 +48,9 @@ impl ClusterFacts {
         drain_began: Timestamp,
         now: Timestamp,
     ) {
-        for (owner, instance) in record.copies.iter().filter(|(_, instance)| instance.since >= drain_began) {
+        for (owner, instance) in
+            record.ownerships.iter().filter(|(_, instance)| instance.since >= drain_began)
+        {
             if record.failures.iter().any(|failure| failure.node == *owner && failure.at >= instance.since) {
                 self.failed_group.get_or_insert_with(|| name.to_owned());
             } else if now.since(instance.since) < MOVE_OBSERVATION_PERIOD {
@@ -66,13 +68,13 @@ pub fn drain_obstacle(
     node: NodeId,
     is_maintenance: bool,
 ) -> Option<String> {
-    let (instance, name) = (record.copies.get(&node)?, &group.name);
+    let (instance, name) = (record.ownerships.get(&node)?, &group.name);
     let is_strict = group.replicated_resource().is_some_and(|(resource, _)| {
         resource.parameters.get("synchronous_strict") == Some(&Value::Flag(true))
     });
     if is_maintenance || record.maintenance || group.policy.unmanaged {
         Some(format!("group {name} is unmanaged or in maintenance mode, so it cannot be moved"))
-    } else if is_strict && record.copies.len() <= 2 {
+    } else if is_strict && record.ownerships.len() <= 2 {
         Some(format!(
             "group {name} would block commits without a replica; set `synchronous_strict = false` for now"
         ))

@@ -7,7 +7,7 @@ use crate::data_matching::{DataUser, match_data};
 use crate::likeness::{Likeness, holds_data};
 use crate::name_map::NameMap;
 use model::desired::{ClusterSpec, GroupSpec, ReplicaTracking, ResourceSpec};
-use model::stored::{ClusterState, CopyStage, GroupRecord, Rejection, RemovedData, ReplicaRecord};
+use model::stored::{ClusterState, GroupRecord, OwnershipStage, Rejection, RemovedData, ReplicaRecord};
 use model::{GroupName, NodeId, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -81,7 +81,8 @@ fn removed_source(data: &RemovedData) -> Source<'_> {
 
 /// The node on which the group's only instance or its primary runs, or ran when the node was lost.
 fn writing_node(record: &GroupRecord) -> Option<NodeId> {
-    let mut writers = record.copies.iter().filter(|(_, copy)| copy.primary || record.copies.len() == 1);
+    let mut writers =
+        record.ownerships.iter().filter(|(_, copy)| copy.primary || record.ownerships.len() == 1);
     writers.next().map(|(node, _)| *node)
 }
 
@@ -226,8 +227,9 @@ fn set_home(
         }
         return Ok(());
     }
-    let copies = state.groups.get(&group.name).into_iter().flat_map(|record| &record.copies);
-    let owner = copies.filter(|(_, copy)| copy.stage == CopyStage::Held).map(|(node, _)| *node).next();
+    let ownerships = state.groups.get(&group.name).into_iter().flat_map(|record| &record.ownerships);
+    let owner =
+        ownerships.filter(|(_, copy)| copy.stage == OwnershipStage::Held).map(|(node, _)| *node).next();
     let Some(home) = homes.first().map(|home| home.node).or(owner) else {
         state.groups.get_mut(&group.name).into_iter().for_each(|record| record.home = None);
         return Ok(());
@@ -236,7 +238,7 @@ fn set_home(
     record.home = Some(home);
     // A move request is consent to leave the data behind, but only the data that the group had at the time.
     if before.and_then(GroupSpec::local_database).is_none() || homes.iter().any(|home| home.is_new) {
-        record.asked.take_if(|target| *target != home);
+        record.move_target.take_if(|target| *target != home);
     }
     Ok(())
 }
@@ -291,7 +293,7 @@ pub fn adopt_earlier_records(state: &mut ClusterState) {
     let orphans: Vec<_> = orphans.map(|(_, record)| (record.identity.clone(), record.epoch)).collect();
     for (name, record) in replicas {
         let has_primary =
-            groups.get(name).is_some_and(|group| group.copies.values().any(|copy| copy.primary));
+            groups.get(name).is_some_and(|group| group.ownerships.values().any(|copy| copy.primary));
         let later =
             orphans.iter().filter(|(identity, epoch)| *identity == record.identity && *epoch > record.epoch);
         // The replicas of agents have no identity of their own.

@@ -176,7 +176,7 @@ impl NameMap {
 
     fn rename_in_record(&self, group: &GroupName, record: &mut GroupRecord) {
         let needs =
-            record.copies.values_mut().flat_map(|copy| &mut copy.needs).map(|need| &mut need.resource);
+            record.ownerships.values_mut().flat_map(|copy| &mut copy.needs).map(|need| &mut need.resource);
         let names = needs
             .chain(record.failures.iter_mut().map(|failure| &mut failure.resource))
             .chain(record.former.iter_mut().map(|former| &mut former.spec.name))
@@ -197,11 +197,11 @@ impl NameMap {
     /// Renames the groups and resources in a command that a node proposes about its own instances.
     pub fn rename_command(&self, command: &mut Command) {
         let groups: Vec<&mut GroupName> = match command {
-            Command::Release { copies, .. }
-            | Command::ConfirmConfiguration { copies, .. }
-            | Command::ConfirmStopped { copies, .. }
-            | Command::BeginRestartGrace { copies, .. } => {
-                copies.iter_mut().map(|(group, _)| group).collect()
+            Command::Release { ownerships, .. }
+            | Command::ConfirmConfiguration { ownerships, .. }
+            | Command::ConfirmStopped { ownerships, .. }
+            | Command::BeginRestartGrace { ownerships, .. } => {
+                ownerships.iter_mut().map(|(group, _)| group).collect()
             }
             Command::EndRestartGrace { groups, .. } => groups.iter_mut().map(|(group, _)| group).collect(),
             Command::AdvanceMigration { group, .. } | Command::ChangeReplicas { group, .. } => vec![group],

@@ -34,7 +34,7 @@ pub(crate) fn mark_replacements(state: &mut ClusterState, before: &ClusterSpec) 
         state.groups.values().flat_map(|record| &record.former).map(|former| former.as_of).collect();
     state.groups.values_mut().for_each(|record| record.replacements.retain(|_, at| pending.contains(at)));
     let is_owned =
-        |group: &GroupName| state.groups.get(group).is_some_and(|record| !record.copies.is_empty());
+        |group: &GroupName| state.groups.get(group).is_some_and(|record| !record.ownerships.is_empty());
     let removed = resources_only_in(before, &after).filter(|(group, _)| is_owned(group));
     let removed: BTreeSet<String> =
         removed.filter(|(_, spec)| has_unknown_subject(spec)).map(|(_, spec)| software_of(spec)).collect();

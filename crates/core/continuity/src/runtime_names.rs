@@ -106,9 +106,9 @@ fn follow_resource_renames(
         return previous;
     }
     let configured = state.spec.group(old).into_iter().flat_map(|group| &group.resources);
-    let copies = state.groups.get(old).into_iter().flat_map(|record| record.copies.values());
+    let ownerships = state.groups.get(old).into_iter().flat_map(|record| record.ownerships.values());
     // The needs of an ownership include the removed resources that may still run.
-    let running = copies.flat_map(|copy| &copy.needs).map(|need| &need.resource);
+    let running = ownerships.flat_map(|copy| &copy.needs).map(|need| &need.resource);
     let existing = configured.map(|resource| &resource.name).chain(running);
     let existing = existing.map(|name| (name.clone(), renames.map_resource(old, name))).collect();
     let wanted =

@@ -42,12 +42,12 @@ fn location_follows_renames_and_moves() {
 #[test]
 fn data_added_to_a_running_group_is_on_its_node_despite_an_earlier_move_request() {
     let mut database = Database::new("a: ip=ip:1");
-    database.run_on("a", 1).record("a").asked = Some(NodeId(3));
+    database.run_on("a", 1).record("a").move_target = Some(NodeId(3));
     assert_eq!(database.edit("a: ip=ip:1 db=redis:/x").home("a"), Some(1));
-    assert_eq!(database.record("a").asked, None);
-    database.record("a").asked = Some(NodeId(3));
+    assert_eq!(database.record("a").move_target, None);
+    database.record("a").move_target = Some(NodeId(3));
     assert_eq!(
-        database.edit("a: ip=ip:5 db=redis:/x").record("a").asked,
+        database.edit("a: ip=ip:5 db=redis:/x").record("a").move_target,
         Some(NodeId(3)),
         "the request stands"
     );

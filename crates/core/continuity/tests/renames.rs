@@ -80,8 +80,8 @@ fn rename_moves_every_record_and_displaces_a_removed_namesake() {
     database.edit("b<a: y=ip:1");
     assert_eq!(database.record("b-removed"), &b, "the old group is still running");
     let record = database.record("b").clone();
-    assert!(record.wanted_offline && record.copies.keys().eq(a.copies.keys()));
-    assert_eq!(record.copies.values().next().unwrap().needs[0].resource.as_str(), "y");
+    assert!(record.wanted_offline && record.ownerships.keys().eq(a.ownerships.keys()));
+    assert_eq!(record.ownerships.values().next().unwrap().needs[0].resource.as_str(), "y");
     assert!(database.0.reservations.record(&name("b"), &"y".parse().unwrap()).is_some());
 }
 

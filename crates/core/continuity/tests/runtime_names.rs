@@ -79,8 +79,8 @@ fn running_groups_keep_distinct_runtime_names_through_random_edits() {
                 groups.extend((below(3) > 0).then(|| format!("g{group}{key}: {}", resources.join(" "))));
             }
             let owned = |state: &ClusterState| -> BTreeMap<_, _> {
-                let owned = state.groups.iter().filter(|(_, record)| !record.copies.is_empty());
-                owned.map(|(name, record)| (name.clone(), record.copies.clone())).collect()
+                let owned = state.groups.iter().filter(|(_, record)| !record.ownerships.is_empty());
+                owned.map(|(name, record)| (name.clone(), record.ownerships.clone())).collect()
             };
             let before = owned(&runtime_state(&database));
             database.edit(&groups.join(";"));

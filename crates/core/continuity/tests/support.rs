@@ -1,7 +1,7 @@
 //! Builds configurations and databases from short descriptions.
 
 use model::desired::ClusterSpec;
-use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NeedRecord, Rejection};
+use model::stored::{ClusterState, GroupRecord, NeedRecord, OwnershipRecord, OwnershipStage, Rejection};
 use model::{GroupName, NodeId, Timestamp};
 use serde_json::{Value, json};
 
@@ -72,16 +72,16 @@ impl Database {
         let needs =
             spec.resources.iter().map(|it| NeedRecord { resource: it.name.clone(), exclusive: it.exclusive });
         self.0.last_generation = self.0.last_generation.next();
-        let copy = CopyRecord {
+        let copy = OwnershipRecord {
             generation: self.0.last_generation,
-            stage: CopyStage::Held,
+            stage: OwnershipStage::Held,
             primary: false,
             needs: needs.collect(),
             since: Timestamp::default(),
             follows: false,
         };
         let record = self.0.groups.entry(name(group)).or_default();
-        record.copies = [(NodeId(node), copy)].into();
+        record.ownerships = [(NodeId(node), copy)].into();
         record.home = spec.local_database().map(|_| NodeId(node));
         self
     }
@@ -90,7 +90,7 @@ impl Database {
         self.0 = continuity::follow_edit(&self.0, &spec(text))?.0;
         self.0.revision = self.0.revision.next();
         let ClusterState { spec, groups, .. } = &mut self.0;
-        groups.retain(|name, record| spec.group(name).is_some() || !record.copies.is_empty());
+        groups.retain(|name, record| spec.group(name).is_some() || !record.ownerships.is_empty());
         Ok(())
     }
 

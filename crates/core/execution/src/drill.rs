@@ -94,7 +94,8 @@ pub fn doubted_groups<'a>(
 ) -> impl Iterator<Item = (&'a GroupSpec, Doubt<'a>)> {
     report.groups.iter().filter_map(move |(name, copy)| {
         let doubt = copy.standby.as_ref()?.doubt()?;
-        let is_owner = state.groups.get(name).is_some_and(|record| record.copies.contains_key(&report.node));
+        let is_owner =
+            state.groups.get(name).is_some_and(|record| record.ownerships.contains_key(&report.node));
         Some((state.spec.group(name).filter(|_| !is_owner)?, doubt))
     })
 }

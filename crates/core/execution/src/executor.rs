@@ -11,7 +11,7 @@
 use crate::migration;
 use crate::order::{CopyReport, Order, Reports, is_newcomer_failure};
 use crate::primaries::{is_superseded, would_lose_designation};
-use model::stored::{ClusterState, Command, CopyRecord, CopyStage, GroupRecord};
+use model::stored::{ClusterState, Command, GroupRecord, OwnershipRecord, OwnershipStage};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, ResourceName, Revision};
 use planner::{Action, NodeAvailability, Plan, State, Step};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +55,7 @@ pub enum Dispatch {
         /// The lost node.
         node: NodeId,
         /// The groups, each with the generation of its ownership.
-        copies: Vec<(GroupName, Generation)>,
+        ownerships: Vec<(GroupName, Generation)>,
     },
     /// Release revoked ownerships: the takeover wait for an instance of a clone has elapsed, or the node has
     /// returned and runs nothing of the group.
@@ -63,7 +63,7 @@ pub enum Dispatch {
         /// The former owner.
         node: NodeId,
         /// The groups, each with the generation of its ownership.
-        copies: Vec<(GroupName, Generation)>,
+        ownerships: Vec<(GroupName, Generation)>,
     },
     /// Send an order to a node.
     Order {
@@ -95,8 +95,8 @@ impl From<Dispatch> for Request {
             Dispatch::Migrate { group, source, target, if_generation } => {
                 Command::BeginMigration { group, source, target, if_generation }
             }
-            Dispatch::Revoke { node, copies } => Command::Revoke { node, copies },
-            Dispatch::Free { node, copies } => Command::Release { node, copies },
+            Dispatch::Revoke { node, ownerships } => Command::Revoke { node, ownerships },
+            Dispatch::Free { node, ownerships } => Command::Release { node, ownerships },
         }))
     }
 }
@@ -330,17 +330,17 @@ impl ExecutorInputs<'_> {
         let mut ended: BTreeMap<NodeId, Vec<(GroupName, Generation)>> = BTreeMap::new();
         for (group, record) in &self.state.groups {
             let is_clone = self.state.spec.group(group).is_some_and(|spec| spec.policy.clones.is_some());
-            for (node, copy) in &record.copies {
+            for (node, copy) in &record.ownerships {
                 let lost = self
                     .availabilities
                     .get(node)
                     .is_none_or(|availability| *availability == NodeAvailability::Down);
                 match copy.stage {
-                    CopyStage::Held if lost => {
+                    OwnershipStage::Held if lost => {
                         held.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
                     // No new ownership replaces those of an aborted migration, so each of them must be released.
-                    CopyStage::Revoked if record.migration.is_some() => {
+                    OwnershipStage::Revoked if record.migration.is_some() => {
                         let has_ended = match lost {
                             true => (self.may_take_over)(group, *node),
                             false => self.is_confirmed_stopped(group, *node),
@@ -349,10 +349,10 @@ impl ExecutorInputs<'_> {
                             ended.entry(*node).or_default().push((group.clone(), copy.generation));
                         }
                     }
-                    CopyStage::Revoked if lost && is_clone && (self.may_take_over)(group, *node) => {
+                    OwnershipStage::Revoked if lost && is_clone && (self.may_take_over)(group, *node) => {
                         ended.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
-                    CopyStage::Revoked
+                    OwnershipStage::Revoked
                         if !lost
                             && !is_clone
                             && !(self.may_take_over)(group, *node)
@@ -366,11 +366,11 @@ impl ExecutorInputs<'_> {
         }
         let held = held
             .into_iter()
-            .map(|(node, copies)| (RequestKey::Node(node, true), Dispatch::Revoke { node, copies }));
+            .map(|(node, ownerships)| (RequestKey::Node(node, true), Dispatch::Revoke { node, ownerships }));
         held.chain(
-            ended
-                .into_iter()
-                .map(|(node, copies)| (RequestKey::Node(node, false), Dispatch::Free { node, copies })),
+            ended.into_iter().map(|(node, ownerships)| {
+                (RequestKey::Node(node, false), Dispatch::Free { node, ownerships })
+            }),
         )
     }
 
@@ -391,7 +391,7 @@ impl ExecutorInputs<'_> {
     fn withdraw_primaries(&self, plan: &Plan) -> Vec<(RequestKey, Dispatch)> {
         let mut dispatches = Vec::new();
         for (group, record) in &self.state.groups {
-            for (node, copy) in record.copies.iter().filter(|(_, copy)| copy.primary) {
+            for (node, copy) in record.ownerships.iter().filter(|(_, copy)| copy.primary) {
                 let is_up = self
                     .availabilities
                     .get(node)
@@ -421,17 +421,17 @@ impl ExecutorInputs<'_> {
     /// not change the in-sync set.
     fn designate_running_primaries(&self) -> impl Iterator<Item = (RequestKey, Dispatch)> + '_ {
         self.state.spec.groups.iter().filter(|spec| spec.has_primaries()).filter_map(|spec| {
-            let (group, instances) = (&spec.name, &self.state.groups.get(&spec.name)?.copies);
+            let (group, instances) = (&spec.name, &self.state.groups.get(&spec.name)?.ownerships);
             let replicas = self.state.replicas.get(group);
-            let is_missing = |(node, instance): &(&NodeId, &CopyRecord)| {
+            let is_missing = |(node, instance): &(&NodeId, &OwnershipRecord)| {
                 let report = self.reports.latest(**node).and_then(|report| report.groups.get(group));
                 !instance.primary
-                    && instance.stage == CopyStage::Held
+                    && instance.stage == OwnershipStage::Held
                     && report.is_some_and(|it| it.primary && it.open == Some(instance.generation))
                     && replicas.is_none_or(|record| record.primary == Some(**node))
                     && !is_superseded(self.state, spec, **node)
             };
-            let (&node, &CopyRecord { generation, .. }) = instances.iter().find(is_missing)?;
+            let (&node, &OwnershipRecord { generation, .. }) = instances.iter().find(is_missing)?;
             let key = RequestKey::Step(Action::Promote, group.clone(), None, node);
             Some((key, Dispatch::SetPrimary { group: group.clone(), node, generation, primary: true }))
         })
@@ -455,7 +455,7 @@ impl ExecutorInputs<'_> {
         if step.action == Action::Acquire {
             return Some((key, dispatch_acquire(self.state, record, &step.group, node, report)?));
         }
-        let copy = record.copies.get(&node);
+        let copy = record.ownerships.get(&node);
         let generation = copy.map_or(Generation(0), |copy| copy.generation);
         if step.action == Action::Promote && copy.is_some_and(|copy| !copy.primary) {
             let group = step.group.clone();
@@ -494,7 +494,7 @@ impl ExecutorInputs<'_> {
         let is_clone = self.state.spec.group(group).is_some_and(|spec| spec.policy.clones.is_some());
         let record = self.state.groups.get(group);
         let mut others =
-            record.into_iter().flat_map(|record| record.copies.keys()).filter(|other| *other != node);
+            record.into_iter().flat_map(|record| record.ownerships.keys()).filter(|other| *other != node);
         is_clone || others.all(|other| (self.may_take_over)(group, *other))
     }
 

@@ -105,7 +105,7 @@ pub enum Effect {
 
 /// The reason why a node that needs fencing is not fenced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum FencingObstacle {
     /// No other node would start its groups.
     NoPurpose,
     /// Every device has failed in the last attempt.
@@ -126,7 +126,7 @@ struct NodeFencing {
     cause: Option<(Cause, Moment)>,
     retry_at: Moment,
     stop_failed_retry_at: Moment,
-    obstacle: Option<Obstacle>,
+    obstacle: Option<FencingObstacle>,
     attempt: Option<Attempt>,
 }
 
@@ -194,7 +194,7 @@ impl Fencer {
     }
 
     /// The nodes that need fencing and are not about to be fenced.
-    pub fn obstacles(&self) -> BTreeMap<NodeId, Obstacle> {
+    pub fn obstacles(&self) -> BTreeMap<NodeId, FencingObstacle> {
         self.nodes.iter().filter_map(|(id, progress)| Some((*id, progress.obstacle?))).collect()
     }
 }
@@ -233,7 +233,8 @@ impl NodeFencing {
             }
             (Phase::CheckingPurpose, Some(Outcome::Failed)) => {
                 self.retry_at = now.plus(PURPOSE_RECHECK_DELAY);
-                let is_new = self.obstacle.replace(Obstacle::NoPurpose) != Some(Obstacle::NoPurpose);
+                let is_new =
+                    self.obstacle.replace(FencingObstacle::NoPurpose) != Some(FencingObstacle::NoPurpose);
                 is_new.then_some(Effect::Deferred(attempt.cause)).into_iter().collect()
             }
             (Phase::CheckingPurpose, Some(_)) if is_self => {
@@ -241,7 +242,7 @@ impl NodeFencing {
                 vec![Effect::HandOver(attempt.cause)]
             }
             (Phase::CheckingPurpose, Some(_)) => {
-                self.obstacle.take_if(|obstacle| *obstacle == Obstacle::NoPurpose);
+                self.obstacle.take_if(|obstacle| *obstacle == FencingObstacle::NoPurpose);
                 self.try_next_device(now, attempt, target)
             }
             (Phase::Fencing(device), Some(Outcome::Succeeded)) => {
@@ -270,7 +271,8 @@ impl NodeFencing {
     fn check_purpose(&mut self, now: Moment, untried: VecDeque<AbsolutePath>) -> Vec<Effect> {
         let Some(cause) = self.due_cause(now) else { return Vec::new() };
         if untried.is_empty() {
-            (self.retry_at, self.obstacle) = (now.plus(FENCE_RETRY_DELAY), Some(Obstacle::DevicesFailed));
+            (self.retry_at, self.obstacle) =
+                (now.plus(FENCE_RETRY_DELAY), Some(FencingObstacle::DevicesFailed));
             return Vec::new();
         }
         let phase = Phase::CheckingPurpose;

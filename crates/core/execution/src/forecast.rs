@@ -115,7 +115,7 @@ pub fn forecast_after_apply(state: &ClusterState, mut view: View, spec: &Cluster
     for (name, record) in &mut next.groups {
         if resources(&edit.before, name) != resources(spec, name) {
             // The group's protection will follow the new resources, and its failures will be cleared.
-            record.copies.clear();
+            record.ownerships.clear();
             let known = view.groups.entry(name.clone()).or_default();
             known.failures.clear();
             // Streaming replicas get in sync, unless the new configuration is asynchronous too.

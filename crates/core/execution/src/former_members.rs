@@ -3,7 +3,7 @@
 //! A name can be reused after an eviction, while the evicted machine may still run its groups. Plans, alarms and
 //! commands identify nodes by name, so such a former member is called `NAME-former-NUMBER`.
 
-use model::stored::{ClusterState, CopyRecord};
+use model::stored::{ClusterState, OwnershipRecord};
 use model::{Generation, GroupName, NodeId, NodeName};
 
 /// The maximum length of a node name, which is a DNS label.
@@ -42,8 +42,8 @@ fn current_alias(name: &NodeName) -> Option<NodeName> {
     with_suffix(name, "-current")
 }
 
-fn instances_on(state: &ClusterState, id: NodeId) -> impl Iterator<Item = (&GroupName, &CopyRecord)> {
-    state.groups.iter().filter_map(move |(group, record)| Some((group, record.copies.get(&id)?)))
+fn instances_on(state: &ClusterState, id: NodeId) -> impl Iterator<Item = (&GroupName, &OwnershipRecord)> {
+    state.groups.iter().filter_map(move |(group, record)| Some((group, record.ownerships.get(&id)?)))
 }
 
 /// The groups that a member holds, revoked ones included.
@@ -89,7 +89,7 @@ pub fn resolve_down_member(
     state: &ClusterState,
     name: &NodeName,
     is_up: impl Fn(NodeId) -> bool,
-    needs_confirmation: impl Fn(&GroupName, NodeId, &CopyRecord) -> bool,
+    needs_confirmation: impl Fn(&GroupName, NodeId, &OwnershipRecord) -> bool,
 ) -> Result<DownMember, ConfirmDownError> {
     let if_down = |id: NodeId, name: &NodeName| match is_up(id) {
         true => Err(ConfirmDownError::IsUp(name.clone())),
@@ -133,7 +133,7 @@ pub fn resolve_down_member(
 mod tests {
     use super::*;
     use model::Timestamp;
-    use model::stored::CopyStage;
+    use model::stored::OwnershipStage;
     use serde_json::json;
 
     /// Members 2 and 3 were evicted, and member 5 is current if `is_rejoined`. All have this name.
@@ -149,9 +149,9 @@ mod tests {
         });
         state.nodes.extend(is_rejoined.then(|| (NodeId(5), serde_json::from_value(current).unwrap())));
         for id in holders {
-            let copy = json!({ "generation": id, "stage": CopyStage::Revoked, "since": at });
+            let copy = json!({ "generation": id, "stage": OwnershipStage::Revoked, "since": at });
             let record = state.groups.entry(format!("g{id}").parse().unwrap()).or_default();
-            record.copies.insert(NodeId(*id), serde_json::from_value(copy).unwrap());
+            record.ownerships.insert(NodeId(*id), serde_json::from_value(copy).unwrap());
         }
         state
     }

@@ -42,7 +42,7 @@ pub fn replaced_images<'s>(
     node: &'s NodeRecord,
 ) -> impl Iterator<Item = ReplacedImage<'s>> {
     containers_of_node(state, node).filter_map(move |(group, resource)| {
-        let is_running = state.groups.get(&group.name).is_some_and(|record| !record.copies.is_empty());
+        let is_running = state.groups.get(&group.name).is_some_and(|record| !record.ownerships.is_empty());
         let (image, (owner, started)) = (resource.container_image()?, started_image(state, group, resource)?);
         let own = image_id(node, image).filter(|own| is_running && *own != started)?;
         compare(image, node, Some(owner)).is_none().then_some(())?;
@@ -63,7 +63,7 @@ fn started_image<'s>(
     resource: &ResourceSpec,
 ) -> Option<(&'s NodeRecord, &'s str)> {
     let owner = reference_node(state, group)?;
-    let started = owner.means.started_images.get(&podman_name(state, group, resource))?;
+    let started = owner.capabilities.started_images.get(&podman_name(state, group, resource))?;
     (resource.container_image() == Some(&started.name)).then_some((owner, &started.id))
 }
 
@@ -84,7 +84,7 @@ fn podman_name(state: &ClusterState, group: &GroupSpec, resource: &ResourceSpec)
 }
 
 fn image_id<'n>(node: &'n NodeRecord, image: &str) -> Option<&'n str> {
-    match node.means.images.get(image)? {
+    match node.capabilities.images.get(image)? {
         ImageRecord::Id(id) => Some(id),
         ImageRecord::Missing | ImageRecord::Unreadable(_) => None,
     }
@@ -114,7 +114,7 @@ pub fn containers_of_node<'s>(
 /// The node with the oldest ownership of the group, or else its last owner.
 fn reference_node<'s>(state: &'s ClusterState, group: &GroupSpec) -> Option<&'s NodeRecord> {
     let record = state.groups.get(&group.name)?;
-    let owner = record.copies.iter().min_by_key(|(_, copy)| copy.generation).map(|(id, _)| *id);
+    let owner = record.ownerships.iter().min_by_key(|(_, copy)| copy.generation).map(|(id, _)| *id);
     state.nodes.get(&owner.or(record.home)?)
 }
 
@@ -126,7 +126,7 @@ fn compare(image: &str, node: &NodeRecord, reference: Option<&NodeRecord>) -> Op
         Some((source, _)) => format!("on {source}, run `podman save {image} | ssh {name} podman load`"),
         None => format!("on {name}, run `podman pull {image}`, or build or load the image"),
     };
-    let (degree, reason) = match node.means.images.get(image)? {
+    let (degree, reason) = match node.capabilities.images.get(image)? {
         ImageRecord::Missing => (ReadinessDegree::Unable, format!("image {image} is missing; {}", remedy())),
         ImageRecord::Unreadable(error) => {
             let check = format!("on {name}, run `podman image inspect {image}`");
@@ -159,9 +159,10 @@ mod tests {
     fn cluster(images: [Value; 2], volumes: &[&str]) -> ClusterState {
         let time = "2026-01-01T00:00:00.000Z";
         let node = |name: &str, image: Value| {
-            let means = json!({"gate": "bpf", "cgroup_gate": true, "storage": {}, "images": {IMAGE: image}});
+            let capabilities =
+                json!({"gate": "bpf", "cgroup_gate": true, "storage": {}, "images": {IMAGE: image}});
             json!({"name": name, "endpoints": [], "certificate": "", "protocol": {"min": 3, "max": 3},
-                "software": "1.0.0", "joined": time, "confirmed": true, "means": means})
+                "software": "1.0.0", "joined": time, "confirmed": true, "means": capabilities})
         };
         let resource = json!({"name": "app", "type": "container", "exclusive": "process",
             "policy": {"default_exclusive": true}, "parameters": {"image": IMAGE, "volumes": volumes}});
@@ -199,7 +200,7 @@ mod tests {
             let mut state = cluster(tags.map(|id| json!({"id": id})), &[]);
             let started = model::stored::StartedImage { name: IMAGE.to_owned(), id: "aa".to_owned() };
             let owner = state.nodes.values_mut().next().unwrap();
-            owner.means.started_images.insert("steadfast-web-app".to_owned(), started);
+            owner.capabilities.started_images.insert("steadfast-web-app".to_owned(), started);
             let replaced = state.nodes.values().map(|node| replaced_images(&state, node).count());
             (replaced.collect::<Vec<_>>(), verdict(&state, "n2").is_some())
         };
@@ -212,7 +213,7 @@ mod tests {
     #[test]
     fn last_owner_remains_the_reference() {
         let mut state = cluster([json!({"id": "aa"}), json!({"id": "bb"})], &[]);
-        state.groups.values_mut().for_each(|record| record.copies.clear());
+        state.groups.values_mut().for_each(|record| record.ownerships.clear());
         assert!(verdict(&state, "n1").is_none() && verdict(&state, "n2").is_some());
         state.groups.clear();
         assert_eq!(verdict(&state, "n2"), None, "a group that never ran has no reference");
@@ -227,7 +228,8 @@ mod tests {
 
     fn is_taken_over(state: &ClusterState) -> bool {
         let (group, record) = state.groups.first_key_value().unwrap();
-        let wait = takeover_wait::compute_takeover_wait(state, group, NodeId(1), &record.copies[&NodeId(1)]);
+        let wait =
+            takeover_wait::compute_takeover_wait(state, group, NodeId(1), &record.ownerships[&NodeId(1)]);
         matches!(wait, Wait::For(_)) && overview::data_node(state, &state.spec.groups[0], record).is_none()
     }
 
@@ -239,13 +241,13 @@ mod tests {
         assert!(!is_taken_over(&with_volumes(&["/run/podman:/run/podman:ro"])));
 
         let mut nftables = with_volumes(&[]);
-        let means = &mut nftables.nodes.get_mut(&NodeId(1)).unwrap().means;
-        (means.gate, means.cgroup_gate) = (Some(GateKind::Nftables), false);
+        let capabilities = &mut nftables.nodes.get_mut(&NodeId(1)).unwrap().capabilities;
+        (capabilities.gate, capabilities.cgroup_gate) = (Some(GateKind::Nftables), false);
         assert!(!is_taken_over(&nftables));
 
         let mut shared = with_volumes(&[]);
         for member in shared.nodes.values_mut() {
-            member.means.storage.as_mut().unwrap().unused.insert("naa.1".to_owned());
+            member.capabilities.storage.as_mut().unwrap().unused.insert("naa.1".to_owned());
         }
         assert!(!is_taken_over(&shared));
     }

@@ -35,7 +35,7 @@ pub fn apply_database(runner: &mut Runner, clock: Clock, me: NodeId, state: &Clu
         record.is_some_and(|record| record.failures.iter().any(|failure| failure.resource == *resource))
     });
     runner.cancel_recoveries_unless(|group| {
-        state.groups.get(group).and_then(|record| record.copies.get(&me)).is_some_and(|copy| copy.primary)
+        state.groups.get(group).and_then(|record| record.ownerships.get(&me)).is_some_and(|copy| copy.primary)
     });
     runner.load_records(state);
     runner.apply_revision(

@@ -46,7 +46,7 @@ pub(crate) fn add_to_view(
         Some(migration) if migration.stage == MigrationStage::Cancelled => {
             // The target releases its ownership without an order. Only a failed stop there concerns the planner.
             let target = node_name(state, migration.target);
-            view.copies.retain(|instance| {
+            view.instances.retain(|instance| {
                 Some(&instance.node) != target.as_ref()
                     || instance.resources.values().any(|state| *state == State::StopFailed)
             });
@@ -58,7 +58,7 @@ pub(crate) fn add_to_view(
         return;
     }
     let is_leaving =
-        record.copies.keys().any(|node| reports.latest(*node).is_some_and(|report| report.leaving));
+        record.ownerships.keys().any(|node| reports.latest(*node).is_some_and(|report| report.leaving));
     view.migration = match &record.failed_migration {
         _ if !state.supports_protocol(3) => Some(Migration::Unavailable),
         // A daemon that is shutting down cannot keep the group.
@@ -85,9 +85,9 @@ fn show_in_progress(
         // The revocation of the lost node is about to abort the migration.
         return view.abort_migration(is_up);
     }
-    view.copies.retain(|instance| instance.node == from || instance.node == to);
-    view.copies.sort_by_key(|instance| instance.node != from);
-    for instance in &mut view.copies {
+    view.instances.retain(|instance| instance.node == from || instance.node == to);
+    view.instances.sort_by_key(|instance| instance.node != from);
+    for instance in &mut view.instances {
         instance.resources = BTreeMap::new();
         instance
             .resources

@@ -59,7 +59,7 @@ fn held_former_resources<'a>(
     let mut held = Vec::new();
     for (group, record) in state.groups.iter().filter(|(_, record)| !record.former.is_empty()) {
         for (node, former) in
-            record.copies.keys().flat_map(|node| record.former.iter().map(move |former| (*node, former)))
+            record.ownerships.keys().flat_map(|node| record.former.iter().map(move |former| (*node, former)))
         {
             // A node that reported the stop never starts the resource again, so that holds even if it is lost.
             if former.stopped_on.contains(&node) || is_confirmed_stopped(state, reports, group, node, former)
@@ -120,22 +120,22 @@ fn is_confirmed_stopped(
 mod tests {
     use super::*;
     use crate::order::{CopyReport, Report, ResourceReport};
-    use model::stored::{CopyRecord, CopyStage, EvictedRecord, GroupRecord};
+    use model::stored::{EvictedRecord, GroupRecord, OwnershipRecord, OwnershipStage};
     use model::{Generation, Incarnation, Revision, Timestamp};
 
     /// Group `old` had the address on node 1; the configuration at revision 7 moves it to group `new`.
     fn database() -> ClusterState {
         let ip = r#"{"name": "ip", "type": "ip-address", "exclusive": "gate", "parameters": {"address": "10.0.0.9/24"}}"#;
-        let copy = CopyRecord {
+        let copy = OwnershipRecord {
             generation: Generation(1),
-            stage: CopyStage::Held,
+            stage: OwnershipStage::Held,
             primary: false,
             needs: Vec::new(),
             since: Timestamp::default(),
             follows: false,
         };
         let record = GroupRecord {
-            copies: [(NodeId(1), copy)].into(),
+            ownerships: [(NodeId(1), copy)].into(),
             former: vec![FormerResource {
                 spec: serde_json::from_str(ip).unwrap(),
                 as_of: Revision(7),
@@ -149,7 +149,7 @@ mod tests {
             certificate: String::new(),
             at: Timestamp::default(),
             by: String::new(),
-            means: Default::default(),
+            capabilities: Default::default(),
         };
         ClusterState {
             spec: serde_json::from_str(&new).unwrap(),

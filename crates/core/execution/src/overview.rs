@@ -8,7 +8,7 @@ use crate::order::{CopyReport, Reports, is_newcomer_failure};
 use crate::primaries::{is_superseded, would_lose_designation};
 use crate::replicas::ReplicatedGroup;
 use model::desired::{GroupSpec, ResourceSpec, WhenNoneReady};
-use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord};
+use model::stored::{ClusterState, GroupRecord, OwnershipRecord, OwnershipStage};
 use model::{Generation, GroupName, NodeId, NodeName};
 use planner::{Degree, Failure, GroupView, InstanceView, NodeAvailability, NotReady, State, Takeover};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,23 +20,23 @@ pub fn group_views(
     state: &ClusterState,
     reports: &Reports,
     availabilities: &BTreeMap<NodeId, NodeAvailability>,
-    takeover: impl Fn(&GroupName, NodeId, &CopyRecord) -> Takeover,
+    takeover: impl Fn(&GroupName, NodeId, &OwnershipRecord) -> Takeover,
 ) -> BTreeMap<GroupName, GroupView> {
     let empty = GroupRecord::default();
     let views = state.spec.groups.iter().map(|spec| {
         let record = state.groups.get(&spec.name).unwrap_or(&empty);
         let sources = Sources { state, reports, availabilities };
-        let copies = sources.instance_nodes(spec, record).into_iter().filter_map(|node| {
-            let copy = sources.instance_view(spec, node, record.copies.get(&node))?;
+        let instances = sources.instance_nodes(spec, record).into_iter().filter_map(|node| {
+            let copy = sources.instance_view(spec, node, record.ownerships.get(&node))?;
             let takeover =
-                record.copies.get(&node).map_or(Takeover::Now, |owned| takeover(&spec.name, node, owned));
+                record.ownerships.get(&node).map_or(Takeover::Now, |owned| takeover(&spec.name, node, owned));
             Some(InstanceView { takeover, ..copy })
         });
         let mut view = GroupView {
             wanted_offline: record.wanted_offline,
             maintenance: record.maintenance || state.maintenance,
-            asked: record.asked.and_then(|node| node_name(state, node)),
-            copies: copies.collect(),
+            move_target: record.move_target.and_then(|node| node_name(state, node)),
+            instances: instances.collect(),
             failures: sources.failures(spec, record),
             failovers: record.failovers.iter().map(|at| at.unix_ms()).collect(),
             kept_if_lost: BTreeMap::new(),
@@ -60,7 +60,7 @@ pub fn group_views(
 /// The node whose local disk holds the data of a group's database or container, if there is one.
 pub fn data_node(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Option<NodeName> {
     let database = spec.local_database()?;
-    let home = record.home.or_else(|| record.copies.keys().next().copied())?;
+    let home = record.home.or_else(|| record.ownerships.keys().next().copied())?;
     // A machine that has rejoined under the same name still has the data.
     let former = state.evicted.get(&home).map(|evicted| evicted.name.clone());
     former.or_else(|| node_name(state, home)).filter(|_| is_data_local(state, database, home))
@@ -111,8 +111,8 @@ fn obstructed_resources<'a>(
     reports: &'a Reports,
     node: NodeId,
 ) -> impl Iterator<Item = NotReady> + 'a {
-    let copies = reports.latest(node).into_iter().flat_map(|report| &report.groups);
-    copies.flat_map(move |(group, copy)| {
+    let instances = reports.latest(node).into_iter().flat_map(|report| &report.groups);
+    instances.flat_map(move |(group, copy)| {
         let spec = state.spec.group(group);
         let known = spec.into_iter().flat_map(|spec| &spec.resources);
         known.filter_map(move |resource| {
@@ -168,14 +168,15 @@ impl Sources<'_> {
             let added: BTreeSet<_> = added.cloned().collect();
             Some((node_name(self.state, *node).filter(|_| !added.is_empty())?, added))
         };
-        record.copies.keys().filter_map(of_node).collect()
+        record.ownerships.keys().filter_map(of_node).collect()
     }
 
     /// A veto for each primary that runs outside a current ownership, and that cannot keep its role.
     fn superseded_primaries(&self, spec: &GroupSpec, record: &GroupRecord) -> Vec<(NodeName, String)> {
         let veto = |report: &crate::Report| {
             let copy = report.groups.get(&spec.name).filter(|copy| copy.primary)?;
-            let is_open = copy.open.is_some() && !self.is_stale(spec, copy, record.copies.get(&report.node));
+            let is_open =
+                copy.open.is_some() && !self.is_stale(spec, copy, record.ownerships.get(&report.node));
             let name = node_name(self.state, report.node).filter(|_| !is_open)?;
             let reason = if is_superseded(self.state, spec, report.node) {
                 format!("{name} still runs a primary that was replaced")
@@ -192,7 +193,7 @@ impl Sources<'_> {
 
     /// The nodes that own the group, have it open or may be running it, in the order in which they joined.
     fn instance_nodes(&self, spec: &GroupSpec, record: &GroupRecord) -> BTreeSet<NodeId> {
-        let mut nodes: BTreeSet<NodeId> = record.copies.keys().copied().collect();
+        let mut nodes: BTreeSet<NodeId> = record.ownerships.keys().copied().collect();
         for report in self.reports.iter().filter(|report| self.is_up(report.node)) {
             if report.groups.get(&spec.name).is_some_and(|copy| copy.open.is_some() || may_run(copy)) {
                 nodes.insert(report.node);
@@ -205,7 +206,7 @@ impl Sources<'_> {
         &self,
         spec: &GroupSpec,
         node: NodeId,
-        record: Option<&CopyRecord>,
+        record: Option<&OwnershipRecord>,
     ) -> Option<InstanceView> {
         let report = self.reports.latest(node).filter(|_| self.is_up(node));
         let copy = report.and_then(|report| report.groups.get(&spec.name));
@@ -231,12 +232,12 @@ impl Sources<'_> {
         // A designation as primary applies only to the generation in which it was made.
         let chosen = record.is_some_and(|record| {
             let open = copy.and_then(|copy| copy.open);
-            record.primary && record.stage == CopyStage::Held && open == Some(record.generation)
+            record.primary && record.stage == OwnershipStage::Held && open == Some(record.generation)
         });
         // A revoked ownership counts as the lost node's until that node returns and reports. The node then closes and
         // releases the group itself if it is open; if it is not open, the group has no owner. If another node has
         // taken the group over, only that node is the owner, even if the group is still open here.
-        let may_own = |record: &CopyRecord| record.stage == CopyStage::Held || report.is_none();
+        let may_own = |record: &OwnershipRecord| record.stage == OwnershipStage::Held || report.is_none();
         let is_taken = is_stale && record.is_none() && spec.policy.clones.is_none();
         let has_open = copy.is_some_and(|copy| copy.open.is_some()) && !is_taken;
         Some(InstanceView {
@@ -253,10 +254,10 @@ impl Sources<'_> {
     /// Whether a node reports the group as open under an ownership that has ended, as it does when it resumes after a
     /// stall. The node closes the instance itself as soon as it learns of this, so its running resources count as
     /// stopping. Otherwise the group would appear to run on two nodes, and the new owner would be stopped too.
-    fn is_stale(&self, spec: &GroupSpec, copy: &CopyReport, record: Option<&CopyRecord>) -> bool {
+    fn is_stale(&self, spec: &GroupSpec, copy: &CopyReport, record: Option<&OwnershipRecord>) -> bool {
         let latest = self.state.groups.get(&spec.name).map_or(Generation(0), |group| group.generation);
         let is_current = |open: &Generation| {
-            record.is_some_and(|record| record.stage == CopyStage::Held && record.generation == *open)
+            record.is_some_and(|record| record.stage == OwnershipStage::Held && record.generation == *open)
         };
         // A generation that the local database does not contain yet has not ended.
         copy.open.is_some_and(|open| open <= latest && !is_current(&open))
@@ -305,8 +306,8 @@ mod tests {
     const WEB: &str =
         r#"{"name": "web", "resources": [{"name": "d", "type": "dummy", "exclusive": "gate"}]}"#;
 
-    fn record(generation: u64, stage: CopyStage) -> CopyRecord {
-        CopyRecord {
+    fn record(generation: u64, stage: OwnershipStage) -> OwnershipRecord {
+        OwnershipRecord {
             generation: Generation(generation),
             stage,
             primary: false,
@@ -322,7 +323,7 @@ mod tests {
     }
 
     /// A database with group `web`. The nodes are recorded as evicted, because these tests need only their names.
-    fn database(copies: &[(u64, CopyRecord)]) -> ClusterState {
+    fn database(instances: &[(u64, OwnershipRecord)]) -> ClusterState {
         let mut state = ClusterState::default();
         std::sync::Arc::make_mut(&mut state.spec).groups.push(serde_json::from_str(WEB).unwrap());
         for node in 1..=2 {
@@ -331,20 +332,20 @@ mod tests {
                 certificate: String::new(),
                 at: Timestamp::default(),
                 by: String::new(),
-                means: Default::default(),
+                capabilities: Default::default(),
             };
             state.evicted.insert(NodeId(node), evicted);
         }
         let record = state.groups.entry("web".parse().unwrap()).or_default();
-        record.generation = copies.iter().map(|(_, copy)| copy.generation).max().unwrap_or_default();
-        record.copies = copies.iter().map(|(node, copy)| (NodeId(*node), copy.clone())).collect();
+        record.generation = instances.iter().map(|(_, copy)| copy.generation).max().unwrap_or_default();
+        record.ownerships = instances.iter().map(|(node, copy)| (NodeId(*node), copy.clone())).collect();
         state
     }
 
     /// Whether a node counts as the owner of a revoked group, given the open generation it reports (`None`: no report).
     fn is_owned(is_up: bool, reported: Option<Option<Generation>>) -> bool {
         let group: GroupName = "web".parse().unwrap();
-        let state = database(&[(1, record(3, CopyStage::Revoked))]);
+        let state = database(&[(1, record(3, OwnershipStage::Revoked))]);
         let mut reports = Reports::default();
         if let Some(open) = reported {
             let copy = CopyReport { open, ..CopyReport::default() };
@@ -353,7 +354,7 @@ mod tests {
         let availabilities =
             BTreeMap::from([(NodeId(1), if is_up { NodeAvailability::Up } else { NodeAvailability::Down })]);
         let views = group_views(&state, &reports, &availabilities, |_, _, _| Takeover::Now);
-        views[&group].copies.iter().any(|copy| copy.owned)
+        views[&group].instances.iter().any(|copy| copy.owned)
     }
 
     #[test]
@@ -367,7 +368,7 @@ mod tests {
     /// The plan when n2 owns the group in generation 8 and is starting it, while n1 also reports it as running.
     fn plan_with_duplicate(open: Option<Generation>) -> planner::Plan {
         let group: GroupName = "web".parse().unwrap();
-        let state = database(&[(2, record(8, CopyStage::Held))]);
+        let state = database(&[(2, record(8, OwnershipStage::Held))]);
         let reported = |open, state| {
             let resource = crate::order::ResourceReport { state, text: String::new() };
             let resources = BTreeMap::from([("d".parse().unwrap(), resource)]);

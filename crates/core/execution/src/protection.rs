@@ -11,7 +11,9 @@ pub use confined::{CONFINED_AGENTS, GateGap, gate_gap, is_confined_agent, needs_
 use lease::bound::Remedy;
 use lease::{Bound, Enforcement, FencingCapabilities, LeaseConfig, ProtectionNeed, Settings, Wait, Watchdog};
 use model::desired::{Exclusive, GroupSpec, ResourceSpec, StallPolicy};
-use model::stored::{ClusterState, CopyRecord, GateKind, GroupRecord, NeedRecord, NodeMeans, RestartGrace};
+use model::stored::{
+    ClusterState, GateKind, GroupRecord, NeedRecord, NodeCapabilities, OwnershipRecord, RestartGrace,
+};
 use model::{GroupName, NodeId, ResourceName, TypeName};
 use reservation::InstanceReservations;
 use std::cell::LazyCell;
@@ -88,26 +90,34 @@ fn runtime_id<'n>(state: &'n ClusterState, group: &'n GroupName, name: &'n Resou
 
 /// Why the gate does not cover a systemd service on its node: the service is socket-activated, or the node has not
 /// reported it as being in its slice.
-pub fn unit_gap(means: &NodeMeans, (group, name): RuntimeId<'_>, spec: &ResourceSpec) -> Option<GateGap> {
+pub fn unit_gap(
+    capabilities: &NodeCapabilities,
+    (group, name): RuntimeId<'_>,
+    spec: &ResourceSpec,
+) -> Option<GateGap> {
     let path = || format!("{group}/{name}");
-    let is_covered = || means.units.as_ref().is_some_and(|units| units.contains(&path()));
+    let is_covered = || capabilities.units.as_ref().is_some_and(|units| units.contains(&path()));
     match gate_scope(&spec.kind) {
-        GateScope::Unit if means.socket_units.contains(&path()) => Some(GateGap::Socket),
+        GateScope::Unit if capabilities.socket_units.contains(&path()) => Some(GateGap::Socket),
         GateScope::Unit if !is_covered() => Some(GateGap::Unit),
         _ => None,
     }
 }
 
 /// [`GateGap::Session`] if the resource [needs a confirmation](needs_confirmation) that its node has not reported.
-pub fn session_gap(means: &NodeMeans, (group, name): RuntimeId<'_>, spec: &ResourceSpec) -> Option<GateGap> {
+pub fn session_gap(
+    capabilities: &NodeCapabilities,
+    (group, name): RuntimeId<'_>,
+    spec: &ResourceSpec,
+) -> Option<GateGap> {
     let is_confirmed =
-        || means.units.as_ref().is_some_and(|units| units.contains(&format!("{group}/{name}")));
+        || capabilities.units.as_ref().is_some_and(|units| units.contains(&format!("{group}/{name}")));
     (needs_confirmation(spec) && !is_confirmed()).then_some(GateGap::Session)
 }
 
 /// Whether a node confirms a server that it starts. Version 0.2.0 does not.
-fn confirms_new_servers(state: &ClusterState, means: &NodeMeans) -> bool {
-    means.units.is_some() && state.supports_protocol(3)
+fn confirms_new_servers(state: &ClusterState, capabilities: &NodeCapabilities) -> bool {
+    capabilities.units.is_some() && state.supports_protocol(3)
 }
 
 /// Whether a resource gets a gate. Exclusive processes are always gated, whether or not other nodes rely on the gate,
@@ -195,10 +205,10 @@ impl Requirement {
         }
     }
 
-    fn to_need(&self, means: &NodeMeans) -> ProtectionNeed {
+    fn to_need(&self, capabilities: &NodeCapabilities) -> ProtectionNeed {
         let guard = match self.exclusive {
             _ if self.is_reserved => Enforcement::Reservation,
-            Exclusive::Gate => guard_for(means, self.gate),
+            Exclusive::Gate => guard_for(capabilities, self.gate),
             Exclusive::Process | Exclusive::None => Enforcement::None,
         };
         ProtectionNeed { resource: self.resource.clone(), exclusive: self.exclusive, enforcement: guard }
@@ -206,7 +216,12 @@ impl Requirement {
 }
 
 /// Whether the protection recorded for an instance still covers an earlier configuration of its group.
-pub fn awaits_confirmation(spec: &GroupSpec, record: &GroupRecord, owner: NodeId, copy: &CopyRecord) -> bool {
+pub fn awaits_confirmation(
+    spec: &GroupSpec,
+    record: &GroupRecord,
+    owner: NodeId,
+    copy: &OwnershipRecord,
+) -> bool {
     copy.needs.iter().any(|need| !is_configured(spec, need))
         || record.former.iter().any(|former| !former.stopped_on.contains(&owner))
 }
@@ -224,11 +239,11 @@ pub fn compute_takeover_bound<'s>(
     state: &ClusterState,
     owner: NodeId,
     group: &GroupName,
-    copy: &CopyRecord,
+    copy: &OwnershipRecord,
     spec_of: impl Fn(&ResourceName) -> Option<&'s ResourceSpec>,
 ) -> Bound {
-    let empty = NodeMeans::default();
-    let means = recorded_means(state, owner).unwrap_or(&empty);
+    let empty = NodeCapabilities::default();
+    let capabilities = recorded_capabilities(state, owner).unwrap_or(&empty);
     let reservations = InstanceReservations { state, group, generation: copy.generation };
     let shared_storage = LazyCell::new(|| reservations.unfenced_storage(owner).map(GateGap::Storage));
     // A hypothetical instance has generation 0, and its units are assumed to be in their slices.
@@ -236,16 +251,17 @@ pub fn compute_takeover_bound<'s>(
     let record = state.groups.get(group).filter(|_| is_real);
     let gap = |spec: &ResourceSpec| {
         let id = runtime_id(state, group, &spec.name);
-        let unit = unit_gap(means, id, spec).filter(|gap| is_real || *gap == GateGap::Socket);
-        let is_unconfirmed = |_: &GateGap| is_real || !confirms_new_servers(state, means);
-        unit.or_else(|| shared_storage.clone()).or(session_gap(means, id, spec).filter(is_unconfirmed))
+        let unit = unit_gap(capabilities, id, spec).filter(|gap| is_real || *gap == GateGap::Socket);
+        let is_unconfirmed = |_: &GateGap| is_real || !confirms_new_servers(state, capabilities);
+        unit.or_else(|| shared_storage.clone()).or(session_gap(capabilities, id, spec).filter(is_unconfirmed))
     };
     let configured = record.and_then(|_| state.spec.group(group));
     let former = record.iter().flat_map(|record| &record.former);
     let former: Vec<&ResourceSpec> =
         former.filter(|old| !old.stopped_on.contains(&owner)).map(|old| &old.spec).collect();
     let wait = |demand: &Requirement| {
-        Bound::new(settings, node_capabilities(settings, means), &[demand.to_need(means)]).takeover_wait()
+        Bound::new(settings, fencing_capabilities(settings, capabilities), &[demand.to_need(capabilities)])
+            .takeover_wait()
     };
     let demands = copy.needs.iter().map(|need| {
         let spec = spec_of(&need.resource);
@@ -263,7 +279,7 @@ pub fn compute_takeover_bound<'s>(
         }
         if is_outdated { Requirement { gap: Some(GateGap::Outdated), ..demand } } else { demand }
     });
-    let bound = bound_with_remedies(settings, state, means, group, &demands.collect::<Vec<_>>());
+    let bound = bound_with_remedies(settings, state, capabilities, group, &demands.collect::<Vec<_>>());
     match record.and_then(|record| record.restart_grace_of(owner, copy.generation)) {
         Some(_) => bound.with_restart_grace(RestartGrace::PERIOD),
         None => bound,
@@ -271,22 +287,22 @@ pub fn compute_takeover_bound<'s>(
 }
 
 /// The protection mechanisms of a current or former member.
-fn recorded_means(state: &ClusterState, node: NodeId) -> Option<&NodeMeans> {
-    let member = state.nodes.get(&node).map(|member| &member.means);
-    member.or_else(|| state.evicted.get(&node).map(|evicted| &evicted.means))
+fn recorded_capabilities(state: &ClusterState, node: NodeId) -> Option<&NodeCapabilities> {
+    let member = state.nodes.get(&node).map(|member| &member.capabilities);
+    member.or_else(|| state.evicted.get(&node).map(|evicted| &evicted.capabilities))
 }
 
 /// The bound for the requirements of an instance, with the remedies that are specific to the instance listed first.
 fn bound_with_remedies(
     settings: &Settings,
     state: &ClusterState,
-    means: &NodeMeans,
+    capabilities: &NodeCapabilities,
     group: &GroupName,
     demands: &[Requirement],
 ) -> Bound {
-    let mut bound = bound_for_node(settings, means, demands.iter().cloned());
+    let mut bound = bound_for_node(settings, capabilities, demands.iter().cloned());
     for (resource, demand) in bound.resources.iter_mut().zip(demands) {
-        let remedy = remedy_for_instance(state, means, group, demand);
+        let remedy = remedy_for_instance(state, capabilities, group, demand);
         resource.remedies.splice(..0, remedy.filter(|_| resource.wait > Wait::For(Duration::ZERO)));
     }
     bound
@@ -295,17 +311,17 @@ fn bound_with_remedies(
 /// The action that gives a running instance the protection that a newly started one would have.
 fn remedy_for_instance(
     state: &ClusterState,
-    means: &NodeMeans,
+    capabilities: &NodeCapabilities,
     group: &GroupName,
     demand: &Requirement,
 ) -> Option<Remedy> {
     match demand.gap.as_ref()? {
-        GateGap::Unit if guard_for(means, GateScope::Unit) == Enforcement::Gate => {
+        GateGap::Unit if guard_for(capabilities, GateScope::Unit) == Enforcement::Gate => {
             Some(Remedy::RestartResource(group.clone(), demand.resource.clone()))
         }
         GateGap::Session
-            if guard_for(means, GateScope::Processes) == Enforcement::Gate
-                && confirms_new_servers(state, means) =>
+            if guard_for(capabilities, GateScope::Processes) == Enforcement::Gate
+                && confirms_new_servers(state, capabilities) =>
         {
             Some(Remedy::RestartResource(group.clone(), demand.resource.clone()))
         }
@@ -317,21 +333,21 @@ fn remedy_for_instance(
 /// The bound for a group with these requirements on a node with these fencing capabilities.
 pub(crate) fn bound_for_node(
     settings: &Settings,
-    means: &NodeMeans,
+    capabilities: &NodeCapabilities,
     demands: impl Iterator<Item = Requirement>,
 ) -> Bound {
     let demands: Vec<Requirement> = demands.collect();
-    let needs: Vec<ProtectionNeed> = demands.iter().map(|demand| demand.to_need(means)).collect();
+    let needs: Vec<ProtectionNeed> = demands.iter().map(|demand| demand.to_need(capabilities)).collect();
     // One resource that writes to disks affects the whole group, because the other resources use those disks.
     let has_disks =
         demands.iter().any(|demand| demand.writes_to_disks && demand.exclusive != Exclusive::None);
-    let mut bound = Bound::new(settings, node_capabilities(settings, means), &needs);
+    let mut bound = Bound::new(settings, fencing_capabilities(settings, capabilities), &needs);
     for (resource, Requirement { gate, gap, .. }) in bound.resources.iter_mut().zip(demands) {
         let could_be_gated = !has_disks
             && !matches!(gap, Some(GateGap::Unit | GateGap::Session | GateGap::Socket | GateGap::Outdated));
         // Keep only applicable remedies: some resources cannot be gated on any node, others not on this one.
         resource.remedies.retain(|remedy| match remedy {
-            Remedy::DeclareGate => could_be_gated && guard_for(means, gate) != Enforcement::None,
+            Remedy::DeclareGate => could_be_gated && guard_for(capabilities, gate) != Enforcement::None,
             Remedy::Gate => gate != GateScope::Nothing && !has_disks,
             _ => true,
         });
@@ -344,30 +360,30 @@ pub(crate) fn bound_for_node(
     bound
 }
 
-fn guard_for(means: &NodeMeans, gate: GateScope) -> Enforcement {
-    match (means.gate, gate) {
+fn guard_for(capabilities: &NodeCapabilities, gate: GateScope) -> Enforcement {
+    match (capabilities.gate, gate) {
         (Some(GateKind::Bpf), GateScope::Address) => Enforcement::Gate,
-        (Some(GateKind::Bpf), GateScope::Processes | GateScope::Port) if means.cgroup_gate => {
+        (Some(GateKind::Bpf), GateScope::Processes | GateScope::Port) if capabilities.cgroup_gate => {
             Enforcement::Gate
         }
-        (Some(GateKind::Bpf), GateScope::Unit) if means.units.is_some() => Enforcement::Gate,
+        (Some(GateKind::Bpf), GateScope::Unit) if capabilities.units.is_some() => Enforcement::Gate,
         (Some(GateKind::Nftables), GateScope::Address | GateScope::Port) => Enforcement::NftablesGate,
         _ => Enforcement::None,
     }
 }
 
 /// Whether only a watchdog can stop the effects of such a resource on a stalled node.
-pub fn needs_watchdog(means: &NodeMeans, exclusive: Exclusive, gate: GateScope) -> bool {
+pub fn needs_watchdog(capabilities: &NodeCapabilities, exclusive: Exclusive, gate: GateScope) -> bool {
     match exclusive {
         Exclusive::None => false,
         Exclusive::Process => true,
-        Exclusive::Gate => guard_for(means, gate) != Enforcement::Gate,
+        Exclusive::Gate => guard_for(capabilities, gate) != Enforcement::Gate,
     }
 }
 
 /// The node's fencing capabilities that apply to all of its resources.
-fn node_capabilities(settings: &Settings, means: &NodeMeans) -> FencingCapabilities {
-    let watchdog: Option<Watchdog> = means.watchdog.and_then(|record| {
+fn fencing_capabilities(settings: &Settings, capabilities: &NodeCapabilities) -> FencingCapabilities {
+    let watchdog: Option<Watchdog> = capabilities.watchdog.and_then(|record| {
         let (timeout, granularity) =
             (Duration::from_millis(record.timeout_ms), Duration::from_millis(record.granularity_ms));
         // A watchdog that the lease settings reject provides no protection.
@@ -375,7 +391,7 @@ fn node_capabilities(settings: &Settings, means: &NodeMeans) -> FencingCapabilit
     });
     // Without `assume_pause_below`, a guest's gate is trusted, although it covers only hypervisor pauses up to the
     // in-flight allowance. The node reports that it is a guest, and event 20910 explains the risk.
-    FencingCapabilities { watchdog, guest: means.guest && settings.has_pause_limit() }
+    FencingCapabilities { watchdog, guest: capabilities.guest && settings.has_pause_limit() }
 }
 
 /// The wait in milliseconds, rounded up; `None` if there is no automatic takeover.

@@ -50,7 +50,8 @@ impl<'a> ReplicatedGroup<'a> {
         let candidate = |node: NodeId| {
             let instance =
                 reports.latest(node).filter(|_| is_up(node)).and_then(|all| all.groups.get(&spec.name));
-            let is_owner = state.groups.get(&spec.name).is_some_and(|known| known.copies.contains_key(&node));
+            let is_owner =
+                state.groups.get(&spec.name).is_some_and(|known| known.instances.contains_key(&node));
             let cannot_start = |instance: &CopyReport| {
                 let own = instance.resources.get(&resource.name);
                 own.is_some_and(|own| own.state == State::StopFailed || own.cause().is_some())
@@ -70,9 +71,9 @@ impl<'a> ReplicatedGroup<'a> {
     /// Sets the promotion scores of the instances, and the explanations.
     pub(crate) fn restrict_promotions(&self, view: &mut GroupView) {
         let has_primary =
-            view.copies.iter().any(|instance| instance.primary && instance.is_running(self.spec));
+            view.instances.iter().any(|instance| instance.primary && instance.is_running(self.spec));
         let mut reports = Vec::new();
-        for instance in &mut view.copies {
+        for instance in &mut view.instances {
             let id = self.state.node_named(&instance.node).map(|(id, _)| id);
             let Some(own) = self.candidates.iter().find(|own| Some(own.node) == id && own.is_expected) else {
                 continue;

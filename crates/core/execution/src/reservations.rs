@@ -3,7 +3,7 @@
 use crate::overview::node_name;
 use model::NodeId;
 use model::desired::ResourceSpec;
-use model::stored::{ClusterState, CopyStage};
+use model::stored::{ClusterState, OwnershipStage};
 use planner::{Degree, NotReady};
 use resource_api::ResourceId;
 use resource_api::reservation::{FormerOwnerView, RecordView, ReservationView};
@@ -14,7 +14,8 @@ pub fn build_view(state: &ClusterState, me: NodeId) -> Option<ReservationView> {
         return None;
     }
     let records = state.reservations.iter().filter_map(|(group, resource, record)| {
-        let own = state.groups.get(group)?.copies.get(&me).filter(|own| own.stage == CopyStage::Held)?;
+        let own =
+            state.groups.get(group)?.ownerships.get(&me).filter(|own| own.stage == OwnershipStage::Held)?;
         let is_fence = record.finished_in == Some(own.generation);
         Some(RecordView {
             id: ResourceId { group: group.clone(), resource: resource.clone() },

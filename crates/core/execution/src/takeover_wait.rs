@@ -4,7 +4,7 @@ use crate::protection;
 use lease::{Bound, Settings, Wait};
 use membership::timers::Timers;
 use model::desired::{Profile, StallPolicy};
-use model::stored::{ClusterState, CopyRecord};
+use model::stored::{ClusterState, OwnershipRecord};
 use model::{GroupName, NodeId, ResourceName};
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub fn compute_takeover_wait(
     state: &ClusterState,
     group: &GroupName,
     owner: NodeId,
-    copy: &CopyRecord,
+    copy: &OwnershipRecord,
 ) -> Wait {
     let profiles = state.longest_profile.into_iter().chain([state.spec.profile]);
     let bounds =
@@ -51,7 +51,7 @@ pub fn bound_for_profile(
     profile: Profile,
     group: &GroupName,
     owner: NodeId,
-    copy: &CopyRecord,
+    copy: &OwnershipRecord,
 ) -> Bound {
     // A guest can arrive on the target of a live migration after the monitor's stop, however short the stalls are.
     let migration = state.groups.get(group).and_then(|record| record.migration.as_ref());

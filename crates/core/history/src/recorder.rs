@@ -10,7 +10,7 @@ use crate::store::Store;
 use crate::tracker::{Change, Transition, is_wanted_offline};
 use crate::{ms_after, to_ms};
 use execution::{protection, takeover_wait};
-use model::stored::{ClusterState, CopyRecord, FailureRecord, RestartGrace};
+use model::stored::{ClusterState, FailureRecord, OwnershipRecord, RestartGrace};
 use model::{Generation, GroupName, NodeName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -295,9 +295,9 @@ fn find_ownership<'s>(
     state: &'s ClusterState,
     group: &GroupName,
     instance: &Instance,
-) -> Option<(model::NodeId, &'s CopyRecord)> {
+) -> Option<(model::NodeId, &'s OwnershipRecord)> {
     let (id, _) = state.node_named(&instance.node)?;
-    let copy = state.groups.get(group)?.copies.get(&id)?;
+    let copy = state.groups.get(group)?.ownerships.get(&id)?;
     (copy.generation == instance.generation).then_some((id, copy))
 }
 

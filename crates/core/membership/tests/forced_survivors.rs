@@ -147,9 +147,9 @@ impl Model {
             }
         }
         let last = (leader.log.len() - 1, leader.term);
-        let copies =
+        let ownerships =
             self.voters.iter().filter(|voter| contains_entry(&state.nodes[**voter].log, last)).count();
-        if copies * 2 > self.voters.len() && !state.is_after_loss {
+        if ownerships * 2 > self.voters.len() && !state.is_after_loss {
             add(&|successor| _ = successor.acknowledged.insert(last));
         }
         next

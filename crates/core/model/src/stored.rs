@@ -67,8 +67,8 @@ pub use continuity::{RemovedData, RuntimeGroup, RuntimeNames};
 pub use event::EventRecord;
 pub use fencing::{BootRecord, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord};
 pub use group::{
-    CopyRecord, CopyStage, FailureRecord, FormerResource, GateKind, GroupRecord, NeedRecord, NodeIntent,
-    NodeMeans, RestartGrace, WatchdogRecord,
+    FailureRecord, FormerResource, GateKind, GroupRecord, NeedRecord, NodeCapabilities, NodeIntent,
+    OwnershipRecord, OwnershipStage, RestartGrace, WatchdogRecord,
 };
 pub use guard::{GuardDeed, GuardNote, GuardPolicy, Permit, Permits};
 pub use heartbeat::{HEARTBEAT_BODY_LEN, Heartbeat, HeartbeatError};

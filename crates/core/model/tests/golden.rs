@@ -124,7 +124,7 @@ types! {
     ConfigVersion DeltaPart
     SecretRecord
     FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
-    GroupRecord CopyRecord CopyStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeMeans GateKind WatchdogRecord
+    GroupRecord OwnershipRecord OwnershipStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeCapabilities GateKind WatchdogRecord
     StorageReach ImageRecord StartedImage
     Backup RestoreRecord
     RestartGrace

@@ -38,15 +38,16 @@ fn is_migrating(view: &View, group: &GroupSpec) -> bool {
 /// Whether the cluster must take no action on a group.
 fn is_frozen(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
     let known = group_view(view, &group.name);
-    let stuck = known.copies.iter().filter(|instance| is_on_available_node(view, instance)).any(|instance| {
-        let blocked = |resource: &model::desired::ResourceSpec| {
-            let state = instance.resources.get(&resource.name).copied().unwrap_or(State::Offline);
-            let blocks = resource.policy.on_fail == model::desired::OnFail::Block;
-            let unmanaged = resource.policy.unmanaged && state.may_run();
-            unmanaged || state == State::StopFailed || (state == State::Failed && blocks)
-        };
-        group.resources.iter().any(blocked)
-    });
+    let stuck =
+        known.instances.iter().filter(|instance| is_on_available_node(view, instance)).any(|instance| {
+            let blocked = |resource: &model::desired::ResourceSpec| {
+                let state = instance.resources.get(&resource.name).copied().unwrap_or(State::Offline);
+                let blocks = resource.policy.on_fail == model::desired::OnFail::Block;
+                let unmanaged = resource.policy.unmanaged && state.may_run();
+                unmanaged || state == State::StopFailed || (state == State::Failed && blocks)
+            };
+            group.resources.iter().any(blocked)
+        });
     // Found on several nodes: more than one available node runs a resource. Resources that are stopping do not count.
     let serves = |instance: &&InstanceView| {
         let runs = |resource: &model::desired::ResourceSpec| {
@@ -56,7 +57,7 @@ fn is_frozen(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
     };
     let twice = group.policy.clones.is_none()
         && group.policy.found_twice == model::desired::MultipleActivePolicy::Block
-        && known.copies.iter().filter(serves).count() > 1;
+        && known.instances.iter().filter(serves).count() > 1;
     let is_restoring = !view.unconfirmed_old_nodes.is_empty();
     spec.maintenance || known.maintenance || group.policy.unmanaged || stuck || twice || is_restoring
 }
@@ -65,11 +66,11 @@ fn is_frozen(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
 fn is_on_available_node(view: &View, instance: &InstanceView) -> bool {
     use crate::view::NodeAvailability::{Down, Isolated, Joining};
     let node = view.nodes.iter().find(|node| node.name == instance.node);
-    node.is_some_and(|node| !matches!(node.standing, Down | Isolated | Joining))
+    node.is_some_and(|node| !matches!(node.availability, Down | Isolated | Joining))
 }
 
 /// The state of a resource on a node; offline if the view does not list it.
 fn resource_state(known: &GroupView, node: &model::NodeName, resource: &model::ResourceName) -> State {
-    let instance = known.copies.iter().find(|instance| instance.node == *node);
+    let instance = known.instances.iter().find(|instance| instance.node == *node);
     instance.and_then(|instance| instance.resources.get(resource)).copied().unwrap_or(State::Offline)
 }

@@ -43,10 +43,10 @@ pub fn single_failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
     let up = view
         .nodes
         .iter()
-        .filter(|node| matches!(node.standing, NodeAvailability::Up | NodeAvailability::Paused));
+        .filter(|node| matches!(node.availability, NodeAvailability::Up | NodeAvailability::Paused));
     let up: Vec<_> = up.map(|node| &node.name).collect();
     // A drained node runs nothing, but its vote may be needed.
-    let running = view.nodes.iter().filter(|node| node.standing.is_available());
+    let running = view.nodes.iter().filter(|node| node.availability.is_available());
     let nodes = running.map(|node| Hypothesis::Node(node.name.clone(), NodeAvailability::Down));
     let resources = spec.groups.iter().flat_map(|group| {
         let failed =
@@ -71,7 +71,7 @@ pub fn find_losses(spec: &ClusterSpec, view: &View, scenarios: &[Vec<Hypothesis>
 
 /// The loss of each failure domain that has a running node.
 pub fn domain_failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
-    let running = view.nodes.iter().filter(|node| node.standing.is_available());
+    let running = view.nodes.iter().filter(|node| node.availability.is_available());
     let domains: BTreeSet<_> = running.filter_map(|node| spec.failure_domain(&node.name)).collect();
     domains.into_iter().map(|domain| Hypothesis::Domain(domain.clone())).collect()
 }
@@ -201,7 +201,7 @@ pub(crate) fn view_after_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> V
     for report in plan.report.groups.iter().filter(|report| report.outcome != Outcome::Frozen) {
         let Some(group) = spec.group(&report.group) else { continue };
         let known = result.groups.entry(report.group.clone()).or_default();
-        let before = std::mem::take(&mut known.copies);
+        let before = std::mem::take(&mut known.instances);
         let instance = |place: &PlaceReport| {
             let running =
                 before.iter().find(|current| current.node == place.node && current.is_running(group));
@@ -220,8 +220,8 @@ pub(crate) fn view_after_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> V
                     .collect(),
             })
         };
-        let copies = report.places.iter().filter_map(instance).collect();
-        known.copies = copies;
+        let instances = report.places.iter().filter_map(instance).collect();
+        known.instances = instances;
         let stays = report.outcome == Outcome::Stays;
         known.migration.take_if(|migration| *migration != crate::Migration::Unavailable && !stays);
         known.added.clear();
@@ -235,8 +235,9 @@ pub(crate) fn view_after_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> V
 pub fn settled_with_scores(spec: &ClusterSpec, view: &View) -> View {
     let mut result = settled_view(spec, view);
     for group in spec.groups.iter().filter(|group| group.has_primaries()) {
-        let before = view.groups.get(&group.name).map_or(&[][..], |known| &known.copies);
-        for instance in result.groups.get_mut(&group.name).into_iter().flat_map(|known| &mut known.copies) {
+        let before = view.groups.get(&group.name).map_or(&[][..], |known| &known.instances);
+        for instance in result.groups.get_mut(&group.name).into_iter().flat_map(|known| &mut known.instances)
+        {
             if !before.iter().any(|was| was.node == instance.node && was.is_running(group)) {
                 instance.promotion = Some(0);
             }
@@ -250,12 +251,12 @@ pub fn settled_with_scores(spec: &ClusterSpec, view: &View) -> View {
 
 /// Once an asynchronous group has a primary, only the target of a move is in sync with it.
 fn veto_asynchronous_replicas(group: &GroupSpec, known: &mut GroupView) {
-    if !known.copies.iter().any(|instance| instance.primary) {
+    if !known.instances.iter().any(|instance| instance.primary) {
         return;
     }
     known.replication.last_resort.clear();
-    for replica in &mut known.copies {
-        if replica.primary || known.asked.as_ref() == Some(&replica.node) {
+    for replica in &mut known.instances {
+        if replica.primary || known.move_target.as_ref() == Some(&replica.node) {
             continue;
         }
         replica.promotion = None;
@@ -269,7 +270,7 @@ fn veto_asynchronous_replicas(group: &GroupSpec, known: &mut GroupView) {
 /// gets the lowest promotion score, so that an instance that is in sync already is preferred.
 pub fn assume_promotable(group: &mut GroupView, node: &NodeName) {
     group.replication.vetoes.remove(node);
-    for instance in group.copies.iter_mut().filter(|instance| instance.node == *node) {
+    for instance in group.instances.iter_mut().filter(|instance| instance.node == *node) {
         instance.promotion = instance.promotion.max(Some(0));
     }
 }

@@ -178,14 +178,17 @@ fn set_node_availability(
         view.retry_migrations_from(name);
     }
     if availability != NodeAvailability::Down {
-        view.nodes.iter_mut().filter(|node| node.name == *name).for_each(|node| node.standing = availability);
+        view.nodes
+            .iter_mut()
+            .filter(|node| node.name == *name)
+            .for_each(|node| node.availability = availability);
         return Ok(());
     }
     apply_disconnection(view, |view| networks::mark_nodes_down(view, std::slice::from_ref(name)));
     if view.conditions.quorum_gaps_ms.contains_key(name) {
         // The survivors' leases expire before quorum returns.
-        let copies = view.groups.values_mut().flat_map(|group| &mut group.copies);
-        for instance in copies.filter(|instance| instance.node != *name) {
+        let instances = view.groups.values_mut().flat_map(|group| &mut group.instances);
+        for instance in instances.filter(|instance| instance.node != *name) {
             instance.resources.clear();
         }
     }
@@ -195,17 +198,19 @@ fn set_node_availability(
 /// Applies a fault that disconnects nodes. Their groups can be taken over after the takeover delay, or only after a
 /// confirmation. That also holds for a node that is merely isolated, because it cannot report that it has stopped.
 fn apply_disconnection(view: &mut View, fault: impl FnOnce(&mut View)) {
-    let before: Vec<bool> = view.nodes.iter().map(|node| node.standing.is_available()).collect();
+    let before: Vec<bool> = view.nodes.iter().map(|node| node.availability.is_available()).collect();
     fault(view);
-    let has_quorum = view.nodes.iter().any(|node| node.standing.is_available());
+    let has_quorum = view.nodes.iter().any(|node| node.availability.is_available());
     let View { nodes, groups, conditions, now, .. } = view;
     let gone = nodes.iter().zip(before).filter(|(node, was_available)| {
         *was_available
-            && (node.standing == NodeAvailability::Down || (has_quorum && !node.standing.is_available()))
+            && (node.availability == NodeAvailability::Down
+                || (has_quorum && !node.availability.is_available()))
     });
     for (node, _) in gone {
         for (name, group) in groups.iter_mut() {
-            let Some(instance) = group.copies.iter_mut().find(|instance| instance.node == node.name) else {
+            let Some(instance) = group.instances.iter_mut().find(|instance| instance.node == node.name)
+            else {
                 continue;
             };
             let wait_ms = conditions.takeover_waits_ms.get(name).and_then(|waits| waits.get(&node.name));
@@ -262,7 +267,8 @@ fn fail_resource(
     let Some(known) = view.groups.get_mut(group) else { return };
     known.migration.take_if(|migration| matches!(migration, crate::Migration::InProgress { .. }));
     let mut failed = Vec::new();
-    for instance in known.copies.iter_mut().filter(|instance| only.is_none_or(|node| instance.node == *node))
+    for instance in
+        known.instances.iter_mut().filter(|instance| only.is_none_or(|node| instance.node == *node))
     {
         let state = instance.resources.entry(name.clone()).or_insert(State::Offline);
         if state.may_run() {

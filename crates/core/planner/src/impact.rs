@@ -99,7 +99,7 @@ impl<'a> Baseline<'a> {
             let serving = serving_nodes(group, report, &view, &available);
             let change = |node: &NodeName| changes.get(&(&report.group, node)).map(|ms| gap_ms.max(*ms));
             if serving.iter().any(|node| before.contains(node) && change(node).is_none()) {
-                let mut instances = self.view.groups.get(&report.group)?.copies.iter();
+                let mut instances = self.view.groups.get(&report.group)?.instances.iter();
                 return instances
                     .any(|instance| !available.contains(&instance.node))
                     .then_some(Impact::Continues);
@@ -123,7 +123,7 @@ impl<'a> Baseline<'a> {
 }
 
 fn available_nodes(view: &View) -> BTreeSet<&NodeName> {
-    view.nodes.iter().filter(|node| is_available(node.standing)).map(|node| &node.name).collect()
+    view.nodes.iter().filter(|node| is_available(node.availability)).map(|node| &node.name).collect()
 }
 
 /// The nodes on which a group provides its service after a plan. A frozen group (in maintenance mode, for example)
@@ -134,7 +134,7 @@ fn serving_nodes<'r>(
     view: &View,
     available: &BTreeSet<&NodeName>,
 ) -> Vec<&'r NodeName> {
-    let instances = view.groups.get(&group.name).map_or(&[][..], |known| &known.copies);
+    let instances = view.groups.get(&group.name).map_or(&[][..], |known| &known.instances);
     let runs_on = |node: &NodeName| {
         instances.iter().any(|instance| instance.node == *node && instance.is_running(group))
     };
@@ -163,7 +163,7 @@ fn start_delays_ms(plan: &Plan, now_ms: u64) -> BTreeMap<(&GroupName, &NodeName)
 /// The reason to doubt that a group starts on a node. An instance that already runs there removes all doubt.
 fn find_doubt(spec: &ClusterSpec, view: &View, group: &GroupSpec, node: &NodeName) -> Option<TakeoverDoubt> {
     let known = view.groups.get(&group.name)?;
-    if known.copies.iter().any(|instance| instance.node == *node && instance.is_running(group)) {
+    if known.instances.iter().any(|instance| instance.node == *node && instance.is_running(group)) {
         return None;
     }
     let is_required = |entry: &&NotReady| {

@@ -48,12 +48,12 @@ impl GroupView {
     /// a new ownership like any other node.
     pub fn abort_migration(&mut self, is_available: impl Fn(&NodeName) -> bool) {
         self.migration = Some(Migration::Aborted);
-        for instance in self.copies.iter_mut().filter(|instance| is_available(&instance.node)) {
+        for instance in self.instances.iter_mut().filter(|instance| is_available(&instance.node)) {
             instance.owned = false;
             let stopping = instance.resources.values_mut().filter(|state| state.may_run());
             stopping.filter(|state| **state != State::StopFailed).for_each(|state| *state = State::Stopping);
         }
-        self.copies.retain(|instance| instance.owned || !instance.resources.is_empty());
+        self.instances.retain(|instance| instance.owned || !instance.resources.is_empty());
     }
 }
 
@@ -62,7 +62,7 @@ impl View {
     pub fn abort_interrupted_migrations(&mut self) {
         let Self { nodes, groups, .. } = self;
         let is_available =
-            |name: &NodeName| nodes.iter().any(|node| node.name == *name && node.standing.is_available());
+            |name: &NodeName| nodes.iter().any(|node| node.name == *name && node.availability.is_available());
         for group in groups.values_mut() {
             if let Some(Migration::InProgress { from, to }) = &group.migration
                 && !(is_available(from) && is_available(to))
@@ -75,7 +75,7 @@ impl View {
     /// Assumes that an administrator has drained a node again, which retries the failed migrations of its groups.
     pub fn retry_migrations_from(&mut self, node: &NodeName) {
         let here =
-            self.groups.values_mut().filter(|group| group.copies.iter().any(|copy| copy.node == *node));
+            self.groups.values_mut().filter(|group| group.instances.iter().any(|copy| copy.node == *node));
         here.for_each(GroupView::retry_migration);
     }
 }

@@ -53,7 +53,7 @@ pub(crate) fn fail_interface_checks(spec: &ClusterSpec, view: &mut View, name: &
 pub(crate) fn mark_nodes_down(view: &mut View, names: &[NodeName]) {
     let is_known = !has_sole_survivor(view) && view.nodes.iter().any(|node| !node.networks.is_empty());
     for node in view.nodes.iter_mut().filter(|node| names.contains(&node.name)) {
-        node.standing = NodeAvailability::Down;
+        node.availability = NodeAvailability::Down;
     }
     if is_known {
         isolate_minorities(view);
@@ -69,7 +69,7 @@ fn isolate_minorities(view: &mut View) {
     let majority = quorate_nodes(view);
     for node in view.nodes.iter_mut().filter(|node| is_node_available(node)) {
         if !majority.contains(&node.name) {
-            node.standing = NodeAvailability::Isolated;
+            node.availability = NodeAvailability::Isolated;
         }
     }
 }
@@ -154,7 +154,7 @@ fn network_contains(network: Network, address: IpAddr) -> bool {
 
 /// Whether the node is a full member with quorum.
 fn is_node_available(node: &NodeView) -> bool {
-    crate::placement::is_available(node.standing)
+    crate::placement::is_available(node.availability)
 }
 
 /// The nodes that keep quorum: the best-connected voter that reaches a majority of the votes, and all nodes that reach
@@ -201,7 +201,7 @@ fn voting_members(view: &View) -> (BTreeSet<&NodeName>, bool) {
     if let Some(voter) = &view.only_voter {
         return (BTreeSet::from([voter]), false);
     }
-    let members = view.nodes.iter().filter(|node| node.standing != NodeAvailability::Joining);
+    let members = view.nodes.iter().filter(|node| node.availability != NodeAvailability::Joining);
     let voters: BTreeSet<&NodeName> = members.map(|node| &node.name).collect();
     let tiebreaker_votes = voters.len().is_multiple_of(2) && !view.witness.is_empty();
     (voters, tiebreaker_votes)

@@ -49,7 +49,7 @@ pub(crate) struct Choice {
     pub(crate) places: Vec<ChosenNode>,
     pub(crate) reason: PlacementReason,
     /// The verdict on each evaluated node. Empty if the decision required no evaluation.
-    pub(crate) verdicts: Vec<(NodeIx, Verdict)>,
+    pub(crate) verdicts: Vec<(NodeIx, Suitability)>,
 }
 
 /// The reason for a group's placement.
@@ -77,7 +77,7 @@ pub(crate) enum PlacementReason {
 
 /// The verdict on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Suitability {
     /// The node was chosen.
     Chosen,
     /// A hard constraint excludes the node.

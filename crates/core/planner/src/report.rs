@@ -13,7 +13,7 @@ pub(crate) use steps::describe_step_cause;
 
 use crate::ids::{GroupIx, NodeIx};
 use crate::ordering::OrderedSteps;
-use crate::placement::{Choice, Placement, PlacementReason, Verdict, is_available};
+use crate::placement::{Choice, Placement, PlacementReason, Suitability, is_available};
 use crate::plan::Step;
 use crate::problem::{Group, Problem};
 use crate::view::State;
@@ -211,7 +211,7 @@ impl Report {
     }
 }
 
-impl Verdict {
+impl Suitability {
     /// Whether the node was eligible, that is, not excluded by a hard constraint.
     pub(crate) fn is_eligible(self) -> bool {
         !matches!(self, Self::Excluded(_))

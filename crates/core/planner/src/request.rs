@@ -66,7 +66,7 @@ impl Request {
             }
             Self::Offline(group) => {
                 let known = group_mut(view, group);
-                (known.wanted_offline, known.asked) = (true, None);
+                (known.wanted_offline, known.move_target) = (true, None);
             }
             Self::BeginMaintenance(Some(group)) => group_mut(view, group).maintenance = true,
             Self::BeginMaintenance(None) => {
@@ -79,7 +79,7 @@ impl Request {
             Self::StartCluster => view.stopped = false,
             Self::Clear(group, resource) => {
                 // If the group has no owner, the failures of all its resources are cleared.
-                let is_owned = group_mut(view, group).copies.iter().any(|instance| instance.owned);
+                let is_owned = group_mut(view, group).instances.iter().any(|instance| instance.owned);
                 clear_failures(view, group, is_owned.then_some(resource));
             }
             Self::Restart(group, resource) => {
@@ -95,7 +95,7 @@ impl Request {
             Self::ConfirmDown(node) => {
                 view.unconfirmed_old_nodes.retain(|old| old != node);
                 for group in view.groups.values_mut() {
-                    group.copies.retain(|instance| instance.node != *node);
+                    group.instances.retain(|instance| instance.node != *node);
                 }
             }
             Self::Evict(node) => evict(spec, view, node),
@@ -139,9 +139,9 @@ fn is_serving(group: &GroupSpec, view: &View) -> bool {
     let serves = |instance: &InstanceView| {
         instance.is_running(group)
             && (instance.primary || !group.has_primaries())
-            && view.nodes.iter().any(|node| node.name == instance.node && node.standing.is_available())
+            && view.nodes.iter().any(|node| node.name == instance.node && node.availability.is_available())
     };
-    view.groups.get(&group.name).is_some_and(|known| known.copies.iter().any(serves))
+    view.groups.get(&group.name).is_some_and(|known| known.instances.iter().any(serves))
 }
 
 fn group_mut<'v>(view: &'v mut View, group: &GroupName) -> &'v mut GroupView {
@@ -154,11 +154,13 @@ fn request_move(group: &mut GroupView, to: &NodeName) {
         assume_promotable(group, to);
     }
     // A move to the current owner confirms that its local data is the right one.
-    if group.data_on.is_some() && group.copies.iter().any(|instance| instance.owned && instance.node == *to) {
+    if group.data_on.is_some()
+        && group.instances.iter().any(|instance| instance.owned && instance.node == *to)
+    {
         group.data_on = Some(to.clone());
     }
     group.retry_migration();
-    group.asked = Some(to.clone());
+    group.move_target = Some(to.clone());
 }
 
 /// Clears the failures of one resource, or of all. The failover history is cleared together with the last failure.
@@ -187,7 +189,7 @@ fn set_running_state(group: &mut GroupView, resource: &ResourceName, new: State)
         *instance.resources.get_mut(resource).filter(|state| state.is_serving())? = new;
         Some(instance.node.clone())
     };
-    group.copies.iter_mut().filter_map(set).collect()
+    group.instances.iter_mut().filter_map(set).collect()
 }
 
 /// Records one failure on each node that runs the resource, so its restart policy decides what follows.
@@ -205,9 +207,9 @@ fn set_intent(view: &mut View, name: &NodeName, intent: NodeAvailability) {
     let node = view
         .nodes
         .iter_mut()
-        .find(|node| node.name == *name && matches!(node.standing, Up | Paused | Draining));
+        .find(|node| node.name == *name && matches!(node.availability, Up | Paused | Draining));
     if let Some(node) = node.filter(|_| !view.imposed_drains.contains(name)) {
-        node.standing = intent;
+        node.availability = intent;
     }
 }
 
@@ -219,6 +221,6 @@ fn evict(spec: &ClusterSpec, view: &mut View, name: &NodeName) {
     let _ = Hypothesis::Node(name.clone(), NodeAvailability::Down).apply(spec, view);
     view.nodes.iter_mut().zip(networks).for_each(|(node, networks)| node.networks = networks);
     for group in view.groups.values_mut() {
-        group.asked.take_if(|target| target == name);
+        group.move_target.take_if(|target| target == name);
     }
 }

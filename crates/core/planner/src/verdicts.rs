@@ -94,7 +94,7 @@ fn not_ready_reason<'v>(group: &GroupSpec, node: &'v NodeView) -> Option<&'v str
             })
     };
     let found = node.not_ready.iter().find(concerns)?;
-    (node.standing == NodeAvailability::Up).then_some(found.reason.as_str())
+    (node.availability == NodeAvailability::Up).then_some(found.reason.as_str())
 }
 
 #[cfg(test)]

@@ -81,7 +81,8 @@ pub struct NodeView {
     /// Name of the node.
     pub name: NodeName,
     /// The node's availability.
-    pub standing: NodeAvailability,
+    #[serde(rename = "standing")]
+    pub availability: NodeAvailability,
     /// The resource types and resources for which the node is not ready.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_ready: Vec<NotReady>,
@@ -105,7 +106,7 @@ impl NodeView {
     pub fn new(name: NodeName, availability: NodeAvailability) -> Self {
         Self {
             name,
-            standing: availability,
+            availability,
             not_ready: Vec::new(),
             attributes: BTreeMap::new(),
             pending_checks: Vec::new(),
@@ -220,11 +221,11 @@ pub struct GroupView {
     pub maintenance: bool,
     /// The target of an administrator's move request. The executor drops the request once the group is on another
     /// node. While the group is on the target, it does not fail back to a better node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub asked: Option<NodeName>,
+    #[serde(rename = "asked", skip_serializing_if = "Option::is_none")]
+    pub move_target: Option<NodeName>,
     /// The group's instances, one per node on which it is present.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub copies: Vec<InstanceView>,
+    #[serde(rename = "copies", skip_serializing_if = "Vec::is_empty")]
+    pub instances: Vec<InstanceView>,
     /// Recorded failures that have not been cleared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<Failure>,

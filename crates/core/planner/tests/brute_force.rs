@@ -128,7 +128,7 @@ fn is_allowed(spec: &ClusterSpec, view: &View, arrangement: &Arrangement) -> boo
             2 => spec.when_none_ready == WhenNoneReady::BestEffort && none_ready(view, group),
             _ => false,
         };
-        if node.standing != NodeAvailability::Up || !possible || !ready {
+        if node.availability != NodeAvailability::Up || !possible || !ready {
             return false;
         }
         for never in &group.policy.never_with {
@@ -166,7 +166,7 @@ fn readiness_penalty(group: &GroupSpec, node: &NodeView) -> i64 {
 fn none_ready(view: &View, group: &GroupSpec) -> bool {
     !view.nodes.iter().any(|node| {
         let possible = group.possible_owners.is_empty() || group.possible_owners.contains(&node.name);
-        possible && node.standing == NodeAvailability::Up && readiness_penalty(group, node) < 2
+        possible && node.availability == NodeAvailability::Up && readiness_penalty(group, node) < 2
     })
 }
 

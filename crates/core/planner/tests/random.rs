@@ -135,7 +135,7 @@ fn failure_of_one_group_moves_no_other() {
         let failing = rng.pick(&spec.groups).clone();
         let mut executed = settled.clone();
         let Some(known) = executed.groups.get_mut(&failing.name) else { continue };
-        for instance in &mut known.copies {
+        for instance in &mut known.instances {
             for (name, state) in &mut instance.resources {
                 *state = planner::State::Failed;
                 let failure = planner::Failure {
@@ -153,7 +153,7 @@ fn failure_of_one_group_moves_no_other() {
         for step in plan.steps.iter().filter(|step| step.group != failing.name && !drains) {
             // An unplaced group may gain a node, but no placed group may lose its node.
             let known = executed.groups.get(&step.group).cloned().unwrap_or_default();
-            let was_on = known.copies.iter().any(|instance| instance.owned);
+            let was_on = known.instances.iter().any(|instance| instance.owned);
             let mobile = spec
                 .group(&step.group)
                 .is_some_and(|group| group.failback != model::desired::Failback::Never);
@@ -190,7 +190,7 @@ fn checker_detects_planted_faults() {
             detected[1] += usize::from(is_rejected(&doubled));
         }
         let mut misplaced = plan.clone();
-        let gone = view.nodes.iter().find(|node| node.standing == planner::NodeAvailability::Down);
+        let gone = view.nodes.iter().find(|node| node.availability == planner::NodeAvailability::Down);
         let place = misplaced
             .report
             .groups

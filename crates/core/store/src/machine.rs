@@ -187,11 +187,13 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
             ownership::assign_all(state, &ctx, &[NewOwner { group, node: *node, if_generation, failover }])
         }
         Command::OwnAll { owners } => ownership::assign_all(state, &ctx, owners),
-        Command::Release { node, copies } => ownership::release(state, ctx.at, *node, copies),
-        Command::Revoke { node, copies } => ownership::revoke(state, ctx.at, *node, copies),
-        Command::ConfirmConfiguration { node, copies, as_of } => needs::confirm(state, *node, copies, *as_of),
-        Command::BeginRestartGrace { node, incarnation, copies } => {
-            Ok(restart_grace::begin(state, ctx.at, *node, *incarnation, copies))
+        Command::Release { node, ownerships } => ownership::release(state, ctx.at, *node, ownerships),
+        Command::Revoke { node, ownerships } => ownership::revoke(state, ctx.at, *node, ownerships),
+        Command::ConfirmConfiguration { node, ownerships, as_of } => {
+            needs::confirm(state, *node, ownerships, *as_of)
+        }
+        Command::BeginRestartGrace { node, incarnation, ownerships } => {
+            Ok(restart_grace::begin(state, ctx.at, *node, *incarnation, ownerships))
         }
         Command::EndRestartGrace { node, groups } => Ok(restart_grace::end(state, *node, groups)),
         Command::BeginMigration { .. }
@@ -218,7 +220,9 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         Command::SetNodeIntent { node, intent } => desired_state::set_intent(state, &ctx, node, *intent),
         Command::SetMaintenance { on } => Ok(desired_state::set_maintenance(state, &ctx, *on)),
         Command::SetStopped { stopped } => Ok(desired_state::set_stopped(state, &ctx, *stopped)),
-        Command::ReportMeans { node, means } => members::report_capabilities(state, *node, means),
+        Command::ReportCapabilities { node, capabilities } => {
+            members::report_capabilities(state, *node, capabilities)
+        }
         Command::SettleProfile { profile } => Ok(configure::settle_profile(state, *profile)),
         Command::CreateCredential { name, kind, role, expires } => {
             credentials::create(state, &ctx, name, kind, *role, *expires)
@@ -268,7 +272,9 @@ fn apply_to_writers(state: &mut ClusterState, ctx: &CommandContext, command: &Co
         Command::ChangeReservation { group, resource, node, generation, change } => {
             reservations::apply_change(state, (group, resource), (*node, *generation), change)
         }
-        Command::ConfirmStopped { node, copies } => Ok(reservations::confirm_stopped(state, *node, copies)),
+        Command::ConfirmStopped { node, ownerships } => {
+            Ok(reservations::confirm_stopped(state, *node, ownerships))
+        }
         // Not reached: `apply_to_cluster` handles all other commands.
         _ => Ok(Accepted::unchanged()),
     }

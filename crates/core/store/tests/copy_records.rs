@@ -3,7 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 use crate::formed::{INCARNATION, formed_cluster};
-use model::stored::{Actor, ClusterState, Command, CopyStage, GroupRecord, Outcome, Proposal, RestartGrace};
+use model::stored::{
+    Actor, ClusterState, Command, GroupRecord, Outcome, OwnershipStage, Proposal, RestartGrace,
+};
 use model::{Generation, GroupName, Incarnation, NodeId, RequestId, Revision, Timestamp};
 use serde_json::json;
 
@@ -80,7 +82,7 @@ impl Database {
     fn confirm(&mut self, node: u64, generation: u64, as_of: Revision) -> bool {
         self.apply_as_node(Command::ConfirmConfiguration {
             node: NodeId(node),
-            copies: copy(generation),
+            ownerships: copy(generation),
             as_of,
         })
     }
@@ -89,12 +91,12 @@ impl Database {
         assert!(self.apply_as_node(Command::BeginRestartGrace {
             node: NodeId(1),
             incarnation,
-            copies: copy(1)
+            ownerships: copy(1)
         }));
     }
 
     fn revoke(&mut self) -> bool {
-        self.apply_as_node(Command::Revoke { node: NodeId(1), copies: copy(1) })
+        self.apply_as_node(Command::Revoke { node: NodeId(1), ownerships: copy(1) })
     }
 
     fn record(&self) -> &GroupRecord {
@@ -102,7 +104,7 @@ impl Database {
     }
 
     fn needs(&self, node: u64) -> Vec<String> {
-        let needs = self.record().copies[&NodeId(node)].needs.iter();
+        let needs = self.record().ownerships[&NodeId(node)].needs.iter();
         needs.map(|need| format!("{} {}", need.resource, need.exclusive.as_str())).collect()
     }
 }
@@ -130,7 +132,7 @@ fn revoked_owner_that_regains_its_group_may_still_run_the_earlier_configuration(
         let mut database = Database::new(&[APP, DISK]);
         database.state.nodes.values_mut().for_each(|node| node.protocol = model::stored::PROTOCOL.newest());
         assert!(database.revoke());
-        assert!(database.apply_as_node(Command::Release { node: NodeId(2), copies: copy(2) }));
+        assert!(database.apply_as_node(Command::Release { node: NodeId(2), ownerships: copy(2) }));
         database.configure(&[APP]);
         if !is_clone {
             std::sync::Arc::make_mut(&mut database.state.spec).groups[0].policy.clones = None;
@@ -183,9 +185,9 @@ fn instance_is_not_revoked_during_grace_period() {
     assert!(!database.revoke());
     database.now_ms += 1;
     assert!(database.revoke());
-    assert_eq!(database.record().copies[&NodeId(1)].stage, CopyStage::Revoked);
+    assert_eq!(database.record().ownerships[&NodeId(1)].stage, OwnershipStage::Revoked);
     assert_eq!(database.record().restart_grace.len(), 1, "the takeover still waits for it");
-    assert!(database.apply_as_node(Command::Release { node: NodeId(1), copies: copy(1) }));
+    assert!(database.apply_as_node(Command::Release { node: NodeId(1), ownerships: copy(1) }));
     assert!(database.record().restart_grace.is_empty());
 }
 

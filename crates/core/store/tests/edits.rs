@@ -114,11 +114,11 @@ fn release_applies_to_a_group_that_was_renamed_before_its_commit() {
     let (cluster, text) = ("shop".parse().unwrap(), "renamed".to_owned());
     assert!(database.apply(Command::Configure { cluster, spec, text, if_revision: None }));
     let owned = |database: &Database| -> Vec<String> {
-        let owned = database.state.groups.iter().filter(|(_, record)| !record.copies.is_empty());
+        let owned = database.state.groups.iter().filter(|(_, record)| !record.ownerships.is_empty());
         owned.map(|(name, _)| name.to_string()).collect()
     };
     assert!(database.assign("b", 1));
     assert_eq!(owned(&database), ["b", "c"]);
-    assert!(database.apply(Command::Release { node: NodeId(1), copies: vec![(old_name, generation)] }));
+    assert!(database.apply(Command::Release { node: NodeId(1), ownerships: vec![(old_name, generation)] }));
     assert_eq!(owned(&database), ["b"]);
 }

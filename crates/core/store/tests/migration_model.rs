@@ -11,8 +11,8 @@
 
 use crate::formed::formed_cluster;
 use model::stored::{
-    Actor, ClusterState, Command, CopyRecord, CopyStage, FailedMigration, GroupRecord, MigrationRecord,
-    MigrationResult, MigrationStage as Stage, Proposal,
+    Actor, ClusterState, Command, FailedMigration, GroupRecord, MigrationRecord, MigrationResult,
+    MigrationStage as Stage, OwnershipRecord, OwnershipStage, Proposal,
 };
 use model::{Generation, GroupName, NodeId, RequestId, Timestamp};
 use serde_json::json;
@@ -64,16 +64,16 @@ impl Record {
     /// The record after the state machine has applied a command to a group whose latest generation is `latest`.
     fn after(&self, latest: Generation, command: Command) -> Self {
         let copy = |(node, is_held): (usize, &Option<bool>)| {
-            let stage = if (*is_held)? { CopyStage::Held } else { CopyStage::Revoked };
+            let stage = if (*is_held)? { OwnershipStage::Held } else { OwnershipStage::Revoked };
             let (generation, needs, since) = (generation(node), Vec::new(), Timestamp::default());
             Some((
                 NodeId(node as u64),
-                CopyRecord { generation, stage, primary: false, needs, since, follows: false },
+                OwnershipRecord { generation, stage, primary: false, needs, since, follows: false },
             ))
         };
         let record = GroupRecord {
             generation: latest,
-            copies: self.is_held.iter().enumerate().filter_map(copy).collect(),
+            ownerships: self.is_held.iter().enumerate().filter_map(copy).collect(),
             migration: self.migration.clone(),
             failed_migration: self.failed.clone(),
             ..GroupRecord::default()
@@ -83,8 +83,8 @@ impl Record {
             (RequestId([0; 16]), Timestamp::default(), Actor::Node("n1".parse().unwrap()));
         store::machine::apply(&mut state, &Proposal { request, at, actor, command });
         let record = state.groups.remove(&*GROUP).unwrap();
-        let is_held =
-            [0, 1, 2].map(|node| record.copies.get(&NodeId(node)).map(|copy| copy.stage == CopyStage::Held));
+        let is_held = [0, 1, 2]
+            .map(|node| record.ownerships.get(&NodeId(node)).map(|copy| copy.stage == OwnershipStage::Held));
         // The reason has no effect, and would multiply the states.
         let failed =
             record.failed_migration.map(|failed| FailedMigration { reason: String::new(), ..failed });
@@ -264,7 +264,7 @@ impl Model for Cluster {
 
     fn next_state(&self, before: &State, action: Action) -> Option<State> {
         let mut state = before.clone();
-        let copies = |node| vec![(GROUP.clone(), generation(node))];
+        let ownerships = |node| vec![(GROUP.clone(), generation(node))];
         match action {
             Action::Refresh(me) => state.refresh(me),
             Action::Call(me) => self.call(&mut state, me)?,
@@ -282,12 +282,12 @@ impl Model for Cluster {
                 state.commit_result(me, MigrationResult::Abort(String::new()));
             }
             Action::Revoke(me) if state.record.is_held[me] == Some(true) => {
-                state.commit(Command::Revoke { node: NodeId(me as u64), copies: copies(me) });
+                state.commit(Command::Revoke { node: NodeId(me as u64), ownerships: ownerships(me) });
             }
             Action::Release(me)
                 if state.nodes[me].is_closed || self.has(Mutation::ReleaseLostNodeWithoutReset) =>
             {
-                state.commit(Command::Release { node: NodeId(me as u64), copies: copies(me) });
+                state.commit(Command::Release { node: NodeId(me as u64), ownerships: ownerships(me) });
             }
             // The leader waits for every remaining ownership. The state machine must refuse all other takeovers.
             Action::TakeOver

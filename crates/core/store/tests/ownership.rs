@@ -6,8 +6,8 @@
 
 use model::desired::ClusterSpec;
 use model::stored::{
-    Actor, ClusterRecord, ClusterState, Command, CopyRecord, CopyStage, GroupChange, GroupRecord, NewNode,
-    NewOwner, Outcome, Proposal, ProtocolRange, SoftwareVersion,
+    Actor, ClusterRecord, ClusterState, Command, GroupChange, GroupRecord, NewNode, NewOwner, Outcome,
+    OwnershipRecord, OwnershipStage, Proposal, ProtocolRange, SoftwareVersion,
 };
 use model::{
     ClusterId, Generation, GroupName, Incarnation, NodeId, NodeName, RequestId, ResourceName, Secret,
@@ -55,9 +55,9 @@ fn spec() -> ClusterSpec {
     ]);
     let mut spec = ClusterSpec { groups: serde_json::from_value(groups).unwrap(), ..Default::default() };
     let clones = serde_json::json!({ "max": 3, "primaries": 1 });
-    let mut copies = serde_json::to_value(&spec.groups[1]).unwrap();
-    copies["policy"]["clones"] = clones;
-    if let Ok(group) = serde_json::from_value(copies) {
+    let mut ownerships = serde_json::to_value(&spec.groups[1]).unwrap();
+    ownerships["policy"]["clones"] = clones;
+    if let Ok(group) = serde_json::from_value(ownerships) {
         spec.groups[1] = group;
     }
     assert!(spec.groups[1].policy.clones.is_some_and(|clones| clones.primaries == 1), "the group is a clone");
@@ -164,9 +164,9 @@ impl TestDatabase {
         }
         let last = self.given.last().copied();
         for name in GROUPS.map(group) {
-            let (was, is) = (copies(before, &name), copies(&self.state, &name));
+            let (was, is) = (ownerships(before, &name), ownerships(&self.state, &name));
             let held: Vec<&NodeId> =
-                is.iter().filter(|(_, copy)| copy.stage == CopyStage::Held).map(|(id, _)| id).collect();
+                is.iter().filter(|(_, copy)| copy.stage == OwnershipStage::Held).map(|(id, _)| id).collect();
             assert!(name.as_str() != "single" || held.len() <= 1, "{when}: {name} is held by {held:?}");
             let primaries = is.values().filter(|copy| copy.primary).count();
             assert!(primaries <= 1, "{when}: {primaries} primaries of {name}");
@@ -185,8 +185,8 @@ impl TestDatabase {
         &mut self,
         group: &GroupName,
         id: NodeId,
-        copy: &CopyRecord,
-        (was, last): (Option<&CopyRecord>, Option<Generation>),
+        copy: &OwnershipRecord,
+        (was, last): (Option<&OwnershipRecord>, Option<Generation>),
         proposal: &Proposal,
         when: &str,
     ) {
@@ -197,23 +197,23 @@ impl TestDatabase {
                 let above = last.is_none_or(|last| copy.generation > last);
                 assert!(above, "{when}: generation {} after {last:?}", copy.generation);
                 assert!(
-                    was.is_none_or(|was| was.stage != CopyStage::Held),
+                    was.is_none_or(|was| was.stage != OwnershipStage::Held),
                     "{when}: an ownership that node {id} held was reassigned"
                 );
                 assert!(self.given.insert(copy.generation), "{when}: generation {} twice", copy.generation);
                 self.owned += 1;
             }
             Some(was) => {
-                let revived = was.stage == CopyStage::Revoked && copy.stage == CopyStage::Held;
+                let revived = was.stage == OwnershipStage::Revoked && copy.stage == OwnershipStage::Held;
                 assert!(!revived, "{when}: {group} of node {id} was revoked");
                 let promoted = copy.primary && !was.primary;
-                assert!(!promoted || copy.stage == CopyStage::Held, "{when}: revoked instance promoted");
+                assert!(!promoted || copy.stage == OwnershipStage::Held, "{when}: revoked instance promoted");
             }
         }
         let key = (group.clone(), copy.generation);
         match copy.stage {
-            CopyStage::Held => assert!(!self.revoked.contains(&key), "{when}: {key:?} was revoked"),
-            CopyStage::Revoked => drop(self.revoked.insert(key)),
+            OwnershipStage::Held => assert!(!self.revoked.contains(&key), "{when}: {key:?} was revoked"),
+            OwnershipStage::Revoked => drop(self.revoked.insert(key)),
         }
     }
 
@@ -223,18 +223,18 @@ impl TestDatabase {
         &self,
         group: &GroupName,
         id: NodeId,
-        copy: &CopyRecord,
+        copy: &OwnershipRecord,
         proposal: &Proposal,
         when: &str,
     ) {
         let is_justified = match &proposal.command {
-            Command::Release { node, copies } => {
-                *node == id && copies.contains(&(group.clone(), copy.generation))
+            Command::Release { node, ownerships } => {
+                *node == id && ownerships.contains(&(group.clone(), copy.generation))
             }
             Command::ConfirmDown { node, .. } => *node == node_name(id.0),
             command => {
                 let taken = owners(command).iter().any(|(of, _)| of == group);
-                taken && copy.stage == CopyStage::Revoked
+                taken && copy.stage == OwnershipStage::Revoked
             }
         };
         assert!(is_justified, "{when}: node {id} lost {group} ({:?}) by {:?}", copy.stage, proposal.command);
@@ -268,8 +268,8 @@ fn owners(command: &Command) -> Vec<(GroupName, NodeId)> {
     }
 }
 
-fn copies(state: &ClusterState, group: &GroupName) -> BTreeMap<NodeId, CopyRecord> {
-    state.groups.get(group).map(|record| record.copies.clone()).unwrap_or_default()
+fn ownerships(state: &ClusterState, group: &GroupName) -> BTreeMap<NodeId, OwnershipRecord> {
+    state.groups.get(group).map(|record| record.ownerships.clone()).unwrap_or_default()
 }
 
 /// Generates a command for few groups and nodes, so that most commands conflict. Generations are current or stale.
@@ -277,7 +277,7 @@ fn command(rng: &mut SeededRng, state: &ClusterState) -> Command {
     let name = group(GROUPS[usize::try_from(rng.below(2)).unwrap()]);
     let node = NodeId(rng.below(NODES + 1) + 1);
     let latest = state.groups.get(&name).map_or(Generation(0), |record| record.generation);
-    let own = copies(state, &name).get(&node).map_or(latest, |copy| copy.generation);
+    let own = ownerships(state, &name).get(&node).map_or(latest, |copy| copy.generation);
     let mut near = |generation: Generation| match rng.below(4) {
         0 => Generation(generation.0.saturating_sub(rng.below(3))),
         _ => generation,
@@ -295,8 +295,8 @@ fn command(rng: &mut SeededRng, state: &ClusterState) -> Command {
             let next = NodeId(node.0 % NODES + 1);
             Command::OwnAll { owners: vec![new_owner(name, node, latest), new_owner(other, next, others)] }
         }
-        5 | 6 => Command::Release { node, copies: vec![(name, own)] },
-        7 => Command::Revoke { node, copies: vec![(name, own)] },
+        5 | 6 => Command::Release { node, ownerships: vec![(name, own)] },
+        7 => Command::Revoke { node, ownerships: vec![(name, own)] },
         8 | 9 => Command::SetPrimary { group: name, node, generation: own, primary: rng.below(3) > 0 },
         10 if rng.below(4) == 0 => Command::ConfirmDown { node: node_name(node.0), incarnation: None },
         10 => {
@@ -361,12 +361,12 @@ fn fence_of_old_incarnation_keeps_current_ownerships() {
     start_incarnation(&mut database, 1);
     database.apply_ok(own(&database));
     database.apply_ok(fenced(1));
-    assert!(copies(&database.state, &group("single")).is_empty());
+    assert!(ownerships(&database.state, &group("single")).is_empty());
     start_incarnation(&mut database, 2);
     database.apply_ok(own(&database));
     database.apply_ok(fenced(1));
     assert_eq!(
-        copies(&database.state, &group("single")).len(),
+        ownerships(&database.state, &group("single")).len(),
         1,
         "a fence of an old incarnation is ignored"
     );

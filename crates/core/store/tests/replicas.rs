@@ -135,7 +135,7 @@ fn only_the_designated_primary_changes_the_record() {
     assert_rejected(database.request_with(1, 1, version - 1, update(&[])), "the replica record has changed");
     assert_eq!(database.request(1, update(&[3])).unwrap(), ["REPLICA_OUT_OF_SYNC", "REPLICA_IN_SYNC"]);
 
-    database.apply(Command::Revoke { node: NodeId(1), copies: vec![(db(), Generation(1))] }).unwrap();
+    database.apply(Command::Revoke { node: NodeId(1), ownerships: vec![(db(), Generation(1))] }).unwrap();
     assert_rejected(database.request(1, update(&[])), "not its primary");
 }
 
@@ -201,7 +201,7 @@ fn record_outlives_its_group() {
 fn revoked_primary_that_gets_its_instance_back_stays_designated() {
     let mut database = Database::replicating(false);
     database.state.nodes.values_mut().for_each(|member| member.protocol = model::stored::PROTOCOL.newest());
-    database.apply(Command::Revoke { node: NodeId(1), copies: vec![(db(), Generation(1))] }).unwrap();
+    database.apply(Command::Revoke { node: NodeId(1), ownerships: vec![(db(), Generation(1))] }).unwrap();
     let if_generation = database.state.last_generation;
     database.apply(Command::Own { group: db(), node: NodeId(1), if_generation, failover: false }).unwrap();
     assert_rejected(database.designate(2, true), "the limit of primaries is reached");

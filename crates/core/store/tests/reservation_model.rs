@@ -10,7 +10,7 @@
 
 use crate::formed::formed_cluster;
 use model::stored::{
-    Actor, ClusterState, Command, CopyRecord, CopyStage, FormerDiskOwner, Proposal, ProtocolRange,
+    Actor, ClusterState, Command, FormerDiskOwner, OwnershipRecord, OwnershipStage, Proposal, ProtocolRange,
     ReservationChange, ReservationRecord, Reservations,
 };
 use model::{Generation, GroupName, NodeId, RequestId, ResourceName, Revision, Timestamp};
@@ -187,9 +187,9 @@ impl Cluster {
         real.nodes
             .values_mut()
             .for_each(|member| member.protocol = ProtocolRange { min: protocol, max: protocol });
-        let (generation, stage, needs) = (owner.generation, CopyStage::Held, Vec::new());
-        let copy = CopyRecord { generation, stage, primary: false, needs, since: at, follows: false };
-        real.groups.entry(GROUP.clone()).or_default().copies.insert(node, copy);
+        let (generation, stage, needs) = (owner.generation, OwnershipStage::Held, Vec::new());
+        let copy = OwnershipRecord { generation, stage, primary: false, needs, since: at, follows: false };
+        real.groups.entry(GROUP.clone()).or_default().ownerships.insert(node, copy);
         real.revision = database.reservations.version;
         real.reservations = std::mem::take(&mut database.reservations);
         let (request, actor) = (RequestId([0; 16]), Actor::Node(MEMBERS.nodes[&node].name.clone()));
@@ -197,14 +197,15 @@ impl Cluster {
             &mut real,
             &Proposal { request, at, actor, command: command(node, generation) },
         );
-        assert_eq!(real.groups[&*GROUP].copies[&node].stage, CopyStage::Revoked);
+        assert_eq!(real.groups[&*GROUP].ownerships[&node].stage, OwnershipStage::Revoked);
         (database.owner, database.reservations) =
             (Some(Ownership { is_held: false, ..owner }), real.reservations);
         Some(owner.node)
     }
 
     fn revoke(&self, state: &mut State) -> Option<()> {
-        let revoke = |node, generation| Command::Revoke { node, copies: vec![(GROUP.clone(), generation)] };
+        let revoke =
+            |node, generation| Command::Revoke { node, ownerships: vec![(GROUP.clone(), generation)] };
         self.end_ownership(state, revoke).map(drop)
     }
 

@@ -58,7 +58,7 @@ impl Database {
     }
 
     fn revoke(&mut self) {
-        self.apply(Command::Revoke { node: NodeId(1), copies: vec![(shop(), Generation(1))] }).unwrap();
+        self.apply(Command::Revoke { node: NodeId(1), ownerships: vec![(shop(), Generation(1))] }).unwrap();
     }
 
     fn change(&mut self, node: u64, generation: u64, change: ReservationChange) -> Result<(), String> {
@@ -108,13 +108,16 @@ fn finish_that_was_delayed_past_a_withdrawal_has_no_effect() {
 
 #[test]
 fn former_owner_remains_until_it_is_known_to_have_stopped() {
-    let stopped = |at| Command::ConfirmStopped { node: NodeId(1), copies: vec![(shop(), Generation(at))] };
+    let stopped =
+        |at| Command::ConfirmStopped { node: NodeId(1), ownerships: vec![(shop(), Generation(at))] };
     let down = Command::ConfirmDown { node: "n1".parse().unwrap(), incarnation: None };
     for end in [stopped(1), down] {
         let mut database = Database::reserved();
         database.revoke();
         assert_eq!(database.own(2), ["GROUP_OWNED", "TAKEOVER_BY_PREEMPTION"]);
-        database.apply(Command::Release { node: NodeId(2), copies: vec![(shop(), Generation(2))] }).unwrap();
+        database
+            .apply(Command::Release { node: NodeId(2), ownerships: vec![(shop(), Generation(2))] })
+            .unwrap();
         database.configure(&[]);
         database.apply(stopped(2)).unwrap();
         assert_eq!(database.former_owners(), [1]);

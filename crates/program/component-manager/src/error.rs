@@ -1,6 +1,6 @@
 //! The error types of this crate.
 
-use api::Problem;
+use api::{Problem, ProblemKind};
 
 /// The failure of a request concerning components, baselines, bundles or rollouts.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -30,6 +30,22 @@ pub enum RequestError {
     /// The cluster database did not accept a change.
     #[error(transparent)]
     Write(#[from] WriteError),
+}
+
+impl From<RequestError> for Problem {
+    fn from(error: RequestError) -> Self {
+        let text = error.to_string();
+        match error {
+            RequestError::Invalid(_) => Self::new(ProblemKind::BadRequest, text),
+            RequestError::Conflict { next: None, .. } => Self::new(ProblemKind::Conflict, text),
+            RequestError::Conflict { next: Some(next), .. } => {
+                Self::new(ProblemKind::Conflict, text).next(next)
+            }
+            RequestError::NotFound { next, .. } => Self::new(ProblemKind::NotFound, text).next(next),
+            RequestError::NoCluster(_) => Self::new(ProblemKind::NoCluster, text),
+            RequestError::Write(error) => error.0,
+        }
+    }
 }
 
 impl RequestError {

@@ -144,7 +144,7 @@ pub(crate) fn role_label(
 ) -> (Mark, &'static str) {
     let owns = group.is_owned_by(verdict.node.as_str());
     let is_own = verdict.node.as_str() == snapshot.status.node;
-    let mut instances = snapshot.group_view(group).into_iter().flat_map(|view| &view.copies);
+    let mut instances = snapshot.group_view(group).into_iter().flat_map(|view| &view.instances);
     match (verdict.part, group.state) {
         _ if !snapshot.inputs.leads && !is_own => {
             (Mark::Neutral, if owns { "last known here" } else { "unknown" })

@@ -71,10 +71,10 @@ impl Snapshot {
                 .view
                 .nodes
                 .iter()
-                .any(|node| node.name == name && node.standing == NodeAvailability::Down)
+                .any(|node| node.name == name && node.availability == NodeAvailability::Down)
         };
         self.group_view(group)?
-            .copies
+            .instances
             .iter()
             .find(|instance| instance.owned && is_down(instance.node.clone()))
     }

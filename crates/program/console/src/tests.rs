@@ -94,7 +94,7 @@ fn lose_owner(status: &mut Status, inputs: &mut PlanInputs, takeover: Takeover) 
     (status.nodes[1].state, status.groups[0].state) = (NodeState::Down, api::GroupState::Pending);
     status.groups[0].protection.as_mut().unwrap().state = api::ProtectionState::Inactive;
     inputs.view.nodes[1].standing = NodeAvailability::Down;
-    inputs.view.groups.values_mut().next().unwrap().copies[0].takeover = takeover;
+    inputs.view.groups.values_mut().next().unwrap().instances[0].takeover = takeover;
 }
 
 /// Compares the page's `main` element with its golden file, and checks that the page contains each of `words`.

@@ -54,7 +54,7 @@ fn simulate_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapsho
         };
         // A group in maintenance mode stays assigned to a lost node.
         let is_available =
-            |name| view.nodes.iter().any(|node| node.name == name && node.standing.is_available());
+            |name| view.nodes.iter().any(|node| node.name == name && node.availability.is_available());
         let places = report.places.iter().filter(|place| is_available(place.node.clone()));
         let places: Vec<String> = places.map(|place| place.node.to_string()).collect();
         (group.protection, group.degraded) = (None, None);
@@ -63,7 +63,7 @@ fn simulate_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapsho
         group.reason = report.reason;
     }
     for (node, simulated) in status.nodes.iter_mut().zip(&view.nodes) {
-        node.state = match simulated.standing {
+        node.state = match simulated.availability {
             NodeAvailability::Down => NodeState::Down,
             NodeAvailability::Isolated => NodeState::Isolated,
             NodeAvailability::Draining => NodeState::Draining,

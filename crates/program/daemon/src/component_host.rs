@@ -8,7 +8,7 @@ use model::desired::GroupSpec;
 use model::stored::{Actor, ClusterState, Command, MemberHint};
 use model::{GroupName, NodeId, NodeName, Revision, TypeName};
 use monitor_supervisor::Program;
-use node_runtime::node::obstacle::Obstacle;
+use node_runtime::node::obstacle::MembershipObstacle;
 use node_runtime::planning::{moves, settled, view};
 use node_runtime::{Node, status};
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +51,7 @@ impl Cluster for ComponentHost {
     }
 
     fn can_write(&self) -> bool {
-        *self.0.obstacle.borrow() == Obstacle::None && self.0.quorum().has
+        *self.0.obstacle.borrow() == MembershipObstacle::None && self.0.quorum().has
     }
 
     fn why_no_cluster(&self) -> String {

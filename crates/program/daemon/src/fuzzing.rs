@@ -4,8 +4,8 @@
 //! the code that is shipped.
 
 use crate::component_host::component_node;
-use crate::http::caller::Connection;
 use crate::{StartError, http};
+use api_server::Connection;
 use axum::{Extension, Router};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;

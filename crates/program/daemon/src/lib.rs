@@ -80,7 +80,7 @@ const SYSTEMD_EXTENSION_US: u32 = 180_000_000;
 
 /// Runs the daemon until SIGTERM or SIGINT.
 pub fn run(config_file: &Path) -> ExitCode {
-    init_logging();
+    api_server::init_logging();
     limits::raise_open_files();
     let started = Config::load(config_file).map_err(StartError::from).and_then(|config| {
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -125,21 +125,6 @@ fn start_installed_program() -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Sets up logging to standard error, with the levels from `STEADFAST_LOG`.
-pub fn init_logging() {
-    use tracing_subscriber::filter::{LevelFilter, Targets};
-    use tracing_subscriber::prelude::*;
-    // openraft logs an error for every interrupted call. The relevant failures are raised as events, in terms that an
-    // administrator understands.
-    let default_levels =
-        || Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::OFF);
-    let configured = std::env::var("STEADFAST_LOG").ok().and_then(|levels| levels.parse().ok());
-    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false);
-    let log = tracing_subscriber::registry().with(lines).with(configured.unwrap_or_else(default_levels));
-    // Fails only if the embedding program has already set up logging.
-    let _ = log.try_init();
-}
-
 /// Runs the daemon until it is asked to shut down. Returns the shutdown reason.
 async fn serve(config: Config, is_real_time: std::io::Result<()>) -> Result<&'static str, StartError> {
     // Install the handlers before any slow step, so that an early signal is not lost.
@@ -160,11 +145,11 @@ async fn serve(config: Config, is_real_time: std::io::Result<()>) -> Result<&'st
         node.log.raise(events::RealTimeRefused { reason: error.to_string() });
     }
     lifecycle::load_identity(&node);
-    let socket = http::local::bind(&node.config.socket)
+    let socket = api_server::local::bind(&node.config.socket)
         .map_err(|source| StartError::Socket { path: node.config.socket.clone(), source })?;
     let router = http::router(node.clone(), components.clone());
     let limiter = http::connection_limit::ConnectionLimiter::default();
-    scheduling::spawn(http::local::run(socket, router.clone()));
+    scheduling::spawn(api_server::local::run(socket, router.clone()));
     for index in 0..node.config.endpoints.len() {
         let (router, limiter) = (router.clone(), limiter.clone());
         tasks::keep_running(&node, "API listener", move |node| {

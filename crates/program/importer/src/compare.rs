@@ -239,7 +239,7 @@ impl OldState {
                     at_ms: now.unix_ms,
                     at_start: false,
                 }));
-                known.copies.extend(copy);
+                known.instances.extend(copy);
                 for (_, resource) in
                     member_resources(old, group).filter(|(id, _)| node.has_banned(id, old.failures_max))
                 {

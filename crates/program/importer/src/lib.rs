@@ -19,7 +19,7 @@ mod words;
 mod xml;
 
 pub use pacemaker::FenceFile;
-pub use report::{Finding, ParseError, Verdict, lost_parts};
+pub use report::{Fidelity, Finding, ParseError, lost_parts};
 
 use model::desired::ClusterSpec;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 /// The result of importing one part of the old configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum Fidelity {
     /// The part has no equivalent and is not in the file.
     NoEquivalent,
     /// The part is in the file, but behaves differently or needs a manual step.
@@ -23,7 +23,7 @@ pub struct Finding {
     /// The name of the part.
     pub subject: String,
     /// The result of the import.
-    pub verdict: Verdict,
+    pub verdict: Fidelity,
     /// The difference or the suggested alternative; empty if the meaning is the same.
     pub text: String,
     /// Whether a resource or a mandatory constraint is missing in the file as a result.
@@ -58,8 +58,8 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    fn add(&mut self, origin: &Origin, verdict: Verdict, text: String) {
-        let is_lost = verdict == Verdict::NoEquivalent && self.mandatory.contains(origin);
+    fn add(&mut self, origin: &Origin, verdict: Fidelity, text: String) {
+        let is_lost = verdict == Fidelity::NoEquivalent && self.mandatory.contains(origin);
         self.findings.insert(Finding {
             line: origin.line,
             subject: origin.subject.clone(),
@@ -80,7 +80,7 @@ impl Report {
         self.findings.insert(Finding {
             line,
             subject,
-            verdict: Verdict::NoEquivalent,
+            verdict: Fidelity::NoEquivalent,
             text: text.into(),
             is_lost: true,
         });
@@ -88,21 +88,21 @@ impl Report {
 
     /// Records an exact translation. Any other finding for the same part overrides it.
     pub(crate) fn same(&mut self, origin: &Origin) {
-        self.add(origin, Verdict::Same, String::new());
+        self.add(origin, Fidelity::Same, String::new());
     }
 
     pub(crate) fn differs(&mut self, origin: &Origin, text: impl Into<String>) {
-        self.add(origin, Verdict::Differs, text.into());
+        self.add(origin, Fidelity::Differs, text.into());
     }
 
     pub(crate) fn no_equivalent(&mut self, origin: &Origin, text: impl Into<String>) {
-        self.add(origin, Verdict::NoEquivalent, text.into());
+        self.add(origin, Fidelity::NoEquivalent, text.into());
     }
 
     pub(crate) fn into_findings(self) -> Vec<Finding> {
         let mut findings: Vec<Finding> = self.findings.into_iter().collect();
         findings.dedup_by(|finding, before| {
-            finding.verdict == Verdict::Same
+            finding.verdict == Fidelity::Same
                 && (finding.line, &finding.subject) == (before.line, &before.subject)
         });
         findings

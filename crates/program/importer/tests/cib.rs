@@ -1,7 +1,7 @@
 //! Tests of individual CIB features.
 
 use crate::{CIB, assert_finding, assert_group, imported};
-use importer::{Import, Verdict};
+use importer::{Fidelity, Import};
 
 /// Imports a CIB with three nodes and the primitives `a` to `d`. The arguments appear on lines 2, 3 and 4.
 fn cluster(properties: &str, resources: &str, constraints: &str) -> Import {
@@ -82,7 +82,7 @@ fn dated_rules_keep_their_hours_days_and_dates() {
             "then = 'never'",
         ],
     );
-    assert_finding(&import, 4, Verdict::Differs, "whole days");
+    assert_finding(&import, 4, Fidelity::Differs, "whole days");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn omitted_constraint_is_reported_with_line() {
         ),
         ("<rsc_colocation rsc='a' with-rsc='b' score='1' node-attribute='rack'/>", "not an attribute"),
     ] {
-        assert_finding(&cluster("", "", constraint), 4, Verdict::NoEquivalent, words);
+        assert_finding(&cluster("", "", constraint), 4, Fidelity::NoEquivalent, words);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of the syntax and the semantics of keepalived.conf.
 
 use crate::{assert_finding, assert_group, imported};
-use importer::{Import, Verdict};
+use importer::{Fidelity, Import};
 use model::desired::{BuiltinCheck, CheckSpec, HookState};
 
 const ADDRESS: &str = "virtual_ipaddress {\n192.0.2.9/24\n}";
@@ -119,7 +119,7 @@ fn preemption_follows_the_initial_state() {
     let master = with_address("", "state MASTER\nnopreempt\npreempt_delay 9");
     assert_group(&master, "web", &["failback = 'immediate'"]);
     assert!(!master.file.contains("failback_delay"));
-    assert_finding(&master, 6, Verdict::Differs, "keepalived ignores");
+    assert_finding(&master, 6, Fidelity::Differs, "keepalived ignores");
 }
 
 #[test]

@@ -12,7 +12,7 @@ mod placement;
 mod promotion;
 mod same_behaviour;
 
-use importer::{Import, Verdict};
+use importer::{Fidelity, Import};
 
 const CIB: &str = include_str!("samples/cib.xml");
 const CRM: &str = include_str!("samples/crm.txt");
@@ -35,7 +35,7 @@ fn remarks<'i>(import: &'i Import, subject: &str) -> Vec<&'i str> {
     let all = import
         .findings
         .iter()
-        .filter(|finding| finding.subject == subject && finding.verdict != Verdict::Same);
+        .filter(|finding| finding.subject == subject && finding.verdict != Fidelity::Same);
     all.map(|finding| finding.text.as_str()).collect()
 }
 
@@ -56,7 +56,7 @@ fn assert_group(import: &Import, name: &str, lines: &[&str]) {
 }
 
 #[track_caller]
-fn assert_finding(import: &Import, line: u32, verdict: Verdict, words: &str) {
+fn assert_finding(import: &Import, line: u32, verdict: Fidelity, words: &str) {
     let found = import
         .findings
         .iter()

@@ -1,7 +1,7 @@
 //! `crm configure show` and keepalived.conf.
 
 use crate::{CRM, KEEPALIVED, assert_finding, assert_group, imported};
-use importer::Verdict;
+use importer::Fidelity;
 
 #[test]
 fn drbd_database_is_imported_in_old_and_new_syntax() {
@@ -22,7 +22,7 @@ fn drbd_database_is_imported_in_old_and_new_syntax() {
         "shop",
         &["node = { pingd = 'not set' }\nthen = 'never'", "node = { pingd = '<= 0' }\nthen = 'never'"],
     );
-    assert_finding(&import, 19, Verdict::NoEquivalent, "`agent=fence_ipmilan`");
+    assert_finding(&import, 19, Fidelity::NoEquivalent, "`agent=fence_ipmilan`");
     assert!(!import.file.contains("rejected"), "{}", import.file);
     let newer = CRM
         .replace("ms storage", "clone storage")
@@ -43,7 +43,7 @@ fn unknown_or_incomplete_statement_is_reported() {
         "location l shop",
         "location l shop rule 5:",
     ] {
-        assert_finding(&imported(&format!("{CRM}{statement}\n")), 34, Verdict::NoEquivalent, "");
+        assert_finding(&imported(&format!("{CRM}{statement}\n")), 34, Fidelity::NoEquivalent, "");
     }
 }
 
@@ -56,8 +56,8 @@ fn keepalived_instance_becomes_group_with_check_and_email() {
         &["address = '10.0.0.100/24'\ninterface = 'eth0'", "address = '10.0.1.100/32'\ninterface = 'eth1'"],
     );
     assert_group(&import, "VI_1", &["failback = 'immediate'", "node = { haproxy = 'ok' }\nthen = 2"]);
-    assert_finding(&import, 18, Verdict::Differs, "scores");
-    assert_finding(&import, 30, Verdict::NoEquivalent, "not a load balancer");
+    assert_finding(&import, 18, Fidelity::Differs, "scores");
+    assert_finding(&import, 30, Fidelity::NoEquivalent, "not a load balancer");
     let spec = import.spec.unwrap();
     assert_eq!(spec.checks[0].command, ["/usr/bin/pgrep", "haproxy"]);
     assert_eq!((spec.checks[0].interval_ms, spec.checks[0].fall, spec.notify.len()), (2_000, 3, 1));
@@ -95,7 +95,7 @@ fn cloned_address_is_imported_once_and_container_is_followed() {
         "primitive ip IPaddr2 params ip=10.0.0.9\nclone all ip\nprimitive a Dummy meta container=ip",
     );
     assert_group(&import, "all", &["ip = '10.0.0.9'"]);
-    assert_finding(&import, 2, Verdict::Differs, "cannot be cloned");
+    assert_finding(&import, 2, Fidelity::Differs, "cannot be cloned");
     assert_group(&import, "a", &["runs_with = ['all']", "start_after = ['all']"]);
 }
 
@@ -105,11 +105,11 @@ fn order_of_clones_with_different_interleave_is_reported() {
         "primitive a Dummy\nprimitive b Dummy\nclone c a\nclone d b meta interleave=true\norder o Mandatory: c d\n\
          primitive e Dummy\nclone f e\norder p Mandatory: c f\n",
     );
-    assert_finding(&import, 5, Verdict::Differs, "`interleave`");
+    assert_finding(&import, 5, Fidelity::Differs, "`interleave`");
 }
 
 #[test]
 fn priority_lowered_for_anti_colocation_is_reported() {
     let text = "primitive a Dummy\nprimitive b Dummy\ncolocation apart -inf: b a";
-    assert_finding(&imported(text), 2, Verdict::Differs, "the priority is -1 instead of 0");
+    assert_finding(&imported(text), 2, Fidelity::Differs, "the priority is -1 instead of 0");
 }

@@ -19,7 +19,7 @@ pub async fn take_backup(node: &Node, actor: &Actor, allow_stale: bool) -> Resul
     let id = node.member_id()?;
     if !allow_stale {
         // A command without effect serves as a read barrier. Every protocol version has this one.
-        let barrier = Command::Release { node: id, copies: Vec::new() };
+        let barrier = Command::Release { node: id, ownerships: Vec::new() };
         let written = node.write(Actor::Node(node.name().clone()), barrier).await;
         let revision = written.map_err(|error| Problem::from(error).next(STALE_BACKUP_ADVICE))?.revision;
         node.catch_up(revision).await;

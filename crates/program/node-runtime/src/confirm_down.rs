@@ -92,15 +92,15 @@ pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<
         return confirm_old_node(node, actor, id, &display_name).await;
     }
     // `ConfirmDown` selects a member by name. `Release` selects it by ID, and means the same in every protocol.
-    let copies = former_members::held_groups(&state, id);
-    let groups: Vec<&str> = copies.iter().map(|(group, _)| group.as_str()).collect();
+    let ownerships = former_members::held_groups(&state, id);
+    let groups: Vec<&str> = ownerships.iter().map(|(group, _)| group.as_str()).collect();
     let groups = if groups.is_empty() { "none".to_owned() } else { groups.join(", ") };
     let by = actor.to_string();
     let lost = former_members::lost_disk_groups(&state, id);
     if !lost.is_empty() {
-        node.write(actor.clone(), Command::ConfirmStopped { node: id, copies: lost }).await?;
+        node.write(actor.clone(), Command::ConfirmStopped { node: id, ownerships: lost }).await?;
     }
-    let written = node.write(actor, Command::Release { node: id, copies }).await?;
+    let written = node.write(actor, Command::Release { node: id, ownerships }).await?;
     let text = format!("evicted node {display_name} is confirmed down; released groups: {groups}");
     node.log.raise(events::NodeConfirmedDown { node: display_name, groups, by });
     Ok(Changed { revision: written.revision.0, text })

@@ -6,7 +6,7 @@
 
 use crate::hello;
 use crate::node::Node;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use api::{DiscoveredAddress, Problem, ProblemKind};
 use futures::future::join_all;
 use model::stored::{HelloAnswer, MemberHint};
@@ -121,7 +121,7 @@ pub(crate) async fn find_moved_members(node: Arc<Node>) {
     // The sender is part of `node`, so the channel is never closed.
     while rounds.changed().await.is_ok() {
         let unanswered = rounds.borrow_and_update().clone();
-        if unanswered.is_empty() || *node.obstacle.borrow() != Obstacle::None {
+        if unanswered.is_empty() || *node.obstacle.borrow() != MembershipObstacle::None {
             continue;
         }
         let responding = node.other_nodes().into_iter().map(|other| other.id);

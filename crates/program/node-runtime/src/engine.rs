@@ -7,7 +7,7 @@
 
 use crate::engine_transport::PeerTransport;
 use crate::force;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use crate::node::{Node, NodeEngine};
 use events::Draft;
 use membership::timers::Timers;
@@ -80,7 +80,7 @@ pub async fn run(node: Arc<Node>) {
         let identity = node.identity.borrow().clone();
         let obstacle = node.obstacle.borrow().clone();
         // An unusable database is retried; all other obstacles that block the engine keep it stopped.
-        let is_blocked = obstacle.blocks_engine() && !matches!(obstacle, Obstacle::Unusable { .. });
+        let is_blocked = obstacle.blocks_engine() && !matches!(obstacle, MembershipObstacle::Unusable { .. });
         match (identity, node.engine()) {
             (None, Some(_)) => stop(&node).await,
             (Some(_), Some(_)) if is_blocked => stop(&node).await,
@@ -160,11 +160,12 @@ async fn start(node: &Arc<Node>, identity: &Identity) -> Result<NodeEngine, Engi
 }
 
 async fn on_started(node: &Arc<Node>, engine: &NodeEngine, identity: &Identity) {
-    let was_stopped = matches!(*node.obstacle.borrow(), Obstacle::Stopped { .. });
+    let was_stopped = matches!(*node.obstacle.borrow(), MembershipObstacle::Stopped { .. });
     node.obstacle.send_if_modified(|obstacle| {
-        let is_resolved = matches!(obstacle, Obstacle::Stopped { .. } | Obstacle::Unusable { .. });
+        let is_resolved =
+            matches!(obstacle, MembershipObstacle::Stopped { .. } | MembershipObstacle::Unusable { .. });
         if is_resolved {
-            *obstacle = Obstacle::None;
+            *obstacle = MembershipObstacle::None;
         }
         is_resolved
     });
@@ -304,11 +305,11 @@ async fn on_failure(node: &Arc<Node>, stopped: &EngineStopReason) {
     let path = node.dir.database().display().to_string();
     let problem = stopped.to_string();
     if matches!(stopped, EngineStopReason::Diverged) {
-        node.obstacle.send_replace(Obstacle::Diverged { next: rejoin_advice(node) });
+        node.obstacle.send_replace(MembershipObstacle::Diverged { next: rejoin_advice(node) });
         node.log.raise(events::DatabaseUnreadable { path, problem });
         return stop(node).await;
     }
-    node.obstacle.send_replace(Obstacle::Stopped { problem: problem.clone() });
+    node.obstacle.send_replace(MembershipObstacle::Stopped { problem: problem.clone() });
     node.log.raise(events::DatabaseStopped { path, problem });
     stop(node).await;
     if let EngineStopReason::Storage(failure) = stopped
@@ -339,8 +340,9 @@ fn report_start_error(node: &Node, problem: &EngineStartError) {
             ) =>
         {
             let problem = problem.to_string();
-            let previous = node.obstacle.send_replace(Obstacle::Stopped { problem: problem.clone() });
-            if !matches!(previous, Obstacle::Stopped { .. }) {
+            let previous =
+                node.obstacle.send_replace(MembershipObstacle::Stopped { problem: problem.clone() });
+            if !matches!(previous, MembershipObstacle::Stopped { .. }) {
                 node.log.raise(events::DatabaseStopped { path, problem });
             }
             return;
@@ -355,5 +357,5 @@ fn report_start_error(node: &Node, problem: &EngineStartError) {
     }
     let cause = problem.to_string();
     node.log.raise(events::NeitherJoinNorForm { cause: cause.clone(), next: next.clone() });
-    node.obstacle.send_replace(Obstacle::Unusable { problem: cause, next });
+    node.obstacle.send_replace(MembershipObstacle::Unusable { problem: cause, next });
 }

@@ -1,7 +1,7 @@
 //! The network transport for the engine's Raft messages.
 
 use crate::node::Node;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use api::ProblemKind;
 use model::NodeId;
 use peer_network::CallError;
@@ -46,8 +46,8 @@ impl Transport for PeerTransport {
 pub(crate) fn record_eviction(node: &Node, requester_id: NodeId, by: NodeId, reason: &str) {
     let Some(member) = node.members.member(by) else { return };
     let reported_by = member.name;
-    let found = Obstacle::Evicted { reported_by: reported_by.clone() };
-    if node.record_obstacle(requester_id, found, |own| matches!(own, Obstacle::Evicted { .. })) {
+    let found = MembershipObstacle::Evicted { reported_by: reported_by.clone() };
+    if node.record_obstacle(requester_id, found, |own| matches!(own, MembershipObstacle::Evicted { .. })) {
         let identity = node.identity.borrow().clone();
         if let Some(identity) = identity {
             let cluster = identity.cluster_name.clone();

@@ -19,7 +19,7 @@ pub use tokens::{
 };
 
 use crate::node::Node;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use crate::problems::internal;
 use api::{Problem, ProblemKind};
 use model::stored::Identity;
@@ -34,7 +34,12 @@ const COMPLETION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Checks that this node may form or join a cluster: it is not a member, or its membership is no longer usable.
 fn require_no_membership(node: &Node) -> Result<(), Problem> {
     let obstacle = node.obstacle.borrow().clone();
-    if matches!(obstacle, Obstacle::Evicted { .. } | Obstacle::Unusable { .. } | Obstacle::Duplicate { .. }) {
+    if matches!(
+        obstacle,
+        MembershipObstacle::Evicted { .. }
+            | MembershipObstacle::Unusable { .. }
+            | MembershipObstacle::Duplicate { .. }
+    ) {
         return Ok(());
     }
     let Some(identity) = node.identity.borrow().clone() else { return Ok(()) };

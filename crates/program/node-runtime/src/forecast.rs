@@ -252,7 +252,12 @@ pub(crate) fn group_forecast_alarms(
             .filter(|_| condition == Condition::Unprotected);
         let remedy = loss.and_then(|loss| loss.remedy.as_ref()).map(|remedy| format!("; remedy: {remedy}"));
         let owner = || {
-            state.groups.get(group)?.copies.keys().find_map(|id| execution::overview::node_name(&state, *id))
+            state
+                .groups
+                .get(group)?
+                .ownerships
+                .keys()
+                .find_map(|id| execution::overview::node_name(&state, *id))
         };
         let about = loss.map(|loss| loss.node.clone()).or_else(owner).unwrap_or_else(|| node.name().clone());
         let cause = (condition, about, format!("{reason}{}", remedy.unwrap_or_default()));

@@ -3,7 +3,7 @@
 
 mod timer;
 
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use crate::node::{Node, NodeEngine};
 use crate::rate_limit::SourceRateLimiter;
 use membership::datagram::{self, SEALED_LEN};
@@ -97,7 +97,7 @@ fn send_heartbeats(node: &Node, keepalives: &[(NodeId, Vec<u8>)], is_recipient: 
     // A node whose database cannot participate must appear down to the others. A node that is only opening its
     // database, at startup or after a profile change, keeps sending because it will participate shortly.
     let stopped = node.engine().is_some_and(|engine| engine.has_stopped());
-    if stopped || *node.obstacle.borrow() != Obstacle::None {
+    if stopped || *node.obstacle.borrow() != MembershipObstacle::None {
         return;
     }
     let own_ips: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();

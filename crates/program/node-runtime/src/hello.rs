@@ -3,7 +3,7 @@
 
 use crate::engine_transport::record_eviction;
 use crate::node::Node;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use api::ProblemKind;
 use membership::incarnation::Claim;
 use model::stored::{ClusterState, Hello, HelloAnswer, MemberHint, PROTOCOL, ProtocolRange, SoftwareVersion};
@@ -33,7 +33,7 @@ pub async fn send_hellos(node: Arc<Node>) {
     let mut reported_versions = BTreeMap::new();
     let mut identities = node.identity.subscribe();
     loop {
-        if node.id().is_none() || matches!(*node.obstacle.borrow(), Obstacle::Evicted { .. }) {
+        if node.id().is_none() || matches!(*node.obstacle.borrow(), MembershipObstacle::Evicted { .. }) {
             let _ = identities.changed().await;
             continue;
         }
@@ -53,10 +53,12 @@ pub async fn send_hellos(node: Arc<Node>) {
         node.unanswered_hellos.send_replace(unanswered);
         if welcomed && all_accepted {
             node.obstacle.send_if_modified(|obstacle| {
-                let is_resolved =
-                    matches!(obstacle, Obstacle::Duplicate { .. } | Obstacle::Incompatible { .. });
+                let is_resolved = matches!(
+                    obstacle,
+                    MembershipObstacle::Duplicate { .. } | MembershipObstacle::Incompatible { .. }
+                );
                 if is_resolved {
-                    *obstacle = Obstacle::None;
+                    *obstacle = MembershipObstacle::None;
                 }
                 is_resolved
             });
@@ -145,9 +147,10 @@ fn record_duplicate_identity(
     event: events::Draft,
     text: &str,
 ) {
-    let found = Obstacle::Duplicate { reported_by: reported_by.clone(), first, text: text.to_owned() };
+    let found =
+        MembershipObstacle::Duplicate { reported_by: reported_by.clone(), first, text: text.to_owned() };
     if node.record_obstacle(requester_id, found, |obstacle| {
-        matches!(obstacle, Obstacle::Duplicate { .. } | Obstacle::Evicted { .. })
+        matches!(obstacle, MembershipObstacle::Duplicate { .. } | MembershipObstacle::Evicted { .. })
     }) {
         node.log.raise(event);
         node.engine_wakeup.notify_one();
@@ -161,9 +164,12 @@ fn record_incompatibility(
     theirs: ProtocolRange,
     software: &SoftwareVersion,
 ) {
-    let found =
-        Obstacle::Incompatible { reported_by: reported_by.clone(), theirs, software: software.to_string() };
-    if node.record_obstacle(requester_id, found, |obstacle| *obstacle != Obstacle::None) {
+    let found = MembershipObstacle::Incompatible {
+        reported_by: reported_by.clone(),
+        theirs,
+        software: software.to_string(),
+    };
+    if node.record_obstacle(requester_id, found, |obstacle| *obstacle != MembershipObstacle::None) {
         node.log.raise(events::VersionIncompatible {
             node: reported_by.clone(),
             software: software.clone(),

@@ -130,7 +130,7 @@ impl Leases {
         group: &GroupName,
         owner: NodeId,
     ) -> Takeover {
-        let Some(copy) = state.groups.get(group).and_then(|record| record.copies.get(&owner)) else {
+        let Some(copy) = state.groups.get(group).and_then(|record| record.ownerships.get(&owner)) else {
             return Takeover::Now;
         };
         self.takeover_after(

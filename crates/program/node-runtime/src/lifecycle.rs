@@ -1,7 +1,7 @@
 //! Starts and stops the background tasks of a node.
 
 use crate::node::Node;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use crate::{disk_watch, engine, heartbeat, hello, leading, leases, reconcile, running, tasks, tiebreaker};
 use node_data::identity;
 use std::sync::Arc;
@@ -102,7 +102,7 @@ pub fn load_identity(node: &Arc<Node>) {
              then on this node: `steadfast join ADDRESS --token -` (the old files are kept)"
         );
         node.log.raise(events::NeitherJoinNorForm { cause: cause.clone(), next: next.clone() });
-        node.obstacle.send_replace(Obstacle::Unusable { problem: cause, next });
+        node.obstacle.send_replace(MembershipObstacle::Unusable { problem: cause, next });
     }
 }
 

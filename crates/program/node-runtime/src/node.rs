@@ -26,7 +26,7 @@ use node_data::DataDir;
 use node_data::EventLog;
 use node_data::PlanRecord;
 use nonpoison::{Mutex, RwLock};
-use obstacle::Obstacle;
+use obstacle::MembershipObstacle;
 use peer_network::tls::{self, TlsError};
 use peer_network::{CallError, Links, MemberDirectory};
 use rustls::ServerConfig;
@@ -77,7 +77,7 @@ pub struct Node {
     /// The certificate and rules of the TLS listener.
     pub listener: watch::Sender<Arc<ServerConfig>>,
     /// The obstacle that keeps this node from participating in the cluster, if there is one.
-    pub obstacle: watch::Sender<Obstacle>,
+    pub obstacle: watch::Sender<MembershipObstacle>,
     /// Serializes `init`, `join` and `quorum force`.
     pub bootstrap_lock: tokio::sync::Mutex<()>,
     /// Serializes Raft membership changes and leadership transfers.
@@ -162,7 +162,7 @@ impl Node {
             links: Links::new(config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect(), incarnation),
             join_key,
             identity: watch::Sender::new(None),
-            obstacle: watch::Sender::new(Obstacle::default()),
+            obstacle: watch::Sender::new(MembershipObstacle::default()),
             bootstrap_lock: tokio::sync::Mutex::default(),
             membership_lock: tokio::sync::Mutex::default(),
             sockets: Arc::new(config.endpoints.iter().map(|_| Mutex::default()).collect()),
@@ -232,7 +232,7 @@ impl Node {
         self.listener.send_replace(server);
         // The identity must change before the obstacle is cleared: see `record_obstacle`.
         self.identity.send_replace(Some(Arc::new(identity)));
-        self.obstacle.send_replace(Obstacle::default());
+        self.obstacle.send_replace(MembershipObstacle::default());
         self.sync_peer_table();
         self.engine_wakeup.notify_one();
         Ok(())
@@ -246,8 +246,8 @@ impl Node {
     pub fn record_obstacle(
         &self,
         asked_as: NodeId,
-        found: Obstacle,
-        keep_current: impl Fn(&Obstacle) -> bool,
+        found: MembershipObstacle,
+        keep_current: impl Fn(&MembershipObstacle) -> bool,
     ) -> bool {
         self.obstacle.send_if_modified(|current| {
             let is_new = self.id() == Some(asked_as) && !keep_current(current);

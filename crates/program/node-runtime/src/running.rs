@@ -72,7 +72,7 @@ use crate::node::Node;
 use execution::{Clock, Effect, Notice, ObservedFailure, Report, Runner};
 use gates::Gates;
 use lifetimes::Lifetimes;
-use model::stored::{Actor, ClusterState, Command, NodeMeans, Outcome, Proposal};
+use model::stored::{Actor, ClusterState, Command, NodeCapabilities, Outcome, Proposal};
 use model::{ClusterId, GroupName, Moment, NodeId, RequestId, Revision};
 use monitor_supervisor::Change;
 use node_data::clock;
@@ -141,15 +141,8 @@ impl LocalResources {
         let tickles = tickle::TickleQueue::default();
         let gates = Gates::new(config.node.as_str(), &config.socket, tickles.clone());
         let watchdog = Watchdog::new(config.watchdog.as_ref());
-        let (attributes, reachable) = (BTreeMap::new(), BTreeSet::new());
-        let inner = Mutex::new(Inner {
-            runner,
-            membership: None,
-            gates,
-            calls,
-            attributes,
-            notes_received: reachable,
-        });
+        let (attributes, notes_received) = (BTreeMap::new(), BTreeSet::new());
+        let inner = Mutex::new(Inner { runner, membership: None, gates, calls, attributes, notes_received });
         Self {
             inner,
             changes: watch::Sender::new(0),
@@ -193,10 +186,10 @@ impl LocalResources {
     }
 
     /// The mechanisms that keep resources from running on this node without a lease.
-    pub fn capabilities(&self) -> NodeMeans {
+    pub fn capabilities(&self) -> NodeCapabilities {
         let watchdog = self.watchdog.promised_timeout();
         let sbd = self.fence_target.runs_sbd.load(std::sync::atomic::Ordering::Relaxed);
-        NodeMeans { watchdog, sbd, ..self.lock().gates.capabilities() }
+        NodeCapabilities { watchdog, sbd, ..self.lock().gates.capabilities() }
     }
 
     /// Whether no group is open on this node.
@@ -422,8 +415,8 @@ async fn call_monitor(
 
 fn release_ownership(node: &Arc<Node>, ownership: ::lease::GroupGeneration) {
     let Some(id) = node.id() else { return };
-    let copies = vec![(ownership.group, ownership.generation)];
-    write_with_retry(node, clock::wall(), Command::Release { node: id, copies }, |_| {});
+    let ownerships = vec![(ownership.group, ownership.generation)];
+    write_with_retry(node, clock::wall(), Command::Release { node: id, ownerships }, |_| {});
 }
 
 fn record_failure(node: &Arc<Node>, group: GroupName, failure: ObservedFailure) {

@@ -11,7 +11,7 @@ mod replication;
 pub use membership_phase::unavailable_reason;
 
 use crate::node::Node;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use crate::planning::view;
 use crate::tiebreaker::fence_vote::is_fence;
 use api::{Baseline, Database, DatabaseState, NetworkStatus, NodeState, NodeStatus, Quorum, Status, UpDown};
@@ -108,9 +108,11 @@ fn rollout_summary(state: &ClusterState) -> Option<String> {
 fn database_status(node: &Node) -> Database {
     let free_bytes = disk_space::free_bytes(node.dir.path());
     let (state, reason) = match &*node.obstacle.borrow() {
-        Obstacle::Unusable { problem, .. } => (DatabaseState::Unusable, Some(problem.clone())),
-        Obstacle::Diverged { .. } => (DatabaseState::Unusable, Some(EngineStopReason::Diverged.to_string())),
-        Obstacle::Stopped { problem } => (DatabaseState::Stopped, Some(problem.clone())),
+        MembershipObstacle::Unusable { problem, .. } => (DatabaseState::Unusable, Some(problem.clone())),
+        MembershipObstacle::Diverged { .. } => {
+            (DatabaseState::Unusable, Some(EngineStopReason::Diverged.to_string()))
+        }
+        MembershipObstacle::Stopped { problem } => (DatabaseState::Stopped, Some(problem.clone())),
         _ if node.id().is_none() => {
             (DatabaseState::None, Some("this node is not a member of a cluster".to_owned()))
         }

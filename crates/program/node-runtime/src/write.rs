@@ -5,7 +5,7 @@ mod error;
 pub use error::{NoQuorumError, WriteError};
 
 use crate::expected_revision;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use crate::node::quorum::Quorum;
 use crate::node::{Node, NodeEngine};
 use api::{Problem, ProblemKind};
@@ -206,7 +206,7 @@ impl Node {
     fn timeout_error(&self, waited: Duration, undecided: bool) -> WriteError {
         match *self.obstacle.borrow() {
             _ if undecided => WriteError::Undecided(waited),
-            Obstacle::Stopped { .. } => WriteError::Stopped,
+            MembershipObstacle::Stopped { .. } => WriteError::Stopped,
             _ => WriteError::NoLeader(waited),
         }
     }

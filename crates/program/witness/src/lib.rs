@@ -143,7 +143,7 @@ impl Witness {
 
 /// Runs the witness until SIGTERM or SIGINT. `data_dir` and `socket` apply if the file does not set them.
 pub fn run(config_file: &Path, data_dir: &'static str, socket: &'static str) -> ExitCode {
-    daemon::init_logging();
+    api_server::init_logging();
     let started = Config::load_with_defaults(config_file, DefaultPaths { data_dir, socket })
         .map_err(StartError::from)
         .and_then(|config| {
@@ -164,12 +164,12 @@ async fn serve(config: Config) -> Result<(), StartError> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let witness = Witness::new(config)?;
     let path = witness.config.socket.clone();
-    let socket = daemon::http::local::bind(&path)
-        .map_err(|source| StartError::Socket { path: path.clone(), source })?;
+    let socket =
+        api_server::local::bind(&path).map_err(|source| StartError::Socket { path: path.clone(), source })?;
     witness.restore_memberships()?;
     let probed = witness.clone();
     scheduling::spawn(async move { probed.write_probe.run(probed.dir.path()).await });
-    scheduling::spawn(daemon::http::local::run(socket, local::router(witness.clone())));
+    scheduling::spawn(api_server::local::run(socket, local::router(witness.clone())));
     for index in 0..witness.config.endpoints.len() {
         scheduling::spawn(network::run(witness.clone(), index));
     }

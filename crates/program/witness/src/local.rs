@@ -5,12 +5,12 @@ use api::{
     Baseline, Database, JoinCommand, JoinResponse, MembershipStatus, Phase, Problem, ProblemKind, Quorum,
     Status, paths,
 };
+use api_server::Connection;
+use api_server::body::Body;
+use api_server::problem::{ApiError, ApiResult};
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
-use daemon::http::body::Body;
-use daemon::http::caller::Connection;
-use daemon::http::problem::{ApiError, ApiResult};
 use model::stored::SoftwareVersion;
 use node_data::{clock, disk_space};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(crate) fn router(witness: Arc<Witness>) -> Router {
         .route(paths::STATUS, get(status))
         .route(paths::JOIN, post(join_cluster))
         .fallback(unsupported_route)
-        .method_not_allowed_fallback(daemon::http::problem::method_not_allowed)
+        .method_not_allowed_fallback(api_server::problem::method_not_allowed)
         .with_state(witness)
 }
 

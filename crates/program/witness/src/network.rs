@@ -3,13 +3,13 @@
 use crate::cluster_membership::ClusterMembership;
 use crate::{Witness, heartbeat};
 use api::{Problem, ProblemKind};
+use api_server::body::Body;
+use api_server::problem::{ApiError, ApiResult};
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::Request;
 use axum::routing::post;
 use axum::{Extension, Json, Router};
-use daemon::http::body::Body;
-use daemon::http::problem::{ApiError, ApiResult};
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -49,7 +49,7 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
         .route(HELLO, post(handle_hello))
         .route(HEARTBEAT_AGES, post(report_heartbeat_ages))
         .route(RETIRE, post(handle_retire))
-        .method_not_allowed_fallback(daemon::http::problem::method_not_allowed)
+        .method_not_allowed_fallback(api_server::problem::method_not_allowed)
         .layer(DefaultBodyLimit::max(MAX_MESSAGE_BYTES + (1 << 20)));
     loop {
         let bound = async {

@@ -95,7 +95,7 @@ pub use network::Network;
 pub use network_lock::NetworkLock;
 pub use own_kernel::{LOCAL_DISK, SECOND_LOCAL_DISK, SHARED_DISK};
 pub use reachability::OutageMeter;
-pub use referee::{Outage, Referee, Verdict};
+pub use referee::{Outage, Referee, RefereeReport};
 pub use routing::{RoutingDaemon, Subnet};
 pub use san::San;
 pub use site_link::SiteLink;

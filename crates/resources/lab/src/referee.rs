@@ -42,7 +42,7 @@ struct Probe {
 
 /// The observations of a referee.
 #[derive(Debug, Clone)]
-pub struct Verdict {
+pub struct RefereeReport {
     probes: Vec<Probe>,
 }
 
@@ -88,25 +88,25 @@ impl Referee {
     }
 
     /// Returns the observations since `from` (see [`Referee::elapsed`]). Probing continues.
-    pub fn since(&self, from: Duration) -> Verdict {
+    pub fn since(&self, from: Duration) -> RefereeReport {
         let probes = self.probes.lock();
         let first = probes.partition_point(|probe| probe.at < from);
-        Verdict { probes: probes[first..].to_vec() }
+        RefereeReport { probes: probes[first..].to_vec() }
     }
 
     /// Stops probing and returns all observations.
     ///
     /// # Panics
     /// If the probing thread panicked.
-    pub fn end(self) -> Verdict {
+    pub fn end(self) -> RefereeReport {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().expect("the referee's thread does not panic");
         let mut probes = self.probes.lock();
-        Verdict { probes: std::mem::take(&mut probes) }
+        RefereeReport { probes: std::mem::take(&mut probes) }
     }
 }
 
-impl Verdict {
+impl RefereeReport {
     /// Returns the time and the host numbers of each probe to which more than one host replied.
     pub fn multiple_owners(&self) -> Vec<(Duration, Vec<u8>)> {
         let several = self.probes.iter().filter(|probe| probe.responders.len() > 1);

@@ -4,7 +4,9 @@ use super::command::{self, CommandFacts, CommandStep, InvalidUpdate};
 use super::reboot::{self, RebootCheck, RebootFacts, RebootStep};
 use super::*;
 use RolloutStage::{Applying, Draining, Preparing, Probing, Restarting, Soaking};
-use model::stored::{CopyRecord, CopyStage, FailureRecord, OsUpdateAttempt, RebootPolicy, RolloutPurpose};
+use model::stored::{
+    FailureRecord, OsUpdateAttempt, OwnershipRecord, OwnershipStage, RebootPolicy, RolloutPurpose,
+};
 use model::{Generation, RolloutId};
 use std::collections::BTreeSet;
 
@@ -282,16 +284,16 @@ fn failed_check_of_the_package_manager_counts_as_a_required_reboot() {
 
 #[test]
 fn node_is_not_drained_if_that_would_block_or_lose_a_primary() {
-    let instance = |primary| CopyRecord {
+    let instance = |primary| OwnershipRecord {
         generation: Generation(1),
-        stage: CopyStage::Held,
+        stage: OwnershipStage::Held,
         primary,
         needs: Vec::new(),
         since: second(0),
         follows: false,
     };
     let pair = GroupRecord {
-        copies: [(N1, instance(true)), (N2, instance(false))].into(),
+        ownerships: [(N1, instance(true)), (N2, instance(false))].into(),
         ..GroupRecord::default()
     };
     let group = |key: &str, value: Value| -> GroupSpec {
@@ -309,16 +311,16 @@ fn node_is_not_drained_if_that_would_block_or_lose_a_primary() {
     assert!(drain_obstacle(&asynchronous, &pair, N1, false).unwrap().contains("group move db"));
     assert_eq!(drain_obstacle(&asynchronous, &pair, N2, false), None);
     let (strict, mut three) = (group("synchronous_strict", Value::Flag(true)), pair.clone());
-    three.copies.insert(NodeId(3), instance(false));
+    three.ownerships.insert(NodeId(3), instance(false));
     assert!(drain_obstacle(&strict, &pair, N2, false).unwrap().contains("synchronous_strict"));
     assert_eq!(drain_obstacle(&strict, &three, N2, false), None);
 }
 
 #[test]
 fn moved_group_must_run_for_some_seconds_without_a_failure_on_its_new_node() {
-    let instance = CopyRecord {
+    let instance = OwnershipRecord {
         generation: Generation(1),
-        stage: CopyStage::Held,
+        stage: OwnershipStage::Held,
         primary: false,
         needs: Vec::new(),
         since: second(20),
@@ -333,7 +335,7 @@ fn moved_group_must_run_for_some_seconds_without_a_failure_on_its_new_node() {
             reason: String::new(),
         });
         let record = GroupRecord {
-            copies: [(N2, instance.clone())].into(),
+            ownerships: [(N2, instance.clone())].into(),
             failures: failure.into_iter().collect(),
             ..GroupRecord::default()
         };

@@ -78,7 +78,7 @@ impl ProgressQuery {
         plan: &Plan,
     ) -> Vec<Progress> {
         let mut nodes = Vec::new();
-        for node in view.nodes.iter().filter(|node| node.standing.is_available()) {
+        for node in view.nodes.iter().filter(|node| node.availability.is_available()) {
             // An earlier report shows the resources as running although they have the previous parameters.
             let report = state.node_named(&node.name).and_then(|(id, _)| reports.latest(id));
             match report.filter(|report| report.revision.min(state.revision) >= self.revision) {
@@ -163,9 +163,9 @@ impl Observed<'_> {
 
     /// Evaluates a group for which nothing is planned.
     fn settled_group(&self, spec: &GroupSpec, needed: &[&ResourceSpec]) -> (Stage, String) {
-        let copies = self.view.groups.get(&spec.name).into_iter().flat_map(|group| &group.copies);
+        let instances = self.view.groups.get(&spec.name).into_iter().flat_map(|group| &group.instances);
         let is_available = |name: &NodeName| self.nodes.iter().any(|(node, _)| *node == name);
-        let owned: Vec<_> = copies.filter(|copy| copy.owned && is_available(&copy.node)).collect();
+        let owned: Vec<_> = instances.filter(|copy| copy.owned && is_available(&copy.node)).collect();
         let states =
             owned.iter().flat_map(|copy| needed.iter().map(|resource| copy.resources.get(&resource.name)));
         let states: BTreeSet<State> = states.map(|state| state.copied().unwrap_or(State::Offline)).collect();

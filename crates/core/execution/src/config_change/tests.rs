@@ -118,7 +118,7 @@ fn group_that_cannot_start_is_blocked_unless_it_is_offline_or_in_maintenance() {
         let groups = json!({"web": {"resources": {"app": {"state": "offline", "text": obstacle.text()}}}});
         evaluate_report(state, 5, groups)
     };
-    state.groups.values_mut().for_each(|record| record.copies.clear());
+    state.groups.values_mut().for_each(|record| record.ownerships.clear());
     let blocked = released(&state);
     assert!(blocked.stage == Stage::Blocked && blocked.reason.contains("no such program"), "{blocked:?}");
     assert_eq!(blocked.reason.matches("no such program").count(), 1, "{blocked:?}");
@@ -131,7 +131,7 @@ fn group_that_cannot_start_is_blocked_unless_it_is_offline_or_in_maintenance() {
 #[test]
 fn group_that_waits_for_the_stop_of_another_is_pending() {
     let mut state = database();
-    state.groups.values_mut().for_each(|record| record.copies.clear());
+    state.groups.values_mut().for_each(|record| record.ownerships.clear());
     let progress = evaluate_view(&state, 5, json!({}), |view| {
         let held = json!({"type": "dummy", "resource": "web/app", "reason": "it is still held by group old"});
         view.nodes[0].not_ready.push(from_value(held).unwrap());

@@ -3,7 +3,7 @@
 use crate::overview::{data_node, node_name};
 use continuity::{Edit, NameMap};
 use model::GroupName;
-use model::stored::{ClusterState, CopyStage};
+use model::stored::{ClusterState, OwnershipStage};
 use planner::{GroupView, View};
 
 /// Gives the groups in `view` the names, data locations and move requests that they have in `next`. `edit` and `next`
@@ -20,15 +20,15 @@ pub fn follow_edit_in_view(view: &mut View, edit: &Edit, next: &ClusterState) {
         let Some(record) = next.groups.get(&group.name) else { continue };
         let known = view.groups.entry(group.name.clone()).or_default();
         known.data_on = data_node(next, group, record);
-        known.asked.take_if(|_| record.asked.is_none());
+        known.move_target.take_if(|_| record.move_target.is_none());
     }
 }
 
 /// One line for each resource that is interrupted because its group has acquired data on another node.
 pub fn describe_moves_to_data(next: &ClusterState) -> Vec<String> {
     let moves = next.spec.groups.iter().filter_map(|group| {
-        let record = next.groups.get(&group.name).filter(|record| record.asked.is_none())?;
-        let (owner, copy) = record.copies.iter().find(|(_, copy)| copy.stage == CopyStage::Held)?;
+        let record = next.groups.get(&group.name).filter(|record| record.move_target.is_none())?;
+        let (owner, copy) = record.ownerships.iter().find(|(_, copy)| copy.stage == OwnershipStage::Held)?;
         let home =
             data_node(next, group, record).filter(|home| node_name(next, *owner).as_ref() != Some(home))?;
         let running =
@@ -53,7 +53,7 @@ pub fn describe_outages(mut view: View, edit: &Edit, next: &ClusterState) -> Vec
 }
 
 fn rename_resources(known: &mut GroupView, group: &GroupName, names: &NameMap) {
-    known.copies.iter_mut().for_each(|instance| names.rename_resources(group, &mut instance.resources));
+    known.instances.iter_mut().for_each(|instance| names.rename_resources(group, &mut instance.resources));
     known.added.values_mut().for_each(|added| *added = names.map_resources(group, added));
     known.occupied = names.map_resources(group, &known.occupied);
     for failure in &mut known.failures {

@@ -151,7 +151,7 @@ impl Ledger {
             let mut entry = previous.remove(&group.name).unwrap_or_default();
             let definition = if is_edited { definition_hash(group) } else { entry.history.definition };
             let record = state.groups.get(&group.name);
-            let own = record.and_then(|record| record.copies.get(&me));
+            let own = record.and_then(|record| record.ownerships.get(&me));
             let failures = record.into_iter().flat_map(|record| &record.failures);
             let failed_start = failures.filter(|it| it.node == me && it.at_start).map(|it| it.at).max();
             if definition != entry.history.definition {
@@ -178,7 +178,8 @@ impl Ledger {
             let is_managed =
                 |maintenance: bool| !(maintenance || state.maintenance || state.spec.maintenance);
             let is_standby = own.is_none()
-                && record.is_some_and(|record| !record.copies.is_empty() && is_managed(record.maintenance))
+                && record
+                    .is_some_and(|record| !record.ownerships.is_empty() && is_managed(record.maintenance))
                 && is_possible_owner(state, group, me);
             let is_drillable = check_drillable(group).is_ok();
             (entry.is_owner, entry.is_standby) = (own.is_some(), is_standby);

@@ -7,7 +7,7 @@ use super::requirements::GroupChecks;
 use super::verdict::{Control, FailedDrill, Progress, quote_error};
 use super::{Finding, Verdict};
 use model::desired::{ClusterSpec, GroupSpec};
-use model::stored::{ClusterState, CopyRecord, CopyStage};
+use model::stored::{ClusterState, OwnershipRecord, OwnershipStage};
 use model::{Generation, Moment, NodeId, Timestamp};
 use resource_api::drill::{DrillStep, Footprint, Requirement};
 use serde_json::json;
@@ -109,9 +109,11 @@ impl Standby {
     }
 
     fn set_owner(&mut self, second: u64, owner: NodeId) {
-        let (generation, stage, since) = (Generation(1), CopyStage::Held, Timestamp::from_unix_ms(second));
-        let copy = CopyRecord { generation, stage, primary: false, needs: Vec::new(), since, follows: false };
-        self.state.groups.entry(self.web.name.clone()).or_default().copies = [(owner, copy)].into();
+        let (generation, stage, since) =
+            (Generation(1), OwnershipStage::Held, Timestamp::from_unix_ms(second));
+        let copy =
+            OwnershipRecord { generation, stage, primary: false, needs: Vec::new(), since, follows: false };
+        self.state.groups.entry(self.web.name.clone()).or_default().ownerships = [(owner, copy)].into();
         self.ledger.follow(at(second), &self.state, STANDBY, |_| true);
     }
 

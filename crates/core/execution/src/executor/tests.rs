@@ -4,7 +4,7 @@ use super::*;
 use crate::order::{CopyReport, Report, ResourceReport};
 use model::Timestamp;
 use model::desired::{ClusterSpec, Exclusive, GroupSpec, ResourceSpec};
-use model::stored::{CopyRecord, NodeRecord, PROTOCOL, SoftwareVersion};
+use model::stored::{NodeRecord, OwnershipRecord, PROTOCOL, SoftwareVersion};
 use planner::{GroupView, InstanceView, NodeView, Now, View};
 
 fn member(name: &str) -> NodeRecord {
@@ -20,7 +20,7 @@ fn member(name: &str) -> NodeRecord {
         incarnation: None,
         types: BTreeMap::new(),
         intent: Default::default(),
-        means: Default::default(),
+        capabilities: Default::default(),
         readiness: Default::default(),
         attributes: Default::default(),
         place: None,
@@ -28,7 +28,7 @@ fn member(name: &str) -> NodeRecord {
 }
 
 /// Two members, and a group that n1 owns in the given stage.
-pub(crate) fn state(stage: CopyStage) -> ClusterState {
+pub(crate) fn state(stage: OwnershipStage) -> ClusterState {
     let resource = ResourceSpec {
         name: "d".parse().unwrap(),
         kind: "dummy".parse().unwrap(),
@@ -47,7 +47,7 @@ pub(crate) fn state(stage: CopyStage) -> ClusterState {
         policy: Default::default(),
         resources: vec![resource],
     };
-    let copy = CopyRecord {
+    let copy = OwnershipRecord {
         generation: Generation(3),
         stage,
         primary: false,
@@ -57,7 +57,7 @@ pub(crate) fn state(stage: CopyStage) -> ClusterState {
     };
     let record = GroupRecord {
         generation: Generation(3),
-        copies: BTreeMap::from([(NodeId(1), copy)]),
+        ownerships: BTreeMap::from([(NodeId(1), copy)]),
         ..GroupRecord::default()
     };
     ClusterState {
@@ -82,7 +82,7 @@ fn dispatched_with_reports(
     now_ms: u64,
     may_take: bool,
 ) -> Vec<Dispatch> {
-    let state = ClusterState { owned_as_of: REVOKED, ..state(CopyStage::Revoked) };
+    let state = ClusterState { owned_as_of: REVOKED, ..state(OwnershipStage::Revoked) };
     let availabilities =
         BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
     let nodes = ["n1", "n2"].map(|name| NodeView::new(name.parse().unwrap(), NodeAvailability::Up));
@@ -95,7 +95,7 @@ fn dispatched_with_reports(
         promotion: None,
         resources: BTreeMap::new(),
     };
-    let group = GroupView { copies: vec![stopped], ..GroupView::default() };
+    let group = GroupView { ownerships: vec![stopped], ..GroupView::default() };
     let groups = BTreeMap::from([("web".parse().unwrap(), group)]);
     let view = View { now: Now::at(1_000, 0), nodes: nodes.to_vec(), groups, ..View::default() };
     let plan = planner::plan(&state.spec, &view);
@@ -123,7 +123,8 @@ fn revoked_ownership_is_released_when_returned_node_reports_nothing_running() {
         let report = ResourceReport { state, text: "it ended".to_owned() };
         CopyReport { resources: BTreeMap::from([("d".parse().unwrap(), report)]), ..CopyReport::default() }
     };
-    let free = [Dispatch::Free { node: NodeId(1), copies: vec![("web".parse().unwrap(), Generation(3))] }];
+    let free =
+        [Dispatch::Free { node: NodeId(1), ownerships: vec![("web".parse().unwrap(), Generation(3))] }];
     assert_eq!(run_with_report(REVOKED, CopyReport::default()), free);
     assert_eq!(run_with_report(REVOKED, resource(State::Offline)), free);
     assert_eq!(
@@ -171,12 +172,12 @@ const PG: &str = r#"{"name": "pg", "policy": {"clones": {"primaries": 1}},
 
 impl PromotionFixture {
     fn new() -> Self {
-        let mut state = state(CopyStage::Held);
-        let mut copy = state.groups.pop_first().unwrap().1.copies.remove(&NodeId(1)).unwrap();
+        let mut state = state(OwnershipStage::Held);
+        let mut copy = state.groups.pop_first().unwrap().1.ownerships.remove(&NodeId(1)).unwrap();
         std::sync::Arc::make_mut(&mut state.spec).groups = vec![serde_json::from_str(PG).unwrap()];
         copy.primary = false;
-        let copies = BTreeMap::from([(NodeId(1), copy.clone()), (NodeId(2), copy)]);
-        let record = GroupRecord { generation: Generation(3), copies, ..GroupRecord::default() };
+        let ownerships = BTreeMap::from([(NodeId(1), copy.clone()), (NodeId(2), copy)]);
+        let record = GroupRecord { generation: Generation(3), ownerships, ..GroupRecord::default() };
         state.groups.insert("pg".parse().unwrap(), record);
         let (reports, now) = (Reports::default(), Moment::from_ms(5_000));
         let mut new = Self { executor: Executor::default(), state, reports, now };
@@ -251,7 +252,7 @@ impl PromotionFixture {
         assert_eq!(new.dispatch(), [], "the write has no response yet");
         new.state.revision = Revision(7);
         let record = new.state.groups.values_mut().next().unwrap();
-        record.copies.get_mut(&NodeId(1)).unwrap().primary = true;
+        record.ownerships.get_mut(&NodeId(1)).unwrap().primary = true;
         new.executor.record_committed(&key, Revision(7));
         let key = new.expect_request("promote 1");
         new.executor.record_accepted(new.now, &key, Incarnation([1; 8]), 2);
@@ -295,7 +296,7 @@ fn designated_primary_without_score_is_replaced() {
     let key = world.expect_request("write 1 false");
     world.state.revision = Revision(8);
     let record = world.state.groups.values_mut().next().unwrap();
-    record.copies.get_mut(&NodeId(1)).unwrap().primary = false;
+    record.ownerships.get_mut(&NodeId(1)).unwrap().primary = false;
     world.executor.record_committed(&key, Revision(8));
     world.expect_request("write 2 true");
 }
@@ -315,7 +316,7 @@ fn instance_is_not_promoted_while_its_designation_is_being_withdrawn() {
     assert_eq!(world.dispatch(), [], "the withdrawal is not forgotten");
     world.state.revision = Revision(8);
     let record = world.state.groups.values_mut().next().unwrap();
-    record.copies.get_mut(&NodeId(1)).unwrap().primary = false;
+    record.ownerships.get_mut(&NodeId(1)).unwrap().primary = false;
     world.expect_request("write 1 true");
 }
 
@@ -380,7 +381,7 @@ fn revoked_primary_is_demoted_before_it_regains_its_group_below_protocol_4() {
     report.groups.values_mut().next().unwrap().open = None;
     world.reports.merge(report);
     let record = world.state.groups.values_mut().next().unwrap();
-    record.copies.get_mut(&NodeId(1)).unwrap().stage = CopyStage::Revoked;
+    record.ownerships.get_mut(&NodeId(1)).unwrap().stage = OwnershipStage::Revoked;
     world.executor = Executor::default();
     assert!(!world.state.supports_protocol(4));
     world.expect_request("demote 1");
@@ -393,7 +394,7 @@ fn response_arriving_after_its_result_triggers_next_step() {
     // The database shows the new primary and the leader replans before the response to the write arrives.
     world.state.revision = Revision(7);
     let record = world.state.groups.values_mut().next().unwrap();
-    record.copies.get_mut(&NodeId(1)).unwrap().primary = true;
+    record.ownerships.get_mut(&NodeId(1)).unwrap().primary = true;
     assert_eq!(world.dispatch(), [], "the response is outstanding");
     assert_eq!(world.executor.next_wakeup(), None);
     world.executor.record_committed(&key, Revision(7));

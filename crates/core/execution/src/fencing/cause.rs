@@ -54,7 +54,7 @@ pub fn lost_cause(
     wall_ms: u64,
     takeover: impl Fn(&GroupName) -> Takeover,
 ) -> Option<Cause> {
-    let owned = state.groups.iter().filter(|(_, record)| record.copies.contains_key(&node));
+    let owned = state.groups.iter().filter(|(_, record)| record.ownerships.contains_key(&node));
     let waiting = owned.map(|(group, _)| group).filter(|group| match takeover(group) {
         Takeover::Now => false,
         Takeover::At(at_ms) => at_ms > wall_ms + UNFENCED_WAIT_MAX_MS,
@@ -87,19 +87,19 @@ pub fn has_purpose(
     let Some(name) = state.nodes.get(&node).map(|record| &record.name) else { return false };
     let mut released = state.clone();
     for (_, record) in released.groups.iter_mut().filter(|(group, _)| cause.affects(group)) {
-        record.copies.remove(&node);
+        record.ownerships.remove(&node);
         // After an aborted migration both nodes must be down, so fencing one has a purpose whatever the other's state.
         if record.migration.take().is_some() {
-            record.copies.clear();
+            record.ownerships.clear();
         }
     }
     let mut fenced = view(&released);
     for member in fenced.nodes.iter_mut().filter(|member| member.name == *name) {
-        member.standing = NodeAvailability::Down;
+        member.availability = NodeAvailability::Down;
     }
     for (group, known) in fenced.groups.iter_mut().filter(|(group, _)| cause.affects(group)) {
         let is_migrating = state.groups.get(group).is_some_and(|record| record.migration.is_some());
-        known.copies.retain(|copy| copy.node != *name && !is_migrating);
+        known.instances.retain(|copy| copy.node != *name && !is_migrating);
     }
     let plan = planner::plan(&state.spec, &fenced);
     let starts = planned_starts(&plan);
@@ -111,7 +111,7 @@ pub fn has_purpose(
         state
             .groups
             .get(group)
-            .and_then(|record| record.copies.get(&node))
+            .and_then(|record| record.ownerships.get(&node))
             .is_some_and(|record| record.primary)
     };
     let mut affected = plan.report.groups.iter().filter(|report| cause.affects(&report.group));
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
     use crate::order::{CopyReport, Reports, ResourceReport};
     use model::desired::{Clones, ClusterSpec};
-    use model::stored::{CopyStage, GroupRecord};
+    use model::stored::{GroupRecord, OwnershipStage};
     use model::{Generation, Incarnation, Revision};
     use planner::NodeView;
     use serde_json::json;
@@ -166,16 +166,16 @@ mod tests {
             json!({"name": name, "endpoints": [], "certificate": "", "protocol": {"min": 3, "max": 3},
                    "software": "0", "joined": at, "confirmed": true})
         };
-        let copy = json!({"generation": 1, "stage": CopyStage::Revoked, "needs": [], "since": at});
+        let copy = json!({"generation": 1, "stage": OwnershipStage::Revoked, "needs": [], "since": at});
         let group =
             json!({"name": "web", "resources": [{"name": "d", "type": "dummy", "exclusive": "process"}]});
         let mut state: ClusterState =
             serde_json::from_value(json!({"nodes": {"1": member("n1"), "2": member("n2")}})).unwrap();
         spec(&mut state).groups.push(serde_json::from_value(group).unwrap());
-        let copies = [(OWNER, serde_json::from_value(copy).unwrap())].into();
+        let ownerships = [(OWNER, serde_json::from_value(copy).unwrap())].into();
         state
             .groups
-            .insert(web(), GroupRecord { generation: Generation(1), copies, ..GroupRecord::default() });
+            .insert(web(), GroupRecord { generation: Generation(1), ownerships, ..GroupRecord::default() });
         state
     }
 
@@ -233,10 +233,10 @@ mod tests {
         let check = |primary, maintenance| {
             fencing_purposes(NodeAvailability::Up, |state| {
                 spec(state).groups[0].policy.clones = Some(Clones { primaries: 1, ..Clones::default() });
-                let mut replica = record(state).copies[&OWNER].clone();
-                replica.stage = CopyStage::Held;
-                record(state).copies.insert(NodeId(2), replica);
-                record(state).copies.get_mut(&OWNER).unwrap().primary = primary;
+                let mut replica = record(state).ownerships[&OWNER].clone();
+                replica.stage = OwnershipStage::Held;
+                record(state).ownerships.insert(NodeId(2), replica);
+                record(state).ownerships.get_mut(&OWNER).unwrap().primary = primary;
                 state.maintenance = maintenance;
             })[0]
         };

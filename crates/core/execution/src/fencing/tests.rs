@@ -104,7 +104,7 @@ fn fence_is_deferred_until_it_has_purpose() {
     assert_eq!(rig.finish(A, Outcome::Failed), [Effect::Deferred(lost())]);
     assert_eq!(rig.wait_ms(), Some(2_000));
     assert_eq!(rig.finish(A, Outcome::Failed), [], "the deferral is logged once");
-    assert_eq!(rig.fencer.obstacles(), [(A, Obstacle::NoPurpose)].into());
+    assert_eq!(rig.fencer.obstacles(), [(A, FencingObstacle::NoPurpose)].into());
     rig.wait();
     assert_eq!(rig.finish(A, Outcome::Succeeded), [fence(1)]);
     assert!(rig.fencer.obstacles().is_empty());
@@ -119,7 +119,7 @@ fn devices_are_tried_in_order_and_again_later_while_the_node_is_lost() {
     assert_eq!(rig.finish(A, Outcome::Failed), [Effect::Run(Operation::CheckPurpose(lost()))]);
     assert_eq!(rig.finish(A, Outcome::Succeeded), [fence(2)]);
     assert_eq!(rig.finish(A, Outcome::Failed), []);
-    assert_eq!(rig.fencer.obstacles(), [(A, Obstacle::DevicesFailed)].into());
+    assert_eq!(rig.fencer.obstacles(), [(A, FencingObstacle::DevicesFailed)].into());
     assert_eq!(rig.wait_ms(), Some(30_000));
     assert_eq!(rig.finish(A, Outcome::Succeeded), [fence(1)]);
     rig.target(A).cause = None;

@@ -38,7 +38,7 @@ impl<'a> Design<'a> {
 
     /// How many instances of a group would run.
     pub(super) fn instance_count(&self, group: &GroupName) -> usize {
-        self.view().groups.get(group).map_or(0, |known| known.copies.len())
+        self.view().groups.get(group).map_or(0, |known| known.instances.len())
     }
 
     /// The number of nodes whose loss the group would not survive.
@@ -81,7 +81,7 @@ impl<'a> Design<'a> {
 
     fn without_faults(&self) -> View {
         let network = || BTreeMap::from([("1".to_owned(), IpAddr::V4(Ipv4Addr::UNSPECIFIED))]);
-        let members = self.live.nodes.iter().filter(|node| node.standing != NodeAvailability::Joining);
+        let members = self.live.nodes.iter().filter(|node| node.availability != NodeAvailability::Joining);
         let healthy = |node: &NodeView| NodeView {
             attributes: self.healthy_attributes(node),
             networks: network(),
@@ -97,12 +97,12 @@ impl<'a> Design<'a> {
             ..self.live.clone()
         };
         let is_available =
-            |name| self.live.nodes.iter().any(|node| node.name == name && node.standing.is_available());
+            |name| self.live.nodes.iter().any(|node| node.name == name && node.availability.is_available());
         for (name, known) in &mut view.groups {
             let is_asynchronous = self.spec.group(name).is_some_and(GroupSpec::is_asynchronous);
             (known.maintenance, known.failures, known.failovers) = (false, Vec::new(), Vec::new());
-            known.copies.retain(|copy| copy.owned && is_available(copy.node.clone()));
-            for copy in &mut known.copies {
+            known.instances.retain(|copy| copy.owned && is_available(copy.node.clone()));
+            for copy in &mut known.instances {
                 copy.promotion = (copy.primary || !is_asynchronous).then_some(0);
                 copy.resources.values_mut().for_each(|state| *state = planner::State::Online);
             }

@@ -46,10 +46,11 @@ pub(super) fn evaluate_health(
     design: &Design<'_>,
 ) -> Health {
     let known = view.groups.get(&group.name);
-    let is_available =
-        |copy: &&InstanceView| view.nodes.iter().any(|n| n.name == copy.node && n.standing.is_available());
-    let copies = known.into_iter().flat_map(|known| &known.copies).filter(is_available);
-    let running: Vec<&InstanceView> = copies.filter(|copy| copy.is_running(group)).collect();
+    let is_available = |copy: &&InstanceView| {
+        view.nodes.iter().any(|n| n.name == copy.node && n.availability.is_available())
+    };
+    let instances = known.into_iter().flat_map(|known| &known.instances).filter(is_available);
+    let running: Vec<&InstanceView> = instances.filter(|copy| copy.is_running(group)).collect();
     let reason = baseline.reasons.get(&group.name).map_or("", String::as_str);
     if running.is_empty() {
         return match baseline.serving.contains_key(&group.name) {

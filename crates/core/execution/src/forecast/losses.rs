@@ -52,7 +52,7 @@ pub(super) fn node_losses(
 ) -> BTreeMap<GroupName, Vec<NodeLoss>> {
     let groups: BTreeMap<_, _> = state.spec.groups.iter().map(|group| (&group.name, group)).collect();
     let mut losses: BTreeMap<GroupName, Vec<NodeLoss>> = BTreeMap::new();
-    for node in baseline.view.nodes.iter().filter(|node| node.standing.is_available()) {
+    for node in baseline.view.nodes.iter().filter(|node| node.availability.is_available()) {
         let node = &node.name;
         let Some(aftermath) = baseline.simulate(&[Hypothesis::Node(node.clone(), NodeAvailability::Down)])
         else {

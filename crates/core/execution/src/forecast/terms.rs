@@ -4,13 +4,13 @@ use crate::{overview, protection, takeover_wait};
 use lease::bound::MissingProtection;
 use lease::{Bound, Wait};
 use model::desired::{GroupSpec, ResourceSpec};
-use model::stored::{ClusterState, CopyRecord, CopyStage, NeedRecord};
+use model::stored::{ClusterState, NeedRecord, OwnershipRecord, OwnershipStage};
 use model::{Generation, GroupName, NodeId, NodeName, Timestamp};
 use planner::{FailoverConditions, View};
 use std::collections::BTreeMap;
 
 /// The bound that the leader would wait for. During a change of profile, the longer profile applies.
-fn takeover_bound(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Bound {
+fn takeover_bound(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &OwnershipRecord) -> Bound {
     takeover_wait::bound_for_profile(
         state,
         state.longest_profile.unwrap_or(state.spec.profile),
@@ -106,12 +106,12 @@ pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -
         known.kept_if_lost.clear();
         known.data_on = record.and_then(|record| overview::data_node(state, group, record));
         for (id, member) in &state.nodes {
-            let is_owner = known.copies.iter().any(|copy| copy.node == member.name);
+            let is_owner = known.instances.iter().any(|copy| copy.node == member.name);
             if !is_owner && owners != Owners::All {
                 continue;
             }
             let recorded =
-                record.and_then(|record| record.copies.get(id)).filter(|_| owners != Owners::Restarted);
+                record.and_then(|record| record.ownerships.get(id)).filter(|_| owners != Owners::Restarted);
             let bound = match recorded {
                 Some(copy) => takeover_bound(state, &group.name, *id, copy),
                 None => takeover_bound(state, &group.name, *id, &hypothetical_ownership(group)),
@@ -144,14 +144,14 @@ pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -
 }
 
 /// The ownership that a node would receive. Generation 0 marks it as hypothetical.
-fn hypothetical_ownership(group: &GroupSpec) -> CopyRecord {
+fn hypothetical_ownership(group: &GroupSpec) -> OwnershipRecord {
     let need = |resource: &ResourceSpec| NeedRecord {
         resource: resource.name.clone(),
         exclusive: resource.exclusive,
     };
-    CopyRecord {
+    OwnershipRecord {
         generation: Generation(0),
-        stage: CopyStage::Held,
+        stage: OwnershipStage::Held,
         primary: false,
         needs: group.resources.iter().map(need).collect(),
         since: Timestamp::default(),
@@ -174,7 +174,7 @@ pub(super) fn terms_for_owner(
     view: &View,
     planned: &Terms,
 ) -> Option<TakeoverTerms> {
-    let owner = &view.groups.get(&group.name)?.copies.iter().find(|copy| copy.owned)?.node;
+    let owner = &view.groups.get(&group.name)?.instances.iter().find(|copy| copy.owned)?.node;
     if group.policy.clones.is_some() || !has_other_owner(state, group, owner) {
         return None;
     }
@@ -185,7 +185,7 @@ pub(super) fn terms_for_owner(
         {
             return Some(TakeoverTerms::for_local_data(group, database, owner));
         }
-        let (id, copy) = record.copies.first_key_value()?;
+        let (id, copy) = record.ownerships.first_key_value()?;
         Some(TakeoverTerms::new(
             state,
             &view.conditions,

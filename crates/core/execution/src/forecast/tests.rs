@@ -5,7 +5,7 @@ mod replicas;
 
 use super::*;
 use model::stored::{
-    CopyRecord, CopyStage, GateKind, NeedRecord, NodeRecord, PROTOCOL, StorageReach, WatchdogRecord,
+    GateKind, NeedRecord, NodeRecord, OwnershipRecord, OwnershipStage, PROTOCOL, StorageReach, WatchdogRecord,
 };
 use model::{Generation, NodeId, NodeName, Timestamp};
 use planner::{Failure, GroupView, InstanceView, NodeAvailability, NodeView, Now, State};
@@ -59,8 +59,8 @@ impl Cluster {
         for group in &state.spec.groups {
             for number in 1..=if group.policy.clones.is_some() { nodes } else { 1 } {
                 let (record, copy) = instance(group, number);
-                state.groups.entry(group.name.clone()).or_default().copies.insert(NodeId(number), record);
-                view.groups.entry(group.name.clone()).or_default().copies.push(copy);
+                state.groups.entry(group.name.clone()).or_default().ownerships.insert(NodeId(number), record);
+                view.groups.entry(group.name.clone()).or_default().instances.push(copy);
             }
         }
         Self { state, view, were_protected: BTreeSet::new() }
@@ -108,19 +108,20 @@ fn member(name: &str) -> NodeRecord {
     let record = json!({"name": name, "endpoints": [], "certificate": "", "protocol": PROTOCOL, "software": "",
         "joined": Timestamp::default(), "confirmed": true});
     let mut record: NodeRecord = serde_json::from_value(record).unwrap();
-    (record.means.gate, record.means.cgroup_gate) = (Some(GateKind::Bpf), true);
-    record.means.storage = Some(StorageReach::default());
+    (record.capabilities.gate, record.capabilities.cgroup_gate) = (Some(GateKind::Bpf), true);
+    record.capabilities.storage = Some(StorageReach::default());
     record
 }
 
-fn instance(group: &GroupSpec, node: u64) -> (CopyRecord, InstanceView) {
+fn instance(group: &GroupSpec, node: u64) -> (OwnershipRecord, InstanceView) {
     let primary = group.has_primaries() && node == 1;
     let needs = group
         .resources
         .iter()
         .map(|spec| NeedRecord { resource: spec.name.clone(), exclusive: spec.exclusive });
-    let (generation, stage, since) = (Generation(node), CopyStage::Held, Timestamp::default());
-    let record = CopyRecord { generation, stage, primary, needs: needs.collect(), since, follows: false };
+    let (generation, stage, since) = (Generation(node), OwnershipStage::Held, Timestamp::default());
+    let record =
+        OwnershipRecord { generation, stage, primary, needs: needs.collect(), since, follows: false };
     let copy = InstanceView {
         node: name(&format!("n{node}")),
         owned: true,
@@ -249,7 +250,7 @@ fn lost_watchdog_leaves_group_unprotected_until_configuration_changes() {
     let (mut cluster, mut history) =
         (Cluster::new(3, &[disk()]), super::alarms::ProtectionHistory::default());
     let mut set_watchdog = |cluster: &mut Cluster, watchdog| {
-        cluster.state.nodes.get_mut(&NodeId(1)).unwrap().means.watchdog = watchdog;
+        cluster.state.nodes.get_mut(&NodeId(1)).unwrap().capabilities.watchdog = watchdog;
         cluster.were_protected = history.protected_groups(&cluster.state).clone();
         history.record(&cluster.forecast());
     };
@@ -265,7 +266,7 @@ fn lost_watchdog_leaves_group_unprotected_until_configuration_changes() {
 #[test]
 fn removed_resource_counts_while_owner_may_still_run_it() {
     let mut cluster = Cluster::new(3, &[address()]);
-    let copy = cluster.state.groups.values_mut().next().unwrap().copies.values_mut().next().unwrap();
+    let copy = cluster.state.groups.values_mut().next().unwrap().ownerships.values_mut().next().unwrap();
     copy.needs
         .push(NeedRecord { resource: "old".parse().unwrap(), exclusive: model::desired::Exclusive::Process });
     cluster.expect(ProtectionState::Unprotected, "the group stays down because of resource old: ");
@@ -289,7 +290,7 @@ fn group_waits_for_its_start_after_dependency() {
     let mut cluster =
         Cluster::new(3, &[database, group_with("web", "dummy", "none", json!({"start_after": ["db"]}))]);
     assert_eq!(cluster.expect(ProtectionState::Protected, "takes over").after_ms, Some(1_453));
-    cluster.web().copies[0].node = name("n3");
+    cluster.web().instances[0].node = name("n3");
     let losses = cluster.forecast_for("web").losses;
     let outcomes: Vec<_> =
         losses.iter().map(|loss| (loss.node.as_str(), loss.outcome, loss.after_ms)).collect();
@@ -305,21 +306,21 @@ fn primary_is_protected_only_by_promotable_replica() {
     cluster.expect(ProtectionState::Protected, "if n1 is lost, n2 takes over");
     assert_eq!(cluster.forecast_for("web").losses[1].outcome, LossOutcome::Continues);
     assert_eq!(cluster.forecast_for("web").health, Health::Healthy);
-    cluster.web().copies[1].promotion = None;
+    cluster.web().instances[1].promotion = None;
     cluster.expect(ProtectionState::Unprotected, "if n1 is lost, the group stays down");
 }
 
 #[test]
 fn clone_without_primary_or_with_failing_replica_is_degraded() {
     let mut cluster = Cluster::new(2, &[clone_with_primary()]).with_witness();
-    cluster.web().copies[1].resources.clear();
+    cluster.web().instances[1].resources.clear();
     cluster.fail_starts_on("n2");
     assert_eq!(
         cluster.forecast_for("web").health,
         Health::Degraded("1 of 2 instances running; `r` failed on n2".to_owned())
     );
     cluster.expect(ProtectionState::Unprotected, "if n1 is lost, the group stays down");
-    (cluster.web().copies[0].primary, cluster.web().copies[0].promotion) = (false, None);
+    (cluster.web().instances[0].primary, cluster.web().instances[0].promotion) = (false, None);
     let web = cluster.forecast_for("web");
     assert!(
         matches!(web.health, Health::NoPrimary(_)) && web.protection == ProtectionState::Inactive,
@@ -331,7 +332,7 @@ fn clone_without_primary_or_with_failing_replica_is_degraded() {
 fn group_is_down_unless_stopped_by_administrator_or_schedule() {
     let dependent = group_with("app", "dummy", "none", json!({"start_after": ["web"]}));
     let mut cluster = Cluster::new(3, &[address(), dependent]);
-    cluster.view.groups.values_mut().for_each(|group| group.copies[0].resources.clear());
+    cluster.view.groups.values_mut().for_each(|group| group.instances[0].resources.clear());
     cluster.web().maintenance = true;
     assert!(
         matches!(cluster.forecast_for("web").health, Health::Down(reason) if reason.contains("maintenance"))
@@ -343,7 +344,7 @@ fn group_is_down_unless_stopped_by_administrator_or_schedule() {
     );
     let never = json!({"rules": [{"when": {"days": ["fri"]}, "then": "never"}]});
     let mut scheduled = Cluster::new(3, &[group_with("web", "dummy", "none", never)]);
-    scheduled.web().copies.clear();
+    scheduled.web().instances.clear();
     assert_eq!(scheduled.forecast_for("web").health, Health::Stopped);
 }
 

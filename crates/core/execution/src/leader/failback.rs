@@ -57,7 +57,7 @@ impl FailbackTimers {
 
 /// The placement of a group; `None` if no node owns it.
 fn current_placement(view: &View, group: &GroupName) -> Option<Placement> {
-    let owned = view.groups.get(group)?.copies.iter().filter(|instance| instance.owned);
+    let owned = view.groups.get(group)?.instances.iter().filter(|instance| instance.owned);
     let placement: Placement = owned.map(|instance| (instance.node.clone(), instance.primary)).collect();
     Some(placement).filter(|placement| !placement.is_empty())
 }

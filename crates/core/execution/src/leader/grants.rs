@@ -8,7 +8,7 @@ use crate::Clock;
 use lease::authority::AppliedOwnerships;
 use lease::{Authority, Ownership, PeerClocks, RoundMark, Stage, Takeover, TakeoverObstacle, Voter, Wait};
 use membership::timers::Timers;
-use model::stored::{ClusterState, CopyStage, LeaseGrant, LeaseRequest};
+use model::stored::{ClusterState, LeaseGrant, LeaseRequest, OwnershipStage};
 use model::{GroupName, Moment, NodeId, Revision};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -138,10 +138,10 @@ impl Grantor {
 fn iter_ownerships(state: &ClusterState) -> impl Iterator<Item = (InstanceKey, Ownership)> + '_ {
     state.groups.iter().flat_map(|(group, record)| {
         let group = state.runtime_names.runtime_group(group);
-        record.copies.iter().map(|(node, copy)| {
+        record.ownerships.iter().map(|(node, copy)| {
             let stage = match copy.stage {
-                CopyStage::Held => Stage::Held,
-                CopyStage::Revoked => Stage::Revoked,
+                OwnershipStage::Held => Stage::Held,
+                OwnershipStage::Revoked => Stage::Revoked,
             };
             ((group.clone(), *node), Ownership { owner: *node, generation: copy.generation, stage })
         })

@@ -34,7 +34,7 @@ impl LeaseRevisions {
                 for (one, other) in [(&previous, state), (state, &previous)] {
                     let changed =
                         one.groups.iter().filter(|(name, record)| other.groups.get(*name) != Some(*record));
-                    let owners = changed.flat_map(|(_, record)| record.copies.keys());
+                    let owners = changed.flat_map(|(_, record)| record.ownerships.keys());
                     self.required.extend(owners.map(|node| (*node, state.owned_as_of)));
                 }
             }
@@ -62,14 +62,14 @@ fn is_single_change_of_groups(previous: &ClusterState, state: &ClusterState) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::stored::CopyStage;
+    use model::stored::OwnershipStage;
     use std::sync::Arc;
 
     const BYSTANDER: NodeId = NodeId(2);
     const OWNER: NodeId = NodeId(1);
 
     fn held(profile: Profile) -> ClusterState {
-        let mut state = crate::executor::tests::state(CopyStage::Held);
+        let mut state = crate::executor::tests::state(OwnershipStage::Held);
         let record = state.nodes.values().next().unwrap().clone();
         state.nodes = [(OWNER, record.clone()), (BYSTANDER, record)].into();
         Arc::make_mut(&mut state.spec).profile = profile;
@@ -87,14 +87,14 @@ mod tests {
     }
 
     fn revoke(state: &mut ClusterState) {
-        let copies = state.groups.values_mut().flat_map(|record| record.copies.values_mut());
-        copies.for_each(|copy| copy.stage = CopyStage::Revoked);
+        let ownerships = state.groups.values_mut().flat_map(|record| record.ownerships.values_mut());
+        ownerships.for_each(|copy| copy.stage = OwnershipStage::Revoked);
     }
 
     #[test]
     fn revocation_release_and_removal_concern_only_the_owner() {
         let release: fn(&mut ClusterState) =
-            |state| state.groups.values_mut().for_each(|record| record.copies.clear());
+            |state| state.groups.values_mut().for_each(|record| record.ownerships.clear());
         let remove: fn(&mut ClusterState) = |state| state.groups.clear();
         for change in [release, remove, revoke] {
             assert_eq!(required_after(Profile::Dedicated, 11, change), [Some(10), Some(11)]);

@@ -9,7 +9,7 @@
 mod peer;
 
 use membership::timers::Timers;
-use model::stored::{ClusterState, CopyStage};
+use model::stored::{ClusterState, OwnershipStage};
 use model::{Moment, NodeId, Revision};
 use peer::Peer;
 use serde::{Deserialize, Serialize};
@@ -198,9 +198,9 @@ impl Reachability {
             self.peers.values_mut().for_each(|peer| peer.restart_request_timeouts(now));
             actions.push(Action::HandOver(successor));
         }
-        let copies = tick.state.groups.values().flat_map(|record| &record.copies);
+        let ownerships = tick.state.groups.values().flat_map(|record| &record.ownerships);
         let owners: BTreeSet<NodeId> =
-            copies.filter(|(_, copy)| copy.stage == CopyStage::Held).map(|(id, _)| *id).collect();
+            ownerships.filter(|(_, copy)| copy.stage == OwnershipStage::Held).map(|(id, _)| *id).collect();
         for (id, peer) in &mut self.peers {
             peer.evaluate(now, *id, owners.contains(id), tick, &mut actions);
         }

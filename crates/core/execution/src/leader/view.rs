@@ -3,7 +3,7 @@
 use super::reachability::Reach;
 use crate::{Clock, Reports, occupied, overview, takeover_wait};
 use lease::Wait;
-use model::stored::{ClusterState, CopyRecord, CopyStage, NodeIntent, NodeRecord, ReadinessDegree};
+use model::stored::{ClusterState, NodeIntent, NodeRecord, OwnershipRecord, OwnershipStage, ReadinessDegree};
 use model::{GroupName, NodeId, NodeName, ResourceName};
 use planner::{Degree, NodeAvailability, NodeView, NotReady, Now, Takeover, View};
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,7 +129,7 @@ impl Inputs<'_> {
             ..NodeView::new(record.name.clone(), observed.node_availability(state, reports, *id, record))
         });
         let nodes = nodes.map(|node| with_pending_checks(&state.spec, node)).collect();
-        let takeover = |group: &GroupName, owner: NodeId, _: &CopyRecord| {
+        let takeover = |group: &GroupName, owner: NodeId, _: &OwnershipRecord| {
             if observed.is_available(owner) {
                 return Takeover::Now;
             }
@@ -195,14 +195,14 @@ impl Inputs<'_> {
         blocked
     }
 
-    fn instance_record(&self, group: &GroupName, owner: NodeId) -> Option<&CopyRecord> {
-        self.state.groups.get(group)?.copies.get(&owner)
+    fn instance_record(&self, group: &GroupName, owner: NodeId) -> Option<&OwnershipRecord> {
+        self.state.groups.get(group)?.ownerships.get(&owner)
     }
 
-    fn takeover_of_instance(&self, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Takeover {
+    fn takeover_of_instance(&self, group: &GroupName, owner: NodeId, copy: &OwnershipRecord) -> Takeover {
         let wait = takeover_wait::compute_takeover_wait(self.state, group, owner, copy);
         let may_withdraw =
-            copy.stage == CopyStage::Held && self.state.reservations.records.contains_key(group);
+            copy.stage == OwnershipStage::Held && self.state.reservations.records.contains_key(group);
         match self.environment.takeover_after(self.state.runtime_names.runtime_group(group), owner, wait) {
             // The revocation is newer than `state`, and the owner may have withdrawn its reservation in between.
             Takeover::Now if may_withdraw => Takeover::At(self.environment.clock().wall.unix_ms() + 1),
@@ -247,7 +247,8 @@ impl Inputs<'_> {
 
 /// The interfaces of a member by network number.
 fn network_interfaces(record: &NodeRecord) -> BTreeMap<String, String> {
-    let interfaces = record.endpoints.iter().map(|endpoint| record.means.interfaces.get(&endpoint.0.ip()));
+    let interfaces =
+        record.endpoints.iter().map(|endpoint| record.capabilities.interfaces.get(&endpoint.0.ip()));
     interfaces
         .zip(1..)
         .filter_map(|(name, number): (_, u32)| Some((number.to_string(), name?.clone())))
@@ -278,7 +279,7 @@ fn stored_attributes<'s>(
 fn doubted_images<'s>(state: &'s ClusterState, record: &'s NodeRecord) -> impl Iterator<Item = NotReady> {
     crate::images::replaced_images(state, record).filter_map(|replaced| {
         let (id, _) = state.node_named(&record.name)?;
-        (!state.groups.get(&replaced.group.name)?.copies.contains_key(&id)).then(|| NotReady {
+        (!state.groups.get(&replaced.group.name)?.ownerships.contains_key(&id)).then(|| NotReady {
             kind: replaced.resource.kind.clone(),
             resource: Some(format!("{}/{}", replaced.group.name, replaced.resource.name)),
             reason: replaced.reason,

@@ -107,7 +107,7 @@ mod tests {
         change(&mut json);
         let (state, shop): (ClusterState, GroupName) =
             (serde_json::from_value(json).unwrap(), "shop".parse().unwrap());
-        let mut copy = state.groups[&shop].copies[&NodeId(1)].clone();
+        let mut copy = state.groups[&shop].ownerships[&NodeId(1)].clone();
         copy.generation = Generation(generation);
         let bound = bound_for_profile(&state, Profile::Default, &shop, NodeId(1), &copy);
         let gap = bound.decisive_resource().unwrap().gate_gap.clone();

@@ -23,15 +23,15 @@ fn demand(exclusive: Exclusive, gate: GateScope) -> Requirement {
     }
 }
 
-fn wait_of(settings: &Settings, means: &NodeMeans, demand: Requirement) -> Option<u64> {
-    wait_ms(bound_for_node(settings, means, std::iter::once(demand)).takeover_wait())
+fn wait_of(settings: &Settings, capabilities: &NodeCapabilities, demand: Requirement) -> Option<u64> {
+    wait_ms(bound_for_node(settings, capabilities, std::iter::once(demand)).takeover_wait())
 }
 
 #[test]
 fn nftables_gate_needs_two_leases_for_addresses_and_does_not_cover_processes() {
     let waits = |kind, gate| {
-        let means = NodeMeans { gate: kind, ..NodeMeans::default() };
-        wait_of(&settings(None), &means, demand(Exclusive::Gate, gate))
+        let capabilities = NodeCapabilities { gate: kind, ..NodeCapabilities::default() };
+        wait_of(&settings(None), &capabilities, demand(Exclusive::Gate, gate))
     };
     assert_eq!(waits(Some(GateKind::Bpf), GateScope::Address), Some(1_453));
     assert_eq!(waits(Some(GateKind::Nftables), GateScope::Address), Some(2_856));
@@ -43,9 +43,11 @@ fn nftables_gate_needs_two_leases_for_addresses_and_does_not_cover_processes() {
 
 #[test]
 fn wait_for_guest_includes_assumed_pause() {
-    let means = |guest| NodeMeans { gate: Some(GateKind::Bpf), guest, ..NodeMeans::default() };
-    let waits =
-        |pause, guest| wait_of(&settings(pause), &means(guest), demand(Exclusive::Gate, GateScope::Address));
+    let capabilities =
+        |guest| NodeCapabilities { gate: Some(GateKind::Bpf), guest, ..NodeCapabilities::default() };
+    let waits = |pause, guest| {
+        wait_of(&settings(pause), &capabilities(guest), demand(Exclusive::Gate, GateScope::Address))
+    };
     let without = waits(None, false);
     assert_eq!(waits(None, true), without, "event 20910 reports the remaining risk");
     assert_eq!(waits(Some(ms(1_000)), false), without, "no hypervisor, no pause");
@@ -55,10 +57,11 @@ fn wait_for_guest_includes_assumed_pause() {
 
 #[test]
 fn gate_is_recommended_only_where_it_would_help() {
-    let means = NodeMeans { gate: Some(GateKind::Bpf), cgroup_gate: true, ..NodeMeans::default() };
+    let capabilities =
+        NodeCapabilities { gate: Some(GateKind::Bpf), cgroup_gate: true, ..NodeCapabilities::default() };
     let remedies = |gate| {
         let demand = demand(Exclusive::Process, gate);
-        let bound = bound_for_node(&settings(None), &means, std::iter::once(demand));
+        let bound = bound_for_node(&settings(None), &capabilities, std::iter::once(demand));
         bound.resources[0].remedies.clone()
     };
     assert_eq!(remedies(GateScope::Processes)[0], Remedy::DeclareGate);
@@ -74,8 +77,12 @@ fn bound_with_storage(storage: [Option<StorageReach>; 2], default_exclusive: boo
                 "software": "1.0.0", "joined": "2026-01-01T00:00:00.000Z", "confirmed": true}}"#
         );
         let mut member: model::stored::NodeRecord = serde_json::from_str(&text).unwrap();
-        member.means =
-            NodeMeans { gate: Some(GateKind::Bpf), cgroup_gate: true, storage, ..NodeMeans::default() };
+        member.capabilities = NodeCapabilities {
+            gate: Some(GateKind::Bpf),
+            cgroup_gate: true,
+            storage,
+            ..NodeCapabilities::default()
+        };
         state.nodes.insert(NodeId(number), member);
     }
     let spec = format!(
@@ -84,7 +91,7 @@ fn bound_with_storage(storage: [Option<StorageReach>; 2], default_exclusive: boo
     );
     let spec: ResourceSpec = serde_json::from_str(&spec).unwrap();
     let copy = r#"{"generation": 1, "stage": "held", "since": "2026-01-01T00:00:00.000Z", "needs": [{"resource": "app", "exclusive": "process"}]}"#;
-    let copy: CopyRecord = serde_json::from_str(copy).unwrap();
+    let copy: OwnershipRecord = serde_json::from_str(copy).unwrap();
     compute_takeover_bound(&settings(None), &state, NodeId(1), &"shop".parse().unwrap(), &copy, |_| {
         Some(&spec)
     })
@@ -122,13 +129,13 @@ fn resource(kind: &str, exclusive: &str) -> ResourceSpec {
 /// A cluster of one node with all gates, which owns `web` with this resource.
 fn cluster_running(spec: &ResourceSpec) -> ClusterState {
     let time = "2026-01-01T00:00:00.000Z";
-    let means = serde_json::json!({"gate": "bpf", "cgroup_gate": true, "storage": {}, "units": []});
+    let capabilities = serde_json::json!({"gate": "bpf", "cgroup_gate": true, "storage": {}, "units": []});
     let copy = serde_json::json!({
         "generation": 1, "stage": "held", "since": time, "needs": [{"resource": "r", "exclusive": spec.exclusive}],
     });
     let json = serde_json::json!({
         "nodes": {"1": {"name": "n1", "endpoints": [], "certificate": "", "protocol": {"min": 3, "max": 3},
-            "software": "1.0.0", "joined": time, "confirmed": true, "means": means}},
+            "software": "1.0.0", "joined": time, "confirmed": true, "means": capabilities}},
         "spec": {"groups": [{"name": "web", "resources": [spec]}]},
         "groups": {"web": {"copies": {"1": copy}}},
     });
@@ -141,7 +148,7 @@ fn web() -> GroupName {
 
 /// The wait in milliseconds and the remedies for the instance of `web`.
 fn wait_and_remedies(state: &ClusterState) -> (Option<u64>, Vec<Remedy>) {
-    let copy = &state.groups[&web()].copies[&NodeId(1)];
+    let copy = &state.groups[&web()].ownerships[&NodeId(1)];
     let bound = compute_takeover_bound(&settings(None), state, NodeId(1), &web(), copy, |_| {
         state.spec.groups[0].resources.first()
     });
@@ -158,7 +165,7 @@ fn fence_or_watchdog_is_recommended_for_resources_that_write_to_disks() {
     let others = ["ocf:linbit:drbd", "physical-disk", "systemd:drbd@r0", "systemd:docker"].map(String::from);
     for kind in agents.map(|agent| format!("ocf:heartbeat:{agent}")).into_iter().chain(others) {
         let mut state = cluster_running(&resource(&kind, ""));
-        node(&mut state).means.units = Some(["web/r".to_owned()].into());
+        node(&mut state).capabilities.units = Some(["web/r".to_owned()].into());
         assert_eq!(
             wait_and_remedies(&state),
             (None, vec![Remedy::FenceOrWatchdog, Remedy::StallPolicy]),
@@ -174,9 +181,9 @@ fn gate_is_recommended_for_database_only_without_shared_storage_and_disks() {
     assert_eq!(wait_and_remedies(&state).1[0], Remedy::DeclareGate);
     let demands = [&database, &resource("physical-disk", "")]
         .map(|spec| Requirement::new(spec, spec.exclusive, |_| None));
-    let with_disk = bound_for_node(&settings(None), &node(&mut state).means, demands.into_iter());
+    let with_disk = bound_for_node(&settings(None), &node(&mut state).capabilities, demands.into_iter());
     assert_eq!(with_disk.decisive_resource().unwrap().remedies[0], Remedy::FenceOrWatchdog);
-    node(&mut state).means.storage.as_mut().unwrap().shared.insert("/srv (nfs4)".to_owned());
+    node(&mut state).capabilities.storage.as_mut().unwrap().shared.insert("/srv (nfs4)".to_owned());
     assert_eq!(wait_and_remedies(&state).1[0], Remedy::FenceOrWatchdog);
 }
 
@@ -207,9 +214,9 @@ fn restart_is_recommended_for_ungated_service_only_if_it_would_help() {
         let (wait, remedies) = wait_and_remedies(&state);
         assert!(wait.is_none() && remedies[0].to_string().ends_with("(`steadfast resource restart web/r`)"));
         assert!(!remedies.contains(&Remedy::DeclareGate));
-        node(&mut state).means.socket_units.insert("web/r".to_owned());
+        node(&mut state).capabilities.socket_units.insert("web/r".to_owned());
         assert_eq!(wait_and_remedies(&state).1[0], Remedy::Watchdog);
-        node(&mut state).means = NodeMeans::default();
+        node(&mut state).capabilities = NodeCapabilities::default();
         assert_eq!(wait_and_remedies(&state).1[0], Remedy::Watchdog, "the node has no gate");
     }
 }
@@ -222,9 +229,9 @@ fn gate_counts_for_redis_only_after_its_node_has_confirmed_the_server() {
     assert!(!remedies.contains(&Remedy::DeclareGate), "the server may be in a login session");
     node(&mut state).protocol.min = 2;
     assert_eq!(wait_and_remedies(&state).1[0], Remedy::Watchdog, "a restart by 0.2.0 would not help");
-    node(&mut state).means.units = Some(["web/r".to_owned()].into());
+    node(&mut state).capabilities.units = Some(["web/r".to_owned()].into());
     assert_eq!(wait_and_remedies(&state).0, Some(1_453));
-    node(&mut state).means.storage.as_mut().unwrap().shared.insert("/srv (nfs4)".to_owned());
+    node(&mut state).capabilities.storage.as_mut().unwrap().shared.insert("/srv (nfs4)".to_owned());
     assert_eq!(wait_and_remedies(&state).0, None);
 }
 
@@ -240,6 +247,6 @@ fn restart_grace_period_counts_like_lease() {
     assert_eq!(wait_and_remedies(&state).0, Some(1_453), "the grace period belongs to another generation");
     state.groups.get_mut(&web()).unwrap().restart_grace.insert(NodeId(1), grace(1));
     assert_eq!(wait_and_remedies(&state).0, Some(46_543));
-    node(&mut state).means.gate = Some(GateKind::Nftables);
+    node(&mut state).capabilities.gate = Some(GateKind::Nftables);
     assert_eq!(wait_and_remedies(&state).0, Some(93_036));
 }

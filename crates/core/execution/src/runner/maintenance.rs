@@ -6,7 +6,7 @@
 
 use super::{Clock, Runner};
 use lease::GroupGeneration;
-use model::stored::{CopyStage, RestartGrace};
+use model::stored::{OwnershipStage, RestartGrace};
 use model::{Generation, GroupName, Moment};
 use planner::State;
 use std::collections::BTreeMap;
@@ -25,9 +25,10 @@ impl Runner {
 
     /// The open groups that are in maintenance mode and are not being migrated.
     pub fn open_in_maintenance(&self) -> BTreeMap<GroupName, Generation> {
-        let copies = self.records.instances.iter().filter(|(group, _)| !self.migrations.contains_key(*group));
-        let open =
-            copies.filter(|(group, record)| record.in_maintenance && self.is_open(group, record.generation));
+        let ownerships =
+            self.records.instances.iter().filter(|(group, _)| !self.migrations.contains_key(*group));
+        let open = ownerships
+            .filter(|(group, record)| record.in_maintenance && self.is_open(group, record.generation));
         open.map(|(group, record)| (group.clone(), record.generation)).collect()
     }
 
@@ -76,7 +77,7 @@ impl Runner {
                             && local.resources.values().all(|resource| resource.state != State::Unknown)
                     })
             };
-            if record.in_maintenance && record.stage == CopyStage::Revoked && needs_closing() {
+            if record.in_maintenance && record.stage == OwnershipStage::Revoked && needs_closing() {
                 let ownership = GroupGeneration { group: group.clone(), generation: record.generation };
                 self.holder.adopt_gate(clock.boot, ownership, clock.boot);
             }

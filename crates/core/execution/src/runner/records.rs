@@ -6,7 +6,7 @@
 use super::local::Phase;
 use super::{Clock, Effect, Runner};
 use crate::protection::awaits_confirmation;
-use model::stored::{ClusterState, Command, CopyStage};
+use model::stored::{ClusterState, Command, OwnershipStage};
 use model::{Generation, GroupName, Incarnation, Moment};
 use planner::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ pub(super) struct Records {
 #[derive(Debug)]
 pub(super) struct InstanceState {
     pub(super) generation: Generation,
-    pub(super) stage: CopyStage,
+    pub(super) stage: OwnershipStage,
     /// The group is in maintenance mode or unmanaged.
     pub(super) in_maintenance: bool,
     /// The incarnation that requested the instance's restart grace period, if there is one.
@@ -73,9 +73,9 @@ impl Runner {
         self.load_migrations(state);
         let (can_confirm, all_in_maintenance) =
             (state.supports_protocol(3), state.maintenance || state.spec.maintenance);
-        let copies = state.spec.groups.iter().filter_map(|spec| {
+        let ownerships = state.spec.groups.iter().filter_map(|spec| {
             let group = state.groups.get(&spec.name)?;
-            let copy = group.copies.get(&self.me)?;
+            let copy = group.ownerships.get(&self.me)?;
             let record = InstanceState {
                 generation: copy.generation,
                 stage: copy.stage,
@@ -86,7 +86,7 @@ impl Runner {
             };
             Some((spec.name.clone(), record))
         });
-        self.records.instances = copies.collect();
+        self.records.instances = ownerships.collect();
         let lost = state.reservations.former_owners.iter().filter(|former| former.node == self.me);
         self.records.lost_disk_groups =
             lost.map(|former| (former.group.clone(), former.generation)).collect();
@@ -98,19 +98,20 @@ impl Runner {
         if clock.boot < self.records.next_proposal || self.lease_remaining(clock).is_zero() {
             return;
         }
-        let (mut copies, mut groups) = (Vec::new(), Vec::new());
+        let (mut ownerships, mut groups) = (Vec::new(), Vec::new());
         for (group, record) in
-            self.records.instances.iter().filter(|(_, entry)| entry.stage == CopyStage::Held)
+            self.records.instances.iter().filter(|(_, entry)| entry.stage == OwnershipStage::Held)
         {
             if record.awaits_confirmation && self.runs_as_configured(group, record.generation) {
-                copies.push((group.clone(), record.generation));
+                ownerships.push((group.clone(), record.generation));
             }
             let previous = record.grace_for.filter(|incarnation| *incarnation != self.incarnation);
             let previous = previous.filter(|_| self.is_open(group, record.generation));
             groups.extend(previous.map(|incarnation| (group.clone(), incarnation)));
         }
         let (node, as_of) = (self.me, self.revision);
-        let confirm = (!copies.is_empty()).then_some(Command::ConfirmConfiguration { node, copies, as_of });
+        let confirm =
+            (!ownerships.is_empty()).then_some(Command::ConfirmConfiguration { node, ownerships, as_of });
         let end = (!groups.is_empty()).then_some(Command::EndRestartGrace { node, groups });
         for command in confirm.into_iter().chain(end).chain(self.stop_confirmation()) {
             self.records.next_proposal = clock.boot.plus(PROPOSAL_RETRY_DELAY);

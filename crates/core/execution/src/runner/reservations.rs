@@ -2,7 +2,7 @@
 //! it has stopped a group that it lost.
 
 use super::Runner;
-use model::stored::{ClusterState, Command, CopyStage, ReservationChange};
+use model::stored::{ClusterState, Command, OwnershipStage, ReservationChange};
 use resource_api::ResourceId;
 
 impl Runner {
@@ -17,7 +17,12 @@ impl Runner {
         let names = &state.runtime_names;
         let (group, resource) =
             (names.configured_group(&id.group), names.configured_resource(&id.group, &id.resource));
-        let own = state.groups.get(group)?.copies.get(&self.me).filter(|own| own.stage == CopyStage::Held)?;
+        let own = state
+            .groups
+            .get(group)?
+            .ownerships
+            .get(&self.me)
+            .filter(|own| own.stage == OwnershipStage::Held)?;
         let configured = state.spec.group(group)?.resources.iter().find(|spec| spec.name == *resource)?;
         let local = self.groups.get(&id.group)?.resources.get(&id.resource)?;
         // The record would outlast a resource that is about to be replaced, and the replacement may not withdraw it.
@@ -38,7 +43,7 @@ impl Runner {
         let stopped = self.records.lost_disk_groups.iter().filter(|(group, _)| {
             self.groups.get(group).is_none_or(|local| local.opened.is_none() && !local.may_run())
         });
-        let copies: Vec<_> = stopped.cloned().collect();
-        (!copies.is_empty()).then_some(Command::ConfirmStopped { node: self.me, copies })
+        let ownerships: Vec<_> = stopped.cloned().collect();
+        (!ownerships.is_empty()).then_some(Command::ConfirmStopped { node: self.me, ownerships })
     }
 }

@@ -562,8 +562,9 @@ fn no_group_opens_while_protection_is_weaker_than_recorded() {
 
 /// The watchdog deadline on a node that has a gate for addresses but none for processes.
 fn fed_until(node: &mut TestNode) -> Moment {
-    let means = model::stored::NodeMeans { gate: Some(model::stored::GateKind::Bpf), ..Default::default() };
-    node.runner.watchdog_deadline(&means).until
+    let capabilities =
+        model::stored::NodeCapabilities { gate: Some(model::stored::GateKind::Bpf), ..Default::default() };
+    node.runner.watchdog_deadline(&capabilities).until
 }
 
 /// The expiry of a lease that was granted just now.

@@ -14,7 +14,7 @@ use super::Runner;
 use super::local::{LocalGroup, LocalResource};
 use crate::protection::{GateGap, Requirement, needs_watchdog, service_unit, session_gap, unit_gap};
 use model::desired::ResourceSpec;
-use model::stored::NodeMeans;
+use model::stored::NodeCapabilities;
 use model::{GroupName, Moment};
 use resource_api::ResourceId;
 use std::time::Duration;
@@ -73,12 +73,14 @@ impl Runner {
     }
 
     /// The time until which the watchdog may be fed, given this node's gates.
-    pub fn watchdog_deadline(&mut self, means: &NodeMeans) -> WatchdogDeadline {
+    pub fn watchdog_deadline(&mut self, capabilities: &NodeCapabilities) -> WatchdogDeadline {
         let Some(inherited) = &self.inherited else { return WatchdogDeadline::UNKNOWN };
         let mut earliest = WatchdogDeadline::UNLIMITED;
         let mut is_resolved = true;
         let is_own = self.has_own_storage;
-        for (name, local) in self.groups.iter().filter(|(_, local)| local.needs_watchdog(means, is_own)) {
+        for (name, local) in
+            self.groups.iter().filter(|(_, local)| local.needs_watchdog(capabilities, is_own))
+        {
             let until = match self.holder.deadline(name) {
                 Some(until) => until,
                 None if self.is_inheritance_resolved || !local.may_run() => continue,
@@ -99,16 +101,16 @@ impl Runner {
 
 impl LocalGroup {
     /// Whether only a watchdog protects one of the group's resources, in its running or its pending configuration.
-    fn needs_watchdog(&self, means: &NodeMeans, is_own: bool) -> bool {
+    fn needs_watchdog(&self, capabilities: &NodeCapabilities, is_own: bool) -> bool {
         let needs = |spec: &ResourceSpec| {
             let shared = || (!is_own).then(|| GateGap::Storage(String::new()));
             let gap = |spec: &ResourceSpec| {
-                unit_gap(means, (&self.name, &spec.name), spec)
+                unit_gap(capabilities, (&self.name, &spec.name), spec)
                     .or_else(shared)
-                    .or_else(|| session_gap(means, (&self.name, &spec.name), spec))
+                    .or_else(|| session_gap(capabilities, (&self.name, &spec.name), spec))
             };
             let demand = Requirement::new(spec, spec.exclusive, gap);
-            needs_watchdog(means, demand.exclusive, demand.gate)
+            needs_watchdog(capabilities, demand.exclusive, demand.gate)
         };
         let next = |resource: &LocalResource| {
             resource.pending_spec.as_ref().and_then(Option::as_ref).is_some_and(needs)

@@ -1,7 +1,7 @@
 //! Writes to the cluster database: the commands that are proposed, replicated and applied.
 
 use super::{
-    ClusterRecord, CredentialKind, NodeIntent, NodeMeans, ProtocolRange, ReadinessRecord, Role,
+    ClusterRecord, CredentialKind, NodeCapabilities, NodeIntent, ProtocolRange, ReadinessRecord, Role,
     RolloutChange, RolloutControl, RolloutPurpose, SignedBaseline, SoftwareVersion, TypeProblem, VotePlace,
 };
 use crate::desired::{ClusterSpec, Profile};
@@ -221,14 +221,16 @@ pub enum Command {
         /// The node.
         node: NodeId,
         /// The instances. Ownerships of another generation are ignored. Since protocol 4, so are the names.
-        copies: Vec<(GroupName, Generation)>,
+        #[serde(rename = "copies")]
+        ownerships: Vec<(GroupName, Generation)>,
     },
     /// Revokes a node's permission to run these groups. The node may not know this yet.
     Revoke {
         /// The node.
         node: NodeId,
         /// The instances. Ownerships of another generation are ignored.
-        copies: Vec<(GroupName, Generation)>,
+        #[serde(rename = "copies")]
+        ownerships: Vec<(GroupName, Generation)>,
     },
     /// A node runs these instances exactly as configured, so their protection no longer covers earlier configurations.
     /// Since protocol 3.
@@ -236,7 +238,8 @@ pub enum Command {
         /// The node.
         node: NodeId,
         /// The instances. Ownerships of another generation are ignored.
-        copies: Vec<(GroupName, Generation)>,
+        #[serde(rename = "copies")]
+        ownerships: Vec<(GroupName, Generation)>,
         /// The revision that the node has applied. The command is refused if the configuration may have changed since.
         as_of: Revision,
     },
@@ -247,7 +250,8 @@ pub enum Command {
         /// The daemon that exits.
         incarnation: Incarnation,
         /// The instances. Revoked ownerships and those of another generation are ignored.
-        copies: Vec<(GroupName, Generation)>,
+        #[serde(rename = "copies")]
+        ownerships: Vec<(GroupName, Generation)>,
     },
     /// A restarted daemon has put these groups under its ordinary lease again. Since protocol 3.
     EndRestartGrace {
@@ -327,7 +331,8 @@ pub enum Command {
         /// The former owner.
         node: NodeId,
         /// Its ownerships.
-        copies: Vec<(GroupName, Generation)>,
+        #[serde(rename = "copies")]
+        ownerships: Vec<(GroupName, Generation)>,
     },
     /// Records the failure of a resource.
     RecordFailure {
@@ -387,11 +392,13 @@ pub enum Command {
         stopped: bool,
     },
     /// Reports the protection mechanisms of a member.
-    ReportMeans {
+    #[serde(rename = "report-means")]
+    ReportCapabilities {
         /// The node.
         node: NodeId,
         /// The node's gate, watchdog and storage.
-        means: NodeMeans,
+        #[serde(rename = "means")]
+        capabilities: NodeCapabilities,
     },
     /// Confirms that a node runs no resources.
     ConfirmDown {

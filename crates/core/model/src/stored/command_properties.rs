@@ -25,8 +25,12 @@ impl Command {
             } => 3,
             Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => 3,
             Self::IfUnchanged { command, .. } if command.since_version() > 2 => command.since_version(),
-            Self::ReportMeans { means, .. } if !means.images.is_empty() || !means.interfaces.is_empty() => 3,
-            Self::ReportMeans { means, .. } if !means.socket_units.is_empty() => 3,
+            Self::ReportCapabilities { capabilities, .. }
+                if !capabilities.images.is_empty() || !capabilities.interfaces.is_empty() =>
+            {
+                3
+            }
+            Self::ReportCapabilities { capabilities, .. } if !capabilities.socket_units.is_empty() => 3,
             Self::OwnAll { .. }
             | Self::IfUnchanged { .. }
             | Self::EndSessions {}
@@ -42,7 +46,11 @@ impl Command {
             | Self::DistrustReplicas {} => 3,
             Self::Restore { .. } | Self::ConfirmOldNodeDown { .. } => 3,
             Self::CreateToken { witness: true, .. } => 2,
-            Self::ReportMeans { means, .. } if means.storage.is_some() || means.units.is_some() => 2,
+            Self::ReportCapabilities { capabilities, .. }
+                if capabilities.storage.is_some() || capabilities.units.is_some() =>
+            {
+                2
+            }
             _ => 1,
         }
     }
@@ -78,7 +86,7 @@ impl Command {
             Self::SetGroup { .. } => "change the desired state of a group",
             Self::SetMaintenance { .. } => "turn maintenance mode on or off",
             Self::SetStopped { .. } => "stop or start the cluster",
-            Self::ReportMeans { .. } => "report a node's protection mechanisms",
+            Self::ReportCapabilities { .. } => "report a node's protection mechanisms",
             Self::ConfirmDown { .. } | Self::ConfirmOldNodeDown { .. } => "confirm that a node is down",
             Self::SettleProfile { .. } => "complete a profile change",
             Self::Evict { .. } => "evict a node",

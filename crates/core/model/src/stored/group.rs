@@ -15,8 +15,8 @@ pub struct GroupRecord {
     pub generation: Generation,
     /// The ownerships by node. Unless the group is a clone or is being migrated, at most one is held; any others are
     /// left over from lost nodes.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub copies: BTreeMap<NodeId, CopyRecord>,
+    #[serde(rename = "copies", skip_serializing_if = "BTreeMap::is_empty")]
+    pub ownerships: BTreeMap<NodeId, OwnershipRecord>,
     /// The start and end time of the most recently released ownership.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last: Option<(Timestamp, Timestamp)>,
@@ -27,8 +27,8 @@ pub struct GroupRecord {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub maintenance: bool,
     /// The node to which an administrator has moved the group.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub asked: Option<NodeId>,
+    #[serde(rename = "asked", skip_serializing_if = "Option::is_none")]
+    pub move_target: Option<NodeId>,
     /// The failures that have not been cleared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<FailureRecord>,
@@ -94,11 +94,11 @@ pub struct FormerResource {
 
 /// A node's ownership of one instance of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyRecord {
+pub struct OwnershipRecord {
     /// The generation of the ownership.
     pub generation: Generation,
     /// The stage of the ownership. Released ownerships are deleted.
-    pub stage: CopyStage,
+    pub stage: OwnershipStage,
     /// The instance is a primary or is being promoted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub primary: bool,
@@ -117,7 +117,7 @@ pub struct CopyRecord {
 /// The stage of an ownership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum CopyStage {
+pub enum OwnershipStage {
     /// The node may run the group under its lease.
     Held,
     /// The node may no longer run the group, but may not know that yet.
@@ -171,7 +171,7 @@ impl NodeIntent {
 /// The protection mechanisms of a node, as reported by the node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct NodeMeans {
+pub struct NodeCapabilities {
     /// The lease gate for IP addresses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gate: Option<GateKind>,
@@ -208,7 +208,7 @@ pub struct NodeMeans {
     pub sbd: bool,
 }
 
-impl NodeMeans {
+impl NodeCapabilities {
     /// Whether this record claims any protection that `actual` does not provide. Until the database has been corrected,
     /// the node must not run anything that relies on the recorded protection.
     pub fn overstates(&self, actual: &Self) -> bool {
@@ -257,12 +257,13 @@ mod tests {
 
     #[test]
     fn overstated_protection_is_detected_and_understated_is_not() {
-        let bpf = NodeMeans { gate: Some(GateKind::Bpf), cgroup_gate: true, ..NodeMeans::default() };
-        let nftables = NodeMeans { gate: Some(GateKind::Nftables), ..NodeMeans::default() };
+        let bpf =
+            NodeCapabilities { gate: Some(GateKind::Bpf), cgroup_gate: true, ..NodeCapabilities::default() };
+        let nftables = NodeCapabilities { gate: Some(GateKind::Nftables), ..NodeCapabilities::default() };
         let watchdog = WatchdogRecord { timeout_ms: 10_000, granularity_ms: 1_000 };
-        let armed = NodeMeans { watchdog: Some(watchdog), ..NodeMeans::default() };
-        let guest = NodeMeans { guest: true, ..NodeMeans::default() };
-        let nothing = NodeMeans::default();
+        let armed = NodeCapabilities { watchdog: Some(watchdog), ..NodeCapabilities::default() };
+        let guest = NodeCapabilities { guest: true, ..NodeCapabilities::default() };
+        let nothing = NodeCapabilities::default();
         for (recorded, actual) in [
             (&bpf, &nftables),
             (&bpf, &nothing),

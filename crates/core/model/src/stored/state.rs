@@ -1,8 +1,8 @@
 //! The replicated state, which is identical on all nodes that have applied the same commands.
 
 use super::{
-    CopyStage, GroupRecord, NodeIntent, NodeMeans, Outcome, PROTOCOL, ProtocolRange, ReadinessRecord,
-    RolloutRecord, SignedBaseline, SignerRecord, SoftwareVersion, VotePlace,
+    GroupRecord, NodeCapabilities, NodeIntent, Outcome, OwnershipStage, PROTOCOL, ProtocolRange,
+    ReadinessRecord, RolloutRecord, SignedBaseline, SignerRecord, SoftwareVersion, VotePlace,
 };
 use crate::desired::{ClusterSpec, Profile};
 use crate::{
@@ -166,15 +166,15 @@ impl ClusterState {
     /// The groups that a node may run under its lease, with their generations.
     pub fn held_instances(&self, node: NodeId) -> BTreeMap<GroupName, Generation> {
         let held = self.groups.iter().filter_map(|(name, record)| {
-            let copy = record.copies.get(&node).filter(|copy| copy.stage == CopyStage::Held)?;
+            let copy = record.ownerships.get(&node).filter(|copy| copy.stage == OwnershipStage::Held)?;
             Some((name.clone(), copy.generation))
         });
         held.collect()
     }
 
-    /// The node's groups whose ownership directly follows a previous one (see [`super::CopyRecord::follows`]).
+    /// The node's groups whose ownership directly follows a previous one (see [`super::OwnershipRecord::follows`]).
     pub fn handed_over_groups(&self, node: NodeId) -> BTreeSet<GroupName> {
-        let follows = |record: &GroupRecord| record.copies.get(&node).is_some_and(|copy| copy.follows);
+        let follows = |record: &GroupRecord| record.ownerships.get(&node).is_some_and(|copy| copy.follows);
         self.groups.iter().filter(|(_, record)| follows(record)).map(|(name, _)| name.clone()).collect()
     }
 
@@ -274,8 +274,8 @@ pub struct NodeRecord {
     #[serde(default, skip_serializing_if = "NodeIntent::is_active")]
     pub intent: NodeIntent,
     /// The protection mechanisms, as reported by the node.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub means: NodeMeans,
+    #[serde(rename = "means", default, skip_serializing_if = "is_default")]
+    pub capabilities: NodeCapabilities,
     /// The comparison of its components with the baseline, as reported by the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub readiness: ReadinessRecord,
@@ -309,8 +309,8 @@ pub struct EvictedRecord {
     /// The actor that evicted the node.
     pub by: String,
     /// The protection mechanisms that the node had.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub means: NodeMeans,
+    #[serde(rename = "means", default, skip_serializing_if = "is_default")]
+    pub capabilities: NodeCapabilities,
 }
 
 /// A join token, without its secret.

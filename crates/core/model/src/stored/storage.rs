@@ -49,16 +49,16 @@ impl ClusterState {
 
     /// Like [`Self::shared_storage`], but ignores the disks whose identifiers `is_exempt` accepts.
     pub fn shared_storage_except(&self, node: NodeId, is_exempt: impl Fn(&str) -> bool) -> Option<String> {
-        let member = self.nodes.get(&node).map(|member| (&member.name, &member.means));
-        let former = || self.evicted.get(&node).map(|evicted| (&evicted.name, &evicted.means));
-        let (name, means) = member.or_else(former)?;
+        let member = self.nodes.get(&node).map(|member| (&member.name, &member.capabilities));
+        let former = || self.evicted.get(&node).map(|evicted| (&evicted.name, &evicted.capabilities));
+        let (name, capabilities) = member.or_else(former)?;
         let unreported = |name| Some(format!("{name} has not reported its storage yet"));
-        let Some(own) = &means.storage else { return unreported(name) };
+        let Some(own) = &capabilities.storage else { return unreported(name) };
         if let Some(first) = own.shared.first() {
             return Some(format!("other machines can also write to {first}"));
         }
         for (_, other) in self.nodes.iter().filter(|(id, other)| **id != node && other.confirmed) {
-            let Some(storage) = &other.means.storage else { return unreported(&other.name) };
+            let Some(storage) = &other.capabilities.storage else { return unreported(&other.name) };
             if let Some(disk) = own.common_disks(storage).find(|disk| !is_exempt(disk)) {
                 return Some(format!("{} also has access to disk {disk}", other.name));
             }

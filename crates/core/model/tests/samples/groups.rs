@@ -3,9 +3,9 @@
 use super::{Samples, at, node_name};
 use model::desired::{Exclusive, Profile};
 use model::stored::{
-    Command, CopyRecord, CopyStage, FailureRecord, FormerResource, GateKind, GroupChange, GroupRecord,
-    ImageRecord, NeedRecord, NewOwner, NodeIntent, NodeMeans, Rejection, RestartGrace, StartedImage,
-    StorageReach, WatchdogRecord,
+    Command, FailureRecord, FormerResource, GateKind, GroupChange, GroupRecord, ImageRecord, NeedRecord,
+    NewOwner, NodeCapabilities, NodeIntent, OwnershipRecord, OwnershipStage, Rejection, RestartGrace,
+    StartedImage, StorageReach, WatchdogRecord,
 };
 use model::{Generation, GroupName, Incarnation, NodeId, ResourceName, Revision};
 use std::collections::BTreeMap;
@@ -20,14 +20,14 @@ fn resource() -> ResourceName {
 
 impl Samples for GroupRecord {
     fn samples() -> Vec<Self> {
-        let copies = (1..).map(NodeId).zip(CopyRecord::samples()).collect();
+        let ownerships = (1..).map(NodeId).zip(OwnershipRecord::samples()).collect();
         let full = Self {
             generation: Generation(8),
-            copies,
+            ownerships,
             last: Some((at(), at())),
             wanted_offline: true,
             maintenance: true,
-            asked: Some(NodeId(2)),
+            move_target: Some(NodeId(2)),
             failures: FailureRecord::samples(),
             failovers: vec![at()],
             former: vec![FormerResource::samples().remove(0)],
@@ -58,19 +58,25 @@ impl Samples for FormerResource {
     }
 }
 
-impl Samples for CopyRecord {
+impl Samples for OwnershipRecord {
     fn samples() -> Vec<Self> {
         let lost = Self {
             generation: Generation(7),
-            stage: CopyStage::Revoked,
+            stage: OwnershipStage::Revoked,
             primary: false,
             needs: Vec::new(),
             since: at(),
             follows: false,
         };
         let (needs, generation) = (NeedRecord::samples(), Generation(8));
-        let held =
-            Self { generation, stage: CopyStage::Held, primary: true, needs, since: at(), follows: true };
+        let held = Self {
+            generation,
+            stage: OwnershipStage::Held,
+            primary: true,
+            needs,
+            since: at(),
+            follows: true,
+        };
         vec![lost, held]
     }
 }
@@ -101,7 +107,7 @@ impl Samples for FailureRecord {
     }
 }
 
-impl Samples for NodeMeans {
+impl Samples for NodeCapabilities {
     fn samples() -> Vec<Self> {
         let full = Self {
             sbd: false,
@@ -160,7 +166,7 @@ impl Samples for StorageReach {
     }
 }
 
-impl Samples for CopyStage {
+impl Samples for OwnershipStage {
     fn samples() -> Vec<Self> {
         vec![Self::Held, Self::Revoked]
     }
@@ -192,17 +198,17 @@ impl Samples for GroupChange {
 }
 
 pub(super) fn commands() -> Vec<Command> {
-    let copies = || vec![(group(), Generation(7))];
+    let ownerships = || vec![(group(), Generation(7))];
     let node = NodeId(1);
     let set = |change| Command::SetGroup { group: group(), change };
     let intend = |intent| Command::SetNodeIntent { node: node_name(), intent };
     vec![
         Command::Own { group: group(), node, if_generation: Generation(7), failover: true },
         Command::OwnAll { owners: NewOwner::samples() },
-        Command::Release { node, copies: copies() },
-        Command::Revoke { node, copies: copies() },
-        Command::ConfirmConfiguration { node, copies: copies(), as_of: Revision(7) },
-        Command::BeginRestartGrace { node, incarnation: Incarnation([7; 8]), copies: copies() },
+        Command::Release { node, ownerships: ownerships() },
+        Command::Revoke { node, ownerships: ownerships() },
+        Command::ConfirmConfiguration { node, ownerships: ownerships(), as_of: Revision(7) },
+        Command::BeginRestartGrace { node, incarnation: Incarnation([7; 8]), ownerships: ownerships() },
         Command::EndRestartGrace { node, groups: vec![(group(), Incarnation([7; 8]))] },
         Command::BeginMigration {
             group: group(),
@@ -234,7 +240,7 @@ pub(super) fn commands() -> Vec<Command> {
         set(GroupChange::Online),
         set(GroupChange::Move(Some(node_name()))),
         Command::SetMaintenance { on: true },
-        Command::ReportMeans { node, means: NodeMeans::samples().remove(1) },
+        Command::ReportCapabilities { node, capabilities: NodeCapabilities::samples().remove(1) },
         Command::ConfirmDown { node: node_name(), incarnation: None },
         Command::ConfirmDown { node: node_name(), incarnation: Some(Incarnation([7; 8])) },
         Command::SettleProfile { profile: Profile::Fast },

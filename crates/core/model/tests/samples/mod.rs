@@ -22,9 +22,9 @@ use model::desired::{
 use model::stored::{
     Actor, ClusterRecord, ClusterState, Command, CredentialKind, CredentialRecord, EventRecord,
     EvictedRecord, Heartbeat, Hello, HelloAnswer, Identity, JoinAnswer, JoinRequest, JoinToken, LeaseGrant,
-    LeaseRequest, MemberHint, NewNode, NodeIntent, NodeMeans, NodeRecord, Outcome, Proposal, ProtocolRange,
-    ReadinessRecord, Rejection, Role, RolloutRecord, SoftwareVersion, TokenRecord, TypeProblem, VotePlace,
-    WitnessBriefing,
+    LeaseRequest, MemberHint, NewNode, NodeCapabilities, NodeIntent, NodeRecord, Outcome, Proposal,
+    ProtocolRange, ReadinessRecord, Rejection, Role, RolloutRecord, SoftwareVersion, TokenRecord,
+    TypeProblem, VotePlace, WitnessBriefing,
 };
 use model::{
     ClusterId, Endpoint, Generation, Incarnation, NodeId, NodeName, RequestId, Revision, Secret, Timestamp,
@@ -528,7 +528,7 @@ impl Samples for NodeRecord {
             incarnation: None,
             types: BTreeMap::new(),
             intent: NodeIntent::Active,
-            means: NodeMeans::default(),
+            capabilities: NodeCapabilities::default(),
             readiness: ReadinessRecord::default(),
             attributes: BTreeMap::new(),
             place: None,
@@ -540,7 +540,7 @@ impl Samples for NodeRecord {
             incarnation: Some(Incarnation([9; 8])),
             types: types(),
             intent: NodeIntent::Draining,
-            means: NodeMeans::samples().remove(1),
+            capabilities: NodeCapabilities::samples().remove(1),
             readiness: ReadinessRecord::samples().remove(0),
             attributes: BTreeMap::from([("db.data-last".to_owned(), "rabbit@n1".to_owned())]),
             ..joining.clone()
@@ -552,8 +552,8 @@ impl Samples for NodeRecord {
 impl Samples for EvictedRecord {
     fn samples() -> Vec<Self> {
         let (certificate, by) = ("badcafe".to_owned(), "root on n1".to_owned());
-        let means = NodeMeans::samples().remove(2);
-        vec![Self { name: "n3".parse().unwrap(), certificate, at: at(), by, means }]
+        let capabilities = NodeCapabilities::samples().remove(2);
+        vec![Self { name: "n3".parse().unwrap(), certificate, at: at(), by, capabilities }]
     }
 }
 

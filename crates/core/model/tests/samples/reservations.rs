@@ -51,6 +51,6 @@ pub(crate) fn commands() -> Vec<Command> {
     let (node, generation, change) = (NodeId(1), Generation(3), ReservationChange::samples().remove(0));
     vec![
         Command::ChangeReservation { group: group(), resource: resource(), node, generation, change },
-        Command::ConfirmStopped { node, copies: vec![(group(), generation)] },
+        Command::ConfirmStopped { node, ownerships: vec![(group(), generation)] },
     ]
 }

@@ -74,13 +74,13 @@ fn check_eligibility(
     violations: &mut Vec<String>,
 ) {
     let known = group_view(view, &group.name);
-    let here = known.copies.iter().any(|instance| {
+    let here = known.instances.iter().any(|instance| {
         instance.node == node.name
             && (instance.owned || instance.resources.values().any(|state| state.may_run()))
     });
     let mut violation =
         |what: String| violations.push(format!("{} is placed on {}, which {what}", group.name, node.name));
-    match node.standing {
+    match node.availability {
         NodeAvailability::Up => {}
         NodeAvailability::Paused if here => {}
         NodeAvailability::Draining if has_failed_migration(view, node) => {}
@@ -90,7 +90,7 @@ fn check_eligibility(
         violation("is not a possible owner".to_owned());
     }
     if known.data_on.as_ref().is_some_and(|home| *home != node.name)
-        && known.asked.as_ref() != Some(&node.name)
+        && known.move_target.as_ref() != Some(&node.name)
     {
         violation("does not have the group's data".to_owned());
     }
@@ -115,7 +115,7 @@ fn check_eligibility(
 fn has_failed_migration(view: &View, node: &NodeView) -> bool {
     view.groups.values().any(|known| {
         matches!(known.migration, Some(Migration::Failed { .. }))
-            && known.copies.iter().any(|instance| instance.owned && instance.node == node.name)
+            && known.instances.iter().any(|instance| instance.owned && instance.node == node.name)
     })
 }
 
@@ -135,7 +135,7 @@ fn worst_readiness_problem(
         // An added or occupied resource may wait on the node where its group runs.
         let may_wait = known.added.get(&node.name).is_some_and(|added| added.contains(&resource.name))
             || (known.occupied.contains(&resource.name)
-                && known.copies.iter().any(|it| it.node == node.name));
+                && known.instances.iter().any(|it| it.node == node.name));
         if resource.policy.unmanaged || ((runs || may_wait || resource.policy.optional) && !as_if_nowhere) {
             continue;
         }
@@ -164,7 +164,7 @@ fn has_ready_node(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
             && known
                 .data_on
                 .as_ref()
-                .is_none_or(|home| *home == node.name || known.asked.as_ref() == Some(&node.name));
+                .is_none_or(|home| *home == node.name || known.move_target.as_ref() == Some(&node.name));
         let ruled_out = group.policy.rules.iter().any(|rule| {
             let matches = rule_matches(spec, view, node, rule);
             !rule.primary
@@ -173,7 +173,7 @@ fn has_ready_node(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
         });
         let unready = worst_readiness_problem(view, group, node, true)
             .is_some_and(|(degree, _)| degree >= Degree::NotReady);
-        node.standing == NodeAvailability::Up && possible && !ruled_out && !unready && !failed_at(node)
+        node.availability == NodeAvailability::Up && possible && !ruled_out && !unready && !failed_at(node)
     })
 }
 

@@ -12,12 +12,12 @@ pub fn simulate_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
     for step in &plan.steps {
         let known = result.groups.entry(step.group.clone()).or_default();
         let is_clone = spec.group(&step.group).is_some_and(|group| group.policy.clones.is_some());
-        if !known.copies.iter().any(|instance| instance.node == step.node) {
-            known.copies.push(unowned_instance(step.node.clone(), BTreeMap::new()));
+        if !known.instances.iter().any(|instance| instance.node == step.node) {
+            known.instances.push(unowned_instance(step.node.clone(), BTreeMap::new()));
         }
         if step.action == Action::Acquire && !is_clone {
             // An unavailable previous owner has no release step; it loses its instance here.
-            known.copies.retain(|instance| instance.node == step.node || !instance.owned);
+            known.instances.retain(|instance| instance.node == step.node || !instance.owned);
         }
         let resource = step.resource.clone();
         let migrated = (step.action == Action::Migrate).then(|| step.to.clone()).flatten();
@@ -26,13 +26,13 @@ pub fn simulate_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
                 .migration
                 .take()
                 .is_some_and(|known| matches!(known, crate::Migration::InProgress { .. }));
-            known.copies.retain(|instance| instance.node != to);
-            known.copies.push(InstanceView {
+            known.instances.retain(|instance| instance.node != to);
+            known.instances.push(InstanceView {
                 owned,
                 ..unowned_instance(to, BTreeMap::from([(name, State::Online)]))
             });
         }
-        let Some(instance) = known.copies.iter_mut().find(|instance| instance.node == step.node) else {
+        let Some(instance) = known.instances.iter_mut().find(|instance| instance.node == step.node) else {
             continue;
         };
         match (step.action, resource) {
@@ -57,10 +57,10 @@ pub fn simulate_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
 fn drop_unmet_move_requests(view: &mut View) {
     for known in view.groups.values_mut() {
         let is_owner = |target: &NodeName| {
-            known.copies.iter().any(|instance| instance.owned && instance.node == *target)
+            known.instances.iter().any(|instance| instance.owned && instance.node == *target)
         };
-        if !known.asked.as_ref().is_some_and(is_owner) {
-            known.asked = None;
+        if !known.move_target.as_ref().is_some_and(is_owner) {
+            known.move_target = None;
         }
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn check_steps(spec: &ClusterSpec, view: &View, plan: &Plan, violatio
         if is_frozen(spec, view, group) {
             violation("the group is frozen");
         }
-        if !view.nodes.iter().any(|node| node.name == step.node && node.standing.is_available()) {
+        if !view.nodes.iter().any(|node| node.name == step.node && node.availability.is_available()) {
             violation("the node is unavailable");
         }
         if matches!(step.action, Action::Start | Action::Promote | Action::Migrate) {
@@ -199,7 +199,7 @@ fn check_start(
         }
     }
     check_implied_disk_order(view, group, resource, step, before, group_steps, violation);
-    let own = known.copies.iter().find(|instance| instance.node == step.node);
+    let own = known.instances.iter().find(|instance| instance.node == step.node);
     let acquired =
         before.iter().any(|earlier| step_matches(earlier, Action::Acquire, group, &step.node, None));
     if !acquired && !own.is_some_and(|instance| instance.owned) {
@@ -219,7 +219,7 @@ fn check_stopped_elsewhere(
     before: &[&Step],
     violation: &mut impl FnMut(&str),
 ) {
-    let others = known.copies.iter().filter(|instance| instance.node != step.node);
+    let others = known.instances.iter().filter(|instance| instance.node != step.node);
     for instance in others.filter(|instance| is_on_available_node(view, instance)) {
         for (name, state) in instance.resources.iter().filter(|(_, state)| state.may_run()) {
             if !before.iter().any(|earlier| ensures_stopped(earlier, group, &instance.node, name, *state)) {
@@ -282,7 +282,7 @@ fn check_never_with(
                 node == place || (by_domain && domain(node).is_some() && domain(node) == domain(place))
             };
             let known = group_view(view, other);
-            let nearby = known.copies.iter().filter(|instance| same(&instance.node));
+            let nearby = known.instances.iter().filter(|instance| same(&instance.node));
             for instance in nearby.filter(|instance| is_on_available_node(view, instance)) {
                 let node = &instance.node;
                 let only_primary = target.primary && target.group == *other;
@@ -338,7 +338,7 @@ fn check_acquire(
     if group.policy.clones.is_some() {
         return;
     }
-    for instance in &group_view(view, &group.name).copies {
+    for instance in &group_view(view, &group.name).instances {
         if instance.node == step.node || !instance.owned {
             continue;
         }
@@ -369,7 +369,7 @@ fn check_promote(
 ) {
     let max = group.policy.clones.map_or(0, |clones| clones.primaries as usize);
     let known = group_view(view, &group.name);
-    let remaining = known.copies.iter().filter(|instance| {
+    let remaining = known.instances.iter().filter(|instance| {
         let demoted =
             before.iter().any(|earlier| step_matches(earlier, Action::Demote, group, &instance.node, None));
         let gone = !is_on_available_node(view, instance)

@@ -4,7 +4,7 @@ use super::criteria::{self, RankKey};
 use super::pass::PlacementPass;
 use super::primaries;
 use super::single::check_constraints;
-use super::{Choice, ChosenNode, Exclusion, PlacementReason, Verdict};
+use super::{Choice, ChosenNode, Exclusion, PlacementReason, Suitability};
 use crate::ids::{GroupIx, NodeIx};
 use crate::problem::GroupTarget;
 use model::desired::SeparationScope;
@@ -13,7 +13,7 @@ use model::desired::SeparationScope;
 fn eligible_nodes(
     pass: &PlacementPass<'_>,
     ix: GroupIx,
-    verdicts: &mut Vec<(NodeIx, Verdict)>,
+    verdicts: &mut Vec<(NodeIx, Suitability)>,
 ) -> Vec<(NodeIx, RankKey)> {
     let mut eligible = Vec::new();
     for node in pass.problem.nodes.indices() {
@@ -22,7 +22,7 @@ fn eligible_nodes(
             None => check_constraints(pass, ix, node),
         };
         match eligibility {
-            Err(exclusion) => verdicts.push((node, Verdict::Excluded(exclusion))),
+            Err(exclusion) => verdicts.push((node, Suitability::Excluded(exclusion))),
             Ok(displaces) => eligible.push((node, criteria::rank_key(pass, ix, node, displaces))),
         }
     }
@@ -49,11 +49,11 @@ pub(super) fn place_clone(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice {
         eligible.retain(|(other, _)| *other != node);
         worst = Some(key);
         places.push(ChosenNode { node, primary: false });
-        verdicts.push((node, Verdict::Chosen));
+        verdicts.push((node, Suitability::Chosen));
         if group.spec.policy.apart_by == SeparationScope::FailureDomain {
             let same = |other: &NodeIx| problem.nodes[*other].domain == problem.nodes[node].domain;
             let barred = eligible.iter().filter(|(other, _)| same(other));
-            verdicts.extend(barred.map(|(other, _)| (*other, Verdict::Excluded(Exclusion::SameDomain))));
+            verdicts.extend(barred.map(|(other, _)| (*other, Suitability::Excluded(Exclusion::SameDomain))));
             eligible.retain(|(other, _)| !same(other));
         }
     }
@@ -62,9 +62,9 @@ pub(super) fn place_clone(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice {
         let in_domain_count =
             places.iter().filter(|place| problem.nodes[place.node].domain == domain).count();
         let lost = |worst: RankKey| {
-            Verdict::Outranked(worst.first_difference(&key.with_domain_count(in_domain_count)))
+            Suitability::Outranked(worst.first_difference(&key.with_domain_count(in_domain_count)))
         };
-        verdicts.push((*node, worst.map_or(Verdict::InstanceLimitReached, lost)));
+        verdicts.push((*node, worst.map_or(Suitability::InstanceLimitReached, lost)));
     }
     verdicts.sort_unstable_by_key(|(node, _)| *node);
     places.sort_unstable_by_key(|place| place.node);

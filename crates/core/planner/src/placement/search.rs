@@ -8,7 +8,7 @@
 //! and must fail quickly.
 
 use super::pass::PlacementPass;
-use super::{Choice, ChosenNode, PlacementReason, Verdict, criteria, single};
+use super::{Choice, ChosenNode, PlacementReason, Suitability, criteria, single};
 use crate::ids::{GroupIx, NodeIx};
 use model::desired::SeparationScope;
 use std::collections::BTreeSet;
@@ -179,16 +179,16 @@ impl Search<'_, '_> {
         let pass = &*self.pass;
         let best = ranked_nodes(pass, ix).last().copied();
         let verdict = |other: NodeIx| match single::check_constraints(pass, ix, other) {
-            _ if other == node => Verdict::Chosen,
-            Err(exclusion) => Verdict::Excluded(exclusion),
+            _ if other == node => Suitability::Chosen,
+            Err(exclusion) => Suitability::Excluded(exclusion),
             // The node ranks higher, but choosing it would leave another group without a node.
-            Ok(_) if Some(other) == best => Verdict::Yields,
+            Ok(_) if Some(other) == best => Suitability::Yields,
             Ok(displaces) => {
                 let (chosen_key, other_key) = (
                     criteria::rank_key(pass, ix, node, displaces),
                     criteria::rank_key(pass, ix, other, displaces),
                 );
-                Verdict::Outranked(chosen_key.first_difference(&other_key))
+                Suitability::Outranked(chosen_key.first_difference(&other_key))
             }
         };
         let verdicts = pass.problem.nodes.indices().map(|other| (other, verdict(other))).collect();

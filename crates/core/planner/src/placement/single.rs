@@ -4,7 +4,7 @@ use super::colocation::Followers;
 use super::constraints::{self, Displaces};
 use super::criteria::{self, RankKey};
 use super::pass::PlacementPass;
-use super::{Choice, ChosenNode, Exclusion, PlacementReason, Verdict};
+use super::{Choice, ChosenNode, Exclusion, PlacementReason, Suitability};
 use crate::ids::{GroupIx, NodeIx};
 use crate::problem::has_failed_start;
 
@@ -19,7 +19,7 @@ pub(super) fn place_single(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice 
     let mut verdicts = Vec::with_capacity(pass.problem.nodes.len());
     for node in pass.problem.nodes.indices() {
         match check_constraints(pass, ix, node) {
-            Err(exclusion) => verdicts.push((node, Verdict::Excluded(exclusion))),
+            Err(exclusion) => verdicts.push((node, Suitability::Excluded(exclusion))),
             Ok(displaces) => {
                 let key = criteria::rank_key(pass, ix, node, displaces);
                 ranked.push((node, key));
@@ -31,7 +31,7 @@ pub(super) fn place_single(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice 
     }
     let departure = pass.current_nodes(ix).first().and_then(|place| {
         verdicts.iter().find_map(|(node, verdict)| match verdict {
-            Verdict::Excluded(exclusion) if *node == place.node => Some((*node, *exclusion)),
+            Suitability::Excluded(exclusion) if *node == place.node => Some((*node, *exclusion)),
             _ => None,
         })
     });
@@ -42,8 +42,8 @@ pub(super) fn place_single(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice 
         return Choice { places: Vec::new(), reason: PlacementReason::NoEligibleNode, verdicts };
     };
     verdicts.extend(ranked.into_iter().map(|(other, key)| match other == node {
-        true => (other, Verdict::Chosen),
-        false => (other, Verdict::Outranked(best_key.first_difference(&key))),
+        true => (other, Suitability::Chosen),
+        false => (other, Suitability::Outranked(best_key.first_difference(&key))),
     }));
     verdicts.sort_unstable_by_key(|(node, _)| *node);
     let is_sticky = !pass.problem.groups[ix].may_fail_back && pass.is_currently_on(ix, node);

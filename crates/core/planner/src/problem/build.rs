@@ -21,8 +21,8 @@ const ANTI_AFFINITY_SCORE: Score = -SCORE_MAX;
 static EMPTY_GROUP_VIEW: GroupView = GroupView {
     wanted_offline: false,
     maintenance: false,
-    asked: None,
-    copies: Vec::new(),
+    move_target: None,
+    instances: Vec::new(),
     failures: Vec::new(),
     failovers: Vec::new(),
     kept_if_lost: BTreeMap::new(),
@@ -120,7 +120,7 @@ fn build_nodes<'a>(
         let of_file = configured.iter().flat_map(|configured| &configured.attributes);
         Node {
             name: &node.name,
-            availability: node.standing,
+            availability: node.availability,
             domain: *domains.entry(domain).or_insert(next),
             attributes: of_file.chain(&node.attributes).map(|(key, value)| (&**key, &**value)).collect(),
             capacity: measures.iter().map(|key| configured?.capacity.get(*key).copied()).collect(),
@@ -132,10 +132,10 @@ fn build_nodes<'a>(
     let mut nodes: Vec<Node<'a>> = view.nodes.iter().map(node).collect();
     // Groups that are not in the configuration are never taken over.
     let known = view.groups.iter().filter(|(name, _)| groups.binary_search(&name.as_str()).is_ok());
-    let copies = known.flat_map(|(_, group)| &group.copies);
+    let instances = known.flat_map(|(_, group)| &group.instances);
     let members: BTreeSet<&NodeName> = view.nodes.iter().map(|node| &node.name).collect();
     let gone: BTreeSet<&NodeName> =
-        copies.map(|instance| &instance.node).filter(|name| !members.contains(name)).collect();
+        instances.map(|instance| &instance.node).filter(|name| !members.contains(name)).collect();
     nodes.extend(gone.into_iter().enumerate().map(|(offset, name)| Node {
         name,
         availability: NodeAvailability::Down,
@@ -191,7 +191,7 @@ fn build_group<'a>(
         uses: policy.uses.iter().filter_map(|(key, n)| Some((names.measure_index(key)?, *n))).collect(),
         clones: policy.clones,
         may_fail_back: times::is_failback_allowed(spec.failback, &problem.now),
-        move_target: view.asked.as_ref().and_then(|node| names.nodes.get(node).copied()),
+        move_target: view.move_target.as_ref().and_then(|node| names.nodes.get(node).copied()),
         frozen: None,
         permits_migration: false,
         migrating: None,
@@ -235,7 +235,7 @@ fn build_instances<'a>(names: &NameIndex<'_>, spec: &GroupSpec, view: &'a GroupV
         };
         Some(Instance { node, view: instance, states: IndexVec::new(states), orphans: unknown_resources })
     };
-    view.copies.iter().filter_map(instance).collect()
+    view.instances.iter().filter_map(instance).collect()
 }
 
 /// The resources that may be running but are no longer in the configuration.

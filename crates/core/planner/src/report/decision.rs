@@ -3,7 +3,7 @@
 use super::formatting::{describe_unmet_dependency, format_node_list, resource_name};
 use super::obstacle;
 use crate::ids::{GroupIx, NodeIx};
-use crate::placement::{Criterion, Placement, PlacementReason, Verdict};
+use crate::placement::{Criterion, Placement, PlacementReason, Suitability};
 use crate::problem::{Problem, is_retried};
 use crate::view::State;
 use model::desired::OnFail;
@@ -36,7 +36,7 @@ impl Decision<'_> {
     pub(super) fn explain_move(&self, from: NodeIx) -> String {
         match self.verdict_for(from) {
             // The reason for leaving already names the better node.
-            Some(Verdict::Outranked(_)) => self.explain_departure(from),
+            Some(Suitability::Outranked(_)) => self.explain_departure(from),
             _ => match self.new_nodes().as_slice() {
                 [] => self.explain_departure(from),
                 new => format!("{}; {}", self.explain_departure(from), self.explain_choice(new)),
@@ -59,13 +59,13 @@ impl Decision<'_> {
             .get(&self.ix)
             .filter(|(node, _)| *node == from)
             .map(|(_, exclusion)| *exclusion);
-        let verdict = exclusion.map(Verdict::Excluded).or_else(|| self.verdict_for(from));
+        let verdict = exclusion.map(Suitability::Excluded).or_else(|| self.verdict_for(from));
         let to = self.placement.choices[self.ix].places.first().map(|place| place.node);
         match (verdict, to) {
-            (Some(Verdict::Excluded(exclusion)), _) => {
+            (Some(Suitability::Excluded(exclusion)), _) => {
                 obstacle::describe_exclusion(self.problem, self.ix, from, &exclusion)
             }
-            (Some(Verdict::Outranked(criterion)), Some(to)) => self.explain_ranking(criterion, from, to),
+            (Some(Suitability::Outranked(criterion)), Some(to)) => self.explain_ranking(criterion, from, to),
             (_, Some(to)) => format!("the group is placed on {}", self.problem.nodes[to].name),
             (_, None) => "the group must be offline".to_owned(),
         }
@@ -82,7 +82,7 @@ impl Decision<'_> {
     fn explain_criterion(&self, to: &[NodeIx]) -> String {
         let choice = &self.placement.choices[self.ix];
         let lost = choice.verdicts.iter().filter_map(|(_, verdict)| match verdict {
-            Verdict::Outranked(criterion) => Some(*criterion),
+            Suitability::Outranked(criterion) => Some(*criterion),
             _ => None,
         });
         let names = format_node_list(self.problem, to);
@@ -146,7 +146,7 @@ impl Decision<'_> {
         }
     }
 
-    fn verdict_for(&self, node: NodeIx) -> Option<Verdict> {
+    fn verdict_for(&self, node: NodeIx) -> Option<Suitability> {
         let weighed = &self.placement.choices[self.ix].verdicts;
         weighed.iter().find(|(candidate, _)| *candidate == node).map(|(_, verdict)| *verdict)
     }

@@ -8,7 +8,7 @@ use super::formatting::{
 use super::{Outcome, obstacle, steps};
 use crate::ids::{GroupIx, NodeIx};
 use crate::ordering::Continuity;
-use crate::placement::{Criterion, Exclusion, Placement, PlacementReason, Verdict, static_exclusion};
+use crate::placement::{Criterion, Exclusion, Placement, PlacementReason, Suitability, static_exclusion};
 use crate::plan::Action;
 use crate::problem::{FreezeReason, GroupTarget, Instance, Problem, restart_limit_reached};
 use crate::view::State;
@@ -16,13 +16,13 @@ use model::desired::Failback;
 use std::cmp::Reverse;
 
 /// The stable, machine-readable code of a verdict.
-pub(super) fn verdict_code(verdict: &Verdict) -> String {
+pub(super) fn verdict_code(verdict: &Suitability) -> String {
     let word = match verdict {
-        Verdict::Chosen => "chosen",
-        Verdict::InstanceLimitReached => "enough",
-        Verdict::Yields => "yields",
-        Verdict::Excluded(_) => "barred",
-        Verdict::Outranked(criterion) => match criterion {
+        Suitability::Chosen => "chosen",
+        Suitability::InstanceLimitReached => "enough",
+        Suitability::Yields => "yields",
+        Suitability::Excluded(_) => "barred",
+        Suitability::Outranked(criterion) => match criterion {
             Criterion::Displacement => "makes_room",
             Criterion::Colocation => "carries",
             Criterion::MoveTarget => "asked",
@@ -46,23 +46,23 @@ pub(super) fn describe_verdict(
     placement: &Placement,
     ix: GroupIx,
     node: NodeIx,
-    verdict: &Verdict,
+    verdict: &Suitability,
 ) -> String {
     match verdict {
-        Verdict::Chosen => {
+        Suitability::Chosen => {
             let eligible =
                 placement.choices[ix].verdicts.iter().filter(|(_, other)| other.is_eligible()).count();
             if eligible > 1 { "best eligible node".to_owned() } else { "only eligible node".to_owned() }
         }
-        Verdict::Excluded(exclusion) => obstacle::describe_for_node(problem, ix, node, exclusion),
-        Verdict::Outranked(Criterion::Stays)
+        Suitability::Excluded(exclusion) => obstacle::describe_for_node(problem, ix, node, exclusion),
+        Suitability::Outranked(Criterion::Stays)
             if problem.groups[ix].instances.iter().any(Instance::is_unknown) =>
         {
             "eligible, but the resource state on the current node must be probed first".to_owned()
         }
-        Verdict::Outranked(criterion) => describe_lost_criterion(*criterion).to_owned(),
-        Verdict::Yields => "eligible, but another group would be left without a node".to_owned(),
-        Verdict::InstanceLimitReached => {
+        Suitability::Outranked(criterion) => describe_lost_criterion(*criterion).to_owned(),
+        Suitability::Yields => "eligible, but another group would be left without a node".to_owned(),
+        Suitability::InstanceLimitReached => {
             "eligible, but the maximum number of instances is already placed".to_owned()
         }
     }
@@ -158,8 +158,9 @@ const DESCRIBED_NODES_MAX: usize = 3;
 
 fn describe_unplaced(problem: &Problem<'_>, placement: &Placement, ix: GroupIx) -> String {
     let text = describe_exclusions(problem, placement, ix);
-    let is_elsewhere =
-        |(_, verdict): &(NodeIx, Verdict)| matches!(verdict, Verdict::Excluded(Exclusion::DataElsewhere));
+    let is_elsewhere = |(_, verdict): &(NodeIx, Suitability)| {
+        matches!(verdict, Suitability::Excluded(Exclusion::DataElsewhere))
+    };
     match placement.choices[ix].verdicts.iter().any(is_elsewhere) {
         true => format!("{text}; {}", obstacle::move_without_data_hint(problem, ix)),
         false => text,
@@ -168,7 +169,7 @@ fn describe_unplaced(problem: &Problem<'_>, placement: &Placement, ix: GroupIx) 
 
 fn describe_exclusions(problem: &Problem<'_>, placement: &Placement, ix: GroupIx) -> String {
     let barred = placement.choices[ix].verdicts.iter().filter_map(|(node, verdict)| match verdict {
-        Verdict::Excluded(exclusion) if !obstacle::is_permanent(problem, ix, *node, exclusion) => {
+        Suitability::Excluded(exclusion) if !obstacle::is_permanent(problem, ix, *node, exclusion) => {
             Some((*node, exclusion))
         }
         _ => None,

@@ -223,7 +223,7 @@ fn random_resource(rng: &mut Rng, index: usize, earlier: &[model::ResourceName])
 /// Generates a view for a configuration.
 pub fn random_view(rng: &mut Rng, spec: &ClusterSpec, kind: ClusterShape) -> View {
     let nodes = spec.nodes.iter().map(|node| NodeView {
-        standing: match rng.below(10) {
+        availability: match rng.below(10) {
             0 => NodeAvailability::Down,
             1 => *rng.pick(&[
                 NodeAvailability::Draining,
@@ -271,10 +271,10 @@ fn random_group_view(rng: &mut Rng, spec: &ClusterSpec, group: &GroupSpec) -> Gr
     let mut known = GroupView {
         wanted_offline: rng.one_in(15),
         maintenance: rng.one_in(20),
-        asked: rng.one_in(15).then(|| rng.pick(&spec.nodes).name.clone()),
+        move_target: rng.one_in(15).then(|| rng.pick(&spec.nodes).name.clone()),
         ..GroupView::default()
     };
-    let copies = match (&group.policy.clones, rng.below(5)) {
+    let instances = match (&group.policy.clones, rng.below(5)) {
         (_, 0) => 0,
         (Some(_), more) => more.min(spec.nodes.len()),
         (None, 4) if spec.nodes.len() > 1 && rng.one_in(5) => 2,
@@ -282,7 +282,7 @@ fn random_group_view(rng: &mut Rng, spec: &ClusterSpec, group: &GroupSpec) -> Gr
     };
     let first = rng.below(spec.nodes.len());
     let primaries = group.policy.clones.map_or(0, |clones| clones.primaries as usize);
-    for index in 0..copies {
+    for index in 0..instances {
         let node = spec.nodes[(first + index) % spec.nodes.len()].name.clone();
         let resources = group.resources.iter().map(|spec| {
             let state = match rng.below(20) {
@@ -310,7 +310,7 @@ fn random_group_view(rng: &mut Rng, spec: &ClusterSpec, group: &GroupSpec) -> Gr
             }
         }
         let primary = index < primaries && rng.one_in(2);
-        known.copies.push(InstanceView {
+        known.instances.push(InstanceView {
             node,
             owned: group.policy.clones.is_some() || index == 0,
             takeover: match rng.below(6) {
@@ -333,14 +333,14 @@ pub fn add_transient_states(rng: &mut Rng, spec: &mut ClusterSpec, view: &mut Vi
     for group in &mut spec.groups {
         let known = view.groups.entry(group.name.clone()).or_default();
         let other = rng.pick(&nodes).clone();
-        let is_free = known.copies.iter().all(|instance| instance.node != other);
-        if group.policy.clones.is_none() && known.copies.len() == 1 && is_free && rng.one_in(3) {
+        let is_free = known.instances.iter().all(|instance| instance.node != other);
+        if group.policy.clones.is_none() && known.instances.len() == 1 && is_free && rng.one_in(3) {
             add_migration(rng, group, known, other);
             continue;
         }
         if is_free && rng.one_in(4) {
             let resources = group.resources.iter().map(|spec| (spec.name.clone(), State::Unknown)).collect();
-            known.copies.push(InstanceView {
+            known.instances.push(InstanceView {
                 node: other,
                 owned: false,
                 takeover: Takeover::Now,
@@ -350,7 +350,7 @@ pub fn add_transient_states(rng: &mut Rng, spec: &mut ClusterSpec, view: &mut Vi
                 resources,
             });
         }
-        for instance in &mut known.copies {
+        for instance in &mut known.instances {
             let name = rng.pick(&group.resources).name.clone();
             match rng.below(10) {
                 0 => instance.resources.values_mut().for_each(|state| *state = State::Unknown),
@@ -373,13 +373,13 @@ fn add_migration(rng: &mut Rng, group: &mut GroupSpec, known: &mut GroupView, to
     let guest = &mut group.resources[0];
     guest.kind = "ocf:heartbeat:VirtualDomain".parse().unwrap();
     guest.policy = ResourcePolicy { live_migration: true, ..ResourcePolicy::default() };
-    known.copies[0].resources = BTreeMap::from([(guest.name.clone(), State::Online)]);
-    let source = known.copies[0].clone();
+    known.instances[0].resources = BTreeMap::from([(guest.name.clone(), State::Online)]);
+    let source = known.instances[0].clone();
     known.migration = match rng.below(3) {
         0 => None,
         1 => Some(Migration::Failed { to, reason: "no route".to_owned() }),
         _ => {
-            known.copies.push(InstanceView { node: to.clone(), resources: BTreeMap::new(), ..source });
+            known.instances.push(InstanceView { node: to.clone(), resources: BTreeMap::new(), ..source });
             Some(Migration::InProgress { from: source.node, to })
         }
     };

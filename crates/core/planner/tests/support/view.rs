@@ -100,7 +100,7 @@ fn parse_node_line(view: &mut View, name: &str, rest: &[&str], line: &str) -> Op
             node.not_ready.push(NotReady { kind: kind.parse().ok()?, resource, reason, degree });
         }
         [availability] => {
-            node.standing = match *availability {
+            node.availability = match *availability {
                 "up" => NodeAvailability::Up,
                 "down" => NodeAvailability::Down,
                 "paused" => NodeAvailability::Paused,
@@ -126,7 +126,7 @@ fn parse_group_line(
     match rest {
         ["offline"] => known.wanted_offline = true,
         ["maintenance"] => known.maintenance = true,
-        ["asked", node] => known.asked = Some(node.parse().ok()?),
+        ["asked", node] => known.move_target = Some(node.parse().ok()?),
         ["data", node] => known.data_on = Some(node.parse().ok()?),
         ["added", node, resources @ ..] => {
             known.added.insert(
@@ -187,7 +187,7 @@ fn parse_group_line(
                 }
                 Some(states) => states.split(", ").map(parse_resource_state).collect::<Option<_>>()?,
             };
-            known.copies.push(instance);
+            known.instances.push(instance);
         }
         _ => return None,
     }

@@ -7,7 +7,9 @@
 use super::members::{check_addresses_free, check_protocol_compatible, retire};
 use super::{Accepted, CommandContext, CommandResult};
 use events::{NodeAdmitted, NodeJoined};
-use model::stored::{ClusterState, NewNode, NodeIntent, NodeMeans, NodeRecord, ReadinessRecord, Rejection};
+use model::stored::{
+    ClusterState, NewNode, NodeCapabilities, NodeIntent, NodeRecord, ReadinessRecord, Rejection,
+};
 use model::{NodeId, TokenId};
 
 /// The kind of a new member.
@@ -53,7 +55,7 @@ pub(super) fn admit(
         incarnation: None,
         types: std::collections::BTreeMap::new(),
         intent: NodeIntent::default(),
-        means: NodeMeans::default(),
+        capabilities: NodeCapabilities::default(),
         // If a baseline exists, the node is in maintenance until it reports that its components match the baseline.
         readiness: ReadinessRecord { maintenance: !state.baselines.is_empty(), ..ReadinessRecord::default() },
         attributes: std::collections::BTreeMap::new(),

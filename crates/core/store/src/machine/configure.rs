@@ -65,7 +65,7 @@ pub(super) fn configure(
 fn record_former_resources(state: &mut ClusterState, before: &ClusterSpec) {
     let as_of = state.revision.next();
     let after = Arc::clone(&state.spec);
-    let owned = state.groups.iter_mut().filter(|(_, record)| !record.copies.is_empty());
+    let owned = state.groups.iter_mut().filter(|(_, record)| !record.ownerships.is_empty());
     for (name, record) in owned {
         let Some(old) = before.group(name) else { continue };
         let new = after.group(name);

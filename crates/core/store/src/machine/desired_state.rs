@@ -3,7 +3,7 @@
 use super::{Accepted, CommandContext, CommandResult, migration};
 use events::{FailuresCleared, GroupMoveRequested, GroupWanted, MaintenanceChanged, NodeIntentChanged};
 use model::stored::{
-    ClusterState, CopyStage, FailureRecord, GroupChange, GroupRecord, NodeIntent, Rejection,
+    ClusterState, FailureRecord, GroupChange, GroupRecord, NodeIntent, OwnershipStage, Rejection,
 };
 use model::{GroupName, NodeId, NodeName, ResourceName};
 
@@ -86,7 +86,7 @@ pub(super) fn set_group(
         }
         GroupChange::Offline => {
             record.wanted_offline = true;
-            record.asked = None;
+            record.move_target = None;
             GroupWanted { group, wanted: "offline".to_owned(), by }.into()
         }
         GroupChange::Maintenance(on) => {
@@ -94,10 +94,11 @@ pub(super) fn set_group(
             MaintenanceChanged { what: format!("group {group}"), on: *on, by }.into()
         }
         GroupChange::Move(name) => {
-            record.asked = to;
+            record.move_target = to;
             // No assignment follows if the target already owns the group, whose data an edit has brought from elsewhere.
-            let owner =
-                to.filter(|to| record.copies.get(to).is_some_and(|copy| copy.stage == CopyStage::Held));
+            let owner = to.filter(|to| {
+                record.ownerships.get(to).is_some_and(|copy| copy.stage == OwnershipStage::Held)
+            });
             record.home = owner.filter(|_| has_local_data).or(record.home);
             if to.is_some() {
                 migration::clear_failure(record);

@@ -3,7 +3,8 @@
 use super::{Accepted, CommandContext, CommandResult};
 use events::ClusterFormed;
 use model::stored::{
-    ClusterRecord, ClusterState, NewNode, NodeIntent, NodeMeans, NodeRecord, ReadinessRecord, Rejection,
+    ClusterRecord, ClusterState, NewNode, NodeCapabilities, NodeIntent, NodeRecord, ReadinessRecord,
+    Rejection,
 };
 
 pub(super) fn form(
@@ -41,7 +42,7 @@ fn founding_node_record(node: &NewNode, ctx: &CommandContext) -> NodeRecord {
         incarnation: None,
         types: std::collections::BTreeMap::new(),
         intent: NodeIntent::default(),
-        means: NodeMeans::default(),
+        capabilities: NodeCapabilities::default(),
         readiness: ReadinessRecord::default(),
         attributes: std::collections::BTreeMap::new(),
         place: None,

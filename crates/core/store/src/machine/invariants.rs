@@ -3,7 +3,7 @@
 //! They constrain changes, not states: a valid state may have two owners of a group that is no longer a clone, or more
 //! primaries than a lowered limit. An ownership is identified by its node and generation, not by its group's name.
 
-use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord};
+use model::stored::{ClusterState, GroupRecord, OwnershipRecord, OwnershipStage};
 use model::{Generation, GroupName, NodeId, Revision};
 use std::collections::BTreeSet;
 
@@ -20,15 +20,18 @@ pub(super) struct Ownerships {
     primaries: BTreeSet<OwnershipId>,
 }
 
-fn ownerships(state: &ClusterState) -> impl Iterator<Item = (&GroupName, &GroupRecord, NodeId, &CopyRecord)> {
+fn ownerships(
+    state: &ClusterState,
+) -> impl Iterator<Item = (&GroupName, &GroupRecord, NodeId, &OwnershipRecord)> {
     let groups = state.groups.iter();
-    groups
-        .flat_map(|(name, record)| record.copies.iter().map(move |(node, copy)| (name, record, *node, copy)))
+    groups.flat_map(|(name, record)| {
+        record.ownerships.iter().map(move |(node, copy)| (name, record, *node, copy))
+    })
 }
 
 impl Ownerships {
     pub(super) fn of(state: &ClusterState) -> Self {
-        let select = |is_selected: fn(&CopyRecord) -> bool| {
+        let select = |is_selected: fn(&OwnershipRecord) -> bool| {
             let selected = ownerships(state).filter(|(.., copy)| is_selected(copy));
             selected.map(|(.., node, copy)| (node, copy.generation)).collect()
         };
@@ -36,8 +39,8 @@ impl Ownerships {
             owned_as_of: state.owned_as_of,
             last_generation: state.last_generation,
             members: state.nodes.keys().copied().collect(),
-            held: select(|copy| copy.stage == CopyStage::Held),
-            revoked: select(|copy| copy.stage == CopyStage::Revoked),
+            held: select(|copy| copy.stage == OwnershipStage::Held),
+            revoked: select(|copy| copy.stage == OwnershipStage::Revoked),
             primaries: select(|copy| copy.primary),
         }
     }
@@ -58,8 +61,8 @@ impl Ownerships {
         }
         for (group, record, node, copy) in ownerships(state) {
             let result = match copy.stage {
-                CopyStage::Held => self.check_held(state, (group, record), node, copy),
-                CopyStage::Revoked => self.check_revoked(state, group, (node, copy.generation)),
+                OwnershipStage::Held => self.check_held(state, (group, record), node, copy),
+                OwnershipStage::Revoked => self.check_revoked(state, group, (node, copy.generation)),
             };
             result.map_err(|why| {
                 format!("generation {} of group {group} on node number {node} {why}", copy.generation)
@@ -73,7 +76,7 @@ impl Ownerships {
         state: &ClusterState,
         (group, record): (&GroupName, &GroupRecord),
         node: NodeId,
-        copy: &CopyRecord,
+        copy: &OwnershipRecord,
     ) -> Result<(), &'static str> {
         let (id, clones) = ((node, copy.generation), || state.spec.group(group)?.policy.clones);
         let is_new = !self.held.contains(&id);
@@ -88,11 +91,11 @@ impl Ownerships {
         };
         if is_new
             && clones().is_none()
-            && record.copies.keys().any(|other| *other != node && !is_source(*other))
+            && record.ownerships.keys().any(|other| *other != node && !is_source(*other))
         {
             return Err("was assigned while another node owns the group");
         }
-        let primaries = || record.copies.values().filter(|other| other.primary).count();
+        let primaries = || record.ownerships.values().filter(|other| other.primary).count();
         let limit = || clones().map_or(0, |clones| clones.primaries as usize);
         let was_primary = self.primaries.contains(&id)
             || (is_new

@@ -3,7 +3,8 @@
 use super::{Accepted, CommandContext, CommandResult, reservation_rules};
 use events::{ClusterUpgraded, NodeConfigurationChanged, NodeEvicted, ThirdVoteCleared};
 use model::stored::{
-    ClusterState, CopyStage, EvictedRecord, NodeMeans, ProtocolRange, Rejection, SoftwareVersion, TypeProblem,
+    ClusterState, EvictedRecord, NodeCapabilities, OwnershipStage, ProtocolRange, Rejection, SoftwareVersion,
+    TypeProblem,
 };
 use model::{Endpoint, Incarnation, NodeId, NodeName, TypeName};
 use std::collections::BTreeMap;
@@ -87,17 +88,17 @@ pub(super) fn report_types(
 pub(super) fn report_capabilities(
     state: &mut ClusterState,
     node: NodeId,
-    means: &NodeMeans,
+    capabilities: &NodeCapabilities,
 ) -> CommandResult {
     let unknown = || Rejection::UnknownNode { name: format!("number {node}") };
     let member = state.nodes.get_mut(&node).ok_or_else(unknown)?;
-    if member.means == *means {
+    if member.capabilities == *capabilities {
         return Ok(Accepted::unchanged());
     }
-    let before = std::mem::replace(&mut member.means, means.clone());
+    let before = std::mem::replace(&mut member.capabilities, capabilities.clone());
     // A node that relies on sharing no storage with this one must see the change before it obtains its next lease.
     let accepted = Accepted::without_event();
-    Ok(if before.storage == means.storage { accepted } else { accepted.affects_ownership() })
+    Ok(if before.storage == capabilities.storage { accepted } else { accepted.affects_ownership() })
 }
 
 pub(super) fn evict(state: &mut ClusterState, ctx: &CommandContext, name: &NodeName) -> CommandResult {
@@ -126,11 +127,12 @@ fn revoke_all(state: &mut ClusterState, node: NodeId) -> bool {
     let (records_former_owner, revision) = (state.supports_protocol(4), state.revision.next());
     let mut owned = false;
     for (group, record) in &mut state.groups {
-        record.asked.take_if(|target| *target == node);
-        let Some(copy) = record.copies.get_mut(&node).filter(|copy| copy.stage == CopyStage::Held) else {
+        record.move_target.take_if(|target| *target == node);
+        let Some(copy) = record.ownerships.get_mut(&node).filter(|copy| copy.stage == OwnershipStage::Held)
+        else {
             continue;
         };
-        (copy.stage, owned) = (CopyStage::Revoked, true);
+        (copy.stage, owned) = (OwnershipStage::Revoked, true);
         if records_former_owner {
             let ownership = (group, copy.generation);
             reservation_rules::record_revocation(&mut state.reservations, revision, node, ownership);
@@ -149,7 +151,7 @@ pub(super) fn retire(state: &mut ClusterState, ctx: &CommandContext, id: NodeId)
             certificate: member.certificate,
             at: ctx.at,
             by: ctx.actor_name(),
-            means: member.means,
+            capabilities: member.capabilities,
         };
         state.evicted.insert(id, record);
     }

@@ -7,8 +7,8 @@
 use super::{Accepted, CommandContext, CommandResult, needs};
 use events::{Draft, MigrationAborted, MigrationCompleted, MigrationFailed, MigrationStarted};
 use model::stored::{
-    ClusterState, CopyRecord, CopyStage, FailedMigration, GroupRecord, MigrationRecord, MigrationResult,
-    MigrationStage, Rejection,
+    ClusterState, FailedMigration, GroupRecord, MigrationRecord, MigrationResult, MigrationStage,
+    OwnershipRecord, OwnershipStage, Rejection,
 };
 use model::{Generation, GroupName, NodeId, NodeName};
 
@@ -36,8 +36,8 @@ pub(super) fn begin(
     let is_current = |record: &&mut GroupRecord| {
         record.generation == if_generation
             && record.migration.is_none()
-            && record.copies.len() == 1
-            && stage_of(record, source) == Some(CopyStage::Held)
+            && record.ownerships.len() == 1
+            && stage_of(record, source) == Some(OwnershipStage::Held)
     };
     let record = state.groups.get_mut(group).filter(is_current);
     let record =
@@ -45,17 +45,17 @@ pub(super) fn begin(
     if all_in_maintenance || record.maintenance {
         return Err(refused("it is in maintenance mode"));
     }
-    let copy = CopyRecord {
+    let copy = OwnershipRecord {
         generation,
-        stage: CopyStage::Held,
+        stage: OwnershipStage::Held,
         primary: false,
         needs,
         since: ctx.at,
         follows: false,
     };
     record.generation = generation;
-    record.copies.insert(target, copy);
-    record.asked.take_if(|asked| *asked != target);
+    record.ownerships.insert(target, copy);
+    record.move_target.take_if(|asked| *asked != target);
     record.failed_migration = None;
     record.migration =
         Some(MigrationRecord { resource, source, target, generation, stage: MigrationStage::Preparing });
@@ -121,13 +121,13 @@ fn follow_ownership(record: &mut GroupRecord, migration: &MigrationRecord) -> Op
     let (source, target) = (stage_of(record, migration.source), stage_of(record, migration.target));
     let reason = match (migration.stage, source, target) {
         (MigrationStage::Cancelled | MigrationStage::Aborted, ..)
-        | (_, Some(CopyStage::Held), Some(CopyStage::Held)) => return None,
-        (MigrationStage::Completing, None, Some(CopyStage::Held)) => {
+        | (_, Some(OwnershipStage::Held), Some(OwnershipStage::Held)) => return None,
+        (MigrationStage::Completing, None, Some(OwnershipStage::Held)) => {
             record.migration = None;
             return Some(Milestone::Completed);
         }
-        (_, Some(CopyStage::Revoked), _) => "the source node was lost",
-        (_, _, Some(CopyStage::Revoked)) => "the target node was lost",
+        (_, Some(OwnershipStage::Revoked), _) => "the source node was lost",
+        (_, _, Some(OwnershipStage::Revoked)) => "the target node was lost",
         (_, None, _) => "the source node no longer owns the group",
         (_, _, None) => "the target node no longer owns the group",
     };
@@ -140,12 +140,12 @@ fn remove_if_ended(record: &mut GroupRecord) {
     let target = migration.target;
     let has_ended = match migration.stage {
         // The resource never ran on the target, so no takeover wait applies to it.
-        MigrationStage::Cancelled => stage_of(record, target) != Some(CopyStage::Held),
-        MigrationStage::Aborted => record.copies.is_empty(),
+        MigrationStage::Cancelled => stage_of(record, target) != Some(OwnershipStage::Held),
+        MigrationStage::Aborted => record.ownerships.is_empty(),
         _ => false,
     };
     if has_ended {
-        record.copies.remove(&target);
+        record.ownerships.remove(&target);
         record.migration = None;
     }
 }
@@ -160,7 +160,7 @@ pub(super) fn clear_failure(record: &mut GroupRecord) -> bool {
 
 /// Allows another attempt for all groups on a node. Returns whether there was a failed migration.
 pub(super) fn clear_failures_on(state: &mut ClusterState, node: NodeId) -> bool {
-    let here = state.groups.values_mut().filter(|record| record.copies.contains_key(&node));
+    let here = state.groups.values_mut().filter(|record| record.ownerships.contains_key(&node));
     here.map(clear_failure).filter(|was_cleared| *was_cleared).count() > 0
 }
 
@@ -190,13 +190,13 @@ fn abort(record: &mut GroupRecord, migration: &MigrationRecord, reason: String) 
 /// Leaves the group on the source. A move to another node that was requested in the meantime is still attempted.
 fn cancel(record: &mut GroupRecord, target: NodeId, reason: String) -> Milestone {
     set_stage(record, MigrationStage::Cancelled);
-    record.asked.take_if(|asked| *asked == target);
+    record.move_target.take_if(|asked| *asked == target);
     record.failed_migration = Some(FailedMigration { target, reason: reason.clone() });
     Milestone::Failed(reason)
 }
 
-fn stage_of(record: &GroupRecord, node: NodeId) -> Option<CopyStage> {
-    record.copies.get(&node).map(|copy| copy.stage)
+fn stage_of(record: &GroupRecord, node: NodeId) -> Option<OwnershipStage> {
+    record.ownerships.get(&node).map(|copy| copy.stage)
 }
 
 fn shorten(reason: &str) -> String {

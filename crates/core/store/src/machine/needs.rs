@@ -1,11 +1,11 @@
-//! Maintains the protection that each owned instance requires (`CopyRecord::needs`) across configuration changes.
+//! Maintains the protection that each owned instance requires (`OwnershipRecord::needs`) across configuration changes.
 //!
 //! A configuration change can only widen the needs, because the owner may still run the previous configuration. They
 //! narrow when the owner confirms that it runs exactly the current one.
 
 use super::{Accepted, CommandResult};
 use model::desired::{Exclusive, GroupSpec};
-use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NeedRecord, Rejection};
+use model::stored::{ClusterState, GroupRecord, NeedRecord, OwnershipRecord, OwnershipStage, Rejection};
 use model::{Generation, GroupName, NodeId, Revision};
 
 /// Returns the needs of an instance that runs exactly this configuration.
@@ -19,13 +19,13 @@ pub(super) fn widen(state: &mut ClusterState) {
     let ClusterState { spec, groups, .. } = state;
     for (name, record) in groups {
         let Some(group) = spec.group(name) else { continue };
-        for copy in record.copies.values_mut() {
+        for copy in record.ownerships.values_mut() {
             widen_instance(copy, group);
         }
     }
 }
 
-fn widen_instance(copy: &mut CopyRecord, group: &GroupSpec) {
+fn widen_instance(copy: &mut OwnershipRecord, group: &GroupSpec) {
     for new in configured_needs(group) {
         match copy.needs.iter_mut().find(|need| need.resource == new.resource) {
             Some(need) if strictness(new.exclusive) > strictness(need.exclusive) => *need = new,
@@ -50,14 +50,14 @@ fn strictness(exclusive: Exclusive) -> u8 {
 pub(super) fn confirm(
     state: &mut ClusterState,
     node: NodeId,
-    copies: &[(GroupName, Generation)],
+    ownerships: &[(GroupName, Generation)],
     as_of: Revision,
 ) -> CommandResult {
     if !state.unchanged_since(as_of) {
         return Err(Rejection::RevisionMoved { expected: as_of, current: state.revision });
     }
     let mut changed = false;
-    for (name, generation) in copies {
+    for (name, generation) in ownerships {
         if let Some((group, record)) = state.spec.group(name).zip(state.groups.get_mut(name)) {
             changed |= narrow(record, group, node, *generation);
         }
@@ -70,8 +70,8 @@ pub(super) fn confirm(
 /// Narrows the needs of the instance on `node`, and returns whether the record changed.
 fn narrow(record: &mut GroupRecord, group: &GroupSpec, node: NodeId, generation: Generation) -> bool {
     let is_confirmed =
-        |copy: &&mut CopyRecord| copy.generation == generation && copy.stage == CopyStage::Held;
-    let Some(copy) = record.copies.get_mut(&node).filter(is_confirmed) else { return false };
+        |copy: &&mut OwnershipRecord| copy.generation == generation && copy.stage == OwnershipStage::Held;
+    let Some(copy) = record.ownerships.get_mut(&node).filter(is_confirmed) else { return false };
     let needs = configured_needs(group);
     let mut changed = copy.needs != needs;
     copy.needs = needs;
@@ -79,7 +79,9 @@ fn narrow(record: &mut GroupRecord, group: &GroupSpec, node: NodeId, generation:
         changed |= former.stopped_on.insert(node);
     }
     if changed {
-        record.former.retain(|former| record.copies.keys().any(|owner| !former.stopped_on.contains(owner)));
+        record
+            .former
+            .retain(|former| record.ownerships.keys().any(|owner| !former.stopped_on.contains(owner)));
     }
     changed
 }

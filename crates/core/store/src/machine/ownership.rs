@@ -6,7 +6,7 @@
 
 use super::{Accepted, CommandContext, CommandResult, needs, reservation_rules, reservations, restart_grace};
 use events::{GroupOwned, NodeConfirmedDown, OwnershipRevoked};
-use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NewOwner, Rejection};
+use model::stored::{ClusterState, GroupRecord, NewOwner, OwnershipRecord, OwnershipStage, Rejection};
 use model::{Generation, GroupName, Incarnation, NodeId, NodeName, Timestamp};
 use std::collections::BTreeSet;
 
@@ -56,7 +56,8 @@ fn check_owner(state: &ClusterState, new: &NewOwner) -> Result<(), Rejection> {
         return Err(refused("its live migration has not ended on both nodes".to_owned()));
     }
     // The assignment may have been planned before an edit gave the group its data.
-    if let Some(home) = record.filter(|record| record.asked != Some(*node)).and_then(|record| record.home)
+    if let Some(home) =
+        record.filter(|record| record.move_target != Some(*node)).and_then(|record| record.home)
         && state.supports_protocol(4)
         && spec.local_database().is_some()
         && !continuity::is_same_machine(state, home, *node)
@@ -64,10 +65,10 @@ fn check_owner(state: &ClusterState, new: &NewOwner) -> Result<(), Rejection> {
         return Err(refused(format!("its data is on node number {home}")));
     }
     let is_clone = spec.policy.clones.is_some();
-    let conflicts = |(owner, copy): &(&NodeId, &CopyRecord)| {
-        copy.stage == CopyStage::Held && (!is_clone || *owner == node)
+    let conflicts = |(owner, copy): &(&NodeId, &OwnershipRecord)| {
+        copy.stage == OwnershipStage::Held && (!is_clone || *owner == node)
     };
-    match record.and_then(|record| record.copies.iter().find(conflicts)) {
+    match record.and_then(|record| record.ownerships.iter().find(conflicts)) {
         Some((owner, _)) => Err(refused(format!("node number {owner} owns it"))),
         None => Ok(()),
     }
@@ -83,7 +84,7 @@ fn assign(state: &mut ClusterState, ctx: &CommandContext, new: &NewOwner) -> Opt
     let has_container = spec.resources.iter().any(model::desired::ResourceSpec::is_container);
     // A revoked owner that gets its instance back may still run it as a primary, or with an earlier configuration. Its
     // role, needs and former resources remain until it reports otherwise.
-    let previous = state.groups.get(group).and_then(|record| record.copies.get(node));
+    let previous = state.groups.get(group).and_then(|record| record.ownerships.get(node));
     let previous = previous.filter(|_| state.supports_protocol(4));
     let primary = spec.has_primaries() && previous.is_some_and(|copy| copy.primary);
     let needs = previous.map_or_else(|| needs::configured_needs(spec), |copy| copy.needs.clone());
@@ -92,16 +93,17 @@ fn assign(state: &mut ClusterState, ctx: &CommandContext, new: &NewOwner) -> Opt
     state.last_generation = generation;
     let record = state.groups.entry(group.clone()).or_default();
     if !is_clone {
-        record.copies.clear();
+        record.ownerships.clear();
         record.former.retain(|former| is_regained && !former.stopped_on.contains(node));
-        if record.asked.is_some_and(|target| target != *node) {
-            record.asked = None;
+        if record.move_target.is_some_and(|target| target != *node) {
+            record.move_target = None;
         }
     }
-    let copy = CopyRecord { generation, stage: CopyStage::Held, primary, needs, since: ctx.at, follows };
+    let copy =
+        OwnershipRecord { generation, stage: OwnershipStage::Held, primary, needs, since: ctx.at, follows };
     record.generation = generation;
     record.failed_migration = None;
-    record.copies.insert(*node, copy);
+    record.ownerships.insert(*node, copy);
     restart_grace::remove_stale(record);
     record.home = (keeps_data || has_container).then_some(*node);
     if *failover {
@@ -118,7 +120,7 @@ const SUCCESSION_WINDOW_MS: u64 = 30_000;
 
 /// Returns whether an ownership that starts at `now` closely follows one during which no resource failed.
 fn follows_clean_ownership(record: &GroupRecord, now: Timestamp) -> bool {
-    let lost = record.copies.values().map(|copy| (copy.since, now));
+    let lost = record.ownerships.values().map(|copy| (copy.since, now));
     record.last.into_iter().chain(lost).any(|(since, until)| {
         let failed = record.failures.iter().any(|failure| failure.at >= since);
         !failed && since < until && now.unix_ms().saturating_sub(until.unix_ms()) <= SUCCESSION_WINDOW_MS
@@ -131,11 +133,13 @@ fn follows_clean_ownership(record: &GroupRecord, now: Timestamp) -> bool {
 /// the group between the proposal and its commit, and `confirm-down` and storage fencing do not repeat their command.
 pub(super) fn select_ownerships<'c>(
     state: &ClusterState,
-    copies: &'c [(GroupName, Generation)],
+    ownerships: &'c [(GroupName, Generation)],
 ) -> impl Fn(&GroupName, Generation) -> bool + use<'c> {
     let ignores_names = state.supports_protocol(4);
-    let selected: BTreeSet<_> =
-        copies.iter().map(|(group, generation)| (*generation, (!ignores_names).then_some(group))).collect();
+    let selected: BTreeSet<_> = ownerships
+        .iter()
+        .map(|(group, generation)| (*generation, (!ignores_names).then_some(group)))
+        .collect();
     move |group, generation| selected.contains(&(generation, (!ignores_names).then_some(group)))
 }
 
@@ -143,16 +147,17 @@ pub(super) fn release(
     state: &mut ClusterState,
     at: Timestamp,
     node: NodeId,
-    copies: &[(GroupName, Generation)],
+    ownerships: &[(GroupName, Generation)],
 ) -> CommandResult {
-    let is_selected = select_ownerships(state, copies);
+    let is_selected = select_ownerships(state, ownerships);
     let mut changed = false;
     for (group, record) in &mut state.groups {
-        let Some(copy) = record.copies.get(&node).filter(|copy| is_selected(group, copy.generation)) else {
+        let Some(copy) = record.ownerships.get(&node).filter(|copy| is_selected(group, copy.generation))
+        else {
             continue;
         };
         record.last = Some((copy.since, at));
-        record.copies.remove(&node);
+        record.ownerships.remove(&node);
         changed = true;
     }
     if !changed {
@@ -166,19 +171,21 @@ pub(super) fn revoke(
     state: &mut ClusterState,
     at: Timestamp,
     node: NodeId,
-    copies: &[(GroupName, Generation)],
+    ownerships: &[(GroupName, Generation)],
 ) -> CommandResult {
     let (mut revoked, mut deferred) = (Vec::new(), None);
-    for (group, generation) in copies {
+    for (group, generation) in ownerships {
         let record = state.groups.get(group);
         if record.is_some_and(|record| restart_grace::defers_revocation(record, node, *generation, at)) {
             deferred = Some(group.clone());
             continue;
         }
-        let copy = state.groups.get_mut(group).and_then(|record| record.copies.get_mut(&node));
-        let held = |copy: &&mut CopyRecord| copy.generation == *generation && copy.stage == CopyStage::Held;
+        let copy = state.groups.get_mut(group).and_then(|record| record.ownerships.get_mut(&node));
+        let held = |copy: &&mut OwnershipRecord| {
+            copy.generation == *generation && copy.stage == OwnershipStage::Held
+        };
         if let Some(copy) = copy.filter(held) {
-            copy.stage = CopyStage::Revoked;
+            copy.stage = OwnershipStage::Revoked;
             revoked.push(group.to_string());
             let revision = state.revision.next();
             reservation_rules::record_revocation(
@@ -220,21 +227,21 @@ pub(super) fn set_primary(
     let limit = clones.map_or(0, |clones| clones.primaries as usize);
     let unknown = || Rejection::UnknownGroup { name: group.clone() };
     let record = state.groups.get_mut(group).ok_or_else(unknown)?;
-    let others = record.copies.iter().filter(|(other, copy)| **other != node && copy.primary).count();
-    let Some(copy) = record.copies.get_mut(&node).filter(|copy| copy.generation == generation) else {
+    let others = record.ownerships.iter().filter(|(other, copy)| **other != node && copy.primary).count();
+    let Some(copy) = record.ownerships.get_mut(&node).filter(|copy| copy.generation == generation) else {
         return Err(refused(format!("node number {node} does not own the group in generation {generation}")));
     };
     if copy.primary == primary {
         return Ok(Accepted::unchanged());
     }
-    if primary && copy.stage != CopyStage::Held {
+    if primary && copy.stage != OwnershipStage::Held {
         return Err(refused(format!("the ownership of node number {node} has been revoked")));
     }
     if primary && others >= limit {
         return Err(refused(format!("the limit of primaries is reached ({others} of {limit})")));
     }
     // Clear a pending move to another node. Otherwise that node would take the primary role back when it returns.
-    record.asked.take_if(|target| clears_move && limit == 1 && *target != node);
+    record.move_target.take_if(|target| clears_move && limit == 1 && *target != node);
     copy.primary = primary;
     Ok(Accepted::without_event().affects_ownership())
 }
@@ -258,7 +265,7 @@ pub(super) fn confirm_down(
     reservation_rules::remove_former_owners(&mut state.reservations, revision, |former| former.node == id);
     let mut freed = Vec::new();
     for (group, record) in &mut state.groups {
-        if record.copies.remove(&id).is_some() {
+        if record.ownerships.remove(&id).is_some() {
             freed.push(group.to_string());
         }
     }
@@ -272,6 +279,7 @@ pub(super) fn confirm_down(
 /// reused afterwards, because new generations are above the cluster-wide `last_generation`.
 pub(super) fn prune_groups(state: &mut ClusterState) {
     let ClusterState { spec, groups, .. } = state;
-    groups.retain(|name, record: &mut GroupRecord| !record.copies.is_empty() || spec.group(name).is_some());
+    groups
+        .retain(|name, record: &mut GroupRecord| !record.ownerships.is_empty() || spec.group(name).is_some());
     groups.values_mut().for_each(restart_grace::remove_stale);
 }

@@ -5,7 +5,7 @@ use events::{
     Draft, PromotedWithLoss, PromotionAllowed, ReplicaInSync, ReplicaOutOfSync, ReplicaRecordDistrusted,
 };
 use model::desired::GroupSpec;
-use model::stored::{ClusterState, CopyStage, Rejection, ReplicaRecord, ReplicaRequest};
+use model::stored::{ClusterState, OwnershipStage, Rejection, ReplicaRecord, ReplicaRequest};
 use model::{Generation, GroupName, NodeId, NodeName};
 use replication::record;
 
@@ -36,9 +36,9 @@ pub(super) fn apply_request(
     let refused = |why: String| Rejection::NotPrimary { group: group.clone(), why };
     let spec =
         replicated_group(state, group).ok_or_else(|| Rejection::UnknownGroup { name: group.clone() })?;
-    let instance = state.groups.get(group).and_then(|known| known.copies.get(&node));
+    let instance = state.groups.get(group).and_then(|known| known.ownerships.get(&node));
     if !instance
-        .is_some_and(|own| own.primary && own.generation == generation && own.stage == CopyStage::Held)
+        .is_some_and(|own| own.primary && own.generation == generation && own.stage == OwnershipStage::Held)
     {
         return Err(refused(format!("node number {node} is not its primary in generation {generation}")));
     }
@@ -87,8 +87,8 @@ pub(super) fn allow_promotion(
     if replicated_group(state, group).is_none() {
         return Err(refused(format!("the cluster does not track its replicas; use {move_command}")));
     }
-    let mut instances = state.groups.get(group).into_iter().flat_map(|known| known.copies.values());
-    if instances.any(|instance| instance.primary && instance.stage == CopyStage::Held) {
+    let mut instances = state.groups.get(group).into_iter().flat_map(|known| known.ownerships.values());
+    if instances.any(|instance| instance.primary && instance.stage == OwnershipStage::Held) {
         return Err(refused(format!("it has a primary; {move_command} changes it without data loss")));
     }
     record::allow_promotion(state.replicas.entry(group.clone()).or_default(), node);

@@ -3,7 +3,7 @@
 use super::{Accepted, CommandResult, reservation_rules as rules};
 use events::{Draft, FormerDiskOwnerStopped, TakeoverByPreemption};
 use model::desired::{ClusterSpec, ResourceSpec};
-use model::stored::{ClusterState, CopyStage, FormerDiskOwner, Rejection, ReservationChange};
+use model::stored::{ClusterState, FormerDiskOwner, OwnershipStage, Rejection, ReservationChange};
 use model::{Generation, GroupName, NodeId, NodeName, ResourceName};
 use std::collections::BTreeSet;
 
@@ -33,8 +33,8 @@ pub(super) fn apply_change(
     if tracked_resource(&state.spec, group, resource).is_none() {
         return Err(refused(format!("it is a clone, or has no resource {resource}")));
     }
-    let instance = state.groups.get(group).and_then(|record| record.copies.get(&node));
-    if !instance.is_some_and(|own| own.generation == generation && own.stage == CopyStage::Held) {
+    let instance = state.groups.get(group).and_then(|record| record.ownerships.get(&node));
+    if !instance.is_some_and(|own| own.generation == generation && own.stage == OwnershipStage::Held) {
         return Err(refused(format!("node number {node} does not own it in generation {generation}")));
     }
     let revision = state.revision.next();
@@ -73,9 +73,9 @@ pub(super) fn preemption_events(state: &ClusterState, group: &GroupName, node: N
 pub(super) fn confirm_stopped(
     state: &mut ClusterState,
     node: NodeId,
-    copies: &[(GroupName, Generation)],
+    ownerships: &[(GroupName, Generation)],
 ) -> Accepted {
-    let is_selected = super::ownership::select_ownerships(state, copies);
+    let is_selected = super::ownership::select_ownerships(state, ownerships);
     let has_stopped =
         |former: &FormerDiskOwner| former.node == node && is_selected(&former.group, former.generation);
     let stopped = state.reservations.former_owners.iter().filter(|former| has_stopped(former));

@@ -4,7 +4,7 @@
 //! that decides on a takeover has therefore applied every grace period on which the owner relies.
 
 use super::Accepted;
-use model::stored::{ClusterState, CopyStage, GroupRecord, RestartGrace};
+use model::stored::{ClusterState, GroupRecord, OwnershipStage, RestartGrace};
 use model::{Generation, GroupName, Incarnation, NodeId, Timestamp};
 
 pub(super) fn begin(
@@ -12,17 +12,17 @@ pub(super) fn begin(
     since: Timestamp,
     node: NodeId,
     incarnation: Incarnation,
-    copies: &[(GroupName, Generation)],
+    ownerships: &[(GroupName, Generation)],
 ) -> Accepted {
     // A delayed request from a previous incarnation must not replace the grace period of the current one.
     if state.nodes.get(&node).is_none_or(|member| member.incarnation != Some(incarnation)) {
         return Accepted::unchanged();
     }
     let mut accepted = Accepted::unchanged();
-    for (group, generation) in copies {
+    for (group, generation) in ownerships {
         let Some(record) = state.groups.get_mut(group) else { continue };
-        let copy = record.copies.get(&node);
-        if copy.is_some_and(|copy| copy.generation == *generation && copy.stage == CopyStage::Held) {
+        let copy = record.ownerships.get(&node);
+        if copy.is_some_and(|copy| copy.generation == *generation && copy.stage == OwnershipStage::Held) {
             record.restart_grace.insert(node, RestartGrace { generation: *generation, incarnation, since });
             accepted = Accepted::without_event();
         }
@@ -60,7 +60,7 @@ pub(super) fn defers_revocation(
 
 /// Removes the grace periods of ownerships that no longer exist.
 pub(super) fn remove_stale(record: &mut GroupRecord) {
-    let GroupRecord { copies, restart_grace, .. } = record;
+    let GroupRecord { ownerships, restart_grace, .. } = record;
     restart_grace
-        .retain(|node, grace| copies.get(node).is_some_and(|copy| copy.generation == grace.generation));
+        .retain(|node, grace| ownerships.get(node).is_some_and(|copy| copy.generation == grace.generation));
 }

@@ -63,7 +63,7 @@ pub(super) fn form_from_backup(
 /// All nodes, and the former members that have not been confirmed down. Any of them may have taken over any group
 /// since the backup.
 fn nodes_that_may_run_groups(state: &ClusterState) -> BTreeSet<NodeId> {
-    let owners = state.groups.values().flat_map(|group| group.copies.keys()).copied();
+    let owners = state.groups.values().flat_map(|group| group.ownerships.keys()).copied();
     let former = owners.chain(state.unconfirmed_old_nodes()).filter(|id| state.evicted.contains_key(id));
     state.nodes.keys().copied().chain(former).collect()
 }
@@ -88,9 +88,9 @@ fn reset_old_cluster(state: &mut ClusterState, ctx: &CommandContext) {
 
 /// Removes the owners and failures of a group. Its desired state and the location of its data remain.
 fn reset_group(group: &mut GroupRecord) {
-    (group.last, group.asked) = (None, None);
+    (group.last, group.move_target) = (None, None);
     (group.migration, group.failed_migration) = (None, None);
-    group.copies.clear();
+    group.ownerships.clear();
     group.failures.clear();
     group.failovers.clear();
     group.former.clear();

@@ -3,7 +3,7 @@
 use super::{Accepted, CommandContext, CommandResult};
 use events::ThirdVoteSet;
 use model::stored::{
-    ClusterState, NodeIntent, NodeMeans, NodeRecord, ProtocolRange, ReadinessRecord, Rejection,
+    ClusterState, NodeCapabilities, NodeIntent, NodeRecord, ProtocolRange, ReadinessRecord, Rejection,
     SoftwareVersion, VotePlace,
 };
 use model::{NodeId, NodeName};
@@ -49,7 +49,7 @@ pub(super) fn set(state: &mut ClusterState, ctx: &CommandContext, place: &VotePl
         incarnation: None,
         types: BTreeMap::new(),
         intent: NodeIntent::default(),
-        means: NodeMeans::default(),
+        capabilities: NodeCapabilities::default(),
         readiness: ReadinessRecord::default(),
         attributes: BTreeMap::new(),
         place: Some(place.clone()),

@@ -62,7 +62,7 @@ async fn wait_until_started(
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     let settled = fully_settled(&inputs.spec, View { stopped: false, ..inputs.view.clone() });
-    let placed = settled.groups.iter().filter(|(_, group)| !group.copies.is_empty() && !group.maintenance);
+    let placed = settled.groups.iter().filter(|(_, group)| !group.instances.is_empty() && !group.maintenance);
     let names: BTreeSet<&str> = placed.map(|(name, _)| name.as_str()).collect();
     let is_expected = |group: &GroupStatus| names.contains(group.name.as_str());
     let is_started = |group: &GroupStatus| {

@@ -9,7 +9,7 @@ use crate::failure::CliError;
 use crate::files::read_bounded;
 use crate::paint::sanitize;
 use crate::render::wrap;
-use importer::{FenceFile, Finding, Verdict};
+use importer::{FenceFile, Fidelity, Finding};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -104,12 +104,14 @@ fn write_fence_file(dir: &Path, file: &FenceFile) -> Result<(), CliError> {
 
 fn render_report(findings: &[Finding], width: Option<u16>) -> String {
     let mut text = String::new();
-    for (verdict, heading) in
-        [(Verdict::Same, "The same"), (Verdict::Differs, "Differs"), (Verdict::NoEquivalent, "No equivalent")]
-    {
+    for (verdict, heading) in [
+        (Fidelity::Same, "The same"),
+        (Fidelity::Differs, "Differs"),
+        (Fidelity::NoEquivalent, "No equivalent"),
+    ] {
         let all = || findings.iter().filter(|finding| finding.verdict == verdict);
         let lines = match verdict {
-            Verdict::Same => {
+            Fidelity::Same => {
                 vec![
                     all()
                         .map(|item| format!("{} ({})", item.subject, item.line))

@@ -161,10 +161,10 @@ fn show_progress(context: &mut Context<'_>, line: &str) {
 async fn roles_pending(client: &Client, watched: &BTreeMap<String, String>, idle_for: Duration) -> bool {
     let Ok(inputs) = client.plan_inputs(&PlanInputsQuery::default()).await else { return false };
     let awaits_score = |(name, group): (&GroupName, &GroupView)| {
-        let move_target = group.copies.iter().find(|copy| group.asked.as_ref() == Some(&copy.node));
-        let lacks_primary = !group.copies.is_empty()
+        let move_target = group.instances.iter().find(|copy| group.move_target.as_ref() == Some(&copy.node));
+        let lacks_primary = !group.instances.is_empty()
             && !inputs.view.is_wanted_offline(name)
-            && group.copies.iter().all(|copy| !copy.primary);
+            && group.instances.iter().all(|copy| !copy.primary);
         watched.contains_key(name.as_str())
             && inputs.spec.group(name).is_some_and(GroupSpec::has_primaries)
             && (lacks_primary || move_target.is_some_and(|copy| !copy.primary && copy.promotion < Some(0)))
@@ -175,7 +175,7 @@ async fn roles_pending(client: &Client, watched: &BTreeMap<String, String>, idle
     // The primary adds the target of a move to the in-sync set once it has caught up, which takes as long as its lag.
     let is_catching_up = |(name, group): (&GroupName, &GroupView)| {
         watched.contains_key(name.as_str())
-            && group.asked.as_ref().is_some_and(|target| group.replication.catching_up.contains(target))
+            && group.move_target.as_ref().is_some_and(|target| group.replication.catching_up.contains(target))
     };
     if inputs.view.groups.iter().any(is_catching_up) {
         return true;

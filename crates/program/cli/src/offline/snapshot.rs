@@ -187,7 +187,7 @@ impl Snapshot {
     pub(super) fn to_view(&self, spec: &ClusterSpec, as_of_ms: u64) -> (View, Vec<String>) {
         let mut notes = Vec::new();
         let nodes = self.nodes.iter().map(|node| NodeView {
-            standing: parse_node_state(node, &mut notes),
+            availability: parse_node_state(node, &mut notes),
             not_ready: node
                 .not_ready
                 .iter()
@@ -239,7 +239,7 @@ impl Snapshot {
         // A status of version 0.1.0 names no roles: there the first owner is the primary.
         let has_primary = spec.group(name).is_some_and(GroupSpec::has_primaries)
             && resources.values().all(|state| state.is_serving());
-        let copies = group.owners().iter().enumerate().map(|(index, owner)| {
+        let instances = group.owners().iter().enumerate().map(|(index, owner)| {
             let primary =
                 has_primary && group.primaries.as_ref().map_or(index == 0, |all| all.contains(owner));
             InstanceView {
@@ -254,7 +254,7 @@ impl Snapshot {
                 resources: resources.clone(),
             }
         });
-        let mut view = GroupView { copies: copies.collect(), ..GroupView::default() };
+        let mut view = GroupView { instances: instances.collect(), ..GroupView::default() };
         let promotes_stale = spec.group(name).is_some_and(GroupSpec::promotes_stale);
         restrict_promotions(&mut view, group.replication.as_deref().unwrap_or_default(), promotes_stale);
         view
@@ -270,7 +270,7 @@ impl Snapshot {
 
 /// Where the cluster tracks the replicas, only a running one that is in sync has a promotion score.
 fn restrict_promotions(view: &mut GroupView, replicas: &[Replica], promotes_stale: bool) {
-    for instance in view.copies.iter_mut().filter(|instance| !instance.primary) {
+    for instance in view.instances.iter_mut().filter(|instance| !instance.primary) {
         let Some(replica) = replicas.iter().find(|replica| replica.node == instance.node) else { continue };
         let Some(in_sync) = replica.in_sync else { continue };
         let is_running =

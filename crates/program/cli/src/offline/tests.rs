@@ -330,14 +330,14 @@ fn status_with_clones_and_witness_is_parsed() {
     );
     fixture.write("clones.json", &status);
     let scenario = fixture.load("plan --file pg.toml --state clones.json").unwrap();
-    let copies = &scenario.view.groups.values().next().unwrap().copies;
-    let roles: Vec<_> = copies.iter().map(|copy| (copy.node.as_str(), copy.primary)).collect();
+    let instances = &scenario.view.groups.values().next().unwrap().instances;
+    let roles: Vec<_> = instances.iter().map(|copy| (copy.node.as_str(), copy.primary)).collect();
     assert_eq!(roles, [("n2", true), ("n1", false)]);
     assert_eq!(scenario.view.witness["1"].to_string(), "10.0.0.9");
 
     fixture.write("clones.json", &status.replace("\"owner\"", "\"primaries\":[],\"owner\""));
     let scenario = fixture.load("plan --file pg.toml --state clones.json").unwrap();
-    assert!(scenario.view.groups.values().flat_map(|group| &group.copies).all(|copy| !copy.primary));
+    assert!(scenario.view.groups.values().flat_map(|group| &group.instances).all(|copy| !copy.primary));
 }
 
 #[test]
@@ -372,10 +372,10 @@ fn node_and_resource_states_come_from_status() {
     let fixture = Fixture::new();
     let scenario = fixture.load("plan --file shop.toml --state status.json").unwrap();
     let node = |name: &str| scenario.view.nodes.iter().find(|node| node.name.as_str() == name).unwrap();
-    assert_eq!(node("n2").standing, planner::NodeAvailability::Down);
+    assert_eq!(node("n2").availability, planner::NodeAvailability::Down);
     assert_eq!(node("n3").not_ready[0].resource.as_deref(), Some("web/site"));
     let web = scenario.view.groups.iter().find(|(name, _)| name.as_str() == "web").unwrap().1;
-    assert_eq!(web.copies[0].takeover, planner::Takeover::At(1_795_372_200_000 + 1_453));
+    assert_eq!(web.instances[0].takeover, planner::Takeover::At(1_795_372_200_000 + 1_453));
     let unknown = STATUS.replacen("\"state\": \"up\"", "\"state\": \"resting\"", 1);
     fixture.write("newer.json", &unknown);
     let scenario = fixture.load("plan --file shop.toml --state newer.json").unwrap();

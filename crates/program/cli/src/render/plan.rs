@@ -135,7 +135,7 @@ pub(super) fn input_summary(scenario: &Scenario) -> Vec<(&'static str, String)> 
 
 fn nodes(scenario: &Scenario) -> String {
     let all = &scenario.view.nodes;
-    let name = |node: &planner::NodeView| match node.standing {
+    let name = |node: &planner::NodeView| match node.availability {
         planner::NodeAvailability::Up => sanitize(node.name.as_str()),
         other => {
             let state = api::NodeState::from(super::json_name(other).as_str());

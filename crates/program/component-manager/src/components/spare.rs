@@ -32,7 +32,7 @@ fn check_group(state: &ClusterState, group: &GroupSpec) -> Option<GroupWithoutSp
     }
     let may_own =
         |node: &NodeRecord| group.possible_owners.is_empty() || group.possible_owners.contains(&node.name);
-    let holds = |id| record.is_some_and(|record| record.copies.contains_key(id));
+    let holds = |id| record.is_some_and(|record| record.ownerships.contains_key(id));
     let (owners, others): (Vec<_>, Vec<_>) =
         state.nodes.iter().filter(|(_, node)| may_own(node)).partition(|(id, _)| holds(*id));
     // Missing plug-in files have their own events. This event concerns only the baseline.

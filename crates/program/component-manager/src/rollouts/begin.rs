@@ -96,7 +96,7 @@ fn choose_nodes(
     for (id, (maintenance, owned)) in &mut chosen {
         *maintenance = state.nodes.get(id).is_some_and(|record| record.readiness.maintenance);
         // A primary counts twice, so that its replicas come first and it is switched over only once.
-        let instances = state.groups.values().filter_map(|group| group.copies.get(id));
+        let instances = state.groups.values().filter_map(|group| group.ownerships.get(id));
         *owned = instances.map(|instance| 1 + usize::from(instance.primary)).sum();
     }
     Ok((chosen, down))

@@ -119,10 +119,10 @@ fn member_states(
 fn blocks_recovery(state: &ClusterState, id: NodeId, record: &NodeRecord) -> bool {
     let is_owned = |path: &str| {
         let group = path.split_once('/').and_then(|(group, _)| GroupName::new(group).ok());
-        group.and_then(|group| state.groups.get(&group)).is_some_and(|group| !group.copies.is_empty())
+        group.and_then(|group| state.groups.get(&group)).is_some_and(|group| !group.ownerships.is_empty())
     };
     let mut verdicts = record.readiness.resources.iter();
-    state.groups.values().all(|group| !group.copies.contains_key(&id))
+    state.groups.values().all(|group| !group.ownerships.contains_key(&id))
         && verdicts.any(|(path, verdict)| verdict.degree > ReadinessDegree::Lowered && !is_owned(path))
 }
 

@@ -28,7 +28,7 @@ pub(super) fn cluster_facts(node: &Node, state: &ClusterState, rollout: &Rollout
         if let Some(turn) = drain {
             facts.add_moved_instances(name.as_str(), record, turn.since, node_data::clock::wall());
         }
-        for owner in record.copies.keys() {
+        for owner in record.ownerships.keys() {
             facts.owned_group.insert(*owner, name.to_string());
             let obstacle = state
                 .spec

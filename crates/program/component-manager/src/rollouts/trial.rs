@@ -28,7 +28,7 @@ pub(super) fn trial_obstacle(node: &Node, state: &ClusterState, rollout: &Rollou
     let turn = rollout.turn.as_ref().filter(|_| rollout.os_update().is_some())?;
     let must_start = |trial: &Trial| {
         let is_requested =
-            state.groups.get(&trial.group).is_some_and(|record| record.asked == Some(turn.node));
+            state.groups.get(&trial.group).is_some_and(|record| record.move_target == Some(turn.node));
         let may_own = |spec: &GroupSpec| {
             let here = state.nodes.get(&turn.node).map(|member| &member.name);
             spec.possible_owners.is_empty() || here.is_some_and(|name| spec.possible_owners.contains(name))
@@ -69,8 +69,9 @@ fn trial_candidates(node: &Node, state: &ClusterState, rollout: &RolloutRecord) 
             && kinds(group).iter().any(|kind| !proven.contains(kind))
     };
     let moves = |group: &GroupName| {
-        let copies = state.groups.get(group).map(|record| &record.copies);
-        let owners: Vec<NodeId> = copies.into_iter().flat_map(|copies| copies.keys().copied()).collect();
+        let ownerships = state.groups.get(group).map(|record| &record.ownerships);
+        let owners: Vec<NodeId> =
+            ownerships.into_iter().flat_map(|ownerships| ownerships.keys().copied()).collect();
         let comes_later = |owner: &NodeId| rollout.order.contains(owner) && !rollout.done.contains(owner);
         match owners.as_slice() {
             // The group starts without a move, or is already starting.
@@ -96,7 +97,8 @@ fn may_move_for_trial(state: &ClusterState, rollout: &RolloutRecord, group: &Gro
 pub(super) async fn move_trial_group(node: &Node, state: &ClusterState, rollout: &RolloutRecord) {
     let Some(turn) = rollout.turn.as_ref().filter(|turn| turn.stage == RolloutStage::Soaking) else { return };
     let Some(trial) = select_trial(node, state, rollout).filter(|trial| trial.needs_move) else { return };
-    let is_requested = state.groups.get(&trial.group).is_some_and(|record| record.asked == Some(turn.node));
+    let is_requested =
+        state.groups.get(&trial.group).is_some_and(|record| record.move_target == Some(turn.node));
     let Some(to) = state.nodes.get(&turn.node).map(|record| record.name.clone()).filter(|_| !is_requested)
     else {
         return;
@@ -111,7 +113,7 @@ pub(super) async fn move_trial_group(node: &Node, state: &ClusterState, rollout:
 pub(super) async fn cancel_trial_moves(node: &Node, state: &ClusterState, rollout: &RolloutRecord) {
     let Some(turn) = rollout.turn.as_ref().filter(|turn| turn.stage == RolloutStage::Soaking) else { return };
     let is_requested =
-        |group: &&GroupName| state.groups.get(*group).is_some_and(|it| it.asked == Some(turn.node));
+        |group: &&GroupName| state.groups.get(*group).is_some_and(|it| it.move_target == Some(turn.node));
     for group in turn.tries.iter().filter(is_requested) {
         let command = Command::SetGroup { group: group.clone(), change: GroupChange::Move(None) };
         if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {

@@ -250,7 +250,7 @@ impl Turn {
             return StageResult::passed();
         }
         let owned_here = |(name, group): (&GroupName, &GroupRecord)| {
-            group.copies.contains_key(&self.id).then(|| name.clone())
+            group.ownerships.contains_key(&self.id).then(|| name.clone())
         };
         let Some(group) = self.state.groups.iter().find_map(owned_here) else {
             return StageResult::Waiting("waiting for resources to leave the node".to_owned());

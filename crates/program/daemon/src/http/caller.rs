@@ -3,8 +3,9 @@
 //! Nodes and administrators are different kinds of callers. A node certificate grants access to the peer routes only.
 //! A local user or a credential grants access to the administrative routes only.
 
-use super::problem::ApiError;
 use api::{Problem, ProblemKind};
+use api_server::Connection;
+use api_server::problem::ApiError;
 use axum::extract::FromRequestParts;
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
@@ -17,23 +18,6 @@ use peer_network::paths::{INCARNATION, OPEN_TO_WITNESSES};
 use peer_network::tls::secret_hash;
 use std::net::SocketAddr;
 use std::sync::Arc;
-
-/// The properties of a connection. The listener attaches them to each request.
-#[derive(Debug, Clone)]
-pub enum Connection {
-    /// A connection to the local socket.
-    Local {
-        /// The client's user id, as reported by the kernel.
-        uid: u32,
-    },
-    /// A TLS connection.
-    Tls {
-        /// The SHA-256 fingerprint of the client certificate, which chains to the cluster CA.
-        certificate: Option<String>,
-        /// The client's address.
-        from: SocketAddr,
-    },
-}
 
 /// A caller with the administrator role, which includes authorized local users.
 #[derive(Debug, Clone)]

@@ -1,6 +1,6 @@
 //! The `?if_revision=N` precondition, which every modifying route accepts.
 
-use super::body::Query;
+use api_server::body::Query;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::Response;

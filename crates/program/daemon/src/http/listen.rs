@@ -3,8 +3,8 @@
 //! If the address is unavailable (a cable is unplugged, an interface appears late), binding is retried every second
 //! while the other addresses are served. A node must start with whichever networks it has.
 
-use super::caller::Connection;
 use super::connection_limit::{ConnectionLimiter, ConnectionSlot};
+use api_server::Connection;
 use axum::Router;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -130,7 +130,7 @@ async fn serve_connection(
     if is_member {
         slot.exempt_from_eviction();
     }
-    let service = super::service(router, Connection::Tls { certificate, from }, Some(slot));
+    let service = api_server::service(router, Connection::Tls { certificate, from }, slot);
     let mut server = auto::Builder::new(TokioExecutor::new());
     // A member's connections stay open between requests. All other clients must send a request within the timeout.
     let header_timeout = (!is_member).then_some(HEADER_READ_TIMEOUT);

@@ -3,9 +3,9 @@
 //! A browser makes such requests with its own access to this node: a client certificate, or the local socket forwarded
 //! by `ssh -L`. Other clients send neither `Origin` nor `Sec-Fetch-Site`, so the browser checks do not affect them.
 
-use super::caller::Connection;
-use super::problem::ApiError;
 use api::{Problem, ProblemKind};
+use api_server::Connection;
+use api_server::problem::ApiError;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, Method, header};
 use axum::middleware::Next;

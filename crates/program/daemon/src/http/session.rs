@@ -6,7 +6,8 @@
 //! Cookies are not isolated by port, so the browser sends them to every service at the node's address. A session is
 //! therefore also bound to the browser's address.
 
-use super::caller::{Connection, role_of};
+use super::caller::role_of;
+use api_server::Connection;
 use axum::http::header::COOKIE;
 use axum::http::{HeaderMap, HeaderValue};
 use base64::Engine as _;

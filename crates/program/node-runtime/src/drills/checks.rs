@@ -90,7 +90,8 @@ pub(super) async fn check_groups(node: &Arc<Node>) {
         let components = here.running.drills.checks.components.borrow().clone();
         let round = |(group, checks, has_command): &(GroupName, GroupChecks, bool)| {
             let is_standby = books.ledger.is_standby(of_state.runtime_names.runtime_group(group));
-            let owner = of_state.groups.get(group).and_then(|record| record.copies.keys().next().copied());
+            let owner =
+                of_state.groups.get(group).and_then(|record| record.ownerships.keys().next().copied());
             let mut round = Round::new(group, is_standby, owner.filter(|_| checks.has_disk));
             for resource in &checks.resources {
                 let found = components.get(&format!("{group}/{}", resource.name));

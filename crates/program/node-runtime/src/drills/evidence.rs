@@ -22,7 +22,7 @@ pub(crate) fn collect_evidence(
 ) -> Vec<Evidence> {
     let record = state.groups.get(&group.name);
     let serves = |id: NodeId| {
-        let copy = record.and_then(|record| record.copies.get(&id));
+        let copy = record.and_then(|record| record.ownerships.get(&id));
         copy.is_some_and(|copy| copy.primary || !group.has_primaries())
     };
     let standbys =

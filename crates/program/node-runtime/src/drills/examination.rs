@@ -68,7 +68,7 @@ pub(super) fn local_plan(node: &Node, state: &ClusterState, group: &GroupSpec) -
 }
 
 pub(super) fn is_owner(state: &ClusterState, group: &GroupName, node: NodeId) -> bool {
-    state.groups.get(group).is_some_and(|record| record.copies.contains_key(&node))
+    state.groups.get(group).is_some_and(|record| record.ownerships.contains_key(&node))
 }
 
 /// Runs a drill, again after an interruption, and once more after a failure that may be accidental.

@@ -4,7 +4,7 @@
 
 use super::{COMPLETION_TIMEOUT, require_no_membership, wait_until};
 use crate::node::Node;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use api::{InitResponse, JoinResponse, Problem, ProblemKind};
 use model::ClusterName;
 use model::stored::{Identity, JoinToken};
@@ -17,7 +17,7 @@ use peer_network::tls;
 pub async fn confirm_formed(node: &Node, name: &ClusterName) -> Result<Option<InitResponse>, Problem> {
     let _guard = node.bootstrap_lock.lock().await;
     let Some(identity) = node.identity.borrow().clone() else {
-        let is_new = *node.obstacle.borrow() == Obstacle::None;
+        let is_new = *node.obstacle.borrow() == MembershipObstacle::None;
         return if is_new { Ok(None) } else { Err(unusable_membership(node)) };
     };
     if identity.cluster_name != *name {

@@ -91,12 +91,12 @@ fn nodes_with_missing_results(node: &Node) -> Vec<NodeId> {
 
 /// The verdict of a check, which changes only after `fall` or `rise` consecutive contrary results.
 #[derive(Default)]
-struct Verdict {
+struct CheckState {
     is_good: Option<bool>,
     contrary: u32,
 }
 
-impl Verdict {
+impl CheckState {
     /// Records a result. Returns whether the verdict has changed; the first result sets it.
     fn record(&mut self, is_good: bool, needed: u32) -> bool {
         self.contrary = if self.is_good == Some(is_good) { 0 } else { self.contrary + 1 };
@@ -109,7 +109,7 @@ impl Verdict {
 }
 
 async fn run_check_loop(node: Arc<Node>, check: CheckSpec) {
-    let mut verdict = Verdict::default();
+    let mut verdict = CheckState::default();
     loop {
         let problem = find_problem(&check).await;
         let (is_first, is_good) = (verdict.is_good.is_none(), problem.is_none());
@@ -148,7 +148,7 @@ fn decides_unplaced_group(node: &Node, check: &CheckSpec) -> bool {
     let state = node.state();
     state.spec.groups.iter().any(|group| {
         group.policy.rules.iter().any(|rule| rule.node.contains_key(check.name.as_str()))
-            && state.groups.get(&group.name).is_none_or(|record| record.copies.is_empty())
+            && state.groups.get(&group.name).is_none_or(|record| record.ownerships.is_empty())
     })
 }
 
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn only_consecutive_results_change_verdict() {
-        let mut verdict = Verdict::default();
+        let mut verdict = CheckState::default();
         let changes =
             [true, false, true, false, false, false, true, true].map(|result| verdict.record(result, 2));
         assert_eq!(changes, [true, false, false, false, true, false, false, true]);

@@ -48,11 +48,11 @@ impl ReportedConcerns {
 
 /// The groups of lost nodes that cannot be taken over automatically, each with its owner and the reason.
 pub fn unsafe_takeovers(node: &Node, state: &ClusterState) -> Vec<(GroupName, NodeId, String)> {
-    let copies =
-        state.groups.iter().flat_map(|(group, record)| record.copies.keys().map(move |id| (group, *id)));
+    let ownerships =
+        state.groups.iter().flat_map(|(group, record)| record.ownerships.keys().map(move |id| (group, *id)));
     let observed = crate::planning::view::current_observations(node, state);
-    let lost =
-        copies.filter(|(_, id)| !observed.is_available(*id) && !node.leading.fences.will_fence(state, *id));
+    let lost = ownerships
+        .filter(|(_, id)| !observed.is_available(*id) && !node.leading.fences.will_fence(state, *id));
     lost.filter_map(|(group, id)| match node.leading.leases.earliest_takeover(node, state, group, id) {
         Takeover::Never(reason) => Some((group.clone(), id, reason)),
         Takeover::Now | Takeover::At(_) => None,

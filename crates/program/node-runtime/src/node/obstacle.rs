@@ -6,7 +6,7 @@ use model::{Incarnation, NodeName};
 /// An obstacle to participation that the engine itself does not detect or resolve. At most one is recorded at a time,
 /// and it remains until it is resolved or replaced.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum MembershipObstacle {
     /// There is no obstacle.
     #[default]
     None,
@@ -50,7 +50,7 @@ pub enum Obstacle {
     Stopped { problem: String },
 }
 
-impl Obstacle {
+impl MembershipObstacle {
     /// Whether the engine must not run.
     pub fn blocks_engine(&self) -> bool {
         !matches!(self, Self::None | Self::Stopped { .. })

@@ -13,11 +13,12 @@ pub fn move_obstacle(spec: &ClusterSpec, view: &View, group: &GroupName, to: &No
     }
     let known = requested.groups.entry(group.clone()).or_default();
     known.retry_migration();
-    known.asked = Some(to.clone());
+    known.move_target = Some(to.clone());
     let report = planner::explain(spec, &requested, group)?;
     if let Some(place) = report.places.iter().find(|place| place.node == *to) {
         let has_roles = spec.group(group)?.policy.clones.is_some_and(|clones| clones.primaries > 0);
-        let has_instance = view.groups.get(group)?.copies.iter().any(|copy| copy.owned && copy.node == *to);
+        let has_instance =
+            view.groups.get(group)?.instances.iter().any(|copy| copy.owned && copy.node == *to);
         let reason = "the instance on that node cannot become primary: it is not online, its agent gives it no \
                    promotion score, a rule forbids it, or a group that runs with the primary cannot run there";
         // A healthy replica is not refused: the primary adds the target of a move to the in-sync set.
@@ -44,7 +45,7 @@ pub fn only_ready_nodes(spec: &ClusterSpec) -> ClusterSpec {
 /// The groups that run on a node and could not run anywhere if it were drained.
 pub fn groups_stranded_by_drain(spec: &ClusterSpec, view: &View, node: &NodeName) -> Vec<String> {
     let is_there = |(_, group): &(&GroupName, &GroupView)| {
-        group.copies.iter().any(|copy| copy.owned && copy.node == *node)
+        group.instances.iter().any(|copy| copy.owned && copy.node == *node)
     };
     let there: Vec<&GroupName> = view.groups.iter().filter(is_there).map(|(name, _)| name).collect();
     if there.is_empty() {
@@ -52,7 +53,7 @@ pub fn groups_stranded_by_drain(spec: &ClusterSpec, view: &View, node: &NodeName
     }
     let mut drained = view.clone();
     if let Some(node) = drained.nodes.iter_mut().find(|other| other.name == *node) {
-        node.standing = NodeAvailability::Draining;
+        node.availability = NodeAvailability::Draining;
     }
     let plan = planner::plan(spec, &drained);
     let has_place = |name: &GroupName| {

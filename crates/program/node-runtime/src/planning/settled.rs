@@ -36,7 +36,7 @@ pub fn describe_unsettled(spec: &ClusterSpec, view: &View) -> Option<String> {
 /// Returns a group that should be online, but has failed and runs nowhere.
 pub fn find_failed_group(spec: &ClusterSpec, view: &View) -> Option<String> {
     let has_failed = |(group, known): &(&GroupSpec, &GroupView)| {
-        !known.failures.is_empty() && !known.copies.iter().any(|instance| instance.is_running(group))
+        !known.failures.is_empty() && !known.instances.iter().any(|instance| instance.is_running(group))
     };
     managed_groups(spec, view).find(has_failed).map(|(group, _)| group.name.to_string())
 }
@@ -45,7 +45,7 @@ fn describe_transition(group: &GroupView) -> Option<String> {
     let is_changing = |instance: &&InstanceView| {
         instance.resources.values().any(|state| matches!(state, State::Starting | State::Stopping))
     };
-    let instance = group.copies.iter().find(is_changing)?;
+    let instance = group.instances.iter().find(is_changing)?;
     Some(format!("a resource is starting or stopping on {}", instance.node))
 }
 
@@ -54,7 +54,7 @@ fn describe_transition(group: &GroupView) -> Option<String> {
 /// asynchronous.
 fn describe_replicas(group: &GroupView, is_asynchronous: bool) -> Option<String> {
     let (primaries, replicas): (Vec<&InstanceView>, Vec<&InstanceView>) =
-        group.copies.iter().filter(|instance| instance.owned).partition(|instance| instance.primary);
+        group.instances.iter().filter(|instance| instance.owned).partition(|instance| instance.primary);
     let facts = &group.replication;
     if replicas.is_empty() {
         return None;
@@ -79,8 +79,8 @@ mod tests {
         json!({"node": node, "owned": true, "primary": primary, "promotion": promotion, "resources": {"db": "online"}})
     }
 
-    fn describe(copies: &[Value], replication: &Value) -> Option<String> {
-        let group = json!({"copies": copies, "replication": replication});
+    fn describe(instances: &[Value], replication: &Value) -> Option<String> {
+        let group = json!({"copies": instances, "replication": replication});
         describe_replicas(&serde_json::from_value(group).unwrap(), false)
     }
 

@@ -1,7 +1,7 @@
 //! On every node: keeps its endpoints, software version and incarnation current in the database.
 
 use crate::node::Node;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use model::NodeId;
 use model::stored::{Actor, Command, ProtocolRange, SoftwareVersion};
 use node_data::clock;
@@ -25,7 +25,7 @@ pub(crate) async fn reconcile_own_record(node: Arc<Node>) {
             && record.protocol == state.advertised_protocol()
             && record.software == SoftwareVersion::current()
             && record.incarnation == Some(node.incarnation());
-        if same || *node.obstacle.borrow() != Obstacle::None || !node.quorum().has {
+        if same || *node.obstacle.borrow() != MembershipObstacle::None || !node.quorum().has {
             continue;
         }
         let command = update_node_command(&node, id, state.advertised_protocol());

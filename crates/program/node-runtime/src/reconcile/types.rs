@@ -6,7 +6,7 @@
 //! that are unusable.
 
 use crate::node::Node;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use model::TypeName;
 use model::desired::ClusterSpec;
 use model::stored::{Actor, Command, TypeProblem};
@@ -59,7 +59,8 @@ pub(crate) async fn reconcile_types(node: Arc<Node>) {
         for (kind, problem) in earlier {
             types.entry(kind.clone()).or_insert_with(|| problem.clone());
         }
-        if record.types == types || *node.obstacle.borrow() != Obstacle::None || !node.quorum().has {
+        if record.types == types || *node.obstacle.borrow() != MembershipObstacle::None || !node.quorum().has
+        {
             continue;
         }
         let command = Command::ReportTypes { node: id, types };

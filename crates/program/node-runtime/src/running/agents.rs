@@ -55,7 +55,7 @@ fn has_agents(spec: &&GroupSpec) -> bool {
 pub(super) fn clone_instances(state: &ClusterState) -> BTreeSet<(GroupName, NodeId)> {
     let clones = state.spec.groups.iter().filter(|spec| spec.policy.clones.is_some()).filter(has_agents);
     let records = clones.filter_map(|spec| state.groups.get_key_value(&spec.name));
-    records.flat_map(|(group, record)| record.copies.keys().map(|id| (group.clone(), *id))).collect()
+    records.flat_map(|(group, record)| record.ownerships.keys().map(|id| (group.clone(), *id))).collect()
 }
 
 /// The lost nodes whose instances of clones have not been released yet, and so may still be running.
@@ -82,8 +82,8 @@ fn collect_clone_limits(state: &ClusterState) -> BTreeMap<GroupName, CloneLimits
 fn collect_instances(node: &Node, state: &ClusterState) -> Vec<ClusterInstance> {
     let mut all = Vec::new();
     for spec in state.spec.groups.iter().filter(has_agents) {
-        let copies = state.groups.get(&spec.name).into_iter().flat_map(|record| &record.copies);
-        for (id, copy) in copies.filter(|(id, _)| node.is_up(**id)) {
+        let ownerships = state.groups.get(&spec.name).into_iter().flat_map(|record| &record.ownerships);
+        for (id, copy) in ownerships.filter(|(id, _)| node.is_up(**id)) {
             let Some(name) = execution::overview::node_name(state, *id) else { continue };
             let role = match (spec.has_primaries(), copy.primary) {
                 (false, _) => Role::Started,

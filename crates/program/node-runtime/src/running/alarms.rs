@@ -7,7 +7,7 @@ use model::stored::ClusterState;
 /// `here` if there is none.
 pub fn unsafe_gates(state: &ClusterState, here: &str) -> Vec<Alarm> {
     let alarms = state.spec.unsafe_gates().map(|(group, resource, problem)| {
-        let owner = state.groups.get(&group.name).and_then(|record| record.copies.keys().next());
+        let owner = state.groups.get(&group.name).and_then(|record| record.ownerships.keys().next());
         let owner = owner.and_then(|owner| execution::overview::node_name(state, *owner));
         Alarm {
             event: events::GateUnsafeForStorage::ENTRY.id,

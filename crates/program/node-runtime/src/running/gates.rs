@@ -14,7 +14,7 @@ use execution::Target;
 use execution::runner::{Enforcement, Enforcer};
 use lease_gate::{BackendChoice, BackendKind, Gate, GateError, InterfaceScan, InterfaceScanner};
 use model::stored::{
-    Actor, ClusterState, Command, GateKind, ImageRecord, NodeMeans, StartedImage, StorageReach,
+    Actor, ClusterState, Command, GateKind, ImageRecord, NodeCapabilities, StartedImage, StorageReach,
 };
 use model::{Moment, NodeId};
 use node_data::clock;
@@ -161,11 +161,11 @@ impl Gates {
     }
 
     /// The gates on which a successor may rely.
-    pub fn capabilities(&self) -> NodeMeans {
+    pub fn capabilities(&self) -> NodeCapabilities {
         let covered = self.gate.as_ref().filter(|_| self.problems().is_empty());
         let kind = covered.map(Gate::kind);
         let units = self.units.as_ref().filter(|_| kind == Some(BackendKind::Bpf));
-        NodeMeans {
+        NodeCapabilities {
             sbd: false,
             gate: kind.map(|kind| match kind {
                 BackendKind::Bpf => GateKind::Bpf,
@@ -450,7 +450,7 @@ impl StorageWatch {
         let state = node.state();
         let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id());
         let others: Vec<&StorageReach> =
-            others.filter_map(|(_, other)| other.means.storage.as_ref()).collect();
+            others.filter_map(|(_, other)| other.capabilities.storage.as_ref()).collect();
         let is_elsewhere =
             |disk: &str| others.iter().any(|other| other.used.contains(disk) || other.unused.contains(disk));
         let reach = storage.reach().cloned();
@@ -463,8 +463,10 @@ impl StorageWatch {
         self.storage = storage;
         let reported = node.running.capabilities().storage;
         let member = node.id().and_then(|id| Some((id, state.nodes.get(&id)?)));
-        let Some((id, _)) = member.filter(|(_, member)| member.means.storage == reported) else { return };
-        let has_all = state.nodes.values().all(|member| member.means.storage.is_some());
+        let Some((id, _)) = member.filter(|(_, member)| member.capabilities.storage == reported) else {
+            return;
+        };
+        let has_all = state.nodes.values().all(|member| member.capabilities.storage.is_some());
         let shared = state.shared_storage(id).filter(|_| has_all);
         if let Some(storage) = shared.clone().filter(|_| shared != self.reported) {
             node.log.raise(events::StorageShared { storage });
@@ -487,40 +489,42 @@ pub fn stop_keeper_if_unused(node: &Node) {
 
 /// Writes this node's capabilities to the database if they differ. Returns whether the database already matched.
 pub(super) async fn report_capabilities(node: &Arc<Node>) -> bool {
-    let (Some(id), state, mut means) = (node.id(), node.state(), node.running.capabilities()) else {
+    let (Some(id), state, mut capabilities) = (node.id(), node.state(), node.running.capabilities()) else {
         return false;
     };
     if !state.supports_protocol(2) {
-        (means.storage, means.units) = (None, None);
+        (capabilities.storage, capabilities.units) = (None, None);
     }
     if !state.supports_protocol(3) {
-        means.socket_units.clear();
+        capabilities.socket_units.clear();
     }
     let Some(member) = state.nodes.get(&id) else { return false };
     if node.running.lock().gates.images.is_none() {
-        means.images.clone_from(&member.means.images);
-        means.started_images.clone_from(&member.means.started_images);
+        capabilities.images.clone_from(&member.capabilities.images);
+        capabilities.started_images.clone_from(&member.capabilities.started_images);
     }
     if !state.supports_protocol(4) {
-        means.started_images.clear();
+        capabilities.started_images.clear();
     }
     if node.running.lock().gates.interfaces.is_none() || !state.supports_protocol(3) {
-        means.interfaces.clone_from(&member.means.interfaces);
+        capabilities.interfaces.clone_from(&member.capabilities.interfaces);
     }
-    super::with_runner(node, |runner| runner.set_protection_matches_record(!member.means.overstates(&means)));
-    if member.means == means {
+    super::with_runner(node, |runner| {
+        runner.set_protection_matches_record(!member.capabilities.overstates(&capabilities))
+    });
+    if member.capabilities == capabilities {
         return true;
     }
     let actor = Actor::Node(node.name().clone());
     // A failed write, for example without quorum, is retried at the next poll.
-    let _ = node.write(actor, Command::ReportMeans { node: id, means }).await;
+    let _ = node.write(actor, Command::ReportCapabilities { node: id, capabilities }).await;
     false
 }
 
 /// Whether this node has at least the protection that the database records for it.
 pub(super) fn protection_matches_record(node: &Node, id: NodeId, state: &ClusterState) -> bool {
-    let means = node.running.capabilities();
-    state.nodes.get(&id).is_none_or(|member| !member.means.overstates(&means))
+    let capabilities = node.running.capabilities();
+    state.nodes.get(&id).is_none_or(|member| !member.capabilities.overstates(&capabilities))
 }
 
 fn to_boot_ns(until: Moment) -> u64 {

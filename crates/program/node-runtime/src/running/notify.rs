@@ -253,7 +253,7 @@ fn nodes_by_role(
     let mut lists = (Vec::new(), Vec::new());
     let record = state.groups.get(&notice.id.group);
     for (id, member) in &state.nodes {
-        let designated = record.and_then(|record| record.copies.get(id)).map(|copy| copy.primary);
+        let designated = record.and_then(|record| record.ownerships.get(id)).map(|copy| copy.primary);
         let was_primary = match notice.verb {
             _ if member.name != notice.node => {
                 let is_up = node.is_up(*id) || node.id() == Some(*id);

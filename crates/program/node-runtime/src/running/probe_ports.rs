@@ -36,7 +36,8 @@ pub(crate) fn busy_port_alarms(state: &ClusterState, report: &Report) -> Vec<Ala
     let Some(member) = state.nodes.get(&report.node) else { return Vec::new() };
     let mut alarms = Vec::new();
     for group in &state.spec.groups {
-        let is_owner = state.groups.get(&group.name).is_some_and(|it| it.copies.contains_key(&report.node));
+        let is_owner =
+            state.groups.get(&group.name).is_some_and(|it| it.ownerships.contains_key(&report.node));
         let may_own = group.possible_owners.is_empty() || group.possible_owners.contains(&member.name);
         let Some(copy) = report.groups.get(&group.name).filter(|_| may_own && !is_owner) else { continue };
         for probe in group.resources.iter().filter(|resource| resource.is_load_balancer_probe()) {

@@ -3,7 +3,9 @@
 use super::with_runner;
 use crate::node::Node;
 use model::desired::GroupSpec;
-use model::stored::{Actor, ClusterState, Command, CopyRecord, CopyStage, NodeIntent, ReplicaRequest};
+use model::stored::{
+    Actor, ClusterState, Command, NodeIntent, OwnershipRecord, OwnershipStage, ReplicaRequest,
+};
 use model::{GroupName, NodeId, Secret};
 use resource_api::ResourceId;
 use resource_api::replication::{Peer, ReplicationMessage, ReplicationView};
@@ -23,7 +25,8 @@ pub(super) fn collect_views(node: &Node, state: &ClusterState) -> BTreeMap<Group
 fn build_view(node: &Node, state: &ClusterState, spec: &GroupSpec) -> Option<ReplicationView> {
     let (me, cluster) = node.id().zip(state.cluster.as_ref()).filter(|_| state.supports_protocol(3))?;
     let known = state.groups.get(&spec.name);
-    let held = |id: NodeId| known?.copies.get(&id).filter(|instance| instance.stage == CopyStage::Held);
+    let held =
+        |id: NodeId| known?.ownerships.get(&id).filter(|instance| instance.stage == OwnershipStage::Held);
     let owners = execution::replicas::possible_owners(state, spec);
     let prefix = format!("{}/", spec.name);
     let peer = |id: &NodeId| {
@@ -35,7 +38,7 @@ fn build_view(node: &Node, state: &ClusterState, spec: &GroupSpec) -> Option<Rep
             addresses: member.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect(),
             is_up: node.is_up(*id) && held(*id).is_some(),
             is_fit: is_ready && member.intent == NodeIntent::Active,
-            is_move_target: known.is_some_and(|known| known.asked == Some(*id)),
+            is_move_target: known.is_some_and(|known| known.move_target == Some(*id)),
         })
     };
     // Only data nodes have the CA's key; a witness does not.
@@ -48,7 +51,7 @@ fn build_view(node: &Node, state: &ClusterState, spec: &GroupSpec) -> Option<Rep
             .nodes
             .keys()
             .copied()
-            .find(|id| held(*id).is_some_and(|own: &CopyRecord| own.primary)),
+            .find(|id| held(*id).is_some_and(|own: &OwnershipRecord| own.primary)),
         peers: owners.iter().filter_map(peer).collect(),
         is_frozen: state.maintenance
             || state.spec.maintenance
@@ -82,7 +85,7 @@ fn propose_request(node: &Arc<Node>, group: &GroupName, request: ReplicaRequest)
     let Some(id) = node.id() else { return };
     let state = node.state();
     let group = state.runtime_names.configured_group(group).clone();
-    let Some(instance) = state.groups.get(&group).and_then(|known| known.copies.get(&id)) else { return };
+    let Some(instance) = state.groups.get(&group).and_then(|known| known.ownerships.get(&id)) else { return };
     let command = Command::ChangeReplicas { group, node: id, generation: instance.generation, request };
     let node = node.clone();
     scheduling::spawn(async move {

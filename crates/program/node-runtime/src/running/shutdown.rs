@@ -128,12 +128,12 @@ async fn move_or_stop_groups(node: &Arc<Node>) -> LeftRunning {
 }
 
 /// Gives these groups a restart grace period, and returns those that received it. An error means that none did.
-async fn leave_running(node: &Arc<Node>, copies: &Ownerships) -> Result<Ownerships, RestartGraceError> {
+async fn leave_running(node: &Arc<Node>, ownerships: &Ownerships) -> Result<Ownerships, RestartGraceError> {
     if is_system_stopping().await {
         return Err(RestartGraceError::SystemStopping);
     }
     let requested = now().boot;
-    let recorded = timeout(GRACE_REQUEST_TIMEOUT, record_grace(node, copies)).await;
+    let recorded = timeout(GRACE_REQUEST_TIMEOUT, record_grace(node, ownerships)).await;
     recorded.map_err(|_| RestartGraceError::Timeout)??;
     let running = with_runner(node, |runner| runner.extend_for_restart(now(), requested)).unwrap_or_default();
     if running.is_empty() {
@@ -156,7 +156,7 @@ fn with_configured_names(node: &Node, ownerships: &Ownerships) -> Ownerships {
 }
 
 /// Writes the grace period, and waits until the runner has applied it.
-async fn record_grace(node: &Arc<Node>, copies: &Ownerships) -> Result<(), WriteError> {
+async fn record_grace(node: &Arc<Node>, ownerships: &Ownerships) -> Result<(), WriteError> {
     let (id, incarnation) = (node.member_id()?, node.incarnation());
     // The database accepts the command only from the recorded incarnation, and this daemon may have just started.
     while node.state().supports_protocol(3)
@@ -164,8 +164,8 @@ async fn record_grace(node: &Arc<Node>, copies: &Ownerships) -> Result<(), Write
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let copies = with_configured_names(node, copies).into_iter().collect();
-    let command = Command::BeginRestartGrace { node: id, incarnation, copies };
+    let ownerships = with_configured_names(node, ownerships).into_iter().collect();
+    let command = Command::BeginRestartGrace { node: id, incarnation, ownerships };
     let written = node.write(Actor::Node(node.name().clone()), command).await;
     let revision = written?.revision;
     wait_until(node, GRACE_REQUEST_TIMEOUT, || node.running.has_applied(revision)).await;
@@ -224,8 +224,8 @@ async fn wait_until(node: &Node, limit: Duration, holds: impl Fn() -> bool) {
     }
 }
 
-fn join_names(copies: &Ownerships) -> String {
-    copies.keys().map(GroupName::as_str).collect::<Vec<_>>().join(", ")
+fn join_names(ownerships: &Ownerships) -> String {
+    ownerships.keys().map(GroupName::as_str).collect::<Vec<_>>().join(", ")
 }
 
 /// In a two-node cluster, waits until the removal of this node's vote is committed. The other node then has quorum on

@@ -293,7 +293,7 @@ async fn withdraw_outdated(node: &Arc<Node>, config: &config::Watchdog) {
 
 /// The timeout that the database promises to other nodes.
 fn recorded_timeout(node: &Node) -> Option<WatchdogRecord> {
-    node.state().nodes.get(&node.id()?)?.means.watchdog
+    node.state().nodes.get(&node.id()?)?.capabilities.watchdog
 }
 
 /// Stops advertising the watchdog. No group is opened on this node while the database still records it.

@@ -3,7 +3,7 @@
 use super::groups::ClusterGroups;
 use crate::leading::concerns;
 use crate::liveness::current_sightings;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use crate::node::{Node, quorum::Quorum};
 use api::{Alarm, GroupStatus, ResourceState};
 use model::stored::{ClusterState, NodeRecord, RolloutState};
@@ -109,25 +109,27 @@ fn local_alarms(node: &Node, quorum: &Quorum) -> Vec<Alarm> {
 }
 
 /// The event ID and the text of the alarm for an obstacle.
-fn obstacle_alarm(obstacle: &Obstacle) -> Option<(u32, String)> {
+fn obstacle_alarm(obstacle: &MembershipObstacle) -> Option<(u32, String)> {
     Some(match obstacle {
-        Obstacle::None => return None,
-        Obstacle::Evicted { reported_by: told_by } => {
-            (events::NotAMember::ENTRY.id, format!("evicted, according to {told_by}"))
+        MembershipObstacle::None => return None,
+        MembershipObstacle::Evicted { reported_by } => {
+            (events::NotAMember::ENTRY.id, format!("evicted, according to {reported_by}"))
         }
-        Obstacle::Duplicate { first: None, text, .. } => {
+        MembershipObstacle::Duplicate { first: None, text, .. } => {
             (events::DataDirectoryOutdated::ENTRY.id, text.clone())
         }
-        Obstacle::Duplicate { text, .. } => (events::DuplicateIdentityHere::ENTRY.id, text.clone()),
-        Obstacle::Incompatible { reported_by: told_by, theirs, .. } => {
-            let text = format!("incompatible with {told_by}, which supports protocol {theirs}");
+        MembershipObstacle::Duplicate { text, .. } => (events::DuplicateIdentityHere::ENTRY.id, text.clone()),
+        MembershipObstacle::Incompatible { reported_by, theirs, .. } => {
+            let text = format!("incompatible with {reported_by}, which supports protocol {theirs}");
             (events::VersionIncompatible::ENTRY.id, text)
         }
-        Obstacle::Unusable { problem, .. } => (events::DatabaseUnreadable::ENTRY.id, problem.clone()),
-        Obstacle::Diverged { .. } => {
+        MembershipObstacle::Unusable { problem, .. } => {
+            (events::DatabaseUnreadable::ENTRY.id, problem.clone())
+        }
+        MembershipObstacle::Diverged { .. } => {
             (events::DatabaseUnreadable::ENTRY.id, EngineStopReason::Diverged.to_string())
         }
-        Obstacle::Stopped { problem } => (events::DatabaseStopped::ENTRY.id, problem.clone()),
+        MembershipObstacle::Stopped { problem } => (events::DatabaseStopped::ENTRY.id, problem.clone()),
     })
 }
 

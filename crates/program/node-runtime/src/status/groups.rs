@@ -13,7 +13,7 @@ use execution::forecast::{Forecast, GroupForecast};
 use execution::{CopyReport, Report, Reports, ResourceReport, protection, takeover_wait};
 use lease::bound::Protection;
 use model::desired::GroupSpec;
-use model::stored::{ClusterState, CopyRecord, GroupRecord};
+use model::stored::{ClusterState, GroupRecord, OwnershipRecord};
 use model::{GroupName, NodeId};
 use peer_network::paths;
 use planner::{Action, GroupReport, NodeAvailability, Plan, State, Step};
@@ -188,7 +188,7 @@ impl GroupInputs<'_> {
     }
 
     /// The reports about a group, with the nodes that sent them.
-    fn copies(&self, spec: &GroupSpec) -> Vec<(NodeId, &CopyReport)> {
+    fn instances(&self, spec: &GroupSpec) -> Vec<(NodeId, &CopyReport)> {
         self.reports.iter().filter_map(|report| Some((report.node, report.groups.get(&spec.name)?))).collect()
     }
 
@@ -196,21 +196,22 @@ impl GroupInputs<'_> {
     fn failed_node(&self, spec: &GroupSpec, record: &GroupRecord) -> Option<String> {
         let has_failed = |report: &ResourceReport| resource_state(report) == ResourceState::Failed;
         let failed =
-            self.copies(spec).into_iter().filter(|(_, copy)| copy.resources.values().any(has_failed));
-        let node = failed.map(|(node, _)| node).max_by_key(|node| record.copies.contains_key(node))?;
+            self.instances(spec).into_iter().filter(|(_, copy)| copy.resources.values().any(has_failed));
+        let node = failed.map(|(node, _)| node).max_by_key(|node| record.ownerships.contains_key(node))?;
         Some(self.node.members.name(node))
     }
 
     fn resource_statuses(&self, spec: &GroupSpec, record: &GroupRecord) -> Vec<ResourceStatus> {
-        let copies = self.copies(spec);
-        let is_owner = |node: NodeId| record.copies.contains_key(&node);
+        let instances = self.instances(spec);
+        let is_owner = |node: NodeId| record.ownerships.contains_key(&node);
         let statuses = spec.resources.iter().map(|resource| {
-            let reported =
-                copies.iter().filter_map(|(node, copy)| Some((*node, copy.resources.get(&resource.name)?)));
+            let reported = instances
+                .iter()
+                .filter_map(|(node, copy)| Some((*node, copy.resources.get(&resource.name)?)));
             // The obstacle of a standby does not explain the state of a resource on the owner.
             let reported = reported
                 .filter(|(node, report)| {
-                    report.state != State::Offline || is_owner(*node) || record.copies.is_empty()
+                    report.state != State::Offline || is_owner(*node) || record.ownerships.is_empty()
                 })
                 .max_by_key(|(node, report)| (state_severity(resource_state(report)), is_owner(*node)));
             let state = match reported.map_or(ResourceState::Offline, |(_, report)| resource_state(report)) {
@@ -221,7 +222,7 @@ impl GroupInputs<'_> {
             };
             // Messages say "this node", which readers take for the owner.
             let reason = reported.filter(|(_, report)| !report.text.is_empty()).map(|(node, report)| {
-                match is_owner(node) && (record.copies.len() == 1 || state == ResourceState::Online) {
+                match is_owner(node) && (record.ownerships.len() == 1 || state == ResourceState::Online) {
                     true => report.text.clone(),
                     false => format!("on {}: {}", self.node.members.name(node), report.text),
                 }
@@ -241,7 +242,7 @@ impl GroupInputs<'_> {
     ) -> GroupStatus {
         let state = self.state;
         let resources = self.resource_statuses(spec, record);
-        let owner = record.copies.iter().min_by_key(|(id, _)| is_migration_target(record, **id));
+        let owner = record.ownerships.iter().min_by_key(|(id, _)| is_migration_target(record, **id));
         let bound = owner.map(|(id, copy)| {
             takeover_wait::bound_for_profile(state, state.spec.profile, &spec.name, *id, copy)
         });
@@ -250,7 +251,7 @@ impl GroupInputs<'_> {
         let wait = wait.and_then(|(id, copy)| {
             protection::wait_ms(takeover_wait::compute_takeover_wait(state, &spec.name, *id, copy))
         });
-        let generation = record.copies.values().map(|copy| copy.generation.0).max();
+        let generation = record.ownerships.values().map(|copy| copy.generation.0).max();
         let owners = owner_names(state, spec, record);
         GroupStatus {
             name: spec.name.to_string(),
@@ -283,7 +284,7 @@ impl GroupInputs<'_> {
     }
 
     fn explain_takeover(&self, bound: &lease::Bound, owner: NodeId) -> String {
-        if !self.state.nodes.get(&owner).is_some_and(|member| member.means.guest) {
+        if !self.state.nodes.get(&owner).is_some_and(|member| member.capabilities.guest) {
             return bound.to_string();
         }
         let assumed = self.state.spec.assume_pause_below_ms.map(Duration::from_millis);
@@ -313,7 +314,7 @@ fn local_data_explanation(spec: &GroupSpec, home: &model::NodeName) -> String {
 
 /// The owner of a group. For a clone, all owners, with the primaries first.
 fn owner_names(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Vec<String> {
-    let mut owners: Vec<(&NodeId, &CopyRecord)> = record.copies.iter().collect();
+    let mut owners: Vec<(&NodeId, &OwnershipRecord)> = record.ownerships.iter().collect();
     owners.sort_by_key(|(id, copy)| (!copy.primary, is_migration_target(record, **id), **id));
     let names = owners.iter().filter_map(|(id, _)| execution::overview::node_name(state, **id));
     let limit = if spec.policy.clones.is_some() { usize::MAX } else { 1 };
@@ -326,10 +327,11 @@ fn is_migration_target(record: &GroupRecord, node: NodeId) -> bool {
 
 /// Whether a step starts a resource that has failed to start and is waiting for its retry delay.
 fn waits_to_start(reports: &Reports, step: &Step) -> bool {
-    let copies = reports.iter().filter_map(|report| report.groups.get(&step.group));
+    let instances = reports.iter().filter_map(|report| report.groups.get(&step.group));
     let of_step =
         |copy: &CopyReport| step.resource.as_ref().and_then(|name| copy.resources.get(name)).cloned();
-    step.action == Action::Start && copies.filter_map(of_step).any(|resource| resource.awaits_start_retry())
+    step.action == Action::Start
+        && instances.filter_map(of_step).any(|resource| resource.awaits_start_retry())
 }
 
 fn resource_state(report: &ResourceReport) -> ResourceState {
@@ -369,7 +371,7 @@ fn group_state(
     let all_online = needed.clone().all(|resource| resource.state == ResourceState::Online)
         && count(ResourceState::Online) > 0;
     match () {
-        () if all_online || (resources.is_empty() && !record.copies.is_empty()) => GroupState::Online,
+        () if all_online || (resources.is_empty() && !record.ownerships.is_empty()) => GroupState::Online,
         // Failures are not shown while recovery is in progress.
         () if count(ResourceState::Pending) > 0 || is_moving => GroupState::Pending,
         () if count(ResourceState::Online) > 0 => GroupState::Partial,

@@ -1,7 +1,7 @@
 //! The membership status of this node: a phase, an explanation and the next command.
 
 use crate::liveness::current_sightings;
-use crate::node::obstacle::Obstacle;
+use crate::node::obstacle::MembershipObstacle;
 use crate::node::{Node, quorum::Quorum};
 use api::{MembershipStatus, Phase};
 use model::ClusterName;
@@ -23,7 +23,7 @@ pub fn unavailable_reason(node: &Node) -> (String, Option<String>) {
 
 fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
     let Some(identity) = node.identity.borrow().clone() else {
-        if let Obstacle::Unusable { problem, next } = &*node.obstacle.borrow() {
+        if let MembershipObstacle::Unusable { problem, next } = &*node.obstacle.borrow() {
             return (Phase::DatabaseUnusable, problem.clone(), Some(next.clone()));
         }
         let next = "steadfast init --name CLUSTER, or steadfast join ADDRESS --token -";
@@ -64,13 +64,13 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
 fn describe_obstacle(node: &Node, cluster: &ClusterName) -> Option<(Phase, String, Option<String>)> {
     let command = |text: &str| Some(text.to_owned());
     Some(match &*node.obstacle.borrow() {
-        Obstacle::Evicted { reported_by: told_by } => {
-            let text = format!("this node was evicted from cluster {cluster}, according to {told_by}");
+        MembershipObstacle::Evicted { reported_by } => {
+            let text = format!("this node was evicted from cluster {cluster}, according to {reported_by}");
             let next = "on a member: steadfast token create; on this node: steadfast join ADDRESS --token -";
             (Phase::Evicted, text, command(next))
         }
-        Obstacle::Duplicate { reported_by: told_by, text, first } => {
-            let text = format!("this daemon was rejected by {told_by}: {text}");
+        MembershipObstacle::Duplicate { reported_by, text, first } => {
+            let text = format!("this daemon was rejected by {reported_by}: {text}");
             let next = match first {
                 Some(_) => "stop this daemon, or give it another name and data directory".to_owned(),
                 None => format!(
@@ -80,22 +80,22 @@ fn describe_obstacle(node: &Node, cluster: &ClusterName) -> Option<(Phase, Strin
             };
             (Phase::Duplicate, text, Some(next))
         }
-        Obstacle::Incompatible { reported_by: told_by, theirs, software } => {
+        MembershipObstacle::Incompatible { reported_by, theirs, software } => {
             let ours = model::stored::PROTOCOL;
             let text = format!(
-                "incompatible versions: {told_by} ({software}) supports protocol {theirs}, this node supports {ours}"
+                "incompatible versions: {reported_by} ({software}) supports protocol {theirs}, this node supports {ours}"
             );
             (Phase::Incompatible, text, command("install the cluster's version of Steadfast on this node"))
         }
-        Obstacle::Unusable { problem, next } => {
+        MembershipObstacle::Unusable { problem, next } => {
             (Phase::DatabaseUnusable, problem.clone(), Some(next.clone()))
         }
-        Obstacle::Diverged { next } => {
+        MembershipObstacle::Diverged { next } => {
             let text =
                 format!("the cluster database on this node is unusable: {}", EngineStopReason::Diverged);
             (Phase::DatabaseUnusable, text, Some(next.clone()))
         }
-        Obstacle::Stopped { problem } => {
+        MembershipObstacle::Stopped { problem } => {
             let text = format!(
                 "the cluster database has stopped: {problem}; it restarts automatically when possible"
             );
@@ -105,7 +105,7 @@ fn describe_obstacle(node: &Node, cluster: &ClusterName) -> Option<(Phase, Strin
                 command("free space on the disk of `data_dir`, or make it writable again"),
             )
         }
-        Obstacle::None => return None,
+        MembershipObstacle::None => return None,
     })
 }
 

@@ -11,9 +11,9 @@ pub(super) fn migration_status(cluster: &ClusterState, record: &GroupRecord) -> 
             (MigrationState::Aborted, migration.target, None)
         }
         (Some(migration), _) => (MigrationState::InProgress, migration.target, None),
-        (None, _) if record.copies.is_empty() => return None,
+        (None, _) if record.ownerships.is_empty() => return None,
         // A move to another node was requested in the meantime, and is attempted next.
-        (None, Some(_)) if record.asked.is_some_and(|node| !record.copies.contains_key(&node)) => {
+        (None, Some(_)) if record.move_target.is_some_and(|node| !record.ownerships.contains_key(&node)) => {
             return None;
         }
         (None, Some(failed)) => (MigrationState::Failed, failed.target, Some(failed.reason.clone())),

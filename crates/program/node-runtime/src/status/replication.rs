@@ -32,7 +32,7 @@ pub(super) fn replica_statuses(
     let group = Instances { tracking, record, running: running.collect() };
 
     let mut nodes: BTreeSet<NodeId> = group.running.keys().copied().collect();
-    nodes.extend(state.groups.get(&spec.name).iter().flat_map(|known| known.copies.keys()));
+    nodes.extend(state.groups.get(&spec.name).iter().flat_map(|known| known.ownerships.keys()));
     nodes.extend(record.iter().flat_map(|record| &record.in_sync));
     let statuses =
         nodes.into_iter().filter_map(|id| Some(group.status(id, node_name(state, id)?.to_string())));

@@ -2,7 +2,7 @@
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use api::{GroupStatus, NodeState};
-use lab::{Network, Referee, Verdict};
+use lab::{Network, Referee, RefereeReport};
 use std::net::Ipv4Addr;
 
 /// The virtual IP of the group `web`.
@@ -66,7 +66,7 @@ pub(crate) fn start_serving(cluster: &Cluster, file: &str) -> Referee {
 }
 
 /// Asserts that the virtual IP was never on two hosts at once, and that it was on `owners` in this order.
-pub(crate) fn assert_owners(referee: Referee, owners: &[u8]) -> Verdict {
+pub(crate) fn assert_owners(referee: Referee, owners: &[u8]) -> RefereeReport {
     // The status can name the new owner before the next probe is answered.
     eventually("the last owner to respond", || referee.latest() == owners.last().copied());
     let verdict = referee.end();

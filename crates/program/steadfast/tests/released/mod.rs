@@ -98,7 +98,7 @@ fn assert_matches_status(state: &ClusterState, released: &Path) {
     assert_eq!(nodes, shown);
     // The status shows the generation of a clone's newest instance.
     let generation = |record: &GroupRecord| {
-        record.copies.values().map(|instance| instance.generation).max().unwrap_or(record.generation)
+        record.ownerships.values().map(|instance| instance.generation).max().unwrap_or(record.generation)
     };
     let generations: Vec<_> =
         status.groups.iter().map(|group| generation(group_of(state, &group.name)).0).collect();
@@ -164,7 +164,7 @@ async fn data_of_protocol_2_is_read_completely() {
         assert_has_common_changes(&state);
         assert_eq!(credentials(&state), [("ci", Role::Administrator), ("eyes", Role::Viewer)]);
         assert_eq!(state.attributes["season"], "high");
-        assert!(group_of(&state, "roles").copies[&NodeId(1)].primary);
+        assert!(group_of(&state, "roles").ownerships[&NodeId(1)].primary);
     }
 }
 

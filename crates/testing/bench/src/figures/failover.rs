@@ -40,7 +40,7 @@ use crate::hosts::Hosts;
 use crate::problem::BenchError;
 use crate::report::{Figure, Target, in_ms};
 use crate::sample::Sample;
-use lab::Verdict;
+use lab::RefereeReport;
 use std::time::Duration;
 
 /// Interval between the referee's probes.
@@ -72,7 +72,7 @@ pub(crate) fn file(profile: &str, app: &str) -> String {
 pub(crate) const DUMMY: &str = "type = \"dummy\"";
 
 /// Returns the total time without a reply.
-pub(crate) fn outage(verdict: &Verdict) -> Duration {
+pub(crate) fn outage(verdict: &RefereeReport) -> Duration {
     verdict.outages().iter().map(|outage| outage.lasted).sum()
 }
 
@@ -85,7 +85,7 @@ fn outage_figure(name: &str, all: Vec<Duration>, limit: Duration, note: &str) ->
 }
 
 /// Reports the total time for which two hosts answered for one address. The target is zero.
-fn two_owners(name: &str, verdicts: &[Verdict], note: &str) -> Figure {
+fn two_owners(name: &str, verdicts: &[RefereeReport], note: &str) -> Figure {
     let questions: usize = verdicts.iter().map(|verdict| verdict.multiple_owners().len()).sum();
     let note = format!("{questions} probes with two replies, {} rounds; {note}", verdicts.len());
     #[expect(clippy::cast_precision_loss, reason = "there are only thousands of probes")]

@@ -127,7 +127,7 @@ fn failures(cluster: &Cluster) -> [Figure; 2] {
     let group = &cluster.spec.groups[USUAL.1 / 2];
     let resource = &group.resources[1].name;
     let mut once = cluster.view.clone();
-    for copy in once.groups.get_mut(&group.name).into_iter().flat_map(|known| &mut known.copies) {
+    for copy in once.groups.get_mut(&group.name).into_iter().flat_map(|known| &mut known.instances) {
         copy.resources.insert(resource.clone(), State::Failed);
     }
     let often = cluster.after(&Hypothesis::Resource(Some(group.name.clone()), resource.clone()));

@@ -75,7 +75,7 @@ fn check_invariants(spec: &ClusterSpec, view: &View) -> Result<(), String> {
     )?;
     ensure(plan == planner::plan(spec, view), "planning is not deterministic")?;
     let states =
-        || view.groups.values().flat_map(|group| &group.copies).flat_map(|copy| copy.resources.values());
+        || view.groups.values().flat_map(|group| &group.instances).flat_map(|copy| copy.resources.values());
     // A resource in an unknown state must be probed before planning can converge.
     if states().any(|state| *state == State::Unknown) {
         return Ok(());

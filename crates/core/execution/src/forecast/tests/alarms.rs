@@ -30,9 +30,9 @@ fn persistent_condition_is_raised_once_and_clears_automatically() {
 #[test]
 fn brief_outage_and_design_limit_raise_no_alarm() {
     let (mut cluster, mut alarms) = (Cluster::new(1, &[address()]), GroupAlarms::default());
-    let running = std::mem::take(&mut cluster.web().copies);
+    let running = std::mem::take(&mut cluster.web().instances);
     assert_eq!(update(&mut alarms, 0, &cluster), []);
-    cluster.web().copies = running;
+    cluster.web().instances = running;
     assert_eq!(update(&mut alarms, 1, &cluster), []);
     assert_eq!(update(&mut alarms, 9, &cluster), []);
 }
@@ -43,7 +43,7 @@ fn outage_does_not_clear_unprotected_alarm() {
     cluster.web().maintenance = true;
     update(&mut alarms, 0, &cluster);
     update(&mut alarms, 1, &cluster);
-    cluster.web().copies[0].resources.clear();
+    cluster.web().instances[0].resources.clear();
     assert_eq!(update(&mut alarms, 2, &cluster), []);
     assert_eq!(update(&mut alarms, 3, &cluster), [(Condition::Down, true)]);
 }

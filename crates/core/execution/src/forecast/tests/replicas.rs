@@ -36,12 +36,12 @@ impl Cluster {
         let (mut reports, mut availabilities) = (Reports::default(), BTreeMap::new());
         for ((number, state), view) in (1..).zip(states).zip(&mut self.view.nodes) {
             let node = NodeId(number);
-            view.standing = if state.is_some() { NodeAvailability::Up } else { NodeAvailability::Down };
-            availabilities.insert(node, view.standing);
+            view.availability = if state.is_some() { NodeAvailability::Up } else { NodeAvailability::Down };
+            availabilities.insert(node, view.availability);
             let record = self.state.groups.values_mut().next().unwrap();
             record.generation = Generation(3);
             let Some(state) = state else {
-                record.copies.remove(&node);
+                record.ownerships.remove(&node);
                 continue;
             };
             let online = ResourceReport { state: State::Online, text: String::new() };
@@ -153,7 +153,7 @@ fn record_overrides_the_promotion_score_of_an_agent() {
     let redis = group_with("web", "ocf:heartbeat:redis", "gate", json!({"clones": {"primaries": 1}}));
     let mut cluster = cluster_with(redis, &[1, 3]);
     cluster.report([None, Some(Disconnected), Some(Disconnected)]);
-    let scores: Vec<_> = cluster.web().copies.iter().map(|instance| instance.promotion).collect();
+    let scores: Vec<_> = cluster.web().instances.iter().map(|instance| instance.promotion).collect();
     assert_eq!(scores, [None, Some(5)]);
 }
 

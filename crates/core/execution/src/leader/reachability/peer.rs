@@ -236,9 +236,9 @@ impl Peer {
 /// Whether all groups of a node can be taken over without a fence or a confirmation. If not, revoking them would stop
 /// services that nothing starts again.
 fn is_replaceable(state: &ClusterState, node: NodeId) -> bool {
-    let mut copies =
-        state.groups.iter().filter_map(|(group, record)| Some((group, record.copies.get(&node)?)));
-    copies.all(|(group, copy)| {
+    let mut ownerships =
+        state.groups.iter().filter_map(|(group, record)| Some((group, record.ownerships.get(&node)?)));
+    ownerships.all(|(group, copy)| {
         matches!(takeover_wait::compute_takeover_wait(state, group, node, copy), Wait::For(_))
     })
 }

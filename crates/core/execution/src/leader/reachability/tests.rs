@@ -40,10 +40,10 @@ struct Cluster {
 
 impl Cluster {
     fn new(profile: Profile) -> Self {
-        let mut state = crate::executor::tests::state(CopyStage::Held);
+        let mut state = crate::executor::tests::state(OwnershipStage::Held);
         state.nodes.insert(STANDBY, state.nodes[&OWNER].clone());
         for record in state.groups.values_mut() {
-            record.copies = record.copies.values().map(|copy| (OWNER, copy.clone())).collect();
+            record.ownerships = record.ownerships.values().map(|copy| (OWNER, copy.clone())).collect();
         }
         let mut cluster = Self {
             reachability: Reachability::default(),
@@ -160,7 +160,7 @@ fn owner_with_valid_lease_keeps_groups_until_it_misses_order() {
 #[test]
 fn missed_order_does_not_revoke_groups_that_cannot_be_taken_over() {
     let mut cluster = Cluster::with_link(OWNER, INBOUND_BLOCKED);
-    for copy in cluster.state.groups.values_mut().flat_map(|record| record.copies.values_mut()) {
+    for copy in cluster.state.groups.values_mut().flat_map(|record| record.ownerships.values_mut()) {
         copy.needs.push(NeedRecord { resource: "d".parse().unwrap(), exclusive: Exclusive::Process });
     }
     cluster.reachability.record_order_sent(OWNER);

@@ -2,7 +2,7 @@
 
 use super::reconfiguration::{database, id};
 use super::*;
-use model::stored::{ClusterState, CopyStage, RestartGrace};
+use model::stored::{ClusterState, OwnershipStage, RestartGrace};
 
 const THIS_DAEMON: Incarnation = Incarnation([1; 8]);
 const PREVIOUS_DAEMON: Incarnation = Incarnation([9; 8]);
@@ -104,8 +104,8 @@ fn next_daemon_without_lease_stops_group_after_grace_period() {
 fn group_revoked_during_restart_is_stopped() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut state = in_maintenance(3, &spec, Some(PREVIOUS_DAEMON));
-    state.groups.get_mut(&group("web")).unwrap().copies.get_mut(&NodeId(1)).unwrap().stage =
-        CopyStage::Revoked;
+    state.groups.get_mut(&group("web")).unwrap().ownerships.get_mut(&NodeId(1)).unwrap().stage =
+        OwnershipStage::Revoked;
     let mut node = successor(&spec, &state);
     node.finish_call(&Outcome::running());
     node.heartbeat(3);

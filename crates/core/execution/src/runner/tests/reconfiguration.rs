@@ -1,16 +1,16 @@
 //! Tests of configuration changes in a running group.
 
 use super::*;
-use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NeedRecord};
+use model::stored::{ClusterState, GroupRecord, NeedRecord, OwnershipRecord, OwnershipStage};
 
 /// A database of protocol 3 with `spec`, in which this node owns the group and has the needs of `started_as`.
 pub(super) fn database(revision: u64, spec: &ClusterSpec, started_as: &ClusterSpec) -> ClusterState {
     let member = r#"{"name": "n1", "endpoints": [], "certificate": "", "protocol": {"min": 3, "max": 3},
         "software": "1.0.0", "joined": "2026-01-01T00:00:00.000Z", "confirmed": true}"#;
     let resources = started_as.groups[0].resources.iter();
-    let copy = CopyRecord {
+    let copy = OwnershipRecord {
         generation: Generation(1),
-        stage: CopyStage::Held,
+        stage: OwnershipStage::Held,
         primary: false,
         needs: resources
             .map(|spec| NeedRecord { resource: spec.name.clone(), exclusive: spec.exclusive })
@@ -18,7 +18,7 @@ pub(super) fn database(revision: u64, spec: &ClusterSpec, started_as: &ClusterSp
         since: Timestamp::default(),
         follows: false,
     };
-    let record = GroupRecord { copies: [(NodeId(1), copy)].into(), ..GroupRecord::default() };
+    let record = GroupRecord { ownerships: [(NodeId(1), copy)].into(), ..GroupRecord::default() };
     ClusterState {
         revision: Revision(revision),
         nodes: [(NodeId(1), serde_json::from_str(member).unwrap())].into(),
@@ -80,8 +80,8 @@ pub(super) fn id(name: &str) -> ResourceId {
 }
 
 fn confirmation(as_of: u64) -> Command {
-    let copies = vec![(group("web"), Generation(1))];
-    Command::ConfirmConfiguration { node: NodeId(1), copies, as_of: Revision(as_of) }
+    let ownerships = vec![(group("web"), Generation(1))];
+    Command::ConfirmConfiguration { node: NodeId(1), ownerships, as_of: Revision(as_of) }
 }
 
 fn with_exclusive(spec: &ClusterSpec, exclusive: Exclusive) -> ClusterSpec {

@@ -161,10 +161,10 @@ fn restarted_beside_a_primary(is_owner: bool) -> TestNode {
     let mut spec = spec(&[("helper", "dummy"), ("data", "ocf:heartbeat:Stateful")]);
     spec.groups[0].policy.clones = Some(model::desired::Clones { primaries: 1, ..Default::default() });
     let mut state = super::reconfiguration::database(1, &spec, &spec);
-    let copies = &mut state.groups.get_mut(&group("web")).unwrap().copies;
-    let primary = model::stored::CopyRecord { primary: true, ..copies[&NodeId(1)].clone() };
-    copies.insert(NodeId(2), primary);
-    copies.retain(|node, _| is_owner || *node == NodeId(2));
+    let ownerships = &mut state.groups.get_mut(&group("web")).unwrap().ownerships;
+    let primary = model::stored::OwnershipRecord { primary: true, ..ownerships[&NodeId(1)].clone() };
+    ownerships.insert(NodeId(2), primary);
+    ownerships.retain(|node, _| is_owner || *node == NodeId(2));
     let mut node = TestNode::restarted();
     node.apply_database(&state);
     assert_eq!(node.finish_call(&Outcome::running()), "probe helper");

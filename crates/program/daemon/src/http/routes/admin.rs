@@ -1,14 +1,15 @@
 //! Routes that form, join and upgrade a cluster, force a quorum, and create join tokens and console links.
 
-use crate::http::body::{Body, parse};
-use crate::http::caller::{Administrator, Connection, Viewer};
-use crate::http::problem::ApiResult;
+use crate::http::caller::{Administrator, Viewer};
 use crate::http::routes::apply::complete_declaration;
 use crate::http::session::SignInCodes;
 use api::{
     Changed, ConsoleLink, InitRequest, InitResponse, JoinCommand, JoinResponse, Problem, ProblemKind,
     QuorumForce, TokenInfo, TokenRequest, TokenResponse, Upgraded,
 };
+use api_server::Connection;
+use api_server::body::{Body, parse};
+use api_server::problem::ApiResult;
 use axum::extract::State;
 use axum::{Extension, Json};
 use node_runtime::Node;

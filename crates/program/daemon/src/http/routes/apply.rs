@@ -4,10 +4,10 @@ pub(super) mod addresses;
 pub(super) mod drills;
 pub(super) mod validation;
 
-use crate::http::body::Body;
 use crate::http::caller::Administrator;
-use crate::http::problem::ApiResult;
 use api::{ApplyRequest, ApplyResponse, Diagnostic, Export, Problem, ProblemKind};
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use declaration::{Severity, TypeDescriptions};

@@ -1,14 +1,14 @@
 //! Routes that assess the cluster (verdicts, `check`, `doctor`), and the stream of change notifications.
 
 use super::plan::leader_inputs;
-use crate::http::body::Query;
 use crate::http::caller::{Viewer, role_of};
 use crate::http::compute;
-use crate::http::problem::ApiResult;
 use crate::http::watcher::Watcher;
 use api::{
     ComponentsQuery, EventQuery, GroupOutlook, PlanInputs, Problem, ResourceWait, WaitTerm, WaitTermKind,
 };
+use api_server::body::Query;
+use api_server::problem::ApiResult;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
@@ -50,7 +50,7 @@ pub(super) fn group_outlooks(
     groups: &[GroupName],
 ) -> Vec<GroupOutlook> {
     let outlook = |verdicts: planner::verdicts::GroupVerdicts| {
-        let owner = state.groups.get(&verdicts.group).and_then(|record| record.copies.first_key_value());
+        let owner = state.groups.get(&verdicts.group).and_then(|record| record.ownerships.first_key_value());
         let bound = owner.map(|(id, instance)| {
             execution::takeover_wait::bound_for_profile(
                 state,

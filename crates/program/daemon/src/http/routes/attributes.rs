@@ -1,9 +1,9 @@
 //! Routes for the cluster attributes and node attributes that are set by command.
 
-use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Viewer};
-use crate::http::problem::ApiResult;
 use api::{Attribute, Changed, Problem, ProblemKind};
+use api_server::body::{Body, parse};
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use model::HookName;

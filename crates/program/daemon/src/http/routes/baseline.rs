@@ -1,14 +1,14 @@
 //! Routes for baselines, against which nodes are validated, and for their signers.
 
 use super::components::component_to_api;
-use crate::http::body::{Body, Query};
 use crate::http::caller::{Administrator, Viewer};
-use crate::http::problem::{ApiError, ApiResult};
 use api::{
     BaselineDiff, BaselineDiffQuery, BaselineDraft, BaselineDraftRequest, BaselineInfo, BaselineInstall,
     BaselineQuery, BaselineSummary, Changed, FileInfo, FloorInfo, OrderInfo, Problem, ProblemKind,
     SignatureInfo, SignedText, SignerInfo, SignerRequest, SubjectInfo, WaiverInfo,
 };
+use api_server::body::{Body, Query};
+use api_server::problem::{ApiError, ApiResult};
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use component_manager::components::{

@@ -1,9 +1,9 @@
 //! Routes that upload, inspect and roll out bundles.
 
-use crate::http::body::Body;
 use crate::http::caller::Administrator;
-use crate::http::problem::ApiResult;
 use api::{BundleInfo, BundleInstall, Problem, RolloutStarted};
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::{Extension, Json};
 use component_manager::bundles;
 use futures::TryStreamExt as _;

@@ -1,8 +1,8 @@
 //! Routes that stop and start all groups, and the peer request with which daemons coordinate their shutdown.
 
 use crate::http::caller::{Operator, Peer};
-use crate::http::problem::ApiResult;
 use api::{Changed, Problem, ProblemKind};
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use execution::shutdown::ShutdownStatus;

@@ -1,12 +1,12 @@
 //! Routes for components: the files that resources depend on, on every node.
 
-use crate::http::body::{Body, Query};
 use crate::http::caller::{Administrator, Viewer};
-use crate::http::problem::ApiResult;
 use api::{
     Changed, ComponentInfo, ComponentState, Components, ComponentsQuery, FileInfo, FindingInfo,
     NodeComponents, ObservedUsage, Problem, SubjectInfo,
 };
+use api_server::body::{Body, Query};
+use api_server::problem::ApiResult;
 use axum::extract::State;
 use axum::{Extension, Json};
 use component_manager::components::{add_used_files, cluster_inventories};

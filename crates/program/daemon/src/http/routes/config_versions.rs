@@ -1,14 +1,14 @@
 //! Routes that list, compare and restore the versions of the cluster configuration.
 
 use super::apply;
-use crate::http::body::{Body, Query, parse};
 use crate::http::caller::{Administrator, Viewer};
 use crate::http::compute;
-use crate::http::problem::ApiResult;
 use api::{
     ApplyRequest, ApplyResponse, ConfigDiff, ConfigDiffQuery, ConfigText, ConfigVersionInfo, Problem,
     ProblemKind, RollbackRequest,
 };
+use api_server::body::{Body, Query, parse};
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::stored::{ClusterState, ConfigVersion};

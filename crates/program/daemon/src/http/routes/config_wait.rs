@@ -5,13 +5,13 @@
 
 use super::apply;
 use super::config_versions::{current_version, state_with_history, version_text};
-use crate::http::body::Body;
 use crate::http::caller::{Administrator, Peer};
 use crate::http::compute;
-use crate::http::problem::{ApiError, ApiResult};
 use api::{
     ApplyRequest, ChangeResult, ChangeState, GroupProgress, Problem, ProblemKind, RollbackResult, WaitRequest,
 };
+use api_server::body::Body;
+use api_server::problem::{ApiError, ApiResult};
 use axum::Json;
 use axum::extract::State;
 use execution::config_change::{Progress, ProgressQuery, ProgressTracker, Stage, affected_groups};

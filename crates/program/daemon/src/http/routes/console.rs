@@ -15,13 +15,14 @@ mod sign_in;
 mod verbs;
 mod versions;
 
-use crate::http::caller::{Administrator, Connection, Viewer, require_role};
+use crate::http::caller::{Administrator, Viewer, require_role};
 use crate::http::compute;
 use crate::http::connection_limit::ConnectionSlot;
-use crate::http::problem::ApiError;
 use crate::http::session::Session;
 use crate::http::watcher::Watcher;
 use api::{Problem, ProblemKind};
+use api_server::Connection;
+use api_server::problem::ApiError;
 use axum::extract::{DefaultBodyLimit, FromRequestParts, Request, State};
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,

@@ -1,11 +1,11 @@
 //! Routes for credentials, which authenticate remote clients.
 
-use crate::http::body::{Body, parse};
 use crate::http::caller::Administrator;
-use crate::http::problem::ApiResult;
 use api::{
     Changed, CredentialForm, CredentialInfo, CredentialRequest, CredentialResponse, Problem, ProblemKind,
 };
+use api_server::body::{Body, parse};
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use base64::Engine as _;

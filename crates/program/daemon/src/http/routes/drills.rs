@@ -1,9 +1,9 @@
 //! The route that drills a group now, and the peer requests for drills.
 
-use crate::http::body::Body;
 use crate::http::caller::{Operator, Peer};
-use crate::http::problem::ApiResult;
 use api::{DrillOutcome, DrillRequest, DrillVerdict, Problem, ProblemKind};
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use execution::drill::ledger::is_possible_owner;
@@ -67,7 +67,7 @@ fn select_nodes(
 ) -> Result<Vec<NodeId>, Problem> {
     let Some(name) = named else {
         let is_owner =
-            |id: &NodeId| state.groups.get(&group.name).is_some_and(|it| it.copies.contains_key(id));
+            |id: &NodeId| state.groups.get(&group.name).is_some_and(|it| it.ownerships.contains_key(id));
         let is_standby =
             |id: &NodeId| node.is_up(*id) && !is_owner(id) && is_possible_owner(state, group, *id);
         return Ok(state.nodes.keys().copied().filter(is_standby).collect());

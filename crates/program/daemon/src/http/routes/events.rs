@@ -4,13 +4,13 @@ mod filter;
 
 pub(super) use filter::{EventFilter, parse_period};
 
-use crate::http::body::Query;
 use crate::http::caller::{Viewer, role_of};
 use crate::http::compute;
 use crate::http::event_tails::EventTails;
-use crate::http::problem::{ApiError, ApiResult};
 use crate::http::watcher::Watcher;
 use api::{EventQuery, Events, Problem, UnresponsiveNode};
+use api_server::body::Query;
+use api_server::problem::{ApiError, ApiResult};
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::{Extension, Json};

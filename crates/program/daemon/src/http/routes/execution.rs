@@ -1,9 +1,9 @@
 //! Peer requests for the execution of plans.
 
-use crate::http::body::Body;
 use crate::http::caller::Peer;
-use crate::http::problem::ApiResult;
 use api::{Problem, ProblemKind};
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;

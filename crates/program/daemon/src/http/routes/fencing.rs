@@ -1,10 +1,10 @@
 //! Fencing a node on request, to test its device.
 
 use super::restarts::{require_settled, require_successors};
-use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Peer};
-use crate::http::problem::ApiResult;
 use api::{Changed, FenceRequest, Problem, ProblemKind};
+use api_server::body::{Body, parse};
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::NodeName;

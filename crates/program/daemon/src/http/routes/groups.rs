@@ -1,9 +1,9 @@
 //! Routes for groups and for cluster-wide maintenance mode.
 
-use crate::http::body::Body;
 use crate::http::caller::{Operator, Viewer};
-use crate::http::problem::ApiResult;
 use api::{Changed, GroupStatus, MaintenanceRequest, MoveRequest, Problem, ProblemKind};
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::stored::{Actor, ClusterState, Command, GroupChange, GroupRecord, Rejection};
@@ -127,7 +127,7 @@ pub(super) fn move_destination(
         return Err(conflict(text).next(format!("steadfast group move {group} --to NODE")));
     }
     let is_here = |name: &NodeName| {
-        let instances = known.map_or(&[][..], |known| &known.copies);
+        let instances = known.map_or(&[][..], |known| &known.instances);
         let has_primary = instances.iter().any(|instance| instance.primary);
         instances
             .iter()

@@ -1,10 +1,10 @@
 //! Routes for the outage history of groups.
 
 use super::events::parse_period;
-use crate::http::body::{Query, parse};
 use crate::http::caller::{Peer, Viewer};
-use crate::http::problem::ApiResult;
 use api::{History, HistoryQuery, Problem, ProblemKind};
+use api_server::body::{Query, parse};
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;

@@ -1,11 +1,11 @@
 //! Routes that return the output of a group's resources from all nodes.
 
-use crate::http::body::{Body, Query};
 use crate::http::caller::{AnyIncarnation, Operator};
 use crate::http::compute;
-use crate::http::problem::ApiError;
 use crate::logs::{LogRequest, NodeLogs, Positions, READ_TIMEOUT, read_local_logs};
 use api::{LogQuery, Logs, Problem, ProblemKind, UnresponsiveNode};
+use api_server::body::{Body, Query};
+use api_server::problem::ApiError;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -140,7 +140,7 @@ fn select_nodes(
     let state = node.state();
     let record = request.group.as_ref().and_then(|group| state.groups.get(group));
     let is_owner =
-        |id: Option<NodeId>| record.zip(id).is_some_and(|(record, id)| record.copies.contains_key(&id));
+        |id: Option<NodeId>| record.zip(id).is_some_and(|(record, id)| record.ownerships.contains_key(&id));
     nodes.sort_by_key(|(name, id)| (is_owner(id.or(node.id())), name.clone()));
     Ok(nodes)
 }

@@ -1,8 +1,8 @@
 //! Routes that list nodes and change their state.
 
 use crate::http::caller::{Administrator, Operator, Viewer};
-use crate::http::problem::ApiResult;
 use api::{Changed, NodeStatus, Problem, ProblemKind};
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::NodeName;

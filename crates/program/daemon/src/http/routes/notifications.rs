@@ -1,10 +1,10 @@
 //! Test notifications, and the peer requests for incidents. Any node may have to send a notification, so the test runs
 //! on every node.
 
-use crate::http::body::Body;
 use crate::http::caller::{Administrator, Peer};
-use crate::http::problem::ApiResult;
 use api::{Changed, Problem, ProblemKind};
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::desired::Channel;

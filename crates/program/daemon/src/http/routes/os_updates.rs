@@ -1,9 +1,9 @@
 //! The route that starts a rolling OS update.
 
-use crate::http::body::Body;
 use crate::http::caller::Administrator;
-use crate::http::problem::ApiResult;
 use api::{OsUpdateRequest, Problem, RolloutRequest, RolloutStarted};
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::{Extension, Json};
 use component_manager::rollouts::begin;
 use model::stored::{OsUpdate, RebootPolicy, RolloutPurpose};

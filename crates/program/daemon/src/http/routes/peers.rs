@@ -1,10 +1,11 @@
 //! Handlers for requests from other nodes.
 
 use super::events::search_own_events;
-use crate::http::body::Body;
-use crate::http::caller::{AnyIncarnation, Connection, Peer};
-use crate::http::problem::ApiResult;
+use crate::http::caller::{AnyIncarnation, Peer};
 use api::{EventQuery, PlanInputs, PlanInputsQuery, PlanSummary, PlansQuery, Problem, ProblemKind};
+use api_server::Connection;
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::{Extension, Json};
@@ -33,7 +34,7 @@ pub(super) async fn handle_raft_message(
     State(node): State<Arc<Node>>,
     peer: Peer,
     message: Bytes,
-) -> Result<Vec<u8>, crate::http::problem::ApiError> {
+) -> Result<Vec<u8>, api_server::problem::ApiError> {
     let engine = node.engine().ok_or_else(|| no_engine(&node))?;
     let response = engine.handle(peer.id, &message).await;
     Ok(response.map_err(|error| Problem::new(ProblemKind::BadRequest, error.to_string()))?)
@@ -172,7 +173,7 @@ pub(super) async fn read_content(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
     Body(request): Body<ChunkRequest>,
-) -> Result<Vec<u8>, crate::http::problem::ApiError> {
+) -> Result<Vec<u8>, api_server::problem::ApiError> {
     let read = scheduling::run_at_normal_priority(move || rollouts::read_chunk(&components, &request)).await;
     let piece = read.unwrap_or_else(|error| Err(error.to_string()));
     Ok(piece.map_err(|why| Problem::new(ProblemKind::NotFound, why))?)

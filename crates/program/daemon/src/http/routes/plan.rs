@@ -1,12 +1,12 @@
 //! Routes for the current plan, the planner input and the plan history.
 
-use crate::http::body::Query;
 use crate::http::caller::{Viewer, role_of};
-use crate::http::problem::ApiResult;
 use api::{
     PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery, Problem, ProblemKind,
     UnresponsiveNode,
 };
+use api_server::body::Query;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use model::NodeName;

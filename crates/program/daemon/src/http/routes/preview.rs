@@ -6,15 +6,15 @@ mod tests;
 
 use super::plan::leader_inputs;
 use super::{baseline, groups, nodes, promotion, rollouts};
-use crate::http::body::{Body, Query, parse};
 use crate::http::caller::{Administrator, Operator, Viewer, require_role};
 use crate::http::compute;
-use crate::http::problem::{ApiError, ApiResult};
 use api::verb::{SubjectKind, Verb};
 use api::{
     BaselineDraft, BaselineDraftRequest, BaselineKind, Intent, Preview, Problem, ProblemKind, PromoteRequest,
     RolloutRequest,
 };
+use api_server::body::{Body, Query, parse};
+use api_server::problem::{ApiError, ApiResult};
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use model::stored::{Actor, Role};

@@ -1,12 +1,12 @@
 //! The route by which an administrator promotes an instance that may lack acknowledged writes.
 
 use super::groups::existing_group;
-use crate::http::body::Body;
 use crate::http::caller::Administrator;
-use crate::http::problem::ApiResult;
 use api::{
     Changed, PlanInputs, Problem, ProblemKind, PromoteRequest, ReplicaRole, ReplicaState, ReplicaStatus,
 };
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::stored::{Command, Rejection};

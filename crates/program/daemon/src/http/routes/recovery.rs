@@ -2,12 +2,13 @@
 
 use super::admin::require_local;
 use super::apply::complete_declaration;
-use crate::http::body::{Body, Query, parse};
-use crate::http::caller::{Administrator, Connection};
+use crate::http::caller::Administrator;
 use crate::http::compute;
-use crate::http::problem::{ApiError, ApiResult};
 use api::backup_file;
 use api::{BackupQuery, DiscoverRequest, DiscoveredAddress, Problem, ProblemKind, RestoreResponse};
+use api_server::Connection;
+use api_server::body::{Body, Query, parse};
+use api_server::problem::{ApiError, ApiResult};
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};

@@ -9,12 +9,12 @@ mod node_report;
 
 use super::logs::{call_for_large_json, describe_call_error, large_json};
 use super::{assessment, components, history, plan};
-use crate::http::body::{Body, Query};
 use crate::http::caller::{Administrator, AnyIncarnation, Viewer};
 use crate::http::compute;
-use crate::http::problem::{ApiError, ApiResult};
 use crate::logs::masking::Masker;
 use api::{ComponentsQuery, EventQuery, HistoryQuery, PlansQuery, Problem, ReportQuery};
+use api_server::body::{Body, Query};
+use api_server::problem::{ApiError, ApiResult};
 use archive::Archive;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};

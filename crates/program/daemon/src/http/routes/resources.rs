@@ -1,12 +1,12 @@
 //! Routes for operations on individual resources.
 
-use crate::http::body::Body;
 use crate::http::caller::{Operator, Peer};
-use crate::http::problem::ApiResult;
 use api::{Changed, Problem, ProblemKind, ResourceVerb};
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
-use model::stored::{ClusterState, Command, CopyStage};
+use model::stored::{ClusterState, Command, OwnershipStage};
 use model::{GroupName, NodeId, ResourceName};
 use node_runtime::Node;
 use peer_network::paths;
@@ -80,7 +80,7 @@ pub async fn act(
 /// The command of `resource clear`. If the group is down, failures of its other resources may block the next start, so
 /// all are cleared.
 pub(super) fn clear_command(state: &ClusterState, group: &GroupName, resource: &ResourceName) -> Command {
-    let is_down = state.groups.get(group).is_some_and(|record| record.copies.is_empty());
+    let is_down = state.groups.get(group).is_some_and(|record| record.ownerships.is_empty());
     Command::ClearFailures {
         group: group.clone(),
         resource: (!is_down).then(|| resource.clone()),
@@ -90,8 +90,8 @@ pub(super) fn clear_command(state: &ClusterState, group: &GroupName, resource: &
 
 fn owner_nodes(node: &Node, group: &GroupName) -> Vec<NodeId> {
     let state = node.state();
-    let instances = state.groups.get(group).into_iter().flat_map(|record| &record.copies);
-    instances.filter(|(_, instance)| instance.stage == CopyStage::Held).map(|(id, _)| *id).collect()
+    let instances = state.groups.get(group).into_iter().flat_map(|record| &record.ownerships);
+    instances.filter(|(_, instance)| instance.stage == OwnershipStage::Held).map(|(id, _)| *id).collect()
 }
 
 /// Executes a request that another node has forwarded, because the resource runs on this node.

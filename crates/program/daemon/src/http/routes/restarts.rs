@@ -1,9 +1,9 @@
 //! Rolling daemon restarts for an upgrade: which nodes have a new program installed, and whether one can restart now.
 
-use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Peer, Viewer};
-use crate::http::problem::ApiResult;
 use api::{Changed, GroupState, NodeProgram, Problem, ProblemKind, RestartRequest};
+use api_server::body::{Body, parse};
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::NodeName;
@@ -125,7 +125,8 @@ pub(super) async fn require_successors(node: &Node, target: &NodeName) -> Result
     let (inputs, name) = (super::plan::leader_inputs(node).await, target.clone());
     let (mut immovable, mut without_replica) = (Vec::new(), Vec::new());
     for (group, known) in &inputs.view.groups {
-        let Some(instance) = known.copies.iter().find(|instance| instance.owned && instance.node == *target)
+        let Some(instance) =
+            known.instances.iter().find(|instance| instance.owned && instance.node == *target)
         else {
             continue;
         };
@@ -134,7 +135,7 @@ pub(super) async fn require_successors(node: &Node, target: &NodeName) -> Result
             || inputs.spec.group(group).is_some_and(|spec| spec.policy.unmanaged);
         immovable.extend(is_unmanaged.then(|| group.to_string()));
         let has_replica =
-            known.copies.iter().any(|other| other.node != *target && other.promotion >= Some(0));
+            known.instances.iter().any(|other| other.node != *target && other.promotion >= Some(0));
         without_replica.extend((instance.primary && !has_replica).then(|| group.to_string()));
     }
     let next = "steadfast explain GROUP; to accept the interruption: steadfast cluster upgrade --interrupt";

@@ -1,12 +1,12 @@
 //! Routes that start, show, pause, resume and abort rollouts.
 
-use crate::http::body::Body;
 use crate::http::caller::{Operator, Viewer, require_role};
-use crate::http::problem::ApiResult;
 use api::{
     Changed, Problem, ProblemKind, RolloutNode, RolloutNodeState, RolloutRequest, RolloutStarted,
     RolloutStatus,
 };
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use component_manager::components::{check_signed, signed_baseline};

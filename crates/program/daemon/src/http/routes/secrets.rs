@@ -1,9 +1,9 @@
 //! Routes that set, list and remove secrets. No route returns a value.
 
-use crate::http::body::{Body, parse};
 use crate::http::caller::Administrator;
-use crate::http::problem::ApiResult;
 use api::{Changed, Problem, ProblemKind, SecretInfo, SecretRequest};
+use api_server::body::{Body, parse};
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::SecretName;

@@ -1,9 +1,9 @@
 //! Routes for console sessions. Sessions are not stored, so the list is derived from the sign-in events.
 
 use crate::http::caller::Administrator;
-use crate::http::problem::ApiResult;
 use crate::http::session::SESSION_LIFETIME_MS;
 use api::{Changed, EventQuery, Problem, SessionInfo};
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use model::stored::{Command, EventRecord};

@@ -1,8 +1,8 @@
 //! Routes for the cluster status, the metrics and the OpenAPI document.
 
 use crate::http::caller::Viewer;
-use crate::http::problem::ApiResult;
 use api::{Alarm, Status};
+use api_server::problem::ApiResult;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
@@ -34,7 +34,7 @@ pub async fn metrics(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
-) -> Result<impl IntoResponse, crate::http::problem::ApiError> {
+) -> Result<impl IntoResponse, api_server::problem::ApiError> {
     let (status, state) =
         (with_baseline(node_runtime::status::status(&node).await, &components), node.state());
     let rollout =

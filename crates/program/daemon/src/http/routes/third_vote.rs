@@ -1,9 +1,9 @@
 //! Routes for a storage tiebreaker: a file share witness, disk witness or cloud witness.
 
-use crate::http::body::Body;
 use crate::http::caller::{Administrator, Peer, Viewer};
-use crate::http::problem::ApiResult;
 use api::{Changed, Problem, TiebreakerRequest, TiebreakerStatus};
+use api_server::body::Body;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use model::stored::VotePlace;

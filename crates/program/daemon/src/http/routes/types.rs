@@ -1,9 +1,9 @@
 //! Routes for resource types and their availability on each node.
 
-use crate::http::body::Query;
 use crate::http::caller::Viewer;
-use crate::http::problem::ApiResult;
 use api::{Problem, ProblemKind, ResourceTypeInfo, TypeOnNode, TypeQuery, Types, UnresponsiveNode};
+use api_server::body::Query;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use futures::StreamExt as _;

@@ -4,7 +4,7 @@
 use super::error::FencingError;
 use super::records;
 use crate::node::Node;
-use execution::fencing::{Obstacle, POLL_INTERVAL};
+use execution::fencing::{FencingObstacle, POLL_INTERVAL};
 use fencing::{Device, Power};
 use model::stored::{
     ClusterState, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord, NodeRecord,
@@ -36,7 +36,7 @@ pub struct FenceDevices(Mutex<DeviceState>);
 
 #[derive(Debug, Default)]
 pub(super) struct DeviceState {
-    obstacles: BTreeMap<NodeId, Obstacle>,
+    obstacles: BTreeMap<NodeId, FencingObstacle>,
     /// The devices whose last check by this node failed, with the names of their nodes and the reasons.
     unusable: BTreeMap<DeviceKey, (NodeName, String)>,
     /// The devices that reported "off" while their node was up, until they report "on".
@@ -62,7 +62,7 @@ impl FenceDevices {
     /// Whether a node has at least one device that is not known to be unusable, distrusted or failing. From protocol 3
     /// on, this includes the checks of other nodes, and so this node's own devices.
     pub fn is_usable(&self, state: &ClusterState, id: NodeId) -> bool {
-        let has_failed = self.lock().obstacles.get(&id) == Some(&Obstacle::DevicesFailed);
+        let has_failed = self.lock().obstacles.get(&id) == Some(&FencingObstacle::DevicesFailed);
         !has_failed && self.first_usable(state, id).is_some()
     }
 
@@ -131,7 +131,7 @@ impl FenceDevices {
     }
 
     /// Replaces the obstacles, and returns whether they have changed.
-    pub(super) fn set_obstacles(&self, obstacles: BTreeMap<NodeId, Obstacle>) -> bool {
+    pub(super) fn set_obstacles(&self, obstacles: BTreeMap<NodeId, FencingObstacle>) -> bool {
         let mut known = self.lock();
         std::mem::replace(&mut known.obstacles, obstacles) != known.obstacles
     }
@@ -141,7 +141,7 @@ impl FenceDevices {
 /// returns.
 pub async fn run_device_checks(node: Arc<Node>) {
     let sbd = |state: &ClusterState| {
-        state.nodes.iter().map(|(id, member)| (*id, member.means.sbd)).collect::<Vec<_>>()
+        state.nodes.iter().map(|(id, member)| (*id, member.capabilities.sbd)).collect::<Vec<_>>()
     };
     loop {
         tokio::time::sleep(FIRST_CHECK_DELAY).await;
@@ -276,7 +276,7 @@ pub(crate) async fn confirm_still_up(node: &Node, id: NodeId) -> bool {
 
 /// The reason why `fence_sbd` cannot be used. Without `sbd` on the target, it reports success although nothing happens.
 pub(super) fn missing_sbd(target: &NodeRecord, device: &Device) -> Option<String> {
-    (device.needs_sbd() && !target.means.sbd).then(|| {
+    (device.needs_sbd() && !target.capabilities.sbd).then(|| {
         format!(
             "fence_sbd requires sbd to run on {}; start sbd there with `-p {}` from a separate unit (see \
              docs/fencing.md), because sbd.service starts only with corosync",

@@ -190,7 +190,7 @@ impl ManualFence {
         let (started, mut last_pending) = (Instant::now(), Instant::now());
         loop {
             let (groups, state) = (cluster_groups(node).await.groups, node.state());
-            let remaining = state.groups.iter().find(|(_, record)| record.copies.contains_key(&self.id));
+            let remaining = state.groups.iter().find(|(_, record)| record.ownerships.contains_key(&self.id));
             let not_back = groups
                 .iter()
                 .find(|group| self.online.contains(&group.name) && group.state != GroupState::Online);

@@ -20,7 +20,7 @@ use lease::Wait;
 use lease::bound::Protection;
 use membership::timers::Timers;
 use model::desired::Exclusive;
-use model::stored::{Actor, ClusterState, Command, CopyRecord};
+use model::stored::{Actor, ClusterState, Command, OwnershipRecord};
 use model::{Generation, GroupName, NodeId, NodeName};
 use planner::Takeover;
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ pub(super) async fn fence_storage(
     name: &NodeName,
     device: &Device,
 ) -> Result<(), StorageFenceError> {
-    let copies = wait_for_expired_ownerships(node, id).await?;
+    let ownerships = wait_for_expired_ownerships(node, id).await?;
     if node.state().fencing.get(&id).is_some_and(|record| record.unfencing) {
         return Err(StorageFenceError::Registering);
     }
@@ -41,7 +41,7 @@ pub(super) async fn fence_storage(
     }
     device.switch_off().await?;
     node.log.raise(events::StorageFenced { node: name.clone(), agent: device.agent().to_owned() });
-    node.write(Actor::Node(node.name().clone()), Command::Release { node: id, copies }).await?;
+    node.write(Actor::Node(node.name().clone()), Command::Release { node: id, ownerships }).await?;
     Ok(())
 }
 
@@ -53,17 +53,17 @@ async fn wait_for_expired_ownerships(
     let deadline = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
     while !view::current_observations(node, &node.state()).is_available(id) && Instant::now() < deadline {
         let state = node.state();
-        let (mut copies, mut have_expired) = (Vec::new(), true);
+        let (mut ownerships, mut have_expired) = (Vec::new(), true);
         for (group, record) in &state.groups {
-            let Some(copy) = record.copies.get(&id) else { continue };
+            let Some(copy) = record.ownerships.get(&id) else { continue };
             let wait = gate_wait(&state, group, id, copy)?;
             have_expired &=
                 node.leading.leases.takeover_after(node, state.runtime_names.runtime_group(group), id, wait)
                     == Takeover::Now;
-            copies.push((group.clone(), copy.generation));
+            ownerships.push((group.clone(), copy.generation));
         }
         if have_expired {
-            return Ok(copies);
+            return Ok(ownerships);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -75,7 +75,7 @@ fn gate_wait(
     state: &ClusterState,
     group: &GroupName,
     id: NodeId,
-    copy: &CopyRecord,
+    copy: &OwnershipRecord,
 ) -> Result<Wait, StorageFenceError> {
     let profile = state.longest_profile.unwrap_or(state.spec.profile);
     let grace = state.groups.get(group).and_then(|record| record.restart_grace_of(id, copy.generation));

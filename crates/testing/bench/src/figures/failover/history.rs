@@ -8,7 +8,7 @@ use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target};
 use browser::Browser;
 use history::{Fact, Instance, OBSERVATIONS_MAX, Observation, StopCause};
-use lab::Verdict;
+use lab::RefereeReport;
 use model::{Generation, Incarnation, Timestamp};
 use serde_json::Value;
 use std::io::Write as _;
@@ -81,7 +81,7 @@ async fn measure_agreement(place: &BenchSettings) -> Result<Vec<Figure>, BenchEr
 }
 
 /// Causes one outage of the group, and returns the client's view of it.
-async fn inject_fault(hosts: &Hosts, fault: Fault, round: usize) -> Result<Verdict, BenchError> {
+async fn inject_fault(hosts: &Hosts, fault: Fault, round: usize) -> Result<RefereeReport, BenchError> {
     if matches!(fault, Fault::FollowerLost | Fault::LeaderLost) {
         return lost::lose(hosts, matches!(fault, Fault::LeaderLost), round).await;
     }

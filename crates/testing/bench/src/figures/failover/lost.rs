@@ -5,7 +5,7 @@ use crate::cluster::BenchSettings;
 use crate::hosts::{Hosts, Tiebreaker};
 use crate::problem::BenchError;
 use crate::report::{Figure, Report, Target};
-use lab::Verdict;
+use lab::RefereeReport;
 use std::time::Duration;
 
 /// The clusters that are formed.
@@ -109,7 +109,7 @@ async fn bound(hosts: &Hosts) -> String {
 }
 
 /// Powers off the owner, and starts it again after the failover.
-pub(super) async fn lose(hosts: &Hosts, the_leader: bool, round: usize) -> Result<Verdict, BenchError> {
+pub(super) async fn lose(hosts: &Hosts, the_leader: bool, round: usize) -> Result<RefereeReport, BenchError> {
     let leader = hosts.wait_until_stable().await?;
     let victim = if the_leader { leader } else { hosts.another(leader, round) };
     hosts.move_group_to(victim).await?;

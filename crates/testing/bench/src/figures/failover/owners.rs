@@ -5,7 +5,7 @@ use crate::cluster::BenchSettings;
 use crate::hosts::{Hosts, MEMBERS};
 use crate::problem::BenchError;
 use crate::report::Figure;
-use lab::{Host, Verdict};
+use lab::{Host, RefereeReport};
 
 /// Runs the benchmark.
 pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
@@ -22,7 +22,7 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
 }
 
 /// Partitions the owner from its peers. Clients can still reach it, so only lease expiry stops it.
-async fn cut_off(hosts: &Hosts, victim: usize) -> Result<Verdict, BenchError> {
+async fn cut_off(hosts: &Hosts, victim: usize) -> Result<RefereeReport, BenchError> {
     hosts.move_group_to(victim).await?;
     let referee = hosts.referee()?;
     pause().await;
@@ -36,7 +36,7 @@ async fn cut_off(hosts: &Hosts, victim: usize) -> Result<Verdict, BenchError> {
     Ok(referee.end())
 }
 
-async fn freeze(hosts: &Hosts, victim: usize) -> Result<Verdict, BenchError> {
+async fn freeze(hosts: &Hosts, victim: usize) -> Result<RefereeReport, BenchError> {
     hosts.move_group_to(victim).await?;
     let referee = hosts.referee()?;
     pause().await;

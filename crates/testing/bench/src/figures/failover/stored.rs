@@ -6,7 +6,7 @@ use crate::cluster::BenchSettings;
 use crate::hosts::{Hosts, MEMBERS};
 use crate::problem::BenchError;
 use crate::report::Figure;
-use lab::Verdict;
+use lab::RefereeReport;
 use std::time::Duration;
 
 /// Target from the node failure to the next reply.
@@ -42,7 +42,7 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
 }
 
 /// Fails a node. Returns the referee's observations and the takeover bound that the cluster reported.
-async fn lose(hosts: &Hosts, round: usize) -> Result<(Verdict, Duration), BenchError> {
+async fn lose(hosts: &Hosts, round: usize) -> Result<(RefereeReport, Duration), BenchError> {
     let leader = hosts.wait_until_stable().await?;
     let victim = hosts.another(leader, round);
     hosts.move_group_to(victim).await?;

@@ -69,7 +69,7 @@ impl Cluster {
                 promotion: None,
                 resources: group.resources.iter().map(|one| (one.name.clone(), State::Online)).collect(),
             };
-            let known = GroupView { copies: vec![copy], ..GroupView::default() };
+            let known = GroupView { instances: vec![copy], ..GroupView::default() };
             cluster.view.groups.insert(group.name.clone(), known);
         }
         cluster

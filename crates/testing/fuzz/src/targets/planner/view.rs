@@ -60,7 +60,7 @@ fn node(draw: &mut Draw<'_>, name: &NodeName) -> NodeView {
         degree: [Degree::Unable, Degree::NotReady, Degree::Lowered][draw.below(3)],
     };
     NodeView {
-        standing: availabilities[draw.below(availabilities.len())],
+        availability: availabilities[draw.below(availabilities.len())],
         not_ready: draw.optional(8, not_ready).into_iter().collect(),
         attributes: attributes(draw),
         ..NodeView::new(name.clone(), NodeAvailability::Up)
@@ -71,19 +71,19 @@ fn group(draw: &mut Draw<'_>, spec: &GroupSpec, nodes: &[NodeName]) -> GroupView
     let mut group_view = GroupView {
         wanted_offline: draw.one_in(12),
         maintenance: draw.one_in(20),
-        asked: draw.optional(8, |draw| name("n", 1 + draw.below(5))),
+        move_target: draw.optional(8, |draw| name("n", 1 + draw.below(5))),
         ..GroupView::default()
     };
     let is_clone = spec.policy.clones.is_some();
     let first = draw.below(nodes.len() + 1);
     for (index, node) in nodes.iter().enumerate() {
         if index + 1 == first || draw.one_in(if is_clone { 2 } else { 8 }) {
-            group_view.copies.push(generate_instance(draw, spec, node));
+            group_view.instances.push(generate_instance(draw, spec, node));
         }
     }
     if draw.one_in(20) {
         // A node that is no longer a member.
-        group_view.copies.push(generate_instance(draw, spec, &name("n", 9)));
+        group_view.instances.push(generate_instance(draw, spec, &name("n", 9)));
     }
     for _ in 0..draw.below(6).saturating_sub(2) {
         let resource: ResourceName = name("r", draw.below(4));

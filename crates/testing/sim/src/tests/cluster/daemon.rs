@@ -109,7 +109,7 @@ impl Daemon {
 
     /// Returns whether a report of the node's capabilities is pending.
     pub(crate) fn is_reporting_capabilities(&self) -> bool {
-        self.is_writing(|command| matches!(command, Command::ReportMeans { .. }))
+        self.is_writing(|command| matches!(command, Command::ReportCapabilities { .. }))
     }
 
     /// Makes the members up to index `nodes` known to the daemon of `node`.
@@ -343,7 +343,7 @@ impl World {
             Effect::Release(ownership) => {
                 let command = Command::Release {
                     node: id(node),
-                    copies: vec![(ownership.group, ownership.generation)],
+                    ownerships: vec![(ownership.group, ownership.generation)],
                 };
                 self.queue_write(node, command, None);
             }
@@ -374,8 +374,8 @@ impl World {
     fn release_early(&mut self, node: usize, group: &GroupName) {
         let held = self.daemons[node].state.held_instances(id(node));
         if let Some(generation) = held.get(group) {
-            let copies = vec![(group.clone(), *generation)];
-            self.queue_write(node, Command::Release { node: id(node), copies }, None);
+            let ownerships = vec![(group.clone(), *generation)];
+            self.queue_write(node, Command::Release { node: id(node), ownerships }, None);
         }
     }
 

@@ -11,7 +11,7 @@ use crate::tests::cluster::specification::{id, index};
 use crate::tests::cluster::world::{Handle, World};
 use futures::channel::oneshot;
 use futures::future::{Either, pending, select};
-use model::stored::{ClusterState, Command, CopyStage, Outcome, Proposal};
+use model::stored::{ClusterState, Command, Outcome, OwnershipStage, Proposal};
 use model::{NodeId, RequestId, Revision, Timestamp};
 use openraft::async_runtime::AsyncRuntime;
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,12 +133,13 @@ impl World {
             self.oracle.check_state(state);
         }
         self.log(node, || {
-            let describe_instance = |(owner, describe_instance): (&NodeId, &model::stored::CopyRecord)| {
-                let stage = if describe_instance.stage == CopyStage::Held { "" } else { "-" };
-                format!("{stage}{owner}:{}", describe_instance.generation)
-            };
+            let describe_instance =
+                |(owner, describe_instance): (&NodeId, &model::stored::OwnershipRecord)| {
+                    let stage = if describe_instance.stage == OwnershipStage::Held { "" } else { "-" };
+                    format!("{stage}{owner}:{}", describe_instance.generation)
+                };
             let describe_group = |(group, record): (&model::GroupName, &model::stored::GroupRecord)| {
-                let instances: Vec<String> = record.copies.iter().map(describe_instance).collect();
+                let instances: Vec<String> = record.ownerships.iter().map(describe_instance).collect();
                 format!("{group} {}", instances.join(" "))
             };
             let groups: Vec<String> = state.groups.iter().map(describe_group).collect();
@@ -497,11 +498,11 @@ pub(crate) async fn form_cluster(handle: &Handle) {
 pub(crate) fn required_revocations(state: &ClusterState, command: &Command) -> Vec<Command> {
     let Command::Own { group, node, .. } = command else { return Vec::new() };
     let Some(record) = state.groups.get(group) else { return Vec::new() };
-    let others = record.copies.iter().filter(|(owner, _)| *owner != node);
+    let others = record.ownerships.iter().filter(|(owner, _)| *owner != node);
     others
         .map(|(owner, instance)| Command::Revoke {
             node: *owner,
-            copies: vec![(group.clone(), instance.generation)],
+            ownerships: vec![(group.clone(), instance.generation)],
         })
         .collect()
 }

@@ -16,7 +16,7 @@ use crate::tests::cluster::specification::id;
 use crate::tests::cluster::watchdog::{GRANULARITY, TIMEOUT};
 use crate::tests::cluster::world::{Parameters, World};
 use model::Moment;
-use model::stored::{ClusterState, Command, GateKind, NodeMeans, StorageReach, WatchdogRecord};
+use model::stored::{ClusterState, Command, GateKind, NodeCapabilities, StorageReach, WatchdogRecord};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -98,18 +98,18 @@ impl Equipment {
 
 impl World {
     /// Returns the fencing capabilities of a node, as its daemon currently knows them.
-    pub(crate) fn capabilities(&self, node: usize) -> NodeMeans {
+    pub(crate) fn capabilities(&self, node: usize) -> NodeCapabilities {
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap();
         let watchdog = WatchdogRecord { timeout_ms: ms(TIMEOUT), granularity_ms: ms(GRANULARITY) };
         let Equipment { has_gate, has_watchdog, last_scan, units, .. } = &self.machines[node].equipment;
         let is_promised = *has_watchdog && (!self.default_gate || self.daemons[node].has_fed);
-        NodeMeans {
+        NodeCapabilities {
             gate: has_gate.then_some(if self.nftables { GateKind::Nftables } else { GateKind::Bpf }),
             cgroup_gate: *has_gate && !self.nftables,
             watchdog: is_promised.then_some(watchdog),
             storage: last_scan.clone(),
             units: units.clone(),
-            ..NodeMeans::default()
+            ..NodeCapabilities::default()
         }
     }
 
@@ -128,9 +128,9 @@ impl World {
     /// Tells the runner whether the database overstates the capabilities of its node.
     pub(crate) fn compare_capabilities(&mut self, node: usize, state: &ClusterState) {
         let Some(member) = state.nodes.get(&id(node)).filter(|_| self.default_gate) else { return };
-        let matches_record = !member.means.overstates(&self.capabilities(node));
+        let matches_record = !member.capabilities.overstates(&self.capabilities(node));
         self.daemons[node].runner.set_protection_matches_record(matches_record);
-        if member.means.storage.as_ref() == Some(&self.machines[node].equipment.scan_storage()) {
+        if member.capabilities.storage.as_ref() == Some(&self.machines[node].equipment.scan_storage()) {
             self.oracle.record_storage_use(self.now_us, node);
         }
     }
@@ -147,12 +147,12 @@ impl World {
         equipment.last_scan = Some(equipment.scan_storage());
         let (state, capabilities) = (self.daemons[node].state.clone(), self.capabilities(node));
         let Some(member) = state.nodes.get(&id(node)) else { return };
-        let matches_record = !member.means.overstates(&capabilities);
+        let matches_record = !member.capabilities.overstates(&capabilities);
         self.with_runner(node, |runner| runner.set_protection_matches_record(matches_record));
-        let is_known = member.means == capabilities;
+        let is_known = member.capabilities == capabilities;
         self.daemons[node].next_scan = now.plus(if is_known { SCAN_INTERVAL } else { REPORT_RETRY_DELAY });
         if !is_known && !self.daemons[node].is_reporting_capabilities() {
-            self.queue_write(node, Command::ReportMeans { node: id(node), means: capabilities }, None);
+            self.queue_write(node, Command::ReportCapabilities { node: id(node), capabilities }, None);
         }
     }
 

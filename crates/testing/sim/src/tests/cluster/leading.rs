@@ -13,7 +13,7 @@ use execution::leader::view::{Environment, Inputs, NodeAttributes, Observations}
 use execution::leader::{Decisions, Inbox, Leader, ORDER_TIMEOUT, POLL_INTERVAL, StepResult};
 use execution::{Clock, Dispatch, Report, RequestKey};
 use lease::{RoundMark, Wait};
-use model::stored::{ClusterState, Command, CopyStage, LeaseRequest, Outcome};
+use model::stored::{ClusterState, Command, LeaseRequest, Outcome, OwnershipStage};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, RequestId};
 use planner::{Now, Step, Takeover};
 use std::collections::BTreeMap;
@@ -288,9 +288,9 @@ impl World {
 
     /// Sometimes injects a fault while the leader waits for a lease to expire, which is when faults matter most.
     fn maybe_disturb_wait(&mut self, node: usize) {
-        let instances = self.daemons[node].state.groups.values().flat_map(|record| &record.copies);
+        let instances = self.daemons[node].state.groups.values().flat_map(|record| &record.ownerships);
         let waits_for = instances
-            .filter(|(_, instance)| instance.stage == CopyStage::Revoked)
+            .filter(|(_, instance)| instance.stage == OwnershipStage::Revoked)
             .map(|(owner, _)| *owner)
             .next_back();
         let Some(owner) = waits_for.map(index).filter(|owner| *owner != node && self.is_fault_phase()) else {

@@ -127,8 +127,8 @@ impl World {
         if let Some(migration) = migration.filter(|_| self.guest == Some(Guest::TargetReleasesEarly))
             && (migration.stage, migration.target) == (MigrationStage::Aborted, id(node))
         {
-            let copies = vec![(group_name(GROUP), migration.generation)];
-            self.queue_write(node, Command::Release { node: id(node), copies }, None);
+            let ownerships = vec![(group_name(GROUP), migration.generation)];
+            self.queue_write(node, Command::Release { node: id(node), ownerships }, None);
         }
     }
 
@@ -201,7 +201,7 @@ fn guest_is_not_restarted_by_migrations_or_their_clean_failures() {
             let record = &world.daemons[source].state.groups[&group_name(GROUP)];
             assert_eq!(world.guest_node(), Some(if is_refusing { source } else { target }), "{record:?}");
             assert_eq!(
-                (record.copies.len(), record.failed_migration.is_some()),
+                (record.ownerships.len(), record.failed_migration.is_some()),
                 (1, is_refusing),
                 "{record:?}"
             );

@@ -10,7 +10,7 @@ use crate::tests::cluster::world::{World, run};
 use execution::{Target, takeover_wait};
 use lease::Wait;
 use model::desired::{ClusterSpec, Exclusive};
-use model::stored::{ClusterState, CopyStage, GateKind, NodeMeans, StorageReach};
+use model::stored::{ClusterState, GateKind, NodeCapabilities, OwnershipStage, StorageReach};
 use model::{GroupName, NodeId};
 use planner::Takeover;
 use resource_api::ResourceId;
@@ -129,7 +129,7 @@ impl World {
         wait: Wait,
     ) -> Option<Takeover> {
         let daemon = &self.daemons[node];
-        let instance = daemon.state.groups.get(group)?.copies.get(&owner)?;
+        let instance = daemon.state.groups.get(group)?.ownerships.get(&owner)?;
         match (self.mutation, wait) {
             (Mutation::NoInFlight, Wait::For(span)) => Some(self.takeover_after(
                 node,
@@ -145,7 +145,7 @@ impl World {
                     Takeover::At(due_ms)
                 })
             }
-            (Mutation::RevocationSkipped, _) if instance.stage == CopyStage::Held => {
+            (Mutation::RevocationSkipped, _) if instance.stage == OwnershipStage::Held => {
                 let silence = daemon.peers.last_seen(self.now(node), owner);
                 let is_over =
                     index(owner) != node && silence.is_some_and(|silence| Wait::For(silence) >= wait);
@@ -171,7 +171,7 @@ impl World {
         let state = self.daemons[node].state.clone();
         for (group, record) in &state.groups {
             for (owner, instance) in
-                record.copies.iter().filter(|(_, instance)| instance.stage == CopyStage::Revoked)
+                record.ownerships.iter().filter(|(_, instance)| instance.stage == OwnershipStage::Revoked)
             {
                 let wait = takeover_wait::compute_takeover_wait(&state, group, *owner, instance);
                 if let Takeover::At(at_ms) = self.takeover_after(node, group, *owner, wait) {
@@ -188,13 +188,13 @@ impl World {
 
 /// Returns the state from which a leader computes its waits if it ignores part of the nodes' reports.
 fn state_with_overstated_capabilities(mutation: Mutation, state: &ClusterState) -> Option<ClusterState> {
-    let improve = |capabilities: &mut NodeMeans| match mutation {
+    let improve = |capabilities: &mut NodeCapabilities| match mutation {
         Mutation::SharedStorageIgnored => capabilities.storage = Some(StorageReach::default()),
         _ => (capabilities.gate, capabilities.cgroup_gate) = (Some(GateKind::Bpf), true),
     };
     mutation.needs_default_gate().then(|| {
         let mut state = state.clone();
-        state.nodes.values_mut().for_each(|member| improve(&mut member.means));
+        state.nodes.values_mut().for_each(|member| improve(&mut member.capabilities));
         state
     })
 }

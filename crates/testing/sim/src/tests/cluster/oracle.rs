@@ -14,7 +14,7 @@
 use crate::tests::cluster::equipment::SharedStorage;
 use crate::tests::cluster::writers::Writers;
 use model::desired::{ClusterSpec, Exclusive, ResourceSpec};
-use model::stored::{ClusterState, CopyStage};
+use model::stored::{ClusterState, OwnershipStage};
 use model::{Generation, GroupName, NodeId};
 use std::collections::BTreeMap;
 
@@ -215,15 +215,16 @@ impl Oracle {
         let mut hash = 0xcbf2_9ce4_8422_2325;
         for (group, record) in &state.groups {
             let mut held = 0;
-            for (node, instance) in &record.copies {
-                held += usize::from(instance.stage == CopyStage::Held);
-                for part in [node.0, instance.generation.0, u64::from(instance.stage == CopyStage::Held)] {
+            for (node, instance) in &record.ownerships {
+                held += usize::from(instance.stage == OwnershipStage::Held);
+                for part in [node.0, instance.generation.0, u64::from(instance.stage == OwnershipStage::Held)]
+                {
                     hash = (hash ^ part).wrapping_mul(0x0000_0100_0000_01b3);
                 }
                 self.check_ownership(group, *node, instance.generation, is_newest);
             }
             if is_newest {
-                self.current_owners.insert(group.clone(), record.copies.keys().copied().collect());
+                self.current_owners.insert(group.clone(), record.ownerships.keys().copied().collect());
             }
             if held > 1 + usize::from(record.migration.is_some()) {
                 self.violations.push(format!("revision {revision}: {group} is held by {held} nodes"));

@@ -8,7 +8,9 @@ use model::desired::{
     AnyOf, ClusterSpec, Exclusive, FailureLimit, GroupSpec, Profile, ResourcePolicy, ResourceSpec,
     StallPolicy, Value,
 };
-use model::stored::{ClusterRecord, Command, NewNode, NodeMeans, PROTOCOL, ProtocolRange, SoftwareVersion};
+use model::stored::{
+    ClusterRecord, Command, NewNode, NodeCapabilities, PROTOCOL, ProtocolRange, SoftwareVersion,
+};
 use model::{ClusterId, GroupName, NodeId, ResourceName, Secret, Timestamp, TokenId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -127,7 +129,7 @@ pub(crate) fn cluster_record(number: u8) -> ClusterRecord {
 }
 
 /// Returns the commands that form the cluster, join all nodes, report their capabilities and apply the configuration.
-pub(crate) fn setup_commands(spec: ClusterSpec, capabilities: &[NodeMeans]) -> Vec<Command> {
+pub(crate) fn setup_commands(spec: ClusterSpec, capabilities: &[NodeCapabilities]) -> Vec<Command> {
     let cluster = cluster_record(7);
     // Live migration needs an upgraded cluster.
     let is_upgraded = spec.groups.iter().any(|group| group.migratable_resource().is_some());
@@ -157,7 +159,7 @@ pub(crate) fn setup_commands(spec: ClusterSpec, capabilities: &[NodeMeans]) -> V
         commands.push(Command::Confirm { node: id(node) });
     }
     for (node, capabilities) in capabilities.iter().enumerate() {
-        commands.push(Command::ReportMeans { node: id(node), means: capabilities.clone() });
+        commands.push(Command::ReportCapabilities { node: id(node), capabilities: capabilities.clone() });
     }
     commands.push(configure_command(spec));
     commands

@@ -2,8 +2,8 @@
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
-use crate::http::problem::ApiResult;
 use api::Problem;
+use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use declaration::{Diagnostic, ResourceFinding, Severity, virtual_ips};

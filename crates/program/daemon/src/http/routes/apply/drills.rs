@@ -1,9 +1,9 @@
 //! Drills the resources that a change would restart, before the change is stored.
 
 use super::run_off_thread;
-use crate::http::body::Body;
 use crate::http::caller::Peer;
 use api::Problem;
+use api_server::body::Body;
 use axum::Json;
 use axum::extract::State;
 use declaration::{Diagnostic, ResourceFinding, Severity};
@@ -66,7 +66,7 @@ fn edited_groups(before: &ClusterSpec, after: &ClusterSpec) -> Vec<EditedGroup> 
 
 /// The node on which the group will restart, or a standby if the group's data is in use there.
 fn select_node(node: &Node, state: &ClusterState, group: &GroupSpec) -> Option<NodeId> {
-    let owners = &state.groups.get(&group.name)?.copies;
+    let owners = &state.groups.get(&group.name)?.ownerships;
     let owner = owners.keys().copied().find(|id| node.is_up(*id))?;
     let is_standby =
         |id: &NodeId| node.is_up(*id) && !owners.contains_key(id) && is_possible_owner(state, group, *id);

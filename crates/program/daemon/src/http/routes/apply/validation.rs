@@ -4,9 +4,9 @@
 //! wrong parameters. A node validates a temporary resource, which does not disturb the running one.
 
 use super::run_off_thread;
-use crate::http::body::Body;
 use crate::http::caller::Peer;
 use api::Problem;
+use api_server::body::Body;
 use axum::Json;
 use axum::extract::State;
 use declaration::{Diagnostic, ResourceFinding, Severity};
@@ -71,7 +71,7 @@ pub(super) async fn validate_change(
         if is_stopped_on_request(state, group.as_str()) {
             findings.push(stopped_warning(candidate, state.stopped));
         }
-        let owners = state.groups.get(group).into_iter().flat_map(|record| record.copies.keys());
+        let owners = state.groups.get(group).into_iter().flat_map(|record| record.ownerships.keys());
         for owner in owners.filter(|owner| node.id() == Some(**owner) || node.is_up(**owner)) {
             by_owner.entry(*owner).or_default().push(candidate);
         }
@@ -89,7 +89,7 @@ pub(super) async fn validate_change(
 pub(super) fn is_stopped_on_request(state: &ClusterState, group: &str) -> bool {
     group.parse::<GroupName>().is_ok_and(|group| {
         state.is_wanted_offline(&group)
-            && state.groups.get(&group).is_none_or(|record| record.copies.is_empty())
+            && state.groups.get(&group).is_none_or(|record| record.ownerships.is_empty())
     })
 }
 

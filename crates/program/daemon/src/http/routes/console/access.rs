@@ -1,9 +1,9 @@
 //! The Access page and its forms.
 
 use super::{Page, Visitor, html, redirect};
-use crate::http::body::Body;
 use crate::http::routes::{admin, credentials, secrets, sessions};
 use api::{CredentialForm, CredentialRequest, SecretRequest, TokenRequest};
+use api_server::body::Body;
 use axum::Json;
 use axum::extract::{Form, Path};
 use axum::http::StatusCode;

@@ -5,9 +5,7 @@
 
 use super::pages::GroupFilter;
 use super::{Page, Visitor, html, not_found, redirect, status_of};
-use crate::http::body::{Body, Query};
 use crate::http::compute;
-use crate::http::problem::ApiError;
 use crate::http::routes::apply::{self as applying, current_text};
 use crate::http::routes::config_versions::version_text;
 use crate::http::routes::config_wait::wait_for_change;
@@ -15,6 +13,8 @@ use crate::http::routes::plan::leader_inputs;
 use crate::http::routes::preview::effects::group_effects;
 use crate::http::routes::{notifications, types};
 use api::{ApplyRequest, GroupEffect, PlanInputs, Problem, ProblemKind, TypeQuery, WaitRequest};
+use api_server::body::{Body, Query};
+use api_server::problem::ApiError;
 use axum::Json;
 use axum::extract::{Form, Path};
 use axum::http::StatusCode;

@@ -1,12 +1,12 @@
 //! The pages about the past: the outage history, and the event search.
 
 use super::{Page, Visitor, html};
-use crate::http::body::Query;
 use crate::http::compute;
 use crate::http::event_tails::TAIL_LEN;
 use crate::http::routes::events::{EventFilter, query_all_nodes};
 use crate::http::routes::history::query_history;
 use api::{EventQuery, Events, HistoryQuery, NodeState, UnresponsiveNode};
+use api_server::body::Query;
 use axum::http::StatusCode;
 use console::history::GroupPage;
 

@@ -1,11 +1,11 @@
 //! The Logs page and the download of a support report.
 
 use super::{Page, Visitor, html};
-use crate::http::body::Query;
 use crate::http::caller::require_role;
 use crate::http::compute;
 use crate::http::routes::{logs, report};
 use api::{LogQuery, ReportQuery};
+use api_server::body::Query;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use model::stored::Role;

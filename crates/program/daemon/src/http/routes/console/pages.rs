@@ -1,10 +1,10 @@
 //! The read-only pages.
 
 use super::{Page, Visitor, html, not_found};
-use crate::http::body::{Query, parse};
 use crate::http::compute;
 use crate::http::routes::{self, assessment, plan};
 use api::{ComponentsQuery, HistoryQuery, PlanInputsQuery, PlanSummary, PlansQuery};
+use api_server::body::{Query, parse};
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;

@@ -1,9 +1,9 @@
 //! The console's backup download, and its form for members at new addresses.
 
 use super::{Page, Visitor, html};
-use crate::http::body::{Body, Query};
 use crate::http::routes::recovery;
 use api::{BackupQuery, DiscoverRequest};
+use api_server::body::{Body, Query};
 use axum::Json;
 use axum::extract::Form;
 use axum::http::StatusCode;

@@ -3,9 +3,9 @@
 use super::configuration::{Draft, PAGE, bad_request, review_page};
 use super::{Page, Visitor, html, not_found, status_of};
 use crate::http::compute;
-use crate::http::problem::ApiError;
 use crate::http::routes::apply::current_text;
 use api::Problem;
+use api_server::problem::ApiError;
 use axum::extract::{Form, Path};
 use axum::http::StatusCode;
 use console::configuration::service::{self, Service};

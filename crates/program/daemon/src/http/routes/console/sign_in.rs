@@ -1,8 +1,9 @@
 //! Signing in and out.
 
 use super::{html, public_frame, redirect};
-use crate::http::caller::{Connection, reject_unauthenticated};
+use crate::http::caller::reject_unauthenticated;
 use crate::http::session::{self, Session, SignInCodes};
+use api_server::Connection;
 use axum::Extension;
 use axum::extract::{Form, State};
 use axum::http::StatusCode;

@@ -2,9 +2,7 @@
 //! executed by the same handlers that serve all other clients.
 
 use super::{Page, Visitor, html, redirect, status_of};
-use crate::http::body::{Body, Query, parse};
 use crate::http::caller::{Administrator, Operator, require_role};
-use crate::http::problem::{ApiError, ApiResult};
 use crate::http::routes::preview::{self as previews, SOAK_S, baseline_draft, repair_request};
 use crate::http::routes::{
     baseline, cluster_stop, credentials, groups, nodes, promotion, resources, rollouts, sessions, third_vote,
@@ -14,6 +12,8 @@ use api::{
     BaselineInstall, Changed, Intent, MaintenanceRequest, MoveRequest, Problem, ProblemKind, PromoteRequest,
     ResourceVerb, RolloutRequest, SignedText, TiebreakerRequest,
 };
+use api_server::body::{Body, Query, parse};
+use api_server::problem::{ApiError, ApiResult};
 use axum::Json;
 use axum::extract::{Form, Path};
 use axum::http::StatusCode;

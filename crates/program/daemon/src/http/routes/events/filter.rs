@@ -92,7 +92,7 @@ impl EventFilter {
             return Err(bad_request(format!("the search text is longer than {TEXT_CHARS_MAX} characters")));
         }
         if let Some(node) = &query.about {
-            crate::http::body::parse::<NodeName>(node)?;
+            api_server::body::parse::<NodeName>(node)?;
         }
         let lowercase_text = query.text.as_deref().map(str::to_lowercase);
         Ok(Self { since, until, level, lowercase_text, before, query })

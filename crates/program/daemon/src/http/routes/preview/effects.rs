@@ -1,9 +1,9 @@
 //! Computes the effects of a change on groups, by running the planner on the state that the change would produce.
 
-use crate::http::body::parse;
 use crate::http::routes::groups::move_destination;
 use api::verb::Verb;
 use api::{Destination, GroupEffect, Intent, PlanInputs, Preview, Problem};
+use api_server::body::parse;
 use model::GroupName;
 use model::desired::ClusterSpec;
 use model::stored::ClusterState;
@@ -103,7 +103,7 @@ fn choose_destination(
     intent: &Intent,
 ) -> Result<(), Problem> {
     let group: GroupName = parse(&intent.subject)?;
-    let instances = view.groups.get(&group).map_or(&[][..], |known| &known.copies);
+    let instances = view.groups.get(&group).map_or(&[][..], |known| &known.instances);
     let has_roles = instances.iter().any(|instance| instance.primary);
     let is_there = |name| {
         instances
@@ -136,7 +136,7 @@ pub(crate) fn group_effects(
     let is_affected = |report: &&GroupReport| match report.outcome {
         Outcome::Stays | Outcome::Frozen => false,
         Outcome::Down => {
-            let mut instances = view.groups.get(&report.group).into_iter().flat_map(|known| &known.copies);
+            let mut instances = view.groups.get(&report.group).into_iter().flat_map(|known| &known.instances);
             concerns(&report.group) || instances.any(|instance| instance.owned)
         }
         _ => true,

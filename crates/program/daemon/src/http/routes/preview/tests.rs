@@ -118,7 +118,7 @@ impl Cluster {
 
     fn report(&self, node: NodeId) -> Report {
         let instance = |group: &model::desired::GroupSpec| {
-            let record = self.state.groups.get(&group.name)?.copies.get(&node)?;
+            let record = self.state.groups.get(&group.name)?.ownerships.get(&node)?;
             let resources = group.resources.iter().map(|resource| {
                 let state = self.states.get(&format!("{}/{}", group.name, resource.name));
                 let state = state.copied().unwrap_or(State::Online);
@@ -202,7 +202,7 @@ impl Cluster {
     fn execute_on_owners(&mut self, verb: Verb, group: &str, resource: &str) -> bool {
         let record = self.state.groups.get(&name::<GroupName>(group));
         let owners: Vec<NodeId> =
-            record.into_iter().flat_map(|record| record.copies.keys().copied()).collect();
+            record.into_iter().flat_map(|record| record.ownerships.keys().copied()).collect();
         if owners.is_empty() || owners.iter().any(|owner| !self.is_up(*owner)) {
             return false;
         }
@@ -349,7 +349,7 @@ fn assert_predicted(before: &Cluster, after: &Cluster, request: &Request, contex
     let requests_and_history = |view: &View| {
         let of_group = |group: &planner::GroupView| {
             let history = (group.failures.len(), group.failovers.len(), group.migration.clone());
-            (group.wanted_offline, group.maintenance, group.asked.clone(), history)
+            (group.wanted_offline, group.maintenance, group.move_target.clone(), history)
         };
         view.groups.values().map(of_group).collect::<Vec<_>>()
     };

@@ -356,8 +356,8 @@ async fn evict_and_join(handle: &Handle, node: usize) -> Option<()> {
         let state = &world.daemons[world.established_leader()?].state;
         state.evicted.contains_key(&id(node)).then(|| held_groups(state, id(node)))
     };
-    let copies = wait_for(handle, held).await?;
-    commit(handle, Command::Release { node: id(node), copies }).await?;
+    let ownerships = wait_for(handle, held).await?;
+    commit(handle, Command::Release { node: id(node), ownerships }).await?;
     // A confirmation that succeeds must release everything, whatever was edited in the meantime.
     wait_for(handle, |world| held(world)?.is_empty().then_some(())).await?;
     join_remaining_hosts(handle).await

@@ -110,7 +110,7 @@ impl World {
             let change = match record {
                 _ if record.maintenance => GroupChange::Maintenance(false),
                 _ if record.wanted_offline => GroupChange::Online,
-                _ if record.asked.is_some() => GroupChange::Move(None),
+                _ if record.move_target.is_some() => GroupChange::Move(None),
                 _ if is_clearing && record.failures.iter().any(|failure| is_cleared(&failure.reason)) => {
                     return Some(Command::ClearFailures { group: group.clone(), resource: None, node: None });
                 }
@@ -237,7 +237,7 @@ impl World {
         let (state, view) =
             (self.daemons[leader].state.clone(), self.with_inputs(leader, |inputs| inputs.build_view()));
         for group in &state.spec.groups {
-            for instance in &view.groups[&group.name].copies {
+            for instance in &view.groups[&group.name].instances {
                 let Some(node) = state.node_named(&instance.node).map(|(id, _)| index(id)) else { continue };
                 let online = group
                     .resources

@@ -8,8 +8,8 @@ use super::statistics::Situation;
 use crate::tests::cluster::specification::{id, index};
 use crate::tests::cluster::world::{Event, World};
 use model::stored::{
-    Command, CopyStage, DataIdentity, Lineage, NodeIntent, ReplicaChange, ReplicaRequest, ReplicationReport,
-    ReplicationState,
+    Command, DataIdentity, Lineage, NodeIntent, OwnershipStage, ReplicaChange, ReplicaRequest,
+    ReplicationReport, ReplicationState,
 };
 use model::{GroupName, NodeId, Secret};
 use replication::record::promotion_position;
@@ -72,14 +72,15 @@ impl World {
         let state = self.swarm.nodes[node].translator.runtime_state(&daemon.state);
         let spec = state.spec.group(group).filter(|spec| spec.replicated_resource().is_some())?;
         let known = state.groups.get(group);
-        let held = |id: &NodeId| known?.copies.get(id).filter(|instance| instance.stage == CopyStage::Held);
+        let held =
+            |id: &NodeId| known?.ownerships.get(id).filter(|instance| instance.stage == OwnershipStage::Held);
         let peer = |peer: NodeId| Peer {
             id: peer,
             name: String::new(),
             addresses: Vec::new(),
             is_up: daemon.peers.is_up(peer) && held(&peer).is_some(),
             is_fit: state.nodes[&peer].intent == NodeIntent::Active,
-            is_move_target: known.is_some_and(|known| known.asked == Some(peer)),
+            is_move_target: known.is_some_and(|known| known.move_target == Some(peer)),
         };
         let owners = execution::replicas::possible_owners(&state, spec).into_iter();
         Some(ReplicationView {
@@ -104,7 +105,8 @@ impl World {
             ReplicationMessage::Request(request) => {
                 let state = &self.daemons[node].state;
                 let group = state.runtime_names.configured_group(&resource.group).clone();
-                let Some(own) = state.groups.get(&group).and_then(|known| known.copies.get(&id(node))) else {
+                let Some(own) = state.groups.get(&group).and_then(|known| known.ownerships.get(&id(node)))
+                else {
                     return;
                 };
                 let command =

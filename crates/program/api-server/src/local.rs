@@ -1,6 +1,6 @@
 //! The local Unix socket. Clients are identified by the peer credentials that the kernel reports.
 
-use super::caller::Connection;
+use crate::Connection;
 use axum::Router;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -66,7 +66,7 @@ pub async fn run(listener: UnixListener, router: Router) {
 }
 
 async fn serve_connection(stream: UnixStream, uid: u32, router: Router) {
-    let service = super::service(router, Connection::Local { uid }, None);
+    let service = crate::service(router, Connection::Local { uid }, ());
     let mut server = auto::Builder::new(TokioExecutor::new());
     server.http1().timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(10));
     if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {

@@ -1,6 +1,6 @@
 //! Request extractors that enforce the size limit and reject invalid input with a descriptive [`Problem`].
 
-use super::problem::ApiError;
+use crate::problem::ApiError;
 use api::{Problem, ProblemKind};
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Request};

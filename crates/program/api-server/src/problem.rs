@@ -4,8 +4,6 @@ use api::{Problem, ProblemKind};
 use axum::Json;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use component_manager::RequestError;
-use node_runtime::WriteError;
 
 /// A [`Problem`] that is sent as an HTTP response.
 #[derive(Debug)]
@@ -14,32 +12,9 @@ pub struct ApiError(pub Problem);
 /// The result of a route.
 pub type ApiResult<T> = Result<Json<T>, ApiError>;
 
-impl From<Problem> for ApiError {
-    fn from(problem: Problem) -> Self {
-        Self(problem)
-    }
-}
-
-impl From<WriteError> for ApiError {
-    fn from(error: WriteError) -> Self {
+impl<E: Into<Problem>> From<E> for ApiError {
+    fn from(error: E) -> Self {
         Self(error.into())
-    }
-}
-
-impl From<RequestError> for ApiError {
-    fn from(error: RequestError) -> Self {
-        let text = error.to_string();
-        let problem = match error {
-            RequestError::Invalid(_) => Problem::new(ProblemKind::BadRequest, text),
-            RequestError::Conflict { next: None, .. } => Problem::new(ProblemKind::Conflict, text),
-            RequestError::Conflict { next: Some(next), .. } => {
-                Problem::new(ProblemKind::Conflict, text).next(next)
-            }
-            RequestError::NotFound { next, .. } => Problem::new(ProblemKind::NotFound, text).next(next),
-            RequestError::NoCluster(_) => Problem::new(ProblemKind::NoCluster, text),
-            RequestError::Write(error) => error.0,
-        };
-        Self(problem)
     }
 }
 
