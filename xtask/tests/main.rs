@@ -8,4 +8,5 @@ mod links;
 mod packaging;
 mod specification;
 mod tidy;
+mod type_names;
 mod vocabulary;

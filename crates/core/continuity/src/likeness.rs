@@ -21,7 +21,7 @@ pub(crate) fn holds_data(spec: &ResourceSpec) -> bool {
 /// The type, without the optional suffix of a systemd service.
 fn canonical_type(spec: &ResourceSpec) -> &str {
     let kind = spec.kind.as_str();
-    kind.strip_suffix(".service").filter(|_| kind.starts_with("systemd:")).unwrap_or(kind)
+    kind.strip_suffix(".service").filter(|_| spec.kind.unit().is_some()).unwrap_or(kind)
 }
 
 /// The words of a parameter. Secrets are omitted.
@@ -142,8 +142,7 @@ pub fn control_the_same(one: &ResourceSpec, other: &ResourceSpec) -> bool {
     if one.exclusive == Exclusive::None || other.exclusive == Exclusive::None {
         return false;
     }
-    let is_same_unit =
-        one.kind.as_str().starts_with("systemd:") && canonical_type(one) == canonical_type(other);
+    let is_same_unit = one.kind.unit().is_some() && canonical_type(one) == canonical_type(other);
     let is_same_data = || DataTraits::new(one).compare_with(&DataTraits::new(other)) == Likeness::Same;
     is_same_unit || one.is_duplicate_of(other) || (holds_data(one) && holds_data(other) && is_same_data())
 }

@@ -4,6 +4,7 @@ use crate::diagnostic::Diagnostic;
 use crate::findings::Findings;
 use crate::parse::Parsed;
 use crate::read::WebhookSecret;
+use model::catalogue::Feature;
 use model::desired::{Channel, ResourceSpec, Value};
 use model::{ClusterName, NodeName};
 use std::collections::BTreeSet;
@@ -121,7 +122,7 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
 /// The features of protocol 3 that the group uses, each as the subject of "requires protocol 3".
 fn features_of_protocol_3(group: &model::desired::GroupSpec) -> Vec<String> {
     let (name, resources) = (&group.name, &group.resources);
-    let has_server = resources.iter().any(|resource| resource.kind.as_str() == model::desired::POSTGRESQL);
+    let has_server = resources.iter().any(|resource| resource.kind.has(Feature::Postgresql));
     let of_group = [
         (has_server, "the type `postgresql`"),
         (!has_server && group.promotes_stale(), "`promote_stale`"),
@@ -146,7 +147,7 @@ fn features_of_protocol_3(group: &model::desired::GroupSpec) -> Vec<String> {
 fn tracking_keys_of_protocol_3(spec: &model::desired::ClusterSpec) -> impl Iterator<Item = &'static str> {
     let addresses = || {
         let resources = spec.groups.iter().flat_map(|group| &group.resources);
-        resources.filter(|resource| resource.kind.as_str() == "ip-address")
+        resources.filter(|resource| resource.kind.has(Feature::VirtualIp))
     };
     let has_parameter = |name: &str| addresses().any(|resource| resource.parameters.contains_key(name));
     let keys = [
@@ -165,6 +166,6 @@ fn tracking_keys_of_protocol_3(spec: &model::desired::ClusterSpec) -> impl Itera
 /// Whether the resource is a `health-check` with an `https` URL, which monitors before protocol 3 reject. This also
 /// covers `ca_file` and `tls_verify`, which are valid only with such a URL.
 fn is_https_check(resource: &ResourceSpec) -> bool {
-    resource.kind.as_str() == "health-check"
+    resource.kind.has(Feature::HealthCheck)
         && matches!(resource.parameters.get("url"), Some(Value::Text(url)) if url.starts_with("https://"))
 }

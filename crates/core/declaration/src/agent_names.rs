@@ -116,7 +116,7 @@ pub(crate) struct AgentSuggestion {
 
 /// Suggests a correction for an `ocf:` type that looks like a misspelling of a well-known agent.
 pub(crate) fn suggest_agent(kind: &TypeName) -> Option<AgentSuggestion> {
-    let (provider, agent) = kind.as_str().strip_prefix("ocf:")?.split_once(':')?;
+    let (provider, model::catalogue::AgentName(agent)) = kind.agent()?;
     let known_provider = KNOWN_AGENTS.iter().find(|(name, _)| *name == provider);
     match known_provider {
         Some((_, agents)) if agents.contains(&agent) => return None,

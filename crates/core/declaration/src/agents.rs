@@ -24,7 +24,7 @@ impl Parsed {
     /// systemd units are omitted, because they have no parameters.
     pub fn types_to_describe(&self) -> BTreeMap<&TypeName, Option<&AbsolutePath>> {
         let kinds = self.agents.iter().map(|agent| &agent.kind.value);
-        let agents = kinds.filter(|kind| kind.as_str().starts_with("ocf:")).map(|kind| (kind, None));
+        let agents = kinds.filter(|kind| kind.is_agent()).map(|kind| (kind, None));
         agents.chain(self.types.iter().map(|(name, library)| (&name.value, Some(library)))).collect()
     }
 }
@@ -140,7 +140,7 @@ fn check_roles(roles: &LocatedRoles, descriptions: &TypeDescriptions, findings: 
     let is_not_promotable = |kind: &TypeName| match descriptions.get(kind) {
         Some(Ok(description)) => !description.promotable,
         Some(Err(_)) => false,
-        None => resource_type(kind.as_str()).is_some() || kind.as_str().starts_with("systemd:"),
+        None => resource_type(kind.as_str()).is_some() || kind.unit().is_some(),
     };
     if !roles.kinds.is_empty() && roles.kinds.iter().all(is_not_promotable) {
         let message = format!(

@@ -3,7 +3,7 @@
 //! The database and the resource monitors accept only the notation of `parse_duration`. This module converts
 //! other unambiguous notations to it.
 
-use crate::value::Ms;
+use model::ConfigDuration;
 use model::desired::parse_duration;
 
 /// Returns a duration in canonical notation, or `None` if it is invalid. Canonical input is returned unchanged.
@@ -18,7 +18,7 @@ pub(crate) fn normalize_duration(text: &str) -> Option<String> {
         sum_ms = sum_ms.checked_add(ms)?;
         rest = after;
     }
-    (!text.is_empty()).then(|| Ms(sum_ms).to_string())
+    (!text.is_empty()).then(|| ConfigDuration(sum_ms).to_string())
 }
 
 /// Parses the leading number and unit. Returns the value in milliseconds and the remaining text.

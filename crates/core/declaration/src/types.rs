@@ -1,69 +1,15 @@
-//! Tables of the built-in resource types and their parameters. The parser validates against them, and
-//! `steadfast type list` prints them.
-//!
-//! The tables define only what the file may contain. The behavior of each type is in the resource monitor.
+//! Validation of values against the parameters of the built-in types, which [`model::catalogue`] defines.
 
-mod builtin;
 mod kind;
 
-pub use kind::Kind;
-pub(crate) use kind::{ValueError, format_list, is_variable};
-
-use model::TypeName;
-use model::desired::Exclusive;
-use serde::Serialize;
-
-/// A built-in resource type.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct ResourceType {
-    /// The type name used in the file.
-    pub name: &'static str,
-    /// A one-sentence description.
-    pub summary: &'static str,
-    /// The parameters, required ones first.
-    pub parameters: &'static [Parameter],
-    /// Parameters of which exactly one must be set; empty if there is no such constraint.
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    pub exactly_one: &'static [&'static str],
-}
-
-impl ResourceType {
-    /// Returns the default value of `exclusive` for resources of this type.
-    pub fn default_exclusive(&self) -> Exclusive {
-        // A test ensures that all names in the tables are valid. The fallback is the strictest mode.
-        TypeName::new(self.name).map_or(Exclusive::Process, |name| Exclusive::default_for(&name))
-    }
-}
-
-/// A parameter of a built-in type.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct Parameter {
-    /// The key in the file.
-    pub name: &'static str,
-    /// The type of the value.
-    pub kind: Kind,
-    /// Whether the parameter is required.
-    pub required: bool,
-    /// The default, either as a value in the file's notation or as a description.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub default: Option<&'static str>,
-    /// A one-sentence description.
-    pub description: &'static str,
-}
-
-/// Returns all built-in types, sorted by name.
-pub fn types() -> &'static [ResourceType] {
-    builtin::TYPES
-}
-
-/// Returns the built-in type with this name.
-pub fn resource_type(name: &str) -> Option<&'static ResourceType> {
-    types().iter().find(|known| known.name == name)
-}
+pub(crate) use kind::{ReadValue, ValueError, format_list, is_variable};
+pub use model::catalogue::{Kind, Parameter, ResourceType, resource_type, types};
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::TypeName;
+    use model::desired::Exclusive;
 
     #[test]
     fn tables_are_sorted_and_complete() {

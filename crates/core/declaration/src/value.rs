@@ -1,6 +1,5 @@
 //! Helpers for TOML values: integer conversion, type names for messages, and duration formatting.
 
-use std::fmt;
 use toml::Spanned;
 use toml::de::{DeInteger, DeValue};
 
@@ -37,17 +36,5 @@ pub(crate) fn in_quotes(value: &DeValue<'_>) -> Option<String> {
         DeValue::Boolean(flag) => Some(format!("\"{flag}\"")),
         DeValue::Datetime(time) => Some(format!("\"{time}\"")),
         DeValue::String(_) | DeValue::Array(_) | DeValue::Table(_) => None,
-    }
-}
-
-/// Formats milliseconds in the file's notation, using the largest unit that divides them evenly.
-pub(crate) struct Ms(pub(crate) u64);
-
-impl fmt::Display for Ms {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
-        let unit = units.into_iter().find(|(ms, _)| self.0.is_multiple_of(*ms));
-        let (ms, word) = unit.unwrap_or((1, "ms"));
-        write!(f, "{}{word}", self.0 / ms)
     }
 }

@@ -6,7 +6,8 @@
 mod confined;
 mod reservation;
 
-pub use confined::{CONFINED_AGENTS, GateGap, gate_gap, is_confined_agent, needs_confirmation};
+pub use confined::{GateGap, gate_gap, is_confined_agent, needs_confirmation};
+pub use model::catalogue::GateScope;
 
 use lease::bound::Remedy;
 use lease::{Bound, Enforcement, FencingCapabilities, LeaseConfig, ProtectionNeed, Settings, Wait, Watchdog};
@@ -39,45 +40,15 @@ pub fn lease_config(
     }
 }
 
-/// The target of a resource's gate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GateScope {
-    /// A virtual IP address.
-    Address,
-    /// The resource's processes, in a dedicated cgroup.
-    Processes,
-    /// The port of a load balancer probe: by its cgroup with eBPF, and by its number with nftables.
-    Port,
-    /// A systemd service, in a dedicated slice.
-    Unit,
-    /// Nothing can be gated: a plug-in runs in its host's cgroup, and other systemd unit types have no processes.
-    Nothing,
-}
-
 /// The gate target for a resource of this type.
 pub fn gate_scope(kind: &TypeName) -> GateScope {
-    match kind.as_str() {
-        "ip-address" | "ocf:heartbeat:IPaddr2" => GateScope::Address,
-        "process" | model::desired::CONTAINER | model::desired::POSTGRESQL => GateScope::Processes,
-        model::desired::LOAD_BALANCER_PROBE => GateScope::Port,
-        agent if agent.starts_with("ocf:") => GateScope::Processes,
-        _ if service_unit(kind).is_some() => GateScope::Unit,
-        _ => GateScope::Nothing,
-    }
+    kind.facts().gate
 }
-
-/// The systemd unit types that have no processes.
-const UNIT_TYPES_WITHOUT_PROCESSES: [&str; 9] =
-    ["automount", "mount", "path", "scope", "slice", "socket", "swap", "target", "timer"];
 
 /// The unit name for a resource type, if the type is a systemd service.
 pub fn service_unit(kind: &TypeName) -> Option<String> {
-    let unit = kind.as_str().strip_prefix("systemd:")?;
-    match unit.rsplit_once('.') {
-        Some((_, "service")) => Some(unit.to_owned()),
-        Some((_, other)) if UNIT_TYPES_WITHOUT_PROCESSES.contains(&other) => None,
-        _ => Some(format!("{unit}.service")),
-    }
+    let unit = kind.unit().filter(|_| gate_scope(kind) == GateScope::Unit)?;
+    Some(format!("{}.service", unit.strip_suffix(".service").unwrap_or(unit)))
 }
 
 /// The runtime names of a group and one of its resources.

@@ -5,7 +5,8 @@
 
 use crate::order::{CopyReport, Reports};
 use crate::overview::node_name;
-use model::desired::{DRBD, GroupSpec, ReplicaTracking};
+use model::catalogue::Feature;
+use model::desired::{GroupSpec, ReplicaTracking};
 use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState};
 use model::{NodeId, NodeName};
 use planner::{GroupView, State};
@@ -51,7 +52,7 @@ impl<'a> ReplicatedGroup<'a> {
             let instance =
                 reports.latest(node).filter(|_| is_up(node)).and_then(|all| all.groups.get(&spec.name));
             let is_owner =
-                state.groups.get(&spec.name).is_some_and(|known| known.instances.contains_key(&node));
+                state.groups.get(&spec.name).is_some_and(|known| known.ownerships.contains_key(&node));
             let cannot_start = |instance: &CopyReport| {
                 let own = instance.resources.get(&resource.name);
                 own.is_some_and(|own| own.state == State::StopFailed || own.cause().is_some())
@@ -177,7 +178,7 @@ impl<'a> ReplicatedGroup<'a> {
 
 /// The reason why the cluster cannot keep a stale DRBD replica of the group from being promoted, if it cannot.
 pub(crate) fn describe_untracked_drbd(state: &ClusterState, spec: &GroupSpec) -> Option<String> {
-    let drbd = spec.resources.iter().find(|resource| resource.kind.as_str() == DRBD)?;
+    let drbd = spec.resources.iter().find(|resource| resource.kind.has(Feature::Drbd))?;
     if !state.supports_protocol(3) || spec.replicated_resource().is_some() {
         return None;
     }

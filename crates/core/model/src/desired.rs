@@ -29,7 +29,7 @@ mod storage_access;
 mod virtual_mac;
 mod volume_groups;
 
-pub use container::{CONTAINER, ContainerValueError, ImageName, PublishedPort, Volume, container_name};
+pub use container::{ContainerValueError, ImageName, PublishedPort, Volume, container_name};
 pub use device::device_path;
 pub use drill_policy::DrillPolicy;
 pub use exclusive_claims::{ExclusiveClaim, normalize_path};
@@ -39,7 +39,6 @@ pub use group_hook::{GroupHook, HookState};
 pub use hooks::{BuiltinCheck, Channel, CheckSpec, NotifySpec, WebhookFormat, WebhookSpec};
 pub use implied::ImpliedOrder;
 pub use initial_attribute::InitialAttribute;
-pub use load_balancer_probe::LOAD_BALANCER_PROBE;
 pub use migration::storage_preventing_migration;
 pub use name_index::GroupNameIndex;
 pub use placing::{
@@ -47,9 +46,7 @@ pub use placing::{
     SCORE_MAX, Score, SeparationScope, Target,
 };
 pub use policy::{ParseStallPolicyError, Profile, StallPolicy, WhenNoneReady, parse_duration};
-pub use replicated::{
-    DRBD, POSTGRESQL, PostgresqlSetting, ReplicaTracking, SettingError, postgresql_bin_dirs,
-};
+pub use replicated::{PostgresqlSetting, ReplicaTracking, SettingError, postgresql_bin_dirs};
 pub use route::{ParseRouteError, Route, RouteKind};
 pub use rule::{Condition, Date, Day, Effect, ParseConditionError, ParseDateError, Rule, TimeWindow};
 pub use secret_reference::{PLACEMENT_PARAMETERS, SecretReference, SecretUser, TextOrSecret};

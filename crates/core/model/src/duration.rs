@@ -41,6 +41,19 @@ impl fmt::Display for HumanDuration {
     }
 }
 
+/// Milliseconds, displayed as in the cluster configuration: a whole number of the largest unit that divides them.
+#[derive(Debug, Clone, Copy)]
+pub struct ConfigDuration(pub u64);
+
+impl fmt::Display for ConfigDuration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
+        let unit = units.into_iter().find(|(ms, _)| self.0.is_multiple_of(*ms));
+        let (ms, word) = unit.unwrap_or((1, "ms"));
+        write!(f, "{}{word}", self.0 / ms)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,6 +12,7 @@
 #![warn(missing_docs)]
 
 pub mod address;
+pub mod catalogue;
 pub mod desired;
 pub mod duration;
 pub mod ids;
@@ -23,7 +24,7 @@ pub mod stored;
 pub mod time;
 
 pub use address::{AbsolutePath, Endpoint, Network};
-pub use duration::HumanDuration;
+pub use duration::{ConfigDuration, HumanDuration};
 pub use ids::{
     BaselineGeneration, ClusterId, ContentHash, Generation, Incarnation, NodeId, RequestId, Revision,
     RolloutId, TokenId,

@@ -8,6 +8,7 @@
 //! is reported but causes no move, because the address would be just as unreachable on another node.
 
 use crate::view::{NodeAvailability, NodeView, View};
+use model::catalogue::Feature;
 use model::desired::{BuiltinCheck, CheckSpec, ClusterSpec, Value};
 use model::{GroupName, Network, NodeName, ResourceName};
 use std::collections::BTreeSet;
@@ -128,7 +129,7 @@ pub(crate) fn virtual_ips_on<'s>(
         let is_on_interface = matches!(resource.parameters.get("interface"), Some(Value::Text(interface))
             if view.nodes.iter().any(|node| node.interfaces.get(name) == Some(interface)));
         let is_on_network = is_on_interface || nodes.iter().any(|node| network_contains(network, *node));
-        (resource.kind.as_str() == "ip-address" && is_on_network).then_some((
+        (resource.kind.has(Feature::VirtualIp) && is_on_network).then_some((
             group,
             &resource.name,
             network.address,

@@ -218,7 +218,7 @@ fn one_of_two_nodes_keeps_quorum_only_with_witness() {
     assert_eq!(lost(&case, "node:n2=down"), None);
     // A sole voter needs no other node.
     case.view.witness.clear();
-    case.view.nodes[1].standing = planner::NodeAvailability::Down;
+    case.view.nodes[1].availability = planner::NodeAvailability::Down;
     assert_eq!(lost(&case, "network:1=down"), Some(Vec::new()), "only the address is unreachable");
 }
 

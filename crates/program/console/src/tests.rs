@@ -93,7 +93,7 @@ fn lose_protection(status: &mut Status, state: api::ProtectionState) {
 fn lose_owner(status: &mut Status, inputs: &mut PlanInputs, takeover: Takeover) {
     (status.nodes[1].state, status.groups[0].state) = (NodeState::Down, api::GroupState::Pending);
     status.groups[0].protection.as_mut().unwrap().state = api::ProtectionState::Inactive;
-    inputs.view.nodes[1].standing = NodeAvailability::Down;
+    inputs.view.nodes[1].availability = NodeAvailability::Down;
     inputs.view.groups.values_mut().next().unwrap().instances[0].takeover = takeover;
 }
 

@@ -136,7 +136,7 @@ fn select_sources(state: &Arc<ClusterState>, request: &LogRequest) -> Vec<(Resou
         .filter(|(_, resource)| request.resource.as_ref().is_none_or(|name| resource.name == *name))
         .map(|(group, resource)| {
             let id = ResourceId { group: group.name.clone(), resource: resource.name.clone() };
-            (id, resource.kind.as_str().strip_prefix("systemd:").map(str::to_owned))
+            (id, resource.kind.unit().map(str::to_owned))
         })
         .collect()
 }

@@ -2,6 +2,7 @@
 
 use events::Draft;
 use model::TypeName;
+use model::catalogue::Feature;
 use resource_api::message::{DuplicateAddress, NoticedBy};
 use resource_api::{Failure, Outcome, ResourceId, Verb, Verdict};
 
@@ -43,7 +44,7 @@ pub(super) fn failure_event(
         Verdict::Failed { failure: Failure::NotLoadable | Failure::Cancelled | Failure::Unimplemented } => {
             return None;
         }
-        Verdict::Failed { failure: Failure::Conflict } if kind.as_str() == "ip-address" => {
+        Verdict::Failed { failure: Failure::Conflict } if kind.has(Feature::VirtualIp) => {
             events::AddressInUse { resource, kind, problem }.into()
         }
         Verdict::Failed { failure: Failure::Corrupt } => {

@@ -4,13 +4,14 @@ use crate::findings::Findings;
 use crate::place::{Located, excerpt};
 use crate::read::{LocatedGroup, LocatedResource};
 use model::Network;
+use model::catalogue::Feature;
 use model::desired::{Effect, Route, Value, VirtualMac};
 
 pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
     let (mut routes, mut macs) = (Vec::new(), Vec::new());
     for group in groups {
         let is_address = |resource: &&LocatedResource| {
-            resource.spec.as_ref().is_some_and(|spec| spec.kind.as_str() == "ip-address")
+            resource.spec.as_ref().is_some_and(|spec| spec.kind.has(Feature::VirtualIp))
         };
         for resource in group.resources.iter().filter(is_address) {
             check_routes(resource, &mut routes, findings);

@@ -13,6 +13,7 @@ use crate::findings::Findings;
 use crate::place::Span;
 use crate::read::{LocatedGroup, LocatedResource};
 use claim::{Claim, resource_claims};
+use model::catalogue::Feature;
 use std::collections::BTreeMap;
 
 /// Two groups, identified by their indexes in the file.
@@ -41,7 +42,7 @@ impl Claimant<'_> {
     }
 
     fn is_postgresql(&self) -> bool {
-        self.resource.spec.as_ref().is_some_and(|spec| spec.kind.as_str() == model::desired::POSTGRESQL)
+        self.resource.spec.as_ref().is_some_and(|spec| spec.kind.has(Feature::Postgresql))
     }
 }
 

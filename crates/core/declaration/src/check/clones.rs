@@ -5,6 +5,7 @@ use super::order::group_name;
 use super::together::runs_on_one_node;
 use crate::findings::Findings;
 use crate::read::{LocatedClones, LocatedGroup};
+use model::catalogue::Feature;
 use model::desired::{Exclusive, ExclusiveClaim, OnFail, SeparationScope};
 
 pub(super) fn check(groups: &[LocatedGroup], links: &Links<'_>, findings: &mut Findings<'_>) {
@@ -97,10 +98,8 @@ fn check_promote_stale(group: &LocatedGroup, clones: &LocatedClones, findings: &
 fn check_exclusive_resources(group: &LocatedGroup, findings: &mut Findings<'_>) {
     for resource in &group.resources {
         let Some(spec) = &resource.spec else { continue };
-        let kind = spec.kind.as_str();
-        if matches!(kind, "ip-address" | "physical-disk" | "ocf:heartbeat:IPaddr2")
-            && spec.exclusive != Exclusive::None
-        {
+        let kind = &spec.kind;
+        if kind.facts().is_single_instance && spec.exclusive != Exclusive::None {
             let message = format!(
                 "{} (type `{kind}`) can be active on only one node at a time, but {} is a clone: move the \
                  resource to its own group that `runs_with` the clone",
@@ -109,7 +108,7 @@ fn check_exclusive_resources(group: &LocatedGroup, findings: &mut Findings<'_>) 
             );
             findings.error(&resource.span, message);
         } else if matches!(spec.exclusive_claim(), Some((_, ExclusiveClaim::Disk(_))))
-            || kind == "ocf:heartbeat:VirtualDomain"
+            || kind.has(Feature::VirtualMachine)
         {
             let message = format!(
                 "{} is a clone, so {} is active on several nodes at once; that destroys its data unless each node has \

@@ -2,7 +2,8 @@
 
 use crate::findings::Findings;
 use crate::read::LocatedGroup;
-use model::desired::{DRBD, ExclusiveClaim, GroupSpec, ResourceSpec, Target};
+use model::catalogue::Feature;
+use model::desired::{ExclusiveClaim, GroupSpec, ResourceSpec, Target};
 use std::collections::BTreeSet;
 
 /// Returns the groups that a group refers to with one key.
@@ -43,7 +44,7 @@ pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
 }
 
 fn has_drbd(group: &GroupSpec) -> bool {
-    group.resources.iter().any(|resource| resource.kind.as_str() == DRBD)
+    group.resources.iter().any(|resource| resource.kind.has(Feature::Drbd))
 }
 
 fn mounts_drbd_device(resource: &ResourceSpec) -> bool {

@@ -12,7 +12,7 @@ pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
         for resource in &group.resources {
             let Some((group, spec)) = group.name.as_ref().zip(resource.spec.as_ref()) else { continue };
             let id = ResourceId { group: group.value.clone(), resource: spec.name.clone() };
-            let is_agent = spec.kind.as_str().starts_with("ocf:");
+            let is_agent = spec.kind.is_agent();
             match spec.policy.instance_name.as_ref().zip(resource.care.instance_name.as_ref()) {
                 Some((name, span)) if is_agent => explicit.push((name, span, id)),
                 Some((_, span)) => findings.error(

@@ -7,7 +7,9 @@ use crate::parse::Parsed;
 use crate::place::{Located, excerpt};
 use crate::read::{LocatedGroup, LocatedResource};
 use model::NodeName;
-use model::desired::{GroupSpec, POSTGRESQL, ResourceSpec, Value};
+use model::catalogue::Feature;
+use model::catalogue::POSTGRESQL;
+use model::desired::{GroupSpec, ResourceSpec, Value};
 use resource_api::ResourceId;
 
 /// The default of `net.ipv4.ip_local_port_range`.
@@ -74,7 +76,7 @@ fn check_replica_probe(
         return;
     };
     let Some(spec) = &target.spec else { return };
-    let problem = if !spec.resources.iter().any(|resource| resource.kind.as_str() == POSTGRESQL) {
+    let problem = if !spec.resources.iter().any(|resource| resource.kind.has(Feature::Postgresql)) {
         format!("refers to group `{name}`, which has no resource of type `{POSTGRESQL}`")
     } else if spec.is_asynchronous() {
         format!(

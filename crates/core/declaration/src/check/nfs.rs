@@ -2,25 +2,15 @@
 
 use crate::findings::Findings;
 use crate::read::LocatedGroup;
+use model::catalogue::Feature;
 use model::desired::{GroupSpec, ResourceSpec, Value};
 use std::collections::BTreeSet;
 use std::path::Path;
-
-const SERVER: &str = "ocf:heartbeat:nfsserver";
-const EXPORT: &str = "ocf:heartbeat:exportfs";
 
 /// The parameters of `nfsserver` without which clients cannot reclaim their locks, and what to set them to.
 const RECLAIM_PARAMETERS: [(&str, &str); 2] = [
     ("nfs_shared_infodir", "a directory on the group's disk"),
     ("nfs_server_scope", "the group's virtual IP"),
-];
-
-/// The parameters, with their resource types, that name a directory whose contents must move with the group.
-const DATA_DIRECTORIES: [(&str, &str); 4] = [
-    ("file-share", "path"),
-    ("file-share", "state_directory"),
-    (SERVER, "nfs_shared_infodir"),
-    (EXPORT, "directory"),
 ];
 
 pub(super) fn check(group: &LocatedGroup, findings: &mut Findings<'_>) {
@@ -30,7 +20,7 @@ pub(super) fn check(group: &LocatedGroup, findings: &mut Findings<'_>) {
         let Some(resource) = &located.spec else { continue };
         let label = located.label();
         for (parameter, value) in RECLAIM_PARAMETERS {
-            if resource.kind.as_str() == SERVER && !resource.parameters.contains_key(parameter) {
+            if resource.kind.has(Feature::NfsServer) && !resource.parameters.contains_key(parameter) {
                 let message = format!(
                     "NFS clients lose their locks in a failover, because {label} has no `{parameter}`; set it to {value}"
                 );
@@ -63,14 +53,14 @@ fn local_directory(group: &GroupSpec, resource: &ResourceSpec) -> Option<&'stati
         return None;
     }
     let is_local = |key: &&str| matches!(resource.parameters.get(*key), Some(Value::Text(path)) if !group.mounts_before(resource, Path::new(path)));
-    let keys = DATA_DIRECTORIES.into_iter().filter(|(kind, _)| *kind == resource.kind.as_str());
-    keys.map(|(_, key)| key).find(is_local)
+    resource.kind.facts().shared_directories.iter().copied().find(is_local)
 }
 
 /// If `address` is a virtual IP, returns an export of the group that precedes none of the group's addresses. With
 /// several addresses, each may serve its own exports.
 fn export_after_address<'g>(group: &'g GroupSpec, address: &ResourceSpec) -> Option<&'g ResourceSpec> {
-    let mut exports = group.resources.iter().filter(|resource| resource.kind.as_str() == EXPORT).peekable();
+    let mut exports =
+        group.resources.iter().filter(|resource| resource.kind.has(Feature::NfsExport)).peekable();
     if !address.is_address() || exports.peek().is_none() {
         return None;
     }

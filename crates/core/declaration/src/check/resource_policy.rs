@@ -79,7 +79,7 @@ fn check_live_migration(group: &LocatedGroup, resource: &LocatedResource, findin
         );
         findings.error(span, message);
     } else if let Some(spec) = &resource.spec
-        && (types::resource_type(spec.kind.as_str()).is_some() || spec.kind.as_str().starts_with("systemd:"))
+        && (types::resource_type(spec.kind.as_str()).is_some() || spec.kind.unit().is_some())
     {
         let message = format!(
             "{label} cannot use live migration: type `{}` does not support it; use an agent that implements \

@@ -18,8 +18,8 @@ pub(super) fn check(
     let capacities: BTreeSet<&str> =
         nodes.iter().flat_map(|node| node.spec.capacity.keys().map(String::as_str)).collect();
     let mut resources = groups.iter().flat_map(|group| &group.resources);
-    let set_by_agents = resources
-        .any(|resource| resource.spec.as_ref().is_some_and(|spec| spec.kind.as_str().starts_with("ocf:")));
+    let set_by_agents =
+        resources.any(|resource| resource.spec.as_ref().is_some_and(|spec| spec.kind.is_agent()));
     for group in groups {
         check_owner_preferences(group, findings);
         for rule in &group.policy.rules {

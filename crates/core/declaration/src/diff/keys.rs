@@ -5,7 +5,7 @@
 //! destructuring patterns below name every field so that a new field cannot be forgotten.
 
 use crate::types;
-use crate::value::Ms;
+use model::ConfigDuration;
 use model::desired::{
     AnyOf, Channel, CheckSpec, Clones, ClusterSpec, Effect, GroupPolicy, GroupSpec, MultipleActivePolicy,
     NodeSpec, NotifySpec, OnFail, ResourcePolicy, ResourceSpec, Rule, SeparationScope, TypeSpec,
@@ -19,7 +19,7 @@ pub(super) type Keys = Vec<(String, String)>;
 pub(super) fn cluster_keys(spec: &ClusterSpec) -> Keys {
     let mut keys =
         vec![key("profile", quoted(&spec.profile)), key("stall_policy", quoted(&spec.stall_policy))];
-    keys.extend(spec.assume_pause_below_ms.map(|ms| key("assume_pause_below", quoted(&Ms(ms)))));
+    keys.extend(spec.assume_pause_below_ms.map(|ms| key("assume_pause_below", quoted(&ConfigDuration(ms)))));
     keys.extend(flag("maintenance", spec.maintenance));
     let when = spec.when_none_ready;
     keys.extend((when != WhenNoneReady::default()).then(|| key("when_none_ready", quoted(&when.as_str()))));
@@ -61,8 +61,11 @@ fn check_value(check: &CheckSpec) -> String {
         Some(model::desired::BuiltinCheck::Interface(name)) => format!("interface = {}", quoted(name)),
         Some(model::desired::BuiltinCheck::Process(name)) => format!("process = {}", quoted(name)),
     };
-    let (scope, interval, timeout) =
-        (user_and_nodes(user.as_ref(), nodes), quoted(&Ms(*interval_ms)), quoted(&Ms(*timeout_ms)));
+    let (scope, interval, timeout) = (
+        user_and_nodes(user.as_ref(), nodes),
+        quoted(&ConfigDuration(*interval_ms)),
+        quoted(&ConfigDuration(*timeout_ms)),
+    );
     format!("{{ {test}{scope}, interval = {interval}, timeout = {timeout}, fall = {fall}, rise = {rise} }}")
 }
 
@@ -70,7 +73,7 @@ fn hook_value(hook: &model::desired::GroupHook) -> String {
     let model::desired::GroupHook { on, command, user, nodes, timeout_ms } = hook;
     let on = quoted_list(&on.iter().map(|state| state.as_str()).collect::<Vec<_>>());
     let (command, scope) = (quoted_list(command), user_and_nodes(user.as_ref(), nodes));
-    format!("{{ on = {on}, command = {command}{scope}, timeout = {} }}", quoted(&Ms(*timeout_ms)))
+    format!("{{ on = {on}, command = {command}{scope}, timeout = {} }}", quoted(&ConfigDuration(*timeout_ms)))
 }
 
 /// Formats the keys `user` and `nodes` of an inline table, each preceded by a comma.
@@ -99,7 +102,7 @@ pub(super) fn group_keys(group: &GroupSpec) -> Keys {
     keys.extend(list("possible_owners", &group.possible_owners));
     keys.extend(list("anti_affinity", &group.anti_affinity));
     keys.push(key("failback", quoted(&group.failback)));
-    keys.extend(group.policy.failback_delay_ms.map(|ms| key("failback_delay", quoted(&Ms(ms)))));
+    keys.extend(group.policy.failback_delay_ms.map(|ms| key("failback_delay", quoted(&ConfigDuration(ms)))));
     keys.extend(group.policy.renamed_from.iter().map(|name| key("renamed_from", quoted(name))));
     let drill = Some(&group.policy.drill).filter(|drill| **drill != model::desired::DrillPolicy::Start);
     keys.extend(drill.map(|drill| key("drill", drill.to_string())));
@@ -246,7 +249,9 @@ fn resource_policy_keys(policy: &ResourcePolicy, keys: &mut Keys) {
         ("offline_within", offline_within_ms),
         ("check_within", check_within_ms),
     ];
-    keys.extend(times.into_iter().filter_map(|(name, ms)| ms.map(|ms| key(name, quoted(&Ms(ms))))));
+    keys.extend(
+        times.into_iter().filter_map(|(name, ms)| ms.map(|ms| key(name, quoted(&ConfigDuration(ms))))),
+    );
 }
 
 fn key(name: &str, value: String) -> (String, String) {

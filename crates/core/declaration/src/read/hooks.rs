@@ -5,6 +5,7 @@ use super::{LocatedGroup, Section, webhook};
 use crate::findings::Findings;
 use crate::place::Located;
 use crate::types::Kind;
+use crate::types::ReadValue as _;
 use model::desired::{BuiltinCheck, Channel, CheckSpec, NotifySpec, Value, WebhookFormat};
 use model::{GroupName, HookName};
 use std::collections::BTreeSet;

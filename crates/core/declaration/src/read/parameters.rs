@@ -10,8 +10,10 @@ use crate::findings::Findings;
 use crate::invisible::{describe_invisible, strip_invisible};
 use crate::nearest::nearest;
 use crate::place::{Located, excerpt};
+use crate::types::ReadValue as _;
 use crate::types::{Parameter, ResourceType, ValueError};
 use crate::value::{TomlValue, describe_type, in_quotes, to_i64};
+use model::catalogue::Feature;
 use model::desired::Value;
 use model::desired::device_path;
 use model::{AbsolutePath, Network, TypeName};
@@ -79,9 +81,9 @@ fn check_combinations(
     findings: &mut Findings<'_>,
 ) {
     check_exactly_one(section, kind, findings);
-    match kind.name {
-        "health-check" => check_tls_parameters(section, findings),
-        model::desired::CONTAINER => super::container::check_parameters(&section.label, parameters, findings),
+    match kind.facts.feature {
+        Some(Feature::HealthCheck) => check_tls_parameters(section, findings),
+        Some(Feature::Container) => super::container::check_parameters(&section.label, parameters, findings),
         _ => {}
     }
 }
@@ -158,7 +160,7 @@ pub(super) fn read_agent(
     let free = Section::new(table, span, format!("the parameters of {}", section.label));
     let mut parameters = Vec::new();
     for (key, value) in free.entries() {
-        if kind.as_str().starts_with("systemd:") {
+        if kind.unit().is_some() {
             let name = Located { value: key.value.to_owned(), span: key.span.clone() };
             reject_unit_parameter(&section.label, &name, findings);
             continue;
@@ -224,9 +226,7 @@ fn check_agent_keys(section: &Section<'_>, kind: &TypeName, findings: &mut Findi
     for (key, _) in section.entries().into_iter().filter(|(key, _)| !known.contains(&key.value)) {
         if keys::group_keys().any(|of_group| of_group == key.value) {
             report_wrong_header(&label, &key, "`[[group]]`", findings);
-        } else if nearest(key.value, section.unset_keys(&known)).is_some()
-            || kind.as_str().starts_with("systemd:")
-        {
+        } else if nearest(key.value, section.unset_keys(&known)).is_some() || kind.unit().is_some() {
             section.report_unknown_key(&label, &key, &known, findings);
         } else {
             let message = format!(

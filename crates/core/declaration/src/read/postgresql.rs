@@ -3,7 +3,9 @@
 use super::{LocatedClones, LocatedGroup, LocatedResource, placing::LocatedGroupPolicy};
 use crate::findings::Findings;
 use crate::place::{Located, excerpt};
-use model::desired::{Clones, POSTGRESQL, PostgresqlSetting, Value};
+use model::catalogue::Feature;
+use model::catalogue::POSTGRESQL;
+use model::desired::{Clones, PostgresqlSetting, Value};
 
 /// The first words that a record in `pg_hba.conf` can have.
 const HBA_TYPES: [&str; 6] = ["local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"];
@@ -15,7 +17,7 @@ pub(super) fn complete_group(
     findings: &mut Findings<'_>,
 ) {
     let is_server = |resource: &&LocatedResource| {
-        resource.spec.as_ref().is_some_and(|spec| spec.kind.as_str() == POSTGRESQL)
+        resource.spec.as_ref().is_some_and(|spec| spec.kind.has(Feature::Postgresql))
     };
     let Some(server) = resources.iter().find(is_server) else { return };
     let is_replicated =
@@ -49,7 +51,7 @@ pub(super) fn complete_group(
 pub(crate) fn find_synchronous_replicas(groups: &[LocatedGroup]) -> Vec<(usize, Located<Value>)> {
     let find_value = |(index, group): (usize, &LocatedGroup)| {
         let is_server =
-            |resource: &&LocatedResource| resource.spec.iter().any(|spec| spec.kind.as_str() == POSTGRESQL);
+            |resource: &&LocatedResource| resource.spec.iter().any(|spec| spec.kind.has(Feature::Postgresql));
         let server = group.resources.iter().find(is_server)?;
         let (_, value) = server.parameters.iter().find(|(name, _)| name == "synchronous_replicas")?;
         Some((index, value.clone()))

@@ -9,6 +9,7 @@ use crate::parse::FAILURES_MAX;
 use crate::place::{Located, excerpt};
 use crate::spans::normalize_duration_in;
 use crate::types::Kind;
+use crate::types::ReadValue as _;
 use crate::value::{TomlValue, describe_type, to_i64};
 use model::desired::{FailureLimit, Value, parse_duration};
 use std::fmt;

@@ -1,98 +1,14 @@
-//! The kinds of parameter values, and their validation.
+//! Validation of parameter values by their kind.
 
 use crate::invisible::{describe_invisible, strip_invisible};
 use crate::place::{Span, excerpt};
 use crate::spans::normalize_duration;
-use crate::value::{Ms, TomlValue, describe_type, in_quotes, to_i64};
+use crate::value::{TomlValue, describe_type, in_quotes, to_i64};
+use model::catalogue::Kind;
 use model::desired::{Value, parse_duration};
 use model::{AbsolutePath, Endpoint, Network};
-use serde::Serialize;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use toml::de::DeValue;
-
-/// The kind of a parameter's value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(tag = "is", rename_all = "kebab-case")]
-pub enum Kind {
-    /// An IP address with the length of its network's prefix.
-    Network,
-    /// An IP address without a prefix length.
-    Address,
-    /// An IP address of one host, and a port.
-    Endpoint,
-    /// An IP address and a port to listen on. The unspecified address means all addresses.
-    Listen,
-    /// The name of a network interface.
-    Interface,
-    /// An absolute path.
-    Path,
-    /// An `http` or `https` URL.
-    Url,
-    /// A DNS host name.
-    HostName,
-    /// The name of a user on the node.
-    User,
-    /// One line of text.
-    Text,
-    /// A list of single-line strings.
-    Texts,
-    /// A list of `NAME=value`.
-    Variables,
-    /// A list of an absolute program path and its arguments.
-    Command,
-    /// A non-empty list of arguments, of which the first need not be a path.
-    Arguments,
-    /// One of a fixed set of strings.
-    OneOf {
-        /// The allowed values.
-        words: &'static [&'static str],
-    },
-    /// A whole number.
-    Number {
-        /// The minimum.
-        min: i64,
-        /// The maximum.
-        max: i64,
-    },
-    /// A whole number with its unit: `250ms`, `10s`, `5m`, `2h`, `1d`.
-    Duration {
-        /// The minimum in milliseconds.
-        min_ms: u64,
-        /// The maximum in milliseconds.
-        max_ms: u64,
-    },
-    /// `true` or `false`.
-    Flag,
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words = match self {
-            Self::Network => "an address with a prefix length, such as \"10.0.0.100/24\"",
-            Self::Address => "an IP address, such as \"10.0.0.100\"",
-            Self::Endpoint => "an address and port, such as \"10.0.0.1:80\" or \"[fd00::1]:80\"",
-            Self::Listen => "an address and port to listen on, such as \"10.0.0.100:80\" or \"0.0.0.0:80\"",
-            Self::Interface => "the name of a network interface, such as \"eth0\"",
-            Self::Path => "an absolute path without `.` or `..`, such as \"/srv/site\"",
-            Self::Url => "a URL, such as \"http://10.0.0.100/health\"",
-            Self::HostName => "a host name, such as \"shop.example.org\"",
-            Self::User => "a user name, such as \"www-data\"",
-            Self::Text => "a quoted, single-line string",
-            Self::Texts => "a list of strings, such as [\"a\", \"b\"]",
-            Self::Variables => "a list of variables, such as [\"LANG=C\"]",
-            Self::Command => "a list of an absolute path and arguments, such as [\"/usr/bin/sleep\", \"60\"]",
-            Self::Arguments => "a list of arguments, such as [\"sleep\", \"60\"]",
-            Self::OneOf { words } => return write!(f, "one of \"{}\"", words.join("\", \"")),
-            Self::Number { min, max } => return write!(f, "a whole number from {min} to {max}"),
-            Self::Duration { min_ms, max_ms } => {
-                return write!(f, "a duration from {} to {}, such as \"10s\"", Ms(*min_ms), Ms(*max_ms));
-            }
-            Self::Flag => "true or false",
-        };
-        f.write_str(words)
-    }
-}
 
 /// A value does not match the expected kind.
 pub(crate) struct ValueError {
@@ -103,9 +19,13 @@ pub(crate) struct ValueError {
     pub(crate) suggestion: Option<String>,
 }
 
-impl Kind {
+pub(crate) trait ReadValue {
     /// Validates and converts a TOML value.
-    pub(crate) fn read(self, value: &TomlValue<'_>) -> Result<Value, ValueError> {
+    fn read(self, value: &TomlValue<'_>) -> Result<Value, ValueError>;
+}
+
+impl ReadValue for Kind {
+    fn read(self, value: &TomlValue<'_>) -> Result<Value, ValueError> {
         match (self, value.get_ref()) {
             (Self::Flag, DeValue::Boolean(flag)) => Ok(Value::Flag(*flag)),
             (Self::Number { min, max }, DeValue::Integer(number)) => to_i64(number)
@@ -113,13 +33,13 @@ impl Kind {
                 .map(Value::Number)
                 .ok_or_else(|| value_error(value, None)),
             (Self::Texts | Self::Variables | Self::Command | Self::Arguments, DeValue::Array(_)) => {
-                self.read_list(value)
+                read_list(self, value)
             }
             (Self::Texts | Self::Variables | Self::Command | Self::Arguments, DeValue::String(text)) => {
-                Err(value_error(value, self.suggest_list(text)))
+                Err(value_error(value, suggest_list(self, text)))
             }
             (Self::Flag | Self::Number { .. }, DeValue::String(text)) => {
-                let bare = self.suggest_unquoted(text);
+                let bare = suggest_unquoted(self, text);
                 let is_quoted = bare.as_deref() == Some(text);
                 let error = value_error(value, bare);
                 let found = if is_quoted { format!("{} in quotes", error.found) } else { error.found };
@@ -135,131 +55,131 @@ impl Kind {
                 _,
             ) => Err(value_error(value, None)),
             (Self::Duration { .. }, DeValue::String(text)) => match normalize_duration(text) {
-                Some(read) if self.accepts(&read) => Ok(Value::Text(read)),
-                _ => Err(value_error(value, self.suggest(text))),
+                Some(read) if accepts(self, &read) => Ok(Value::Text(read)),
+                _ => Err(value_error(value, suggest(self, text))),
             },
-            (_, DeValue::String(text)) if self.accepts(text) => Ok(Value::Text(text.as_ref().to_owned())),
-            (_, DeValue::String(text)) => Err(value_error(value, self.suggest(text))),
-            (_, other) => Err(value_error(value, self.suggest_quoted(other))),
+            (_, DeValue::String(text)) if accepts(self, text) => Ok(Value::Text(text.as_ref().to_owned())),
+            (_, DeValue::String(text)) => Err(value_error(value, suggest(self, text))),
+            (_, other) => Err(value_error(value, suggest_quoted(self, other))),
         }
     }
+}
 
-    fn read_list(self, value: &TomlValue<'_>) -> Result<Value, ValueError> {
-        let DeValue::Array(items) = value.get_ref() else { return Err(value_error(value, None)) };
-        let mut texts = Vec::new();
-        for (index, item) in items.iter().enumerate() {
-            let text = item.get_ref().as_str().ok_or_else(|| value_error(item, in_quotes(item.get_ref())))?;
-            let is_valid = match self {
-                Self::Variables => is_variable(text),
-                Self::Command if index == 0 => is_path(text),
-                // Arguments may be empty or span several lines.
-                Self::Command | Self::Arguments => !text.contains('\0'),
-                _ => is_line(text) && describe_invisible(text).is_none(),
+fn read_list(kind: Kind, value: &TomlValue<'_>) -> Result<Value, ValueError> {
+    let DeValue::Array(items) = value.get_ref() else { return Err(value_error(value, None)) };
+    let mut texts = Vec::new();
+    for (index, item) in items.iter().enumerate() {
+        let text = item.get_ref().as_str().ok_or_else(|| value_error(item, in_quotes(item.get_ref())))?;
+        let is_valid = match kind {
+            Kind::Variables => is_variable(text),
+            Kind::Command if index == 0 => is_path(text),
+            // Arguments may be empty or span several lines.
+            Kind::Command | Kind::Arguments => !text.contains('\0'),
+            _ => is_line(text) && describe_invisible(text).is_none(),
+        };
+        if !is_valid {
+            let candidate = strip_invisible(text);
+            let is_candidate_valid = match kind {
+                Kind::Variables => is_variable(&candidate),
+                Kind::Command => is_path(&candidate),
+                _ => is_line(&candidate),
             };
-            if !is_valid {
-                let candidate = strip_invisible(text);
-                let is_candidate_valid = match self {
-                    Self::Variables => is_variable(&candidate),
-                    Self::Command => is_path(&candidate),
-                    _ => is_line(&candidate),
-                };
-                return Err(value_error(
-                    item,
-                    Some(candidate).filter(|candidate| is_candidate_valid && candidate != text),
-                ));
-            }
-            texts.push(text.to_owned());
+            return Err(value_error(
+                item,
+                Some(candidate).filter(|candidate| is_candidate_valid && candidate != text),
+            ));
         }
-        if texts.is_empty() && matches!(self, Self::Command | Self::Arguments) {
-            return Err(value_error(value, None));
+        texts.push(text.to_owned());
+    }
+    if texts.is_empty() && matches!(kind, Kind::Command | Kind::Arguments) {
+        return Err(value_error(value, None));
+    }
+    Ok(Value::List(texts))
+}
+
+/// Returns whether a string is a valid value of this kind.
+fn accepts(kind: Kind, text: &str) -> bool {
+    match kind {
+        Kind::Network => text.parse::<Network>().is_ok(),
+        Kind::Address => {
+            text.parse::<IpAddr>().is_ok_and(|address| !address.is_unspecified() && !address.is_multicast())
         }
-        Ok(Value::List(texts))
+        Kind::Endpoint => text.parse::<Endpoint>().is_ok(),
+        Kind::Listen => text
+            .parse::<SocketAddr>()
+            .is_ok_and(|address| address.port() != 0 && !address.ip().is_multicast()),
+        Kind::Interface => is_interface(text),
+        Kind::Path => is_path(text),
+        Kind::Url => is_url(text),
+        Kind::HostName => is_host_name(text),
+        Kind::User => is_user(text),
+        Kind::Text => is_line(text),
+        Kind::OneOf { words } => words.contains(&text),
+        Kind::Duration { min_ms, max_ms } => parse_duration(text)
+            .is_some_and(|given| (u128::from(min_ms)..=u128::from(max_ms)).contains(&given.as_millis())),
+        Kind::Flag
+        | Kind::Number { .. }
+        | Kind::Texts
+        | Kind::Variables
+        | Kind::Command
+        | Kind::Arguments => false,
     }
+}
 
-    /// Returns whether a string is a valid value of this kind.
-    fn accepts(self, text: &str) -> bool {
-        match self {
-            Self::Network => text.parse::<Network>().is_ok(),
-            Self::Address => text
-                .parse::<IpAddr>()
-                .is_ok_and(|address| !address.is_unspecified() && !address.is_multicast()),
-            Self::Endpoint => text.parse::<Endpoint>().is_ok(),
-            Self::Listen => text
-                .parse::<SocketAddr>()
-                .is_ok_and(|address| address.port() != 0 && !address.ip().is_multicast()),
-            Self::Interface => is_interface(text),
-            Self::Path => is_path(text),
-            Self::Url => is_url(text),
-            Self::HostName => is_host_name(text),
-            Self::User => is_user(text),
-            Self::Text => is_line(text),
-            Self::OneOf { words } => words.contains(&text),
-            Self::Duration { min_ms, max_ms } => parse_duration(text)
-                .is_some_and(|given| (u128::from(min_ms)..=u128::from(max_ms)).contains(&given.as_millis())),
-            Self::Flag
-            | Self::Number { .. }
-            | Self::Texts
-            | Self::Variables
-            | Self::Command
-            | Self::Arguments => false,
+/// Suggests a valid value for an invalid string.
+fn suggest(kind: Kind, text: &str) -> Option<String> {
+    let text = strip_invisible(text);
+    if accepts(kind, &text) {
+        return Some(text);
+    }
+    let candidate = match kind {
+        Kind::Network => format!("{text}/{}", if text.contains(':') { 64 } else { 24 }),
+        Kind::Address => text.split('/').next()?.to_owned(),
+        Kind::Listen if text.bytes().all(|byte| byte.is_ascii_digit()) => format!("0.0.0.0:{text}"),
+        Kind::Listen => format!("0.0.0.0:{}", text.strip_prefix('*').unwrap_or(&text).strip_prefix(':')?),
+        Kind::Path => format!("/{text}"),
+        Kind::Url => format!("http://{text}"),
+        Kind::Duration { .. } => normalize_duration(&text).unwrap_or(format!("{text}s")),
+        Kind::HostName => text.to_lowercase(),
+        Kind::OneOf { words } => crate::nearest::nearest(&text, words.iter().copied())?.to_owned(),
+        _ => return None,
+    };
+    accepts(kind, &candidate).then_some(candidate)
+}
+
+/// Suggests the unquoted form of a boolean or number that was written as a string.
+fn suggest_unquoted(kind: Kind, text: &str) -> Option<String> {
+    let word = strip_invisible(text).to_ascii_lowercase();
+    match (kind, word.as_str()) {
+        (Kind::Flag, "true" | "yes" | "on") => Some("true".to_owned()),
+        (Kind::Flag, "false" | "no" | "off") => Some("false".to_owned()),
+        (Kind::Number { min, max }, _) => {
+            word.parse::<i64>().ok().filter(|number| (min..=max).contains(number)).map(|_| word)
         }
+        _ => None,
     }
+}
 
-    /// Suggests a valid value for an invalid string.
-    fn suggest(self, text: &str) -> Option<String> {
-        let text = strip_invisible(text);
-        if self.accepts(&text) {
-            return Some(text);
-        }
-        let candidate = match self {
-            Self::Network => format!("{text}/{}", if text.contains(':') { 64 } else { 24 }),
-            Self::Address => text.split('/').next()?.to_owned(),
-            Self::Listen if text.bytes().all(|byte| byte.is_ascii_digit()) => format!("0.0.0.0:{text}"),
-            Self::Listen => format!("0.0.0.0:{}", text.strip_prefix('*').unwrap_or(&text).strip_prefix(':')?),
-            Self::Path => format!("/{text}"),
-            Self::Url => format!("http://{text}"),
-            Self::Duration { .. } => normalize_duration(&text).unwrap_or(format!("{text}s")),
-            Self::HostName => text.to_lowercase(),
-            Self::OneOf { words } => crate::nearest::nearest(&text, words.iter().copied())?.to_owned(),
-            _ => return None,
-        };
-        self.accepts(&candidate).then_some(candidate)
-    }
+/// Suggests the quoted form of a bare value, adding the unit for a duration.
+fn suggest_quoted(kind: Kind, value: &DeValue<'_>) -> Option<String> {
+    let bare = in_quotes(value)?;
+    let text = bare.trim_matches('"');
+    let is_time = matches!(kind, Kind::Duration { .. });
+    let candidate = if is_time { suggest(kind, text)? } else { text.to_owned() };
+    accepts(kind, &candidate).then(|| format!("\"{candidate}\""))
+}
 
-    /// Suggests the unquoted form of a boolean or number that was written as a string.
-    fn suggest_unquoted(self, text: &str) -> Option<String> {
-        let word = strip_invisible(text).to_ascii_lowercase();
-        match (self, word.as_str()) {
-            (Self::Flag, "true" | "yes" | "on") => Some("true".to_owned()),
-            (Self::Flag, "false" | "no" | "off") => Some("false".to_owned()),
-            (Self::Number { min, max }, _) => {
-                word.parse::<i64>().ok().filter(|number| (min..=max).contains(number)).map(|_| word)
-            }
-            _ => None,
-        }
-    }
-
-    /// Suggests the quoted form of a bare value, adding the unit for a duration.
-    fn suggest_quoted(self, value: &DeValue<'_>) -> Option<String> {
-        let bare = in_quotes(value)?;
-        let text = bare.trim_matches('"');
-        let is_time = matches!(self, Self::Duration { .. });
-        let candidate = if is_time { self.suggest(text)? } else { text.to_owned() };
-        self.accepts(&candidate).then(|| format!("\"{candidate}\""))
-    }
-
-    /// Suggests a list for a string. Shell quoting is not interpreted: a command is split at spaces, a list of
-    /// strings is split at commas, and a string that contains quotes gets no suggestion.
-    fn suggest_list(self, text: &str) -> Option<String> {
-        let items: Vec<&str> = match self {
-            Self::Command if is_path(text.split_whitespace().next()?) => text.split_whitespace().collect(),
-            Self::Arguments => text.split_whitespace().collect(),
-            Self::Variables if is_variable(text) => vec![text],
-            Self::Texts => text.split(',').map(str::trim).collect(),
-            _ => return None,
-        };
-        format_list(items.into_iter())
-    }
+/// Suggests a list for a string. Shell quoting is not interpreted: a command is split at spaces, a list of
+/// strings is split at commas, and a string that contains quotes gets no suggestion.
+fn suggest_list(kind: Kind, text: &str) -> Option<String> {
+    let items: Vec<&str> = match kind {
+        Kind::Command if is_path(text.split_whitespace().next()?) => text.split_whitespace().collect(),
+        Kind::Arguments => text.split_whitespace().collect(),
+        Kind::Variables if is_variable(text) => vec![text],
+        Kind::Texts => text.split(',').map(str::trim).collect(),
+        _ => return None,
+    };
+    format_list(items.into_iter())
 }
 
 /// Formats strings as a TOML list. Returns `None` if there are none or any would need escaping.

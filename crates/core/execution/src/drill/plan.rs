@@ -1,7 +1,8 @@
 //! Decides whether a group can be drilled, and derives the steps of its drill.
 
 use crate::DEFAULT_ONLINE_TIMEOUT;
-use crate::protection::service_unit;
+use model::catalogue::DrillSupport;
+use model::catalogue::Feature;
 use model::desired::{ClusterSpec, DrillPolicy, ExclusiveClaim, GroupSpec, ResourceSpec};
 use model::{ResourceName, TypeName};
 use resource_api::Instance;
@@ -39,17 +40,16 @@ enum Treatment {
 }
 
 fn treatment(resource: &ResourceSpec) -> Treatment {
-    match resource.kind.as_str() {
+    match resource.kind.facts().drill {
         _ if resource.policy.optional || resource.policy.unmanaged => Treatment::Omitted,
         _ if resource.storage_access().is_some() => Treatment::Unsupported,
         _ if resource.is_address() || resource.is_load_balancer_probe() => Treatment::Omitted,
-        "dummy" | "network-name" => Treatment::Omitted,
-        "process" | "web-site" | "health-check" | "container" => Treatment::Started,
-        _ if service_unit(&resource.kind).is_some() => Treatment::Started,
-        agent if agent.starts_with("ocf:") && crate::protection::is_confined_agent(resource) => {
+        DrillSupport::Omitted => Treatment::Omitted,
+        DrillSupport::Started => Treatment::Started,
+        DrillSupport::StartedIfConfined if crate::protection::is_confined_agent(resource) => {
             Treatment::Started
         }
-        _ => Treatment::Unsupported,
+        DrillSupport::StartedIfConfined | DrillSupport::Unsupported => Treatment::Unsupported,
     }
 }
 
@@ -106,7 +106,7 @@ pub(super) fn started_resources(group: &GroupSpec) -> impl Iterator<Item = &Reso
 /// Dependencies come first. A health check waits for its service, so it follows all others that can start.
 fn start_order(group: &GroupSpec) -> Vec<&ResourceSpec> {
     let mut left: Vec<&ResourceSpec> = group.resources.iter().collect();
-    left.sort_by_key(|resource| resource.kind.as_str() == "health-check");
+    left.sort_by_key(|resource| resource.kind.has(Feature::HealthCheck));
     let mut order = Vec::new();
     while !left.is_empty() {
         let is_ready = |resource: &&ResourceSpec| {

@@ -2,6 +2,8 @@
 
 use super::plan::{check_drillable, started_resources};
 use model::ResourceName;
+use model::catalogue::Feature;
+use model::catalogue::Prerequisite;
 use model::desired::{
     ClusterSpec, DrillPolicy, GroupSpec, PublishedPort, ResourceSpec, StorageAccess, Value,
 };
@@ -12,9 +14,6 @@ use std::path::{Path, PathBuf};
 
 /// The directories that no resource is expected to provide.
 const SYSTEM_DIRS: [&str; 6] = ["/bin", "/etc", "/lib", "/lib64", "/sbin", "/usr"];
-
-/// The OCF agents that make files appear at paths which their parameters do not show.
-const FILE_PROVIDING_AGENTS: [&str; 4] = ["Lustre", "ZFS", "oraasm", "symlink"];
 
 /// The checks of one group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,7 +49,7 @@ impl GroupChecks {
         let providers =
             || cluster.groups.iter().filter(|_| is_linked).chain([group]).flat_map(|it| &it.resources);
         let has_own_interfaces =
-            providers().any(|it| agent_name(it).is_some_and(|it| it.starts_with("iface-")));
+            providers().any(|it| it.kind.agent().is_some_and(|(_, agent)| agent.0.starts_with("iface-")));
         let is_started = check_drillable(group).is_ok() && !matches!(policy.drill, DrillPolicy::Command(_));
         let started = is_started.then(|| started_resources(group)).into_iter().flatten();
         let steps: BTreeMap<&ResourceName, usize> = started.map(|it| &it.name).zip(0..).collect();
@@ -86,14 +85,10 @@ impl GroupChecks {
     }
 }
 
-fn agent_name(resource: &ResourceSpec) -> Option<&str> {
-    resource.kind.as_str().strip_prefix("ocf:")?.rsplit(':').next()
-}
-
 fn provides_unknown_files(resource: &ResourceSpec) -> bool {
     let is_storage = resource.storage_access() == Some(StorageAccess::Storage);
     resource.mounted_directory().is_none()
-        && agent_name(resource).map_or(is_storage, |agent| FILE_PROVIDING_AGENTS.contains(&agent))
+        && resource.kind.agent().map_or(is_storage, |(_, agent)| agent.provides_files())
 }
 
 fn requirements(resource: &ResourceSpec, has_own_interfaces: bool) -> Vec<Requirement> {
@@ -108,20 +103,17 @@ fn requirements(resource: &ResourceSpec, has_own_interfaces: bool) -> Vec<Requir
     let user = |key| text(key).filter(|it| it.parse::<u32>().is_err()).cloned().map(Requirement::User);
     let port = |key| text(key).and_then(|address| address.parse().ok()).map(Requirement::Port);
     let interface = |key| text(key).filter(|_| !has_own_interfaces).cloned().map(Requirement::Interface);
-    let found = match resource.kind.as_str() {
-        "process" => vec![program("command"), user("user"), path("working_directory")],
-        "health-check" => vec![program("command"), path("ca_file")],
-        "web-site" => vec![path("root"), port("listen")],
-        "file-share" => vec![path("path")],
-        "container" => {
+    let facts = resource.kind.facts();
+    let found = match facts.feature {
+        Some(Feature::Container) => {
             let sources = resource.container_volumes().map(|it| it.host_path().map(Path::to_owned));
             let ports =
                 list("ports").iter().map(|it| it.parse::<PublishedPort>().ok().filter(|it| !it.is_udp));
             let ports = ports.map(|port| Some(Requirement::Port(SocketAddr::V4(port?.host))));
             sources.map(|source| source.map(Requirement::Path)).chain(ports).collect()
         }
-        "ip-address" if text("interface").is_some() => vec![interface("interface")],
-        "ip-address"
+        Some(Feature::VirtualIp) if text("interface").is_some() => vec![interface("interface")],
+        Some(Feature::VirtualIp)
             if !has_own_interfaces && resource.parameters.get("routed") != Some(&Value::Flag(true)) =>
         {
             let (address, prefix_len) = text("address").and_then(|it| it.split_once('/')).unwrap_or_default();
@@ -132,15 +124,16 @@ fn requirements(resource: &ResourceSpec, has_own_interfaces: bool) -> Vec<Requir
         _ if resource.is_address() => {
             vec![interface("nic").filter(|_| !text("nic").is_some_and(|it| it.contains(':')))]
         }
-        // These names have the same meaning in all agents of this provider that have them.
-        agent if agent.starts_with("ocf:heartbeat:") => vec![
-            user("user"),
-            user("pgdba"),
-            program("binary").filter(|_| !text("binary").is_some_and(|it| it.contains(' '))),
-            program("binfile").filter(|_| !text("binfile").is_some_and(|it| it.contains(' '))),
-            path("configfile"),
-        ],
-        _ => Vec::new(),
+        _ => {
+            let required = facts.prerequisites.iter().map(|&(key, prerequisite)| match prerequisite {
+                Prerequisite::Path => path(key),
+                Prerequisite::ProgramOrCommandLine if text(key)?.contains(' ') => None,
+                Prerequisite::Program | Prerequisite::ProgramOrCommandLine => program(key),
+                Prerequisite::User => user(key),
+                Prerequisite::Port => port(key),
+            });
+            required.collect()
+        }
     };
     found.into_iter().flatten().collect()
 }

@@ -95,7 +95,7 @@ fn dispatched_with_reports(
         promotion: None,
         resources: BTreeMap::new(),
     };
-    let group = GroupView { ownerships: vec![stopped], ..GroupView::default() };
+    let group = GroupView { instances: vec![stopped], ..GroupView::default() };
     let groups = BTreeMap::from([("web".parse().unwrap(), group)]);
     let view = View { now: Now::at(1_000, 0), nodes: nodes.to_vec(), groups, ..View::default() };
     let plan = planner::plan(&state.spec, &view);

@@ -157,9 +157,9 @@ fn maintenance_mode_removes_the_protection() {
 #[test]
 fn drained_or_failing_standby_gives_no_protection() {
     let mut cluster = Cluster::new(2, &[address()]).with_witness();
-    cluster.view.nodes[1].standing = NodeAvailability::Draining;
+    cluster.view.nodes[1].availability = NodeAvailability::Draining;
     cluster.expect(ProtectionState::Unprotected, "n2 is being drained");
-    cluster.view.nodes[1].standing = NodeAvailability::Up;
+    cluster.view.nodes[1].availability = NodeAvailability::Up;
     cluster.fail_starts_on("n2");
     let loss =
         cluster.expect(ProtectionState::Unprotected, "but the group has failed on that node repeatedly");
@@ -184,7 +184,7 @@ fn standby_that_is_not_ready_gives_no_protection_although_it_would_be_tried() {
 #[test]
 fn loss_of_any_voter_is_fatal_without_spare_vote() {
     let mut cluster = Cluster::new(3, &[address()]);
-    cluster.view.nodes[2].standing = NodeAvailability::Down;
+    cluster.view.nodes[2].availability = NodeAvailability::Down;
     let reason = "if n1 is lost, the group stays down because the cluster loses quorum";
     cluster.expect(ProtectionState::Unprotected, reason);
     assert_eq!(cluster.forecast_for("web").losses.iter().filter(|loss| loss.is_fatal).count(), 2);
@@ -215,7 +215,7 @@ fn voter_with_full_disk_does_not_count_for_quorum() {
 fn members_without_a_vote_do_not_count_for_the_quorum() {
     let mut cluster = Cluster::new(5, &[address()]);
     cluster.view.conditions.voters = ["n1", "n2", "n3"].map(name).into();
-    cluster.view.nodes[2].standing = NodeAvailability::Down;
+    cluster.view.nodes[2].availability = NodeAvailability::Down;
     cluster.expect(ProtectionState::Unprotected, "loses quorum");
 }
 

@@ -4,32 +4,14 @@
 //! starts on the resource's behalf, such as a Docker container or a login session, because that process is in another cgroup.
 //! With `exclusive = "gate"`, the administrator declares that there is no such process.
 
+use model::catalogue::Confinement;
 use model::desired::{ResourceSpec, Value, Volume, programs_of_command};
 use std::fmt;
-
-/// Resource agents whose processes all stay in their cgroup. `cargo xtask agents` runs each of them to verify this.
-/// Agents that call `su` are excluded: where it opens a login session, their processes leave the cgroup.
-pub const CONFINED_AGENTS: [&str; 14] = [
-    "Delay",
-    "Pure-FTPd",
-    "Squid",
-    "Stateful",
-    "SysInfo",
-    "apache",
-    "machine-info",
-    "named",
-    "nginx",
-    "proftpd",
-    "rsyncd",
-    "symlink",
-    "syslog-ng",
-    "vsftpd",
-];
 
 /// Whether the resource's agent calls `su`, and each node confirms that the server is in the resource's cgroup. It is
 /// not if version 0.2.0 started it, or if the PAM service `runuser` opens a login session.
 pub fn needs_confirmation(spec: &ResourceSpec) -> bool {
-    spec.kind.as_str() == "ocf:heartbeat:redis"
+    spec.kind.facts().confinement == Confinement::NeedsConfirmation
 }
 
 /// Programs that run their workload elsewhere: in containers, virtual machines, login sessions or on other machines.
@@ -136,28 +118,22 @@ pub fn is_confined_agent(spec: &ResourceSpec) -> bool {
 }
 
 fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {
-    match spec.kind.as_str() {
-        "process" => match spec.parameters.get("command") {
+    match spec.kind.facts().confinement {
+        Confinement::DependsOnCommand => match spec.parameters.get("command") {
             Some(Value::List(command)) => gap_of_command(command),
             _ => Some(GateGap::Unknown),
         },
-        model::desired::CONTAINER => spec
+        Confinement::DependsOnVolumes => spec
             .container_volumes()
             .find(Volume::exposes_host)
             .map(|volume| GateGap::Volume(volume.to_string())),
-        model::desired::POSTGRESQL => None,
-        _ if needs_confirmation(spec) => None,
-        // A unit counts as confined unless it is a known launcher, such as a container runtime.
-        unit if unit.starts_with("systemd:") => {
-            let name = unit.trim_start_matches("systemd:");
-            let launcher = LAUNCHER_UNIT_PREFIXES.iter().find(|launcher| name.starts_with(**launcher));
-            launcher.map(|_| GateGap::Launcher(name.to_owned()))
+        Confinement::DependsOnUnit => {
+            let is_launcher =
+                |unit: &&str| LAUNCHER_UNIT_PREFIXES.iter().any(|prefix| unit.starts_with(prefix));
+            spec.kind.unit().filter(is_launcher).map(|unit| GateGap::Launcher(unit.to_owned()))
         }
-        kind => {
-            let agent = kind.strip_prefix("ocf:heartbeat:");
-            let is_confined = agent.is_some_and(|agent| CONFINED_AGENTS.contains(&agent));
-            (!is_confined).then_some(GateGap::Unknown)
-        }
+        Confinement::Confined | Confinement::NeedsConfirmation => None,
+        Confinement::Unknown => Some(GateGap::Unknown),
     }
 }
 

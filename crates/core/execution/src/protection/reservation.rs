@@ -2,6 +2,7 @@
 //! shared storage. `docs/design/reservations.md` gives the reasons.
 
 use super::GateGap;
+use model::catalogue::Feature;
 use model::desired::{ExclusiveClaim, ResourceSpec, Value};
 use model::stored::{ClusterState, ReservationRecord};
 use model::{Generation, GroupName, NodeId, ResourceName};
@@ -50,7 +51,7 @@ impl InstanceReservations<'_> {
     pub(super) fn gap(self, spec: &ResourceSpec) -> Option<GateGap> {
         let is_off = matches!(spec.parameters.get("reservation"), Some(Value::Text(text)) if text == "off");
         let is_device = matches!(spec.exclusive_claim(), Some((_, ExclusiveClaim::Disk(path))) if path.starts_with("/dev/"));
-        if spec.kind.as_str() != "physical-disk" || is_off || !is_device {
+        if !spec.kind.has(Feature::PhysicalDisk) || is_off || !is_device {
             return None;
         }
         let record = self.state.reservations.record(self.group, &spec.name);

@@ -7,6 +7,7 @@ use crate::runner::enforcement::EnforcementLog;
 use crate::runner::newcomers::Newcomer;
 use crate::runner::obstacles::{Obstacle, PendingFailure};
 use crate::runner::role_recovery::Recovery;
+use model::catalogue::ClaimRule;
 use model::desired::{GroupSpec, ResourceSpec, Value};
 use model::stored::ReplicationReport;
 use model::{Generation, GroupName, Moment, ResourceName};
@@ -316,9 +317,8 @@ impl LocalGroup {
 
 /// The gate target of a resource: its address if it is a virtual IP, otherwise its processes or its systemd unit.
 pub(crate) fn gate_target(group: &GroupName, spec: &ResourceSpec) -> Option<Target> {
-    let parameter = match (gate_scope(&spec.kind), spec.kind.as_str()) {
-        (GateScope::Address, "ip-address") => "address",
-        (GateScope::Address, _) => "ip",
+    let parameter = match (gate_scope(&spec.kind), spec.kind.facts().claim) {
+        (GateScope::Address, Some(ClaimRule::Address(parameter))) => parameter,
         (GateScope::Processes, _) => {
             let id = ResourceId { group: group.clone(), resource: spec.name.clone() };
             return Some(Target::Processes(id));
@@ -331,7 +331,7 @@ pub(crate) fn gate_target(group: &GroupName, spec: &ResourceSpec) -> Option<Targ
             let id = ResourceId { group: group.clone(), resource: spec.name.clone() };
             return Some(Target::Port(id, spec.probe_port()?));
         }
-        (GateScope::Nothing, _) => return None,
+        (GateScope::Address | GateScope::Nothing, _) => return None,
     };
     let Some(Value::Text(text)) = spec.parameters.get(parameter) else { return None };
     let address = text.split('/').next().unwrap_or_default();

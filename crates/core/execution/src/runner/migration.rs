@@ -102,8 +102,8 @@ impl Runner {
                 local.progress = Progress::Idle;
             }
             local.record = record.clone();
-            local.own_generation = known.instances.get(&self.me).map(|copy| copy.generation);
-            local.has_transfer_ended |= !known.instances.contains_key(&record.source)
+            local.own_generation = known.ownerships.get(&self.me).map(|copy| copy.generation);
+            local.has_transfer_ended |= !known.ownerships.contains_key(&record.source)
                 || !matches!(
                     record.stage,
                     MigrationStage::Preparing | MigrationStage::Sending | MigrationStage::Aborted

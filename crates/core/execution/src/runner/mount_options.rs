@@ -5,13 +5,14 @@
 //! and `rpc.statd` does not sync its directory either. Without `dirsync`, a power failure therefore leaves clients with
 //! stale file handles and with locks that they may not reclaim.
 
+use model::catalogue::Feature;
 use model::desired::{GroupSpec, ResourceSpec, Value};
 use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Whether `disk` is a `physical-disk` that holds an NFS share of the group, or the state of an NFS server.
 pub(super) fn needs_dirsync(group: &GroupSpec, disk: &ResourceSpec) -> bool {
-    let mount_point = text(disk, "mount_point").filter(|_| disk.kind.as_str() == "physical-disk");
+    let mount_point = text(disk, "mount_point").filter(|_| disk.kind.has(Feature::PhysicalDisk));
     mount_point.is_some_and(|mount_point| {
         group.resources.iter().flat_map(nfs_directories).any(|dir| Path::new(dir).starts_with(mount_point))
     })
@@ -25,11 +26,8 @@ pub(super) fn add_dirsync(parameters: &mut BTreeMap<String, Value>) {
 }
 
 fn nfs_directories(resource: &ResourceSpec) -> impl Iterator<Item = &str> {
-    let names: &[&str] = match resource.kind.as_str() {
-        "file-share" if text(resource, "protocol") == Some("nfs") => &["path", "state_directory"],
-        "ocf:heartbeat:nfsserver" => &["nfs_shared_infodir"],
-        _ => &[],
-    };
+    let is_nfs = resource.kind.has(Feature::NfsServer) || text(resource, "protocol") == Some("nfs");
+    let names = if is_nfs { resource.kind.facts().shared_directories } else { &[] };
     names.iter().filter_map(move |name| text(resource, name))
 }
 

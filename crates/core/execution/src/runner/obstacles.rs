@@ -17,6 +17,7 @@
 use super::local::{LocalGroup, LocalResource, Phase};
 use super::{Clock, Effect, Runner};
 use crate::order::ObstacleCause;
+use model::catalogue::Feature;
 use model::desired::Value;
 use model::{GroupName, Moment, ResourceName};
 use planner::State;
@@ -330,11 +331,11 @@ impl Runner {
 
 impl LocalResource {
     fn is_address(&self) -> bool {
-        self.spec.kind.as_str() == "ip-address"
+        self.spec.kind.has(Feature::VirtualIp)
     }
 
     fn is_block_device(&self) -> bool {
-        self.spec.kind.as_str() == "physical-disk"
+        self.spec.kind.has(Feature::PhysicalDisk)
             && matches!(self.spec.parameters.get("device"), Some(Value::Text(device)) if device.starts_with("/dev/"))
     }
 
@@ -421,7 +422,7 @@ impl LocalGroup {
                 || resource.spec.is_load_balancer_probe()
                 || address.as_ref().is_some_and(|address| {
                     resource.is_address()
-                        || resource.spec.kind.as_str() == "physical-disk"
+                        || resource.spec.kind.has(Feature::PhysicalDisk)
                         || resource.implicit_dependencies.contains(address)
                 })
         };

@@ -86,8 +86,7 @@ fn provides_storage(group: &GroupSpec) -> bool {
 }
 
 fn is_service(resource: &ResourceSpec) -> bool {
-    let kind = resource.kind.as_str();
-    matches!(kind, "process" | "web-site") || kind.starts_with("systemd:")
+    resource.kind.facts().is_service
 }
 
 impl LocalGroup {

@@ -2,14 +2,12 @@
 //! protocol 3.
 
 use super::{GroupSpec, ResourceSpec, Value};
+use crate::catalogue::Feature;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::num::NonZeroU16;
 use std::path::Path;
 use std::str::FromStr;
-
-/// The name of the built-in type.
-pub const CONTAINER: &str = "container";
 
 /// The Podman mount options that a volume may have.
 const VOLUME_OPTIONS: [&str; 5] = ["ro", "rw", "z", "Z", "U"];
@@ -196,7 +194,7 @@ pub fn container_name(group: &str, resource: &str) -> String {
 impl ResourceSpec {
     /// Whether the resource has the type `container`.
     pub fn is_container(&self) -> bool {
-        self.kind.as_str() == CONTAINER
+        self.kind.has(Feature::Container)
     }
 
     /// The image name, if the resource is a container.
@@ -218,11 +216,7 @@ impl ResourceSpec {
 
     /// The mount point, if the resource mounts a file system.
     pub fn mounted_directory(&self) -> Option<&Path> {
-        let key = match self.kind.as_str() {
-            "physical-disk" => "mount_point",
-            "ocf:heartbeat:Filesystem" => "directory",
-            _ => return None,
-        };
+        let key = self.kind.facts().mount_point?;
         match self.parameters.get(key) {
             Some(Value::Text(path)) => Some(Path::new(path)),
             _ => None,

@@ -3,6 +3,7 @@
 
 use super::{Exclusive, ResourceSpec, Value, device_path};
 use crate::Network;
+use crate::catalogue::ClaimRule;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -31,22 +32,17 @@ impl ResourceSpec {
             Some(Value::Text(text)) => Some(text.as_str()),
             _ => None,
         };
-        let address = |key| Some((key, ExclusiveClaim::Address(address(text(key)?)?)));
-        match self.kind.as_str() {
-            "ip-address" => address("address"),
-            "ocf:heartbeat:IPaddr2" | "ocf:heartbeat:IPaddr" => address("ip"),
-            "ocf:heartbeat:IPv6addr" => address("ipv6addr"),
-            "physical-disk" => Some(("device", ExclusiveClaim::Disk(normalize_path(text("device")?)))),
-            "ocf:heartbeat:Filesystem" => {
+        match self.kind.facts().claim? {
+            ClaimRule::Address(key) => Some((key, ExclusiveClaim::Address(address(text(key)?)?))),
+            ClaimRule::Disk(key) => Some((key, ExclusiveClaim::Disk(normalize_path(text(key)?)))),
+            ClaimRule::DiskUnlessShared(key) => {
                 let is_shared = self.exclusive == Exclusive::None
                     || text("fstype").is_some_and(|kind| SHARED_FILE_SYSTEMS.contains(&kind))
                     || text("options").is_some_and(|options| {
                         options.split(',').any(|option| SHAREABLE_MOUNT_OPTIONS.contains(&option))
                     });
-                let disk = text("device").filter(|_| !is_shared).and_then(disk);
-                disk.map(|disk| ("device", disk))
+                text(key).filter(|_| !is_shared).and_then(disk).map(|disk| (key, disk))
             }
-            _ => None,
         }
     }
 }

@@ -211,12 +211,7 @@ impl Exclusive {
 
     /// The default for a resource type if the cluster configuration omits `exclusive`.
     pub fn default_for(kind: &TypeName) -> Self {
-        match kind.as_str() {
-            "ip-address" | "ocf:heartbeat:IPaddr2" => Self::Gate,
-            super::LOAD_BALANCER_PROBE => Self::Gate,
-            "dummy" | "ocf:heartbeat:Dummy" | "web-site" => Self::None,
-            _ => Self::Process,
-        }
+        kind.facts().default_exclusive
     }
 }
 

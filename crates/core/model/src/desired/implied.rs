@@ -3,56 +3,12 @@
 
 use super::{GroupSpec, ResourceSpec};
 use crate::ResourceName;
+use crate::catalogue::Layer;
 use std::collections::BTreeSet;
-
-/// Agents that activate a volume or a set of disks on a node. File systems depend on them.
-const VOLUMES: [&str; 8] = [
-    "ocf:heartbeat:LVM",
-    "ocf:heartbeat:LVM-activate",
-    "ocf:heartbeat:Raid1",
-    "ocf:heartbeat:ZFS",
-    "ocf:heartbeat:iscsi",
-    "ocf:heartbeat:mdraid",
-    "ocf:heartbeat:sfex",
-    "ocf:linbit:drbd",
-];
-
-/// Agents that mount a file system.
-const FILE_SYSTEMS: [&str; 2] = ["ocf:heartbeat:Filesystem", "physical-disk"];
-
-/// Types that assign an IP address to a node.
-const ADDRESSES: [&str; 8] = [
-    "ip-address",
-    "ocf:heartbeat:IPaddr",
-    "ocf:heartbeat:IPaddr2",
-    "ocf:heartbeat:IPv6addr",
-    "ocf:heartbeat:aws-vpc-move-ip",
-    "ocf:heartbeat:awsvip",
-    "ocf:heartbeat:gcp-vpc-move-route",
-    "ocf:heartbeat:gcp-vpc-move-vip",
-];
-
-/// The layer of a resource in the implied order. Lower layers start first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Layer {
-    Volume,
-    FileSystem,
-    Address,
-    Service,
-    Probe,
-}
 
 impl ResourceSpec {
     fn layer(&self) -> Layer {
-        let kind = self.kind.as_str();
-        match kind {
-            _ if VOLUMES.contains(&kind) => Layer::Volume,
-            _ if FILE_SYSTEMS.contains(&kind) => Layer::FileSystem,
-            _ if kind.starts_with("systemd:") && kind.ends_with(".mount") => Layer::FileSystem,
-            _ if ADDRESSES.contains(&kind) => Layer::Address,
-            _ if self.is_load_balancer_probe() => Layer::Probe,
-            _ => Layer::Service,
-        }
+        self.kind.facts().layer
     }
 
     /// Whether the resource is a volume or a file system.

@@ -1,14 +1,12 @@
 //! The parameters of the type `load-balancer-probe`, which exists since protocol 3.
 
 use super::{ResourceSpec, Value};
-
-/// The name of the built-in type that answers the health probes of load balancers.
-pub const LOAD_BALANCER_PROBE: &str = "load-balancer-probe";
+use crate::catalogue::Feature;
 
 impl ResourceSpec {
     /// Whether the resource has the type `load-balancer-probe`.
     pub fn is_load_balancer_probe(&self) -> bool {
-        self.kind.as_str() == LOAD_BALANCER_PROBE
+        self.kind.has(Feature::LoadBalancerProbe)
     }
 
     /// The TCP port of a load balancer probe; `None` for other types.

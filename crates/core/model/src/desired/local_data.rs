@@ -5,22 +5,6 @@
 
 use super::{GroupSpec, ResourceSpec, Value};
 
-/// OCF agents that run databases.
-const DATABASE_AGENTS: [&str; 12] = [
-    "SAPDatabase",
-    "db2",
-    "mariadb",
-    "minio",
-    "mysql",
-    "oracle",
-    "pgsql",
-    "pgsqlms",
-    "rabbitmq-cluster",
-    "redis",
-    "slapd",
-    "sybaseASE",
-];
-
 /// Name prefixes of database programs and systemd units.
 const DATABASE_PROGRAMS: [&str; 25] = [
     "arangod",
@@ -54,14 +38,12 @@ impl ResourceSpec {
     /// Whether the resource is a known database or a container with a writable volume, and so stores data written by clients.
     pub fn is_database(&self) -> bool {
         let is_program = |name: &str| DATABASE_PROGRAMS.iter().any(|program| name.starts_with(program));
-        match self.kind.as_str().split_once(':') {
-            Some(("systemd", unit)) => is_program(unit),
-            Some((_, agent)) => {
-                agent.rsplit(':').next().is_some_and(|agent| DATABASE_AGENTS.contains(&agent))
-            }
-            None if self.is_container() => self.container_volumes().any(|volume| volume.is_writable()),
-            None if self.kind.as_str() == super::POSTGRESQL => true,
-            None => match self.parameters.get("command") {
+        match (self.kind.unit(), self.kind.agent()) {
+            (Some(unit), _) => is_program(unit),
+            (_, Some((_, agent))) => agent.is_database(),
+            _ if self.is_container() => self.container_volumes().any(|volume| volume.is_writable()),
+            _ if self.kind.facts().data_directory.is_some() => true,
+            _ => match self.parameters.get("command") {
                 Some(Value::List(command)) => {
                     command.first().and_then(|path| path.rsplit('/').next()).is_some_and(is_program)
                 }

@@ -1,15 +1,7 @@
 //! Resources that replicate data, and the rules for the parameters of the type `postgresql`.
 
 use super::{GroupSpec, ResourceSpec, Value};
-
-/// The name of the built-in PostgreSQL type.
-pub const POSTGRESQL: &str = "postgresql";
-
-/// The name of the DRBD agent.
-pub const DRBD: &str = "ocf:linbit:drbd";
-
-/// The parameters of `postgresql` that a running instance applies by itself.
-const LIVE_PARAMETERS: [&str; 4] = ["settings", "pg_hba", "synchronous_replicas", "synchronous_strict"];
+use crate::catalogue::OnChange;
 
 /// PostgreSQL settings on which replication depends, or that have a parameter of their own.
 const MANAGED_SETTINGS: [&str; 19] = [
@@ -46,16 +38,14 @@ pub enum ReplicaTracking {
 impl ResourceSpec {
     /// How the resource's replicas are tracked; `None` if the cluster cannot see their replication state.
     pub fn replica_tracking(&self) -> Option<ReplicaTracking> {
-        match self.kind.as_str() {
-            POSTGRESQL | DRBD => Some(ReplicaTracking::BuiltIn),
-            "ocf:heartbeat:redis" => Some(ReplicaTracking::Agent),
-            _ => None,
-        }
+        self.kind.facts().replica_tracking
     }
 
     /// The parameters that can change only with a restart of the resource.
     pub fn restart_parameters(&self) -> impl Iterator<Item = (&String, &Value)> {
-        let is_live = |name: &str| self.kind.as_str() == POSTGRESQL && LIVE_PARAMETERS.contains(&name);
+        let known = self.kind.built_in().map_or(&[][..], |entry| entry.parameters);
+        let is_live =
+            move |name: &str| known.iter().any(|it| it.on_change == OnChange::Live && it.name == name);
         self.parameters.iter().filter(move |(name, _)| !is_live(name))
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{ResourceSpec, Value};
 use crate::Generation;
+use crate::catalogue::Feature;
 
 /// The metric of generation 0. It is a round number, so that the generation is easy to read from a routing table.
 const METRIC_BASE: u32 = 4_000_000_000;
@@ -9,7 +10,7 @@ const METRIC_BASE: u32 = 4_000_000_000;
 impl ResourceSpec {
     /// Whether the resource is an `ip-address` with `routed = true`.
     pub fn is_routed_address(&self) -> bool {
-        self.kind.as_str() == "ip-address" && self.parameters.get("routed") == Some(&Value::Flag(true))
+        self.kind.has(Feature::VirtualIp) && self.parameters.get("routed") == Some(&Value::Flag(true))
     }
 }
 

@@ -17,44 +17,6 @@ pub enum StorageAccess {
     Container,
 }
 
-/// OCF agents of any provider, in addition to those for which [`ResourceSpec::is_disk`] is true.
-const STORAGE_AGENTS: [&str; 32] = [
-    "AoEtarget",
-    "CTDB",
-    "EvmsSCC",
-    "Evmsd",
-    "Filesystem",
-    "ICP",
-    "LVM",
-    "LVM-activate",
-    "LinuxSCSI",
-    "Lustre",
-    "ManageRAID",
-    "ServeRAID",
-    "ZFS",
-    "clvm",
-    "crypt",
-    "drbd",
-    "exportfs",
-    "gcp-pd-move",
-    "iSCSILogicalUnit",
-    "iSCSITarget",
-    "lvmlockd",
-    "mpathpersist",
-    "nfsserver",
-    "nvmet-namespace",
-    "nvmet-port",
-    "nvmet-subsystem",
-    "openstack-cinder-volume",
-    "oraasm",
-    "rbd",
-    "scsi2reservation",
-    "sg_persist",
-    "vdo-vol",
-];
-const VIRTUAL_MACHINE_AGENTS: [&str; 3] = ["VirtualDomain", "Xen", "vmware"];
-const CONTAINER_AGENTS: [&str; 6] = ["ManageVE", "docker", "docker-compose", "lxc", "podman", "rkt"];
-
 /// Names of programs and systemd units. A name also matches if `-`, `@` or `.` and more text follow it.
 const STORAGE_PROGRAMS: [&str; 22] = [
     "cryptsetup",
@@ -103,15 +65,6 @@ const CONTAINER_PROGRAMS: [&str; 9] = [
     "systemd-nspawn",
 ];
 
-fn access_of_agent(agent: &str) -> Option<StorageAccess> {
-    match agent {
-        _ if STORAGE_AGENTS.contains(&agent) => Some(StorageAccess::Storage),
-        _ if VIRTUAL_MACHINE_AGENTS.contains(&agent) => Some(StorageAccess::VirtualMachine),
-        _ if CONTAINER_AGENTS.contains(&agent) => Some(StorageAccess::Container),
-        _ => None,
-    }
-}
-
 fn access_of_program(program: &str) -> Option<StorageAccess> {
     let is_in = |names: &[&str]| {
         let mut suffixes = names.iter().filter_map(|name| program.strip_prefix(name));
@@ -138,13 +91,13 @@ impl ResourceSpec {
         if self.is_disk() {
             return Some(StorageAccess::Storage);
         }
-        match (self.kind.as_str().split_once(':'), self.parameters.get("command")) {
-            (Some(("systemd", unit)), _) => access_of_program(unit),
-            (Some((_, agent)), _) => {
-                // What a live migration delivers is started by a hypervisor, outside the processes of the agent.
-                let migrated = self.policy.live_migration.then_some(StorageAccess::VirtualMachine);
-                agent.rsplit(':').next().and_then(access_of_agent).or(migrated)
-            }
+        if let Some((_, agent)) = self.kind.agent() {
+            // What a live migration delivers is started by a hypervisor, outside the processes of the agent.
+            let migrated = self.policy.live_migration.then_some(StorageAccess::VirtualMachine);
+            return agent.storage_access().or(migrated);
+        }
+        match (self.kind.unit(), self.parameters.get("command")) {
+            (Some(unit), _) => access_of_program(unit),
             // The processes of the built-in type stay in its cgroup, and cannot mount or activate storage.
             (None, _) if self.is_container() => None,
             // A word with a dot is more likely a file, such as `zfs.conf`, than a program.

@@ -1,12 +1,13 @@
 //! The LVM volume groups that resources use.
 
 use super::{ResourceSpec, Value};
+use crate::catalogue::Feature;
 
 impl ResourceSpec {
     /// The volume group that a `physical-disk` reserves and activates.
     pub fn volume_group(&self) -> Option<&str> {
         match self.parameters.get("volume_group") {
-            Some(Value::Text(name)) if self.kind.as_str() == "physical-disk" => Some(name),
+            Some(Value::Text(name)) if self.kind.has(Feature::PhysicalDisk) => Some(name),
             _ => None,
         }
     }

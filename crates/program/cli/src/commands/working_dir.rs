@@ -7,7 +7,7 @@
 use crate::context::Context;
 use crate::failure::CliError;
 use api::PlanInputsQuery;
-use model::desired::{ClusterSpec, ResourceSpec, Value};
+use model::desired::{ClusterSpec, ResourceSpec};
 use model::{GroupName, ResourceName};
 use planner::request::Request;
 use planner::{Action, Step, View};
@@ -94,13 +94,7 @@ fn find_disks<'a>(
 
 /// The mount point of a resource whose stop kills the processes that use it.
 fn mount_point(resource: &ResourceSpec) -> Option<&Path> {
-    let parameter = match resource.kind.as_str() {
-        "physical-disk" => "mount_point",
-        "ocf:heartbeat:Filesystem" => "directory",
-        _ => return None,
-    };
-    let Value::Text(path) = resource.parameters.get(parameter)? else { return None };
-    Some(Path::new(path))
+    resource.mounted_directory()
 }
 
 /// The working directories outside the root file system, that of this process first. Only `/proc` is read, so that a

@@ -4,7 +4,10 @@
 //! resource whose parameters name a program or a unit gets a separate subject, and so does each PostgreSQL database.
 
 use file_dependencies::Root;
-use model::desired::{ClusterSpec, POSTGRESQL, ResourceSpec, Value, postgresql_bin_dirs};
+use model::catalogue::Feature;
+use model::catalogue::POSTGRESQL;
+use model::catalogue::{AgentName, Programs};
+use model::desired::{ClusterSpec, ResourceSpec, Value, postgresql_bin_dirs};
 use model::stored::ClusterState;
 use model::{GroupName, NodeName, TypeName};
 use std::collections::BTreeMap;
@@ -32,8 +35,8 @@ pub(super) fn subjects_of_node(state: &ClusterState, node: &NodeName, plugin_hos
     };
     for group in spec.groups.iter().filter(may_own) {
         for resource in &group.resources {
-            let subject = match resource.kind.as_str() {
-                POSTGRESQL => Some(postgresql_subject(state, &group.name, resource)),
+            let subject = match resource.kind.facts().feature {
+                Some(Feature::Postgresql) => Some(postgresql_subject(state, &group.name, resource)),
                 _ => resource_subject(spec, resource, plugin_host),
             };
             let Some((name, roots)) = subject else { continue };
@@ -69,20 +72,18 @@ fn resource_subject(
         let roots = names.iter().map(|name| Root::Program((*name).to_owned())).collect();
         Some((kind.to_string(), roots))
     };
-    let mut parts = kind.as_str().split(':');
-    match (parts.next()?, parts.next(), parts.next()) {
-        ("ocf", Some(provider), Some(name)) => Some(agent_subject(kind, provider, name, resource)),
-        ("systemd", Some(unit), None) => Some((kind.to_string(), vec![Root::Unit(unit.to_owned())])),
-        ("process", ..) => program("command"),
-        ("health-check", ..) => program("command"),
-        ("container", ..) => programs(&["podman", "conmon"]),
-        ("web-site", ..) => programs(&["nginx"]),
-        ("physical-disk", ..) => programs(&["mount", "umount", "fsck", "blkid"]),
-        ("file-share", ..) => match text("protocol").as_deref() {
-            Some("smb") => Some((format!("{kind} smb"), vec![Root::Program("smbd".to_owned())])),
-            _ => Some((format!("{kind} nfs"), vec![Root::Program("ganesha.nfsd".to_owned())])),
-        },
-        _ => None,
+    if let Some((provider, AgentName(name))) = kind.agent() {
+        return Some(agent_subject(kind, provider, name, resource));
+    }
+    match kind.facts().programs {
+        Programs::None => kind.unit().map(|unit| (kind.to_string(), vec![Root::Unit(unit.to_owned())])),
+        Programs::Command(key) => program(key),
+        Programs::Fixed(names) => programs(names),
+        Programs::ByValue(key, choices) => {
+            let chosen = choices.iter().find(|(value, _)| text(key).as_deref() == Some(value));
+            let (value, name) = chosen.or(choices.first())?;
+            Some((format!("{kind} {value}"), vec![Root::Program((*name).to_owned())]))
+        }
     }
 }
 

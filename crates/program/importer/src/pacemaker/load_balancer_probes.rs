@@ -7,7 +7,7 @@ use super::Translation;
 use super::cib::Pairs;
 use super::primitive::Primitive;
 use crate::draft::Section;
-use model::desired::LOAD_BALANCER_PROBE;
+use model::catalogue::LOAD_BALANCER_PROBE;
 use std::num::NonZeroU16;
 
 /// Each agent with its default port, and the parameter that selects `nc` or `socat`.

@@ -63,9 +63,7 @@ impl Drop for Claim {
 
 /// Whether a type finds its resources without a list of the node's processes, and unmounts nothing.
 fn ignores_drills(kind: &TypeName) -> bool {
-    let kind = kind.as_str();
-    matches!(kind, "dummy" | "ip-address" | "load-balancer-probe" | "network-name" | "process" | "web-site")
-        || kind.starts_with("systemd:") && !kind.ends_with(".mount")
+    kind.facts().ignores_drills
 }
 
 /// Ends the current drill before a call about a real resource. Waits for its processes to exit only if the call could

@@ -48,7 +48,7 @@ pub fn update_monitors(node: &Node) {
 
 /// Whether a group has OCF agents. Only agents query the view, and there may be a thousand groups without any.
 fn has_agents(spec: &&GroupSpec) -> bool {
-    spec.resources.iter().any(|resource| resource.kind.as_str().starts_with("ocf:"))
+    spec.resources.iter().any(|resource| resource.kind.is_agent())
 }
 
 /// The instances of the clones that have agents, by group and node, including those of lost nodes.

@@ -510,7 +510,7 @@ pub(super) async fn report_capabilities(node: &Arc<Node>) -> bool {
         capabilities.interfaces.clone_from(&member.capabilities.interfaces);
     }
     super::with_runner(node, |runner| {
-        runner.set_protection_matches_record(!member.capabilities.overstates(&capabilities))
+        runner.set_protection_matches_record(!member.capabilities.overstates(&capabilities));
     });
     if member.capabilities == capabilities {
         return true;

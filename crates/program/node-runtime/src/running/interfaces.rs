@@ -4,6 +4,7 @@
 //! interface checks and virtual IPs the loss of a network affects.
 
 use crate::node::Node;
+use model::catalogue::Feature;
 use model::desired::{BuiltinCheck, ClusterSpec, ResourceSpec};
 use netlink::route::{Address, dump_addresses, list_links};
 use netlink::{Protocol, Socket};
@@ -32,7 +33,7 @@ pub async fn watch_interfaces(node: Arc<Node>) {
 
 fn names_interface(spec: &ClusterSpec) -> bool {
     let has_interface = |resource: &ResourceSpec| {
-        resource.kind.as_str() == "ip-address" && resource.parameters.contains_key("interface")
+        resource.kind.has(Feature::VirtualIp) && resource.parameters.contains_key("interface")
     };
     spec.checks.iter().any(|check| matches!(check.builtin, Some(BuiltinCheck::Interface(_))))
         || spec.groups.iter().flat_map(|group| &group.resources).any(has_interface)

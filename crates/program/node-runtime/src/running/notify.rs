@@ -217,7 +217,7 @@ fn state_here(node: &Node, id: &ResourceId) -> Option<State> {
 fn clone_agent_type(state: &ClusterState, id: &ResourceId) -> Option<TypeName> {
     let group = state.spec.group(&id.group).filter(|group| group.policy.clones.is_some())?;
     let resource = group.resources.iter().find(|resource| resource.name == id.resource)?;
-    resource.kind.as_str().starts_with("ocf:").then(|| resource.kind.clone())
+    resource.kind.is_agent().then(|| resource.kind.clone())
 }
 
 /// The OCF action for a verb; `None` if the verb causes no notification.

@@ -81,7 +81,8 @@ fn run_lifecycle(row: &AgentCase, nodes: [Node<'_>; 2]) -> Result<(), String> {
         return Err(applied.stderr);
     }
     poll_until("start", || check_state(n1, "online", Some("n1")))?;
-    if execution::protection::CONFINED_AGENTS.contains(&row.agent) {
+    let kind: model::TypeName = format!("ocf:heartbeat:{}", row.agent).parse().unwrap();
+    if kind.facts().confinement == model::catalogue::Confinement::Confined {
         run_script(n1, CGROUP_CHECK)?;
     }
     n1.run("group move life --to n2");

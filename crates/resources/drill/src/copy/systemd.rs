@@ -39,9 +39,9 @@ const TARGETS: [&str; 13] = [
 const DROP_IN: &str = "[Service]\nNice=\nCPUSchedulingPolicy=\nIOSchedulingClass=\nOOMScoreAdjust=\n";
 
 pub(crate) fn is_needed(plan: &DrillPlan) -> bool {
-    plan.steps.iter().any(|step| {
-        matches!(step, DrillStep::Resource { instance, .. } if instance.kind.as_str().starts_with("systemd:"))
-    })
+    plan.steps
+        .iter()
+        .any(|step| matches!(step, DrillStep::Resource { instance, .. } if instance.kind.unit().is_some()))
 }
 
 /// Call this before the node's `/proc` is left.

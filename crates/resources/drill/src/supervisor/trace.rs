@@ -2,7 +2,8 @@
 
 use crate::error::{Context as _, DrillError};
 use crate::mount_table::MountTable;
-use model::desired::{CONTAINER, Value, Volume};
+use model::catalogue::Feature;
+use model::desired::{Value, Volume};
 use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
 use resource_api::drill::{DrillPlan, DrillStep, Footprint};
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,7 +122,7 @@ impl<'m> Trace<'m> {
 
 fn container_volumes(plan: &DrillPlan) -> Vec<Volume> {
     let lists = plan.steps.iter().filter_map(|step| match step {
-        DrillStep::Resource { instance, .. } if instance.kind.as_str() == CONTAINER => {
+        DrillStep::Resource { instance, .. } if instance.kind.has(Feature::Container) => {
             instance.parameters.get("volumes")
         }
         _ => None,

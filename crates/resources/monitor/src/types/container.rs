@@ -12,10 +12,10 @@ use super::health_check::HealthCheckResource;
 use super::params;
 use super::process::{Children, Program};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
-use model::desired::CONTAINER;
+use model::catalogue::CONTAINER;
 use nonpoison::Mutex;
 use podman::Podman;
-use resource_api::{Failure, Instance, Kind, Outcome, ResourceId, TypeDescription, Verb};
+use resource_api::{Failure, Instance, Outcome, ResourceId, TypeDescription, Verb};
 use spec::ContainerSpec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,43 +48,7 @@ impl ResourceType for Container {
     }
 
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        let optional = |name, kind, default, summary| {
-            params::with_default(default, params::parameter(name, kind, summary))
-        };
-        let parameters = vec![
-            params::required(params::parameter(
-                "image",
-                Kind::Text,
-                "The full name of the image. It is never pulled.",
-            )),
-            optional("command", Kind::Text, "from the image", "The arguments that replace the image's CMD."),
-            optional("user", Kind::Text, "from the image", "The user in the container, as USER or UID:GID."),
-            optional("ports", Kind::Text, "[]", "Published ports, each as [IP:]HOST:CONTAINER[/udp]."),
-            optional("volumes", Kind::Text, "[]", "Volumes, each as SOURCE:CONTAINER_PATH[:OPTIONS]."),
-            optional(
-                "stay_with_volumes",
-                Kind::Flag,
-                "true",
-                "Whether writable local volumes prevent failover.",
-            ),
-            optional("environment", Kind::Text, "[]", "Environment variables, each as NAME=value."),
-            params::parameter(
-                "health_command",
-                Kind::Text,
-                "A command in the container; exit code 0 is a success.",
-            ),
-            optional("health_interval", Kind::Duration, "10s", "The interval between health checks."),
-            optional("health_timeout", Kind::Duration, "5s", "The timeout of each health check."),
-            optional(
-                "health_failures",
-                Kind::Number,
-                "3",
-                "Consecutive failed checks after which the resource fails.",
-            ),
-            optional("stop_timeout", Kind::Duration, "10s", "The time between the stop signal and SIGKILL."),
-        ];
-        let description = params::type_description(CONTAINER, "A Podman container.", parameters);
-        Box::pin(async move { Ok(description) })
+        params::describe(CONTAINER)
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

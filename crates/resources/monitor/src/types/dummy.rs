@@ -15,9 +15,7 @@ pub(super) struct Dummy;
 
 impl ResourceType for Dummy {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        let summary = "A resource that does nothing, for testing groups and policies.";
-        let description = params::type_description("dummy", summary, Vec::new());
-        Box::pin(async move { Ok(description) })
+        params::describe("dummy")
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

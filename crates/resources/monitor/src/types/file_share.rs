@@ -19,7 +19,7 @@ use super::process::{Children, Program};
 use super::server::Server;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use process::{Job, SEARCH_PATH, Termination};
-use resource_api::{Failure, Instance, Kind, Outcome, TypeDescription, Verb};
+use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb};
 use share::{Protocol, Share, create_private_dir, create_state_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -51,30 +51,7 @@ impl ResourceType for FileShare {
     }
 
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        use params::{parameter, required, with_default};
-        let words = vec!["nfs".to_owned(), "smb".to_owned()];
-        let parameters = vec![
-            required(parameter("path", Kind::Text, "The directory to export.")),
-            required(parameter("protocol", Kind::OneOf { words }, "The file sharing protocol.")),
-            required(parameter("listen", Kind::Text, "The virtual IP and port: 2049 for NFS, 445 for SMB.")),
-            required(parameter("clients", Kind::Text, "The addresses and networks that may connect.")),
-            with_default(
-                "the directory name",
-                parameter("share", Kind::Text, "The share name that clients use."),
-            ),
-            with_default("false", parameter("read_only", Kind::Flag, "Whether the share is read-only.")),
-            with_default(
-                "next to the shared directory",
-                parameter(
-                    "state_directory",
-                    Kind::Text,
-                    "The directory for locks or passwords, on the same disk.",
-                ),
-            ),
-        ];
-        let summary = "Exports a directory over NFS or SMB.";
-        let description = params::type_description("file-share", summary, parameters);
-        Box::pin(async move { Ok(description) })
+        params::describe("file-share")
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

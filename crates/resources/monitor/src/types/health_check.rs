@@ -10,7 +10,7 @@ use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimp
 use model::desired::Value;
 use nonpoison::Mutex;
 use process::{Job, SEARCH_PATH, Termination, run};
-use resource_api::{Failure, Instance, Kind, Outcome, TypeDescription, Verb};
+use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb};
 use std::fs;
 use std::future::pending;
 use std::net::SocketAddr;
@@ -35,33 +35,7 @@ pub(super) struct HealthCheck;
 
 impl ResourceType for HealthCheck {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        use params::{parameter, with_default};
-        let parameters = vec![
-            parameter("url", Kind::Text, "The URL to fetch; a status below 400 is a success."),
-            with_default(
-                "the system's CAs",
-                parameter("ca_file", Kind::Text, "The CA certificates for an https URL, in PEM format."),
-            ),
-            with_default(
-                "true",
-                parameter("tls_verify", Kind::Flag, "Whether the certificate of an https URL is verified."),
-            ),
-            parameter("tcp", Kind::Text, "The address and port to connect to."),
-            parameter("command", Kind::Text, "The command to run; exit code 0 is a success."),
-            with_default("10s", parameter("interval", Kind::Duration, "The interval between checks.")),
-            with_default("5s", parameter("timeout", Kind::Duration, "The timeout of each check.")),
-            with_default(
-                "3",
-                parameter(
-                    "failures",
-                    Kind::Number,
-                    "Consecutive failed checks after which the resource fails.",
-                ),
-            ),
-        ];
-        let summary = "Fails when a URL, TCP port or command stops responding.";
-        let description = params::type_description("health-check", summary, parameters);
-        Box::pin(async move { Ok(description) })
+        params::describe("health-check")
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

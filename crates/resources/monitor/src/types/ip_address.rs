@@ -31,7 +31,7 @@ mod rtnetlink;
 mod virtual_mac;
 mod wire;
 
-use super::params::{self, parameter, required, with_default};
+use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use announce::{AnnounceTask, start_announcing};
 use frames::Mac;
@@ -43,9 +43,7 @@ use netlink::route::Link;
 use nonpoison::Mutex;
 use probe::ConflictingHost;
 use resource_api::message::DuplicateAddress;
-use resource_api::{
-    Failure, FromMonitor, Instance, Kind, Outcome, Parameter, ResourceId, TypeDescription, Verb,
-};
+use resource_api::{Failure, FromMonitor, Instance, Outcome, ResourceId, TypeDescription, Verb};
 use restore::RestoreTracker;
 use rtnetlink::{Notifications, RouteSocket};
 use rustix::io::Errno;
@@ -56,21 +54,7 @@ pub(super) struct IpAddress;
 
 impl ResourceType for IpAddress {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        let address = parameter("address", Kind::Text, "The IP address with its prefix length.");
-        let interface = parameter("interface", Kind::Text, "The network interface for the address.");
-        let parameters = vec![
-            Parameter { unique: true, ..required(address) },
-            with_default("the interface with an address in the same network", interface),
-            with_default("[]", parameter("routes", Kind::Text, "Routes that move with the address.")),
-            parameter("virtual_mac", Kind::Text, "A MAC address that moves with the address."),
-            with_default(
-                "false",
-                parameter("routed", Kind::Flag, "Whether the node's routing daemon announces the address."),
-            ),
-        ];
-        let summary = "A virtual IP on the node that owns the group.";
-        let described = params::type_description("ip-address", summary, parameters);
-        Box::pin(async move { Ok(described) })
+        params::describe("ip-address")
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

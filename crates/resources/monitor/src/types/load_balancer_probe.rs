@@ -14,10 +14,10 @@ use super::process::{Children, Program};
 use super::server::{Server, connect_address};
 use super::{params, port};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
-use model::desired::LOAD_BALANCER_PROBE;
+use model::catalogue::LOAD_BALANCER_PROBE;
 use model::{GroupName, HumanDuration};
 use resource_api::replication::ReplicationView;
-use resource_api::{Failure, Instance, Kind, Outcome, TypeDescription, Verb};
+use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb};
 use rustix::process::Signal;
 use std::fs;
 use std::io::ErrorKind;
@@ -45,18 +45,7 @@ pub(super) struct LoadBalancerProbe {
 
 impl ResourceType for LoadBalancerProbe {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        use params::{parameter, required};
-        let parameters = vec![
-            required(parameter("port", Kind::Number, "The TCP port, on all addresses of the node.")),
-            parameter(
-                "replica_of",
-                Kind::Text,
-                "A PostgreSQL group; the port is then open only on its current replicas.",
-            ),
-        ];
-        let summary = "A TCP and HTTP port that tells load balancers where the group is online.";
-        let description = params::type_description(LOAD_BALANCER_PROBE, summary, parameters);
-        Box::pin(async move { Ok(description) })
+        params::describe(LOAD_BALANCER_PROBE)
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

@@ -27,7 +27,7 @@ use domain::base::Ttl;
 use domain::base::iana::{Rcode, Rtype};
 use exchange::{ExchangeError, Server};
 use message::{AddressUpdate, DnsName};
-use resource_api::{Failure, Instance, Kind, Outcome, TypeDescription, Verb};
+use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb};
 use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -53,25 +53,7 @@ pub(super) struct NetworkName;
 
 impl ResourceType for NetworkName {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        use params::{parameter, required, with_default};
-        let parameters = vec![
-            required(parameter("host_name", Kind::Text, "The fully qualified domain name.")),
-            required(parameter("address", Kind::Text, "The address to publish: a virtual IP of the group.")),
-            required(parameter(
-                "server",
-                Kind::Text,
-                "The zone's primary DNS server, which accepts updates.",
-            )),
-            required(parameter("key_file", Kind::Text, "The TSIG key file, in tsig-keygen format.")),
-            with_default(
-                "from the server",
-                parameter("zone", Kind::Text, "The zone that contains the name."),
-            ),
-            with_default("60s", parameter("ttl", Kind::Duration, "How long resolvers may cache the record.")),
-        ];
-        let summary = "A DNS name that points to the group's virtual IP.";
-        let description = params::type_description("network-name", summary, parameters);
-        Box::pin(async move { Ok(description) })
+        params::describe("network-name")
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

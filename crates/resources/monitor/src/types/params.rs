@@ -3,6 +3,8 @@
 //! The daemon validates parameters when the cluster configuration is applied. They are validated again here, because
 //! a daemon of another version or a test client may send anything, and must get an error in response.
 
+use crate::kind::Future;
+use model::catalogue::{self, OnChange};
 use model::desired::{Value, parse_duration};
 use resource_api::{Failure, Instance, Kind, Outcome, Parameter, TypeDescription, Verb};
 use std::time::Duration;
@@ -32,28 +34,42 @@ pub(super) fn type_description(name: &str, summary: &str, parameters: Vec<Parame
     }
 }
 
-/// Builds the description of an optional parameter without a default.
-pub(super) fn parameter(name: &str, kind: Kind, summary: &str) -> Parameter {
+/// Builds the description of a built-in type from its entry in the catalogue.
+pub(super) fn describe(name: &str) -> Future<Result<TypeDescription, String>> {
+    let description = catalogue::resource_type(name).map(|entry| {
+        let parameters = entry.parameters.iter().map(describe_parameter).collect();
+        let mut description = type_description(name, entry.summary, parameters);
+        if entry.parameters.iter().any(|parameter| parameter.on_change == OnChange::Reload) {
+            description.verbs.insert(Verb::Reload, None);
+        }
+        if entry.facts.replica_tracking.is_some() {
+            description.verbs.extend([(Verb::Promote, None), (Verb::Demote, None)]);
+            description.promotable = true;
+        }
+        description
+    });
+    Box::pin(std::future::ready(description.ok_or_else(|| format!("type `{name}` is not in the catalogue"))))
+}
+
+fn describe_parameter(parameter: &catalogue::Parameter) -> Parameter {
     Parameter {
-        name: name.to_owned(),
-        kind,
-        required: false,
-        default: None,
-        unique: false,
-        reloadable: false,
-        summary: summary.to_owned(),
+        name: parameter.name.to_owned(),
+        kind: match parameter.kind {
+            catalogue::Kind::Flag => Kind::Flag,
+            catalogue::Kind::Number { .. } => Kind::Number,
+            catalogue::Kind::Duration { .. } => Kind::Duration,
+            catalogue::Kind::OneOf { words } => {
+                Kind::OneOf { words: words.iter().map(|word| (*word).to_owned()).collect() }
+            }
+            _ => Kind::Text,
+        },
+        required: parameter.required,
+        default: parameter.default.map(str::to_owned),
+        unique: parameter.is_unique,
+        reloadable: parameter.on_change != OnChange::Restart,
+        summary: parameter.description.to_owned(),
         replaced_by: None,
     }
-}
-
-/// Marks a parameter as required.
-pub(super) fn required(parameter: Parameter) -> Parameter {
-    Parameter { required: true, ..parameter }
-}
-
-/// Sets the default that is shown for a parameter.
-pub(super) fn with_default(default: &str, parameter: Parameter) -> Parameter {
-    Parameter { default: Some(default.to_owned()), ..parameter }
 }
 
 /// Returns the failure for a parameter that is invalid on every node. `why` follows the name in the message.

@@ -39,13 +39,13 @@ mod users;
 mod validation;
 mod volume_group;
 
-use super::params::{self, parameter, required, with_default};
+use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use device::Device;
 use holder::DiskHolder;
 use model::desired::Value;
 use mounts::{Mount, MountAccess};
-use resource_api::{Failure, Instance, Kind, Outcome, Parameter, TypeDescription, Verb};
+use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use std::fmt;
@@ -72,25 +72,7 @@ pub(super) struct PhysicalDisk;
 
 impl ResourceType for PhysicalDisk {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        let text = |name, summary| parameter(name, Kind::Text, summary);
-        let device = text("device", "The block device, preferably a path in /dev/disk/by-id.");
-        let mount_point = text("mount_point", "The directory on which the disk is mounted.");
-        let check = "Whether the file system is checked before it is mounted.";
-        let parameters = vec![
-            Parameter { unique: true, ..required(device) },
-            Parameter { unique: true, ..required(mount_point) },
-            with_default("detected automatically", text("filesystem", "The file system type.")),
-            with_default("[]", text("options", "The mount options.")),
-            with_default("true", parameter("check", Kind::Flag, check)),
-            with_default(
-                "auto",
-                text("reservation", "Whether to reserve the disk for its owner, if supported."),
-            ),
-            text("volume_group", "The LVM volume group of the device, which is then reserved and activated."),
-        ];
-        let summary = "A disk that is checked and mounted on the node that owns the group.";
-        let described = params::type_description("physical-disk", summary, parameters);
-        Box::pin(async move { Ok(described) })
+        params::describe("physical-disk")
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

@@ -31,7 +31,7 @@ use super::process::{Children, Program};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use host::Host;
 use instance::{RoleFile, Supervised};
-use model::desired::POSTGRESQL;
+use model::catalogue::POSTGRESQL;
 use nonpoison::Mutex;
 use resource_api::{Failure, Instance, Outcome, ResourceId, Role, TypeDescription, Verb, Verdict};
 use spec::Spec;
@@ -68,11 +68,7 @@ struct Shared {
 
 impl ResourceType for Postgresql {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        let summary = "A PostgreSQL database with a primary and replicas.";
-        let mut description = params::type_description(POSTGRESQL, summary, spec::describe_parameters());
-        description.verbs.extend([(Verb::Promote, None), (Verb::Demote, None)]);
-        description.promotable = true;
-        Box::pin(async move { Ok(description) })
+        params::describe(POSTGRESQL)
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

@@ -21,7 +21,7 @@ use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimp
 use access::{AccessUser, find_inaccessible_dir, test_path};
 use process::Job;
 use process::SEARCH_PATH;
-use resource_api::{Failure, Instance, Kind, Outcome, TypeDescription, Verb, Verdict};
+use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb, Verdict};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,26 +36,7 @@ pub(super) struct Process {
 
 impl ResourceType for Process {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        use params::{parameter, required, with_default};
-        let parameters = vec![
-            required(parameter("command", Kind::Text, "The program and its arguments, run without a shell.")),
-            with_default("root", parameter("user", Kind::Text, "The user that the program runs as.")),
-            with_default(
-                "/",
-                parameter("working_directory", Kind::Text, "The working directory of the program."),
-            ),
-            with_default(
-                "[]",
-                parameter("environment", Kind::Text, "Environment variables, each as NAME=value."),
-            ),
-            with_default(
-                "30s",
-                parameter("stop_timeout", Kind::Duration, "The time between SIGTERM and SIGKILL."),
-            ),
-        ];
-        let summary = "A program that runs in the foreground, in its own cgroup.";
-        let description = params::type_description("process", summary, parameters);
-        Box::pin(async move { Ok(description) })
+        params::describe("process")
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

@@ -22,7 +22,7 @@ use super::server::{Server, connect_address};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use config::{QuoteError, Site, TEMP_FILE_MODULES};
 use process::{Job, SEARCH_PATH, Termination, run};
-use resource_api::{Failure, Instance, Kind, Outcome, Parameter, TypeDescription, Verb};
+use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -55,28 +55,7 @@ impl ResourceType for WebSite {
     }
 
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        use params::{parameter, required, with_default};
-        let parameters = vec![
-            required(parameter("root", Kind::Text, "The directory to serve.")),
-            required(parameter("listen", Kind::Text, "The address and port to listen on.")),
-            with_default("any name", parameter("server_name", Kind::Text, "The host name of the site.")),
-            with_default(
-                "/",
-                parameter("health_path", Kind::Text, "The path that the health check requests."),
-            ),
-            with_default(
-                "below 400",
-                parameter("health_status", Kind::Number, "The expected HTTP status code."),
-            ),
-            parameter("health_text", Kind::Text, "Text that the response body must contain."),
-        ];
-        // Every parameter is used either in the nginx configuration, which can be reloaded, or only in health checks.
-        let parameters =
-            parameters.into_iter().map(|entry| Parameter { reloadable: true, ..entry }).collect();
-        let mut description =
-            params::type_description("web-site", "A directory served over HTTP.", parameters);
-        description.verbs.insert(Verb::Reload, None);
-        Box::pin(async move { Ok(description) })
+        params::describe("web-site")
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {

@@ -2,7 +2,8 @@
 
 use crate::place::Span;
 use crate::read::LocatedResource;
-use model::desired::{ExclusiveClaim, POSTGRESQL, PublishedPort, ResourceSpec, Value, normalize_path};
+use model::catalogue::Feature;
+use model::desired::{ExclusiveClaim, PublishedPort, ResourceSpec, Value, normalize_path};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -81,8 +82,7 @@ impl fmt::Display for Claim {
 /// Returns all claims of a resource with their spans.
 pub(super) fn resource_claims(resource: &LocatedResource) -> Vec<(Claim, Span)> {
     let Some(spec) = &resource.spec else { return Vec::new() };
-    let kind = spec.kind.as_str();
-    if let (Some(unit), Some(agent)) = (kind.strip_prefix("systemd:"), &resource.agent) {
+    if let (Some(unit), Some(agent)) = (spec.kind.unit(), &resource.agent) {
         return vec![(Claim::Unit(unit_name(unit)), agent.kind.span.clone())];
     }
     let text = |key: &str| {
@@ -95,17 +95,18 @@ pub(super) fn resource_claims(resource: &LocatedResource) -> Vec<(Claim, Span)> 
     };
     let cluster_claim =
         spec.exclusive_claim().and_then(|(key, item)| Some((Claim::from(item), text(key)?.1)));
-    let node_claim = match kind {
-        "physical-disk" => claim_from("mount_point", mount_point_claim),
-        "ocf:heartbeat:Filesystem" => claim_from("directory", mount_point_claim),
-        "web-site" | "file-share" => claim_from("listen", port_claim),
-        POSTGRESQL => claim_from("data_directory", |path| Some(Claim::DataDirectory(normalize_path(path)))),
-        _ => None,
-    };
-    let server_port = (kind == POSTGRESQL).then(|| postgresql_port_claim(resource)).flatten();
+    let facts = spec.kind.facts();
+    let node_claim = [
+        facts.mount_point.and_then(|key| claim_from(key, mount_point_claim)),
+        facts.listen.and_then(|key| claim_from(key, port_claim)),
+        facts
+            .data_directory
+            .and_then(|key| claim_from(key, |path| Some(Claim::DataDirectory(normalize_path(path))))),
+    ];
+    let server_port = spec.kind.has(Feature::Postgresql).then(|| postgresql_port_claim(resource)).flatten();
     cluster_claim
         .into_iter()
-        .chain(node_claim)
+        .chain(node_claim.into_iter().flatten())
         .chain(server_port)
         .chain(probe_port_claims(resource))
         .chain(published_port_claims(resource))

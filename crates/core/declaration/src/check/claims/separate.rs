@@ -42,8 +42,7 @@ pub(super) fn may_be_kept_apart(first: &Claimant<'_>, second: &Claimant<'_>) -> 
 
 /// Returns whether the type starts only if nothing else holds the item, so that a second resource never works.
 fn is_guarded(claimant: &Claimant<'_>) -> bool {
-    let kind = claimant.resource.spec.as_ref().map(|spec| spec.kind.as_str());
-    matches!(kind, Some("ip-address" | "physical-disk" | "ocf:heartbeat:IPaddr2"))
+    claimant.resource.spec.as_ref().is_some_and(|spec| spec.kind.facts().is_single_instance)
 }
 
 fn share_no_node(this: &LocatedGroup, other: &LocatedGroup) -> bool {

@@ -2,9 +2,9 @@
 
 use super::Attempt;
 use super::config::UserConfig;
-use crate::types::params::{self, parameter, required, with_default};
+use crate::types::params;
 use model::desired::{PostgresqlSetting, Value};
-use resource_api::{Instance, Kind, Parameter, ResourceId};
+use resource_api::{Instance, ResourceId};
 use std::path::PathBuf;
 
 /// The validated parameters.
@@ -18,36 +18,6 @@ pub(super) struct Spec {
     pub(super) synchronous_replicas: usize,
     pub(super) is_strict: bool,
     pub(super) config: UserConfig,
-}
-
-pub(super) fn describe_parameters() -> Vec<Parameter> {
-    let optional = |name, kind, default, summary| with_default(default, parameter(name, kind, summary));
-    let reloadable = |entry| Parameter { reloadable: true, ..entry };
-    vec![
-        required(parameter("data_directory", Kind::Text, "The data directory on each node.")),
-        optional("port", Kind::Number, "5432", "The TCP port."),
-        reloadable(optional("settings", Kind::Text, "[]", "Server settings, each as NAME = VALUE.")),
-        reloadable(optional("pg_hba", Kind::Text, "[]", "Records for pg_hba.conf.")),
-        reloadable(optional(
-            "synchronous_replicas",
-            Kind::Number,
-            "1",
-            "The number of replicas that a commit waits for.",
-        )),
-        reloadable(optional(
-            "synchronous_strict",
-            Kind::Flag,
-            "false",
-            "Whether commits block while no replica is in sync.",
-        )),
-        optional(
-            "bin_directory",
-            Kind::Text,
-            "detected automatically",
-            "The directory of the server's programs.",
-        ),
-        optional("user", Kind::Text, "postgres", "The user that the server runs as, and its superuser."),
-    ]
 }
 
 impl Spec {

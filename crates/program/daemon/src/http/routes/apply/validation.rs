@@ -191,7 +191,7 @@ async fn validate_resource(
     let state = node.runtime_state();
     let resources = state.spec.group(&id.group).map_or(&[][..], |group| &group.resources[..]);
     let current = resources.iter().find(|current| current.name == id.resource && current.kind == spec.kind);
-    let is_agent = spec.kind.as_str().starts_with("ocf:") || state.spec.library(&spec.kind).is_some();
+    let is_agent = spec.kind.is_agent() || state.spec.library(&spec.kind).is_some();
     if let Some(current) = current
         && is_agent
         && call_validate(node, id, current, deadline).await.verdict == outcome.verdict

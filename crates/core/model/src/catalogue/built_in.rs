@@ -1,32 +1,28 @@
-//! The tables of the built-in types.
+//! The entries of the built-in types.
 
-use super::{Kind, Parameter, ResourceType};
+use super::facts::{
+    ClaimRule, Confinement, DrillSupport, Feature, GateScope, Layer, Prerequisite, Programs, TypeFacts,
+};
+use super::parameter::{optional, optional_without_default, required};
+use super::{Kind, ResourceType};
+use crate::desired::{Exclusive, ReplicaTracking};
 
-const fn required(name: &'static str, kind: Kind, description: &'static str) -> Parameter {
-    Parameter { name, kind, required: true, default: None, description }
-}
+/// The name of the built-in type that runs a Podman container.
+pub const CONTAINER: &str = "container";
 
-const fn optional(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    description: &'static str,
-) -> Parameter {
-    Parameter { name, kind, required: false, default: Some(default), description }
-}
+/// The name of the built-in type that answers the health probes of load balancers.
+pub const LOAD_BALANCER_PROBE: &str = "load-balancer-probe";
 
-/// Defines an optional parameter that has no default.
-const fn optional_without_default(name: &'static str, kind: Kind, description: &'static str) -> Parameter {
-    Parameter { name, kind, required: false, default: None, description }
-}
+/// The name of the built-in PostgreSQL type.
+pub const POSTGRESQL: &str = "postgresql";
 
 /// The allowed intervals and timeouts: from 100 ms (below that, a node would do nothing but run checks) to one hour.
 const INTERVAL_KIND: Kind = Kind::Duration { min_ms: 100, max_ms: 3_600_000 };
 
-/// The built-in types, sorted by name. A test in `monitor` checks that the texts match the types' own metadata.
-pub(super) const TYPES: &[ResourceType] = &[
+/// Sorted by name.
+pub(super) static TYPES: &[ResourceType] = &[
     ResourceType {
-        name: "container",
+        name: CONTAINER,
         summary: "A Podman container.",
         parameters: &[
             required("image", Kind::Text, "The full name of the image. It is never pulled."),
@@ -62,12 +58,26 @@ pub(super) const TYPES: &[ResourceType] = &[
             optional("stop_timeout", INTERVAL_KIND, "10s", "The time between the stop signal and SIGKILL."),
         ],
         exactly_one: &[],
+        facts: TypeFacts {
+            feature: Some(Feature::Container),
+            gate: GateScope::Processes,
+            confinement: Confinement::DependsOnVolumes,
+            drill: DrillSupport::Started,
+            programs: Programs::Fixed(&["podman", "conmon"]),
+            ..TypeFacts::UNKNOWN
+        },
     },
     ResourceType {
         name: "dummy",
         summary: "A resource that does nothing, for testing groups and policies.",
         parameters: &[],
         exactly_one: &[],
+        facts: TypeFacts {
+            default_exclusive: Exclusive::None,
+            drill: DrillSupport::Omitted,
+            ignores_drills: true,
+            ..TypeFacts::UNKNOWN
+        },
     },
     ResourceType {
         name: "file-share",
@@ -87,6 +97,13 @@ pub(super) const TYPES: &[ResourceType] = &[
             ),
         ],
         exactly_one: &[],
+        facts: TypeFacts {
+            listen: Some("listen"),
+            shared_directories: &["path", "state_directory"],
+            prerequisites: &[("path", Prerequisite::Path)],
+            programs: Programs::ByValue("protocol", &[("nfs", "ganesha.nfsd"), ("smb", "smbd")]),
+            ..TypeFacts::UNKNOWN
+        },
     },
     ResourceType {
         name: "health-check",
@@ -121,12 +138,19 @@ pub(super) const TYPES: &[ResourceType] = &[
             ),
         ],
         exactly_one: &["url", "tcp", "command"],
+        facts: TypeFacts {
+            feature: Some(Feature::HealthCheck),
+            drill: DrillSupport::Started,
+            prerequisites: &[("command", Prerequisite::Program), ("ca_file", Prerequisite::Path)],
+            programs: Programs::Command("command"),
+            ..TypeFacts::UNKNOWN
+        },
     },
     ResourceType {
         name: "ip-address",
         summary: "A virtual IP on the node that owns the group.",
         parameters: &[
-            required("address", Kind::Network, "The IP address with its prefix length."),
+            required("address", Kind::Network, "The IP address with its prefix length.").unique(),
             optional(
                 "interface",
                 Kind::Interface,
@@ -143,9 +167,19 @@ pub(super) const TYPES: &[ResourceType] = &[
             ),
         ],
         exactly_one: &[],
+        facts: TypeFacts {
+            feature: Some(Feature::VirtualIp),
+            layer: Layer::Address,
+            default_exclusive: Exclusive::Gate,
+            gate: GateScope::Address,
+            claim: Some(ClaimRule::Address("address")),
+            is_single_instance: true,
+            ignores_drills: true,
+            ..TypeFacts::UNKNOWN
+        },
     },
     ResourceType {
-        name: "load-balancer-probe",
+        name: LOAD_BALANCER_PROBE,
         summary: "A TCP and HTTP port that tells load balancers where the group is online.",
         parameters: &[
             required(
@@ -160,6 +194,14 @@ pub(super) const TYPES: &[ResourceType] = &[
             ),
         ],
         exactly_one: &[],
+        facts: TypeFacts {
+            feature: Some(Feature::LoadBalancerProbe),
+            layer: Layer::Probe,
+            default_exclusive: Exclusive::Gate,
+            gate: GateScope::Port,
+            ignores_drills: true,
+            ..TypeFacts::UNKNOWN
+        },
     },
     ResourceType {
         name: "network-name",
@@ -178,13 +220,15 @@ pub(super) const TYPES: &[ResourceType] = &[
             ),
         ],
         exactly_one: &[],
+        facts: TypeFacts { drill: DrillSupport::Omitted, ignores_drills: true, ..TypeFacts::UNKNOWN },
     },
     ResourceType {
         name: "physical-disk",
         summary: "A disk that is checked and mounted on the node that owns the group.",
         parameters: &[
-            required("device", Kind::Path, "The block device, preferably a path in /dev/disk/by-id."),
-            required("mount_point", Kind::Path, "The directory on which the disk is mounted."),
+            required("device", Kind::Path, "The block device, preferably a path in /dev/disk/by-id.")
+                .unique(),
+            required("mount_point", Kind::Path, "The directory on which the disk is mounted.").unique(),
             optional("filesystem", Kind::Text, "detected automatically", "The file system type."),
             optional("options", Kind::Texts, "[]", "The mount options."),
             optional("check", Kind::Flag, "true", "Whether the file system is checked before it is mounted."),
@@ -201,27 +245,38 @@ pub(super) const TYPES: &[ResourceType] = &[
             ),
         ],
         exactly_one: &[],
+        facts: TypeFacts {
+            feature: Some(Feature::PhysicalDisk),
+            layer: Layer::FileSystem,
+            claim: Some(ClaimRule::Disk("device")),
+            mount_point: Some("mount_point"),
+            is_single_instance: true,
+            programs: Programs::Fixed(&["mount", "umount", "fsck", "blkid"]),
+            ..TypeFacts::UNKNOWN
+        },
     },
     ResourceType {
-        name: "postgresql",
+        name: POSTGRESQL,
         summary: "A PostgreSQL database with a primary and replicas.",
         parameters: &[
             required("data_directory", Kind::Path, "The data directory on each node."),
             optional("port", Kind::Number { min: 1, max: 65_535 }, "5432", "The TCP port."),
-            optional("settings", Kind::Texts, "[]", "Server settings, each as NAME = VALUE."),
-            optional("pg_hba", Kind::Texts, "[]", "Records for pg_hba.conf."),
+            optional("settings", Kind::Texts, "[]", "Server settings, each as NAME = VALUE.").live(),
+            optional("pg_hba", Kind::Texts, "[]", "Records for pg_hba.conf.").live(),
             optional(
                 "synchronous_replicas",
                 Kind::Number { min: 0, max: 8 },
                 "1",
                 "The number of replicas that a commit waits for.",
-            ),
+            )
+            .live(),
             optional(
                 "synchronous_strict",
                 Kind::Flag,
                 "false",
                 "Whether commits block while no replica is in sync.",
-            ),
+            )
+            .live(),
             optional(
                 "bin_directory",
                 Kind::Path,
@@ -231,6 +286,14 @@ pub(super) const TYPES: &[ResourceType] = &[
             optional("user", Kind::User, "postgres", "The user that the server runs as, and its superuser."),
         ],
         exactly_one: &[],
+        facts: TypeFacts {
+            feature: Some(Feature::Postgresql),
+            gate: GateScope::Processes,
+            confinement: Confinement::Confined,
+            data_directory: Some("data_directory"),
+            replica_tracking: Some(ReplicaTracking::BuiltIn),
+            ..TypeFacts::UNKNOWN
+        },
     },
     ResourceType {
         name: "process",
@@ -243,23 +306,49 @@ pub(super) const TYPES: &[ResourceType] = &[
             optional("stop_timeout", INTERVAL_KIND, "30s", "The time between SIGTERM and SIGKILL."),
         ],
         exactly_one: &[],
+        facts: TypeFacts {
+            gate: GateScope::Processes,
+            confinement: Confinement::DependsOnCommand,
+            is_service: true,
+            drill: DrillSupport::Started,
+            ignores_drills: true,
+            prerequisites: &[
+                ("command", Prerequisite::Program),
+                ("user", Prerequisite::User),
+                ("working_directory", Prerequisite::Path),
+            ],
+            programs: Programs::Command("command"),
+            ..TypeFacts::UNKNOWN
+        },
     },
     ResourceType {
         name: "web-site",
         summary: "A directory served over HTTP.",
         parameters: &[
-            required("root", Kind::Path, "The directory to serve."),
-            required("listen", Kind::Listen, "The address and port to listen on."),
-            optional("server_name", Kind::HostName, "any name", "The host name of the site."),
-            optional("health_path", Kind::Text, "/", "The path that the health check requests."),
+            required("root", Kind::Path, "The directory to serve.").reloadable(),
+            required("listen", Kind::Listen, "The address and port to listen on.").reloadable(),
+            optional("server_name", Kind::HostName, "any name", "The host name of the site.").reloadable(),
+            optional("health_path", Kind::Text, "/", "The path that the health check requests.").reloadable(),
             optional(
                 "health_status",
                 Kind::Number { min: 100, max: 599 },
                 "below 400",
                 "The expected HTTP status code.",
-            ),
-            optional_without_default("health_text", Kind::Text, "Text that the response body must contain."),
+            )
+            .reloadable(),
+            optional_without_default("health_text", Kind::Text, "Text that the response body must contain.")
+                .reloadable(),
         ],
         exactly_one: &[],
+        facts: TypeFacts {
+            default_exclusive: Exclusive::None,
+            listen: Some("listen"),
+            is_service: true,
+            drill: DrillSupport::Started,
+            ignores_drills: true,
+            prerequisites: &[("root", Prerequisite::Path), ("listen", Prerequisite::Port)],
+            programs: Programs::Fixed(&["nginx"]),
+            ..TypeFacts::UNKNOWN
+        },
     },
 ];

@@ -1,0 +1,191 @@
+//! What the cluster needs to know about a resource type. A `&str` in these types is the name of a parameter, unless
+//! stated otherwise.
+
+use crate::desired::{Exclusive, ReplicaTracking};
+
+/// The facts about a resource type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TypeFacts {
+    /// The logic outside the monitor that exists for this type alone.
+    pub feature: Option<Feature>,
+    /// The position in the implied start order.
+    pub layer: Layer,
+    /// The value of `exclusive` if the cluster configuration omits it.
+    pub default_exclusive: Exclusive,
+    /// What the lease gate blocks.
+    pub gate: GateScope,
+    /// Whether a gate on its processes covers all effects of a resource.
+    pub confinement: Confinement,
+    /// What only one resource in the cluster may use.
+    pub claim: Option<ClaimRule>,
+    /// The directory on which a resource mounts a file system.
+    pub mount_point: Option<&'static str>,
+    /// The address and port on which a resource listens.
+    pub listen: Option<&'static str>,
+    /// The directory in which a database stores its data.
+    pub data_directory: Option<&'static str>,
+    /// The directories of a file server whose contents must move with the group.
+    pub shared_directories: &'static [&'static str],
+    /// A resource starts only if nothing else holds its claim, so a second instance never works.
+    pub is_single_instance: bool,
+    /// A resource is a service that can also run on a standby.
+    pub is_service: bool,
+    /// `None` if the cluster cannot see the replication state.
+    pub replica_tracking: Option<ReplicaTracking>,
+    /// How a drill treats a resource that is neither storage nor an address nor a load balancer probe.
+    pub drill: DrillSupport,
+    /// The type finds its resources without a list of the node's processes, and unmounts nothing, so a drill may run
+    /// during its operations.
+    pub ignores_drills: bool,
+    /// The parameters that name something without which a start fails.
+    pub prerequisites: &'static [(&'static str, Prerequisite)],
+    /// The programs that a built-in type runs. A baseline covers their files.
+    pub programs: Programs,
+}
+
+impl TypeFacts {
+    /// The cautious assumptions for a type about which nothing is known, such as that of a plug-in.
+    pub(super) const UNKNOWN: Self = Self {
+        feature: None,
+        layer: Layer::Service,
+        default_exclusive: Exclusive::Process,
+        gate: GateScope::Nothing,
+        confinement: Confinement::Unknown,
+        claim: None,
+        mount_point: None,
+        listen: None,
+        data_directory: None,
+        shared_directories: &[],
+        is_single_instance: false,
+        is_service: false,
+        replica_tracking: None,
+        drill: DrillSupport::Unsupported,
+        ignores_drills: false,
+        prerequisites: &[],
+        programs: Programs::None,
+    };
+}
+
+/// Logic outside the monitor that interprets the parameters of one type. Most types need none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Feature {
+    /// Images, published ports and volumes.
+    Container,
+    /// Warnings for a DRBD device that cannot fail over.
+    Drbd,
+    /// A check that waits for the other resources of its group.
+    HealthCheck,
+    /// A port that follows the state of its group.
+    LoadBalancerProbe,
+    /// Warnings for an export that starts after the address.
+    NfsExport,
+    /// Warnings for an NFS server whose clients cannot reclaim their locks.
+    NfsServer,
+    /// Persistent reservations, volume groups and mount options.
+    PhysicalDisk,
+    /// Settings, ports and installations of PostgreSQL.
+    Postgresql,
+    /// Interfaces, routes, virtual MAC addresses and address conflicts.
+    VirtualIp,
+    /// A warning for a cloned virtual machine.
+    VirtualMachine,
+}
+
+/// The layer of a resource in the implied order. Lower layers start first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Layer {
+    /// It activates a volume or a set of disks.
+    Volume,
+    /// It mounts a file system.
+    FileSystem,
+    /// It assigns an IP address to a node.
+    Address,
+    /// Any other resource.
+    Service,
+    /// It answers the health probes of load balancers.
+    Probe,
+}
+
+/// The target of a resource's gate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GateScope {
+    /// A virtual IP address.
+    Address,
+    /// The resource's processes, in a dedicated cgroup.
+    Processes,
+    /// The port of a load balancer probe: by its cgroup with eBPF, and by its number with nftables.
+    Port,
+    /// A systemd service, in a dedicated slice.
+    Unit,
+    /// Nothing can be gated: a plug-in runs in its host's cgroup, and other systemd unit types have no processes.
+    Nothing,
+}
+
+/// Whether all processes of a resource stay in its cgroup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Confinement {
+    /// This has not been verified.
+    Unknown,
+    /// They do. `cargo xtask agents` verifies this for each agent.
+    Confined,
+    /// The agent calls `su`, which can open a login session, so each node must confirm it.
+    NeedsConfirmation,
+    /// They do unless `command` names a program that runs its workload elsewhere.
+    DependsOnCommand,
+    /// They do unless a volume exposes the devices or services of the node.
+    DependsOnVolumes,
+    /// They do unless the unit is a known launcher, such as a container runtime.
+    DependsOnUnit,
+}
+
+/// The parameter that names what only one resource in the cluster may use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClaimRule {
+    /// An IP address.
+    Address(&'static str),
+    /// A disk.
+    Disk(&'static str),
+    /// A block device, unless `fstype` or `options` allow several mounts.
+    DiskUnlessShared(&'static str),
+}
+
+/// How a drill treats the resources of a type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DrillSupport {
+    /// The drill starts them.
+    Started,
+    /// The drill starts those that are known or declared to act only through their own processes.
+    StartedIfConfined,
+    /// The services do not need them.
+    Omitted,
+    /// They cannot run in a drill.
+    Unsupported,
+}
+
+/// What a parameter names that a node must provide.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Prerequisite {
+    /// A file or directory.
+    Path,
+    /// A program.
+    Program,
+    /// A program, unless the value contains a space and so may be a command line.
+    ProgramOrCommandLine,
+    /// A user, unless the value is a number.
+    User,
+    /// A free address and port.
+    Port,
+}
+
+/// The programs that the resources of a type run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Programs {
+    /// None that the entry can name.
+    None,
+    /// The programs with these names.
+    Fixed(&'static [&'static str]),
+    /// The first word of this parameter.
+    Command(&'static str),
+    /// One program for each value of this parameter. The first is the default.
+    ByValue(&'static str, &'static [(&'static str, &'static str)]),
+}
