@@ -87,9 +87,7 @@ pub fn drive(target: &'static Target, limits: Limits) -> Result<RunStats, Box<Fa
             if began.elapsed() >= limits.time {
                 break;
             }
-            if let Ok(mut now) = now.lock() {
-                *now = (number, Instant::now());
-            }
+            *now.lock() = (number, Instant::now());
             mark.record(number);
             let bytes = mutate::generate_input(number, seeds, target.dictionary);
             let cpu = run_input(target, &bytes)
@@ -166,7 +164,7 @@ fn save_failure(target: &Target, number: u64, bytes: &[u8], why: String) -> Fail
 #[allow(clippy::print_stderr, reason = "the process exits here, so no caller can report the failure")]
 fn exit_on_hang(target: &Target, seeds: &[Vec<u8>], now: &Mutex<(u64, Instant)>, ended: &Receiver<()>) {
     while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
-        let Ok((number, since)) = now.lock().map(|now| *now) else { return };
+        let (number, since) = *now.lock();
         if since.elapsed() > HANG_TIMEOUT {
             let bytes = mutate::generate_input(number, seeds, target.dictionary);
             eprintln!(
