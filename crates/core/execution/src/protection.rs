@@ -230,10 +230,9 @@ pub fn compute_takeover_bound<'s>(
     let former = record.iter().flat_map(|record| &record.former);
     let former: Vec<&ResourceSpec> =
         former.filter(|old| !old.stopped_on.contains(&owner)).map(|old| &old.spec).collect();
-    let wait = |demand: &Requirement| {
-        Bound::new(settings, fencing_capabilities(settings, capabilities), &[demand.to_need(capabilities)])
-            .takeover_wait()
-    };
+    let fencing = || fencing_capabilities(settings, capabilities);
+    let wait =
+        |it: &Requirement| Bound::new(settings, fencing(), &[it.to_need(capabilities)]).takeover_wait();
     let demands = copy.needs.iter().map(|need| {
         let spec = spec_of(&need.resource);
         let mut demand = spec.map_or_else(

@@ -33,7 +33,7 @@ pub struct ResourceType {
     /// Parameters of which exactly one must be set; empty if there is no such constraint.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     pub exactly_one: &'static [&'static str],
-    /// What the cluster needs to know about the type.
+    /// The facts that other crates query.
     #[serde(skip)]
     pub facts: TypeFacts,
 }

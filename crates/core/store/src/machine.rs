@@ -189,9 +189,6 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         Command::OwnAll { owners } => ownership::assign_all(state, &ctx, owners),
         Command::Release { node, ownerships } => ownership::release(state, ctx.at, *node, ownerships),
         Command::Revoke { node, ownerships } => ownership::revoke(state, ctx.at, *node, ownerships),
-        Command::ConfirmConfiguration { node, ownerships, as_of } => {
-            needs::confirm(state, *node, ownerships, *as_of)
-        }
         Command::BeginRestartGrace { node, incarnation, ownerships } => {
             Ok(restart_grace::begin(state, ctx.at, *node, *incarnation, ownerships))
         }
@@ -203,10 +200,9 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         | Command::AllowPromotion { .. }
         | Command::DistrustReplicas {}
         | Command::ChangeReservation { .. }
+        | Command::ConfirmConfiguration { .. }
+        | Command::ConfirmDown { .. }
         | Command::ConfirmStopped { .. } => apply_to_writers(state, &ctx, command),
-        Command::ConfirmDown { node, incarnation } => {
-            ownership::confirm_down(state, &ctx, node, *incarnation)
-        }
         Command::RecordFailure { group, resource, node, at_start, reason } => {
             let (resource, reason) = (resource.clone(), reason.clone());
             let failure = FailureRecord { resource, node: *node, at: ctx.at, at_start: *at_start, reason };
@@ -249,7 +245,8 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
     }
 }
 
-/// Applies a command that changes which node may write a group's data: migrations, primaries and reservations.
+/// Applies a command that changes which node may write a group's data: migrations, primaries, reservations, and
+/// confirmations of what runs on a node.
 fn apply_to_writers(state: &mut ClusterState, ctx: &CommandContext, command: &Command) -> CommandResult {
     match command {
         Command::BeginMigration { group, source, target, if_generation } => {
@@ -272,6 +269,10 @@ fn apply_to_writers(state: &mut ClusterState, ctx: &CommandContext, command: &Co
         Command::ChangeReservation { group, resource, node, generation, change } => {
             reservations::apply_change(state, (group, resource), (*node, *generation), change)
         }
+        Command::ConfirmConfiguration { node, ownerships, as_of } => {
+            needs::confirm(state, *node, ownerships, *as_of)
+        }
+        Command::ConfirmDown { node, incarnation } => ownership::confirm_down(state, ctx, node, *incarnation),
         Command::ConfirmStopped { node, ownerships } => {
             Ok(reservations::confirm_stopped(state, *node, ownerships))
         }

@@ -175,11 +175,10 @@ impl Ledger {
             }
             entry.record_failed_start(now, failed_start);
             // In maintenance mode, an administrator may be changing the service, or running it by hand.
-            let is_managed =
-                |maintenance: bool| !(maintenance || state.maintenance || state.spec.maintenance);
+            let is_managed = !(state.maintenance || state.spec.maintenance);
             let is_standby = own.is_none()
-                && record
-                    .is_some_and(|record| !record.ownerships.is_empty() && is_managed(record.maintenance))
+                && is_managed
+                && record.is_some_and(|record| !record.ownerships.is_empty() && !record.maintenance)
                 && is_possible_owner(state, group, me);
             let is_drillable = check_drillable(group).is_ok();
             (entry.is_owner, entry.is_standby) = (own.is_some(), is_standby);

@@ -1,4 +1,4 @@
-//! What the cluster needs to know about a resource type. A `&str` in these types is the name of a parameter, unless
+//! The facts about a resource type that other crates query. A `&str` in these types is the name of a parameter, unless
 //! stated otherwise.
 
 use crate::desired::{Exclusive, ReplicaTracking};
@@ -12,11 +12,11 @@ pub struct TypeFacts {
     pub layer: Layer,
     /// The value of `exclusive` if the cluster configuration omits it.
     pub default_exclusive: Exclusive,
-    /// What the lease gate blocks.
+    /// The target of the lease gate.
     pub gate: GateScope,
     /// Whether a gate on its processes covers all effects of a resource.
     pub confinement: Confinement,
-    /// What only one resource in the cluster may use.
+    /// The address or disk that only one resource in the cluster may use.
     pub claim: Option<ClaimRule>,
     /// The directory on which a resource mounts a file system.
     pub mount_point: Option<&'static str>,
@@ -162,7 +162,7 @@ pub enum DrillSupport {
     Unsupported,
 }
 
-/// What a parameter names that a node must provide.
+/// Something that a parameter names and a node must provide.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Prerequisite {
     /// A file or directory.

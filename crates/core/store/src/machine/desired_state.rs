@@ -96,9 +96,8 @@ pub(super) fn set_group(
         GroupChange::Move(name) => {
             record.move_target = to;
             // No assignment follows if the target already owns the group, whose data an edit has brought from elsewhere.
-            let owner = to.filter(|to| {
-                record.ownerships.get(to).is_some_and(|copy| copy.stage == OwnershipStage::Held)
-            });
+            let is_held = |own: &model::stored::OwnershipRecord| own.stage == OwnershipStage::Held;
+            let owner = to.filter(|to| record.ownerships.get(to).is_some_and(is_held));
             record.home = owner.filter(|_| has_local_data).or(record.home);
             if to.is_some() {
                 migration::clear_failure(record);
