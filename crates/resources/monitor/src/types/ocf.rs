@@ -28,6 +28,7 @@ mod metadata;
 mod paf;
 mod questions;
 mod redis;
+mod remaining_processes;
 pub(crate) mod tools;
 mod xml;
 

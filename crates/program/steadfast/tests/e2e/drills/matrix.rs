@@ -121,11 +121,13 @@ fn try_failover(n1: Node<'_>, repair: impl FnOnce()) -> bool {
 fn update_packages(nodes: [Node<'_>; 2], service: &Service) {
     let update = "mkdir -p /root/p/DEBIAN /root/p$(dirname $library); cd /root/p; cp -a $library .$library
         printf 'Package: update\\nVersion: 2\\nArchitecture: all\\nMaintainer: none\\nDescription: none\\n' > DEBIAN/control
-        printf '#!/bin/sh\\nmv %s /root/away; sleep 14; mv /root/away %s\\n' $config $config > DEBIAN/postinst
+        printf '#!/bin/sh\\nmv %s /root/away; sleep 14; mv /root/away %s\\n' $away $away > DEBIAN/postinst
         chmod 755 DEBIAN/postinst; dpkg-deb --build . ../update.deb; dpkg --force-overwrite -i ../update.deb";
+    // The agent's health check reads the configuration file, so without it the running service would fail too.
+    let away = if service.resource.contains("ocf:") { "/etc/tls/key.pem" } else { service.config.0 };
     for node in nodes.into_iter().rev() {
         drill(nodes[0]);
-        service.run(node, update);
+        service.run(node, &format!("away={away}\n{update}"));
         nodes[0].until("a drill after the update", |status| {
             status.alarms.is_empty() && has_evidence(status, ProtectionState::Protected, EvidenceBasis::Drill)
         });

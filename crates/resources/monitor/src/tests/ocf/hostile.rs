@@ -378,6 +378,45 @@ fn agent_processes_run_in_resource_cgroup_and_are_killed_with_it() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
+fn server_that_a_successful_stop_leaves_running_is_ended() {
+    let name = "server_that_a_successful_stop_leaves_running_is_ended";
+    let Some(base) = ::process::Cgroup::writable_base() else {
+        return lab::skip(name, "no writable cgroup v2 hierarchy");
+    };
+    // The server records SIGTERM, but keeps running.
+    let script = "case $1 in start) : >$F; \
+                  setsid sh -c 'trap \"echo term >>$0\" TERM; echo up >$0; while :; do sleep 0.1; done' $F >/dev/null 2>&1 & \
+                  until [ -s $F ]; do sleep 0.1; done;; esac; exit 0";
+    let (scripts, dir) = (Scripts::new(), tempfile::tempdir().unwrap());
+    let file = scripts.add_agent("nginx", &metadata(&["start", "stop"]), script);
+    std::os::unix::fs::symlink("test", scripts.root().join("resource.d/heartbeat")).unwrap();
+    let parent = format!("steadfast-test-remaining-{}", std::process::id());
+    let parent = ::process::Cgroup::open_or_create(&base, &parent).unwrap();
+    let cgroup = Some(parent.path().to_owned());
+    let place = MonitorEnvironment { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup };
+    with_monitor_at(place, registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
+        // An unknown agent may have started a daemon that the node shares.
+        for (resource, kind, is_ended) in
+            [("known", "ocf:heartbeat:nginx", true), ("other", "ocf:test:nginx", false)]
+        {
+            open(&mut daemon, resource, kind, &[]).await;
+            assert_eq!(daemon.call(resource, Verb::Online).await, Outcome::done());
+            assert_eq!(daemon.call(resource, Verb::Offline).await, Outcome::done());
+            let cgroup = ::process::Cgroup::open(&parent.path().join(format!("g+{resource}")));
+            let is_running = cgroup.as_ref().is_some_and(|cgroup| !cgroup.is_empty());
+            if let Some(cgroup) = cgroup {
+                assert!(cgroup.kill(std::time::Duration::from_secs(60)).await);
+                cgroup.remove().unwrap();
+            }
+            assert_eq!(is_running, !is_ended, "{kind}");
+            assert_eq!(std::fs::read_to_string(&file).unwrap().contains("term"), is_ended, "{kind}");
+        }
+    });
+    parent.remove().unwrap();
+}
+
+#[test]
 fn check_level_counts_only_after_it_has_succeeded_once() {
     let scripts = Scripts::new();
     let script = "echo $OCF_CHECK_LEVEL >>$F; [ $OCF_CHECK_LEVEL = 0 ] || [ -e $F.good ] || exit 6; exit 0";

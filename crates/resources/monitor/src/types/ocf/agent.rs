@@ -9,6 +9,7 @@ use super::environment::{ActionCall, AgentInstance, find_invalid_parameter, proc
 use super::filesystem;
 use super::metadata::Metadata;
 use super::redis::Redis;
+use super::remaining_processes;
 use super::tools::{self, ToolServer};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use nonpoison::Mutex;
@@ -257,11 +258,14 @@ impl AgentResource {
             pid_file: Some(runs.join(id.file_name())),
             ..Job::new(&self.named.file).arg(action)
         };
-        let run = process::run_until(&job, until - REPORT_MARGIN.min(deadline / 10)).await;
+        let until = until - REPORT_MARGIN.min(deadline / 10);
+        let run = process::run_until(&job, until).await;
         let outcome = self.evaluate_run(request.verb, action, promotable, run);
         if let (Verb::Offline, true, Some(cgroup)) = (request.verb, outcome.is_success(), cgroup) {
-            // Removal fails while the cgroup still contains processes.
-            let _ = cgroup.remove();
+            return remaining_processes::end(&self.instance.kind, &cgroup, until)
+                .await
+                .err()
+                .unwrap_or(outcome);
         }
         outcome
     }
