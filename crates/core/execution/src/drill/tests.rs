@@ -83,6 +83,7 @@ fn error_quotes_the_last_distinct_lines_without_control_characters() {
     let output = "one\ntwo\nthree\n\x1b[1mfour\n  ^^^\nfive\nfive\n";
     assert_eq!(quote_error("exit code 1", output), "exit code 1: \"two / three / [1mfour / five\"");
     assert_eq!(quote_error("403", "10:01 forbidden\n10:02 forbidden\n"), "403: \"10:02 forbidden\"");
+    assert_eq!(quote_error("403", "bidden\n10:02 forbidden\n"), "403: \"10:02 forbidden\"");
     assert_eq!(quote_error("exit code 1: five", "five\n"), "exit code 1: five");
 }
 

@@ -108,9 +108,9 @@ pub fn quote_error(reason: &str, output: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for line in output.lines().rev().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")) {
         let line: String = line.chars().filter(|c| !c.is_control()).take(QUOTED_CHARS_MAX).collect();
-        // A repeated message differs only in its time and its counters.
+        // A repeated message differs only in its time and its counters. The size limit may have cut off its beginning.
         let words = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
-        let is_repeated = lines.iter().any(|later| words(later) == words(&line));
+        let is_repeated = lines.iter().any(|later| words(later).ends_with(&words(&line)));
         let is_new = line.chars().any(char::is_alphanumeric) && !is_repeated && !reason.contains(&line);
         if is_new && lines.len() < QUOTED_LINES_MAX {
             lines.insert(0, line);

@@ -19,6 +19,12 @@ const DETECTION_ROUNDS_MAX: usize = 4;
 
 const GROUPS: usize = 1_000;
 
+/// Starting all programs at once would overload two CPUs that three nodes share, and leases would expire.
+const GROUPS_PER_APPLY: usize = 50;
+
+/// The time that the groups of one `apply` get to start undisturbed.
+const START_TIME: Duration = Duration::from_secs(2);
+
 /// The time in which a node with many groups uses up its initial CPU budget.
 const BURST_TIME: Duration = Duration::from_secs(240);
 
@@ -111,18 +117,25 @@ async fn takeover(hosts: &Hosts, rounds: usize, is_drilling: bool) -> Result<Fig
 
 /// The same groups run in both periods, so the difference is the cost of the drills.
 async fn many_groups(place: &BenchSettings) -> Result<Figure, BenchError> {
-    let configuration = |keys: &str| {
+    let configuration = |count: usize, keys: &str| {
         let group = |number| {
             format!(
                 "[[group]]\nname = \"g{number}\"\n{keys}\n[[group.resource]]\nname = \"app\"\ntype = \"process\"\n\
                  command = [\"/bin/sleep\", \"infinity\"]\n"
             )
         };
-        "[cluster]\nname = \"bench\"\n".to_owned() + &(0..GROUPS).map(group).collect::<String>()
+        "[cluster]\nname = \"bench\"\n".to_owned() + &(0..count).map(group).collect::<String>()
     };
-    let hosts = Hosts::form(&place.binary, &configuration("drill = \"off\"")).await?;
+    let undrilled = |count| configuration(count, "drill = \"off\"");
+    let hosts = Hosts::form(&place.binary, &undrilled(GROUPS_PER_APPLY)).await?;
+    for count in (2 * GROUPS_PER_APPLY..=GROUPS).step_by(GROUPS_PER_APPLY) {
+        hosts.run(0, &["apply", "--file", "-"], &undrilled(count))?;
+        // Status requests for many groups are expensive, so they must not compete with the starts.
+        sleep(START_TIME).await;
+        hosts.wait_until_stable().await?;
+    }
     let without = cpu_percent(&hosts).await?;
-    hosts.run(0, &["apply", "--file", "-"], &configuration(""))?;
+    hosts.run(0, &["apply", "--file", "-"], &configuration(GROUPS, ""))?;
     sleep(BURST_TIME).await;
     let with = cpu_percent(&hosts).await?;
     let statuses = hosts.poll_statuses().await;
