@@ -4,9 +4,12 @@
 //! and to compare byte by byte. A name cannot be `.` or `..`, contain a slash, a space or a control character, or start
 //! with a dash, which a program would parse as an option.
 
+mod text;
+
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
+use text::NameText;
 
 /// A string that is not a valid name.
 ///
@@ -64,14 +67,17 @@ macro_rules! name {
     ($(#[$doc:meta])* $type:ident, $kind:literal, $check:path, $rule:expr) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        #[serde(try_from = "String", into = "String")]
-        pub struct $type(String);
+        #[serde(try_from = "String")]
+        pub struct $type(NameText);
 
         impl $type {
             /// Validates `text`.
             pub fn new(text: impl Into<String>) -> Result<Self, ParseNameError> {
                 let given = text.into();
-                if $check(&given) { Ok(Self(given)) } else { Err(ParseNameError { kind: $kind, given, rule: $rule }) }
+                match $check(&given) {
+                    true => Ok(Self(NameText::new(&given))),
+                    false => Err(ParseNameError { kind: $kind, given, rule: $rule }),
+                }
             }
 
             /// The name as text.
@@ -108,7 +114,7 @@ macro_rules! name {
 
         impl From<$type> for String {
             fn from(name: $type) -> String {
-                name.0
+                name.as_str().to_owned()
             }
         }
 
