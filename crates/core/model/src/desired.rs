@@ -37,7 +37,7 @@ pub use former_name::FormerName;
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};
 pub use group_hook::{GroupHook, HookState};
 pub use hooks::{BuiltinCheck, Channel, CheckSpec, NotifySpec, WebhookFormat, WebhookSpec};
-pub use implied::ImpliedOrder;
+pub use implied::{ImpliedOrder, StartOrder};
 pub use initial_attribute::InitialAttribute;
 pub use migration::storage_preventing_migration;
 pub use name_index::GroupNameIndex;

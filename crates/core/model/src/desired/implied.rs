@@ -40,9 +40,37 @@ impl ImpliedOrder<'_> {
     }
 }
 
+/// Computes the implied order of many resources of one group, without searching the whole group for each.
+#[derive(Debug)]
+pub struct StartOrder<'a> {
+    resources: &'a [ResourceSpec],
+    disks_and_addresses: Vec<&'a ResourceSpec>,
+}
+
 impl GroupSpec {
-    /// The implied dependencies of a resource. Empty if it has a `depends_on`, even an empty one.
+    /// Indexes the resources of the group.
+    pub fn start_order(&self) -> StartOrder<'_> {
+        let disks_and_addresses = self.resources.iter().filter(|it| it.layer() < Layer::Service).collect();
+        StartOrder { resources: &self.resources, disks_and_addresses }
+    }
+
+    /// [`StartOrder::implied_order`] for a single resource.
     pub fn implied_order(&self, resource: &ResourceSpec) -> ImpliedOrder<'_> {
+        self.start_order().implied_order(resource)
+    }
+
+    /// Whether `path` is on a file system that the group mounts before `resource` starts.
+    pub fn mounts_before(&self, resource: &ResourceSpec, path: &std::path::Path) -> bool {
+        self.resources.iter().any(|disk| {
+            disk.mounted_directory().is_some_and(|mount_point| path.starts_with(mount_point))
+                && self.start_order().may_depend_on(resource, &disk.name)
+        })
+    }
+}
+
+impl<'a> StartOrder<'a> {
+    /// The implied dependencies of a resource. Empty if it has a `depends_on`, even an empty one.
+    pub fn implied_order(&self, resource: &ResourceSpec) -> ImpliedOrder<'a> {
         let mut implied = ImpliedOrder::default();
         for dependency in self.implied_candidates(resource) {
             if self.may_depend_on(dependency, &resource.name) {
@@ -60,24 +88,23 @@ impl GroupSpec {
         implied
     }
 
-    /// Whether `path` is on a file system that the group mounts before `resource` starts.
-    pub fn mounts_before(&self, resource: &ResourceSpec, path: &std::path::Path) -> bool {
-        self.resources.iter().any(|disk| {
-            disk.mounted_directory().is_some_and(|mount_point| path.starts_with(mount_point))
-                && self.may_depend_on(resource, &disk.name)
-        })
-    }
-
     /// The candidates for a resource's implied dependencies, including those that would create a cycle.
-    fn implied_candidates(&self, resource: &ResourceSpec) -> impl Iterator<Item = &ResourceSpec> {
+    fn implied_candidates(&self, resource: &ResourceSpec) -> impl Iterator<Item = &'a ResourceSpec> {
         let is_ordered = resource.depends_on.is_empty() && !resource.policy.unordered;
         let layer = resource.layer();
-        self.resources.iter().filter(move |candidate| is_ordered && comes_before(candidate.layer(), layer))
+        // Only a probe starts after services.
+        let (all, some) = match layer {
+            Layer::Probe => (self.resources, &[][..]),
+            _ => (&[][..], &self.disks_and_addresses[..]),
+        };
+        all.iter()
+            .chain(some.iter().copied())
+            .filter(move |candidate| is_ordered && comes_before(candidate.layer(), layer))
     }
 
     /// Whether `resource` depends on `other`, directly or transitively. All candidate implied dependencies count, so
     /// that the chosen ones cannot form a cycle.
-    pub(super) fn may_depend_on(&self, resource: &ResourceSpec, other: &ResourceName) -> bool {
+    fn may_depend_on(&self, resource: &ResourceSpec, other: &ResourceName) -> bool {
         let mut seen = BTreeSet::new();
         let mut pending = vec![resource];
         while let Some(current) = pending.pop() {

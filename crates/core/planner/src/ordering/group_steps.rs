@@ -92,9 +92,10 @@ fn add_stop_steps<'a>(
         }
     }
     let stopped = if steps.len() > 1 { group.dependencies() } else { IndexVec::new(Vec::new()) };
+    let addresses_before = group.addresses_before();
     for (resource, needs) in stopped.iter() {
         let Some(first) = stops[resource] else { continue };
-        for before in needs.iter().flatten().copied().chain(group.addresses_before(resource)) {
+        for before in needs.iter().flatten().copied().chain(addresses_before(resource)) {
             if let Some(then) = stops[before] {
                 draft.add_edge(then, first);
             }
@@ -180,7 +181,7 @@ fn add_start_steps<'a>(
         return;
     }
     let starts = start_resources(problem, group, ix, node, instance, retained, draft);
-    let acquires = steps.clone();
+    let (acquires, addresses_before) = (steps.clone(), group.addresses_before());
     let needs =
         if starts.values().any(Option::is_some) { group.dependencies() } else { IndexVec::new(Vec::new()) };
     for (resource, step) in starts.iter().filter_map(|(resource, step)| Some((resource, (*step)?))) {
@@ -192,7 +193,7 @@ fn add_start_steps<'a>(
                 draft.add_edge(step, first);
             }
         }
-        for first in group.addresses_before(resource).into_iter().filter_map(|address| starts[address]) {
+        for first in addresses_before(resource).into_iter().filter_map(|address| starts[address]) {
             draft.add_edge(step, first);
         }
         if draft.steps[step].after.is_empty() {
@@ -255,8 +256,12 @@ fn is_up(instance: Option<&Instance<'_>>, retained: Option<&RetainedInstance>, r
 
 /// Returns the sources and the sinks among these steps, considering only the edges between them.
 fn step_bounds(draft: &Draft<'_>, steps: &[usize]) -> (Vec<usize>, Vec<usize>) {
-    let waits = |step: &usize| draft.steps[*step].after.iter().any(|first| steps.contains(first));
-    let is_waited_for = |step: &usize| steps.iter().any(|other| draft.steps[*other].after.contains(step));
+    debug_assert!(steps.is_sorted(), "steps are listed in the order of their creation");
+    let mut awaited: Vec<usize> = steps.iter().flat_map(|step| &draft.steps[*step].after).copied().collect();
+    awaited.sort_unstable();
+    let waits =
+        |step: &usize| draft.steps[*step].after.iter().any(|first| steps.binary_search(first).is_ok());
+    let is_waited_for = |step: &usize| awaited.binary_search(step).is_ok();
     let first = steps.iter().copied().filter(|step| !waits(step)).collect();
     (first, steps.iter().copied().filter(|step| !is_waited_for(step)).collect())
 }

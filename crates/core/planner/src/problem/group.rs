@@ -129,8 +129,9 @@ impl<'a> Group<'a> {
         let resolve = |any_of: &AnyOf<ResourceName>| {
             any_of.names().iter().filter_map(|name| index_by_name.get(name).copied()).collect()
         };
+        let implied_order = self.implied_order();
         let of_resource = |spec: &ResourceSpec| {
-            let disks = self.implied_order(spec).required;
+            let disks = implied_order(spec).required;
             let implied = disks.iter().filter_map(|name| Some(vec![index_by_name.get(name).copied()?]));
             spec.depends_on.iter().map(resolve).chain(implied).collect()
         };
@@ -146,14 +147,19 @@ impl<'a> Group<'a> {
     }
 
     /// The disks and addresses that precede a resource without an explicit `depends_on`.
-    fn implied_order(&self, resource: &ResourceSpec) -> ImpliedOrder<'a> {
-        if self.old_defaults { ImpliedOrder::default() } else { self.spec.implied_order(resource) }
+    fn implied_order(&self) -> impl Fn(&ResourceSpec) -> ImpliedOrder<'a> + use<'a> {
+        let order = (!self.old_defaults).then(|| self.spec.start_order());
+        move |resource| order.as_ref().map(|order| order.implied_order(resource)).unwrap_or_default()
     }
 
-    /// The addresses after which a resource starts, and before which it is stopped, if both happen at the same time.
-    pub(crate) fn addresses_before(&self, resource: ResourceIx) -> Vec<ResourceIx> {
-        let names = self.implied_order(self.resource(resource)).ordered;
-        self.resources().filter(|(_, spec)| names.contains(&&spec.name)).map(|(ix, _)| ix).collect()
+    /// The addresses after which each resource starts, and before which it is stopped, if both happen at the same time.
+    pub(crate) fn addresses_before(&self) -> impl Fn(ResourceIx) -> Vec<ResourceIx> {
+        let implied_order = self.implied_order();
+        move |resource| {
+            let names = implied_order(self.resource(resource)).ordered;
+            let addresses = self.resources().filter(|(_, spec)| names.contains(&&spec.name));
+            addresses.take(names.len()).map(|(ix, _)| ix).collect()
+        }
     }
 
     /// The group's instance on a node.

@@ -53,6 +53,7 @@ pub(crate) fn measure() -> Result<Vec<Figure>, BenchError> {
             .against(Target::AtMost(USUAL_MS)),
     );
     figures.extend(growth(&usual.spec, &lost));
+    figures.extend([true, false].map(growth_of_one_group));
     figures.extend(failures(&usual));
     figures.push(what_if(&usual));
     figures.extend(memory::figures(USUAL, MEMORY_MIB)?);
@@ -120,6 +121,18 @@ fn growth(spec: &ClusterSpec, view: &View) -> [Figure; 2] {
             .against(limit)
             .note("N log N; CPU time, one node lost as before"),
     ]
+}
+
+/// Measures the cost of starting ten times the resources in one group.
+fn growth_of_one_group(is_chain: bool) -> Figure {
+    let [few, many] = [400, 4_000].map(|resources| {
+        let cluster = Cluster::one_group(resources, is_chain);
+        cpu_seconds(&cluster.spec, &cluster.view)
+    });
+    let shape = if is_chain { "chained" } else { "independent" };
+    Figure::number(format!("plan: 10 x the {shape} resources of a group cost"), many / few, "times")
+        .against(Target::AtMost(15.0))
+        .note(format!("CPU time; {:.1} ms for 4,000", many * 1_000.0))
 }
 
 /// Times the plan after one resource failure: a local restart, and a failover of the group.

@@ -45,6 +45,17 @@ impl Cluster {
         Self { spec, view }
     }
 
+    /// Returns a cold cluster of three nodes with one group, whose resources form a chain or are independent.
+    pub(super) fn one_group(resources: usize, is_chain: bool) -> Self {
+        let mut cluster = Self::cold(3, 1, false);
+        let member = |number| match is_chain {
+            true => resource(number),
+            false => ResourceSpec { depends_on: Vec::new(), ..resource(number) },
+        };
+        cluster.spec.groups[0].resources = (0..resources).map(member).collect();
+        cluster
+    }
+
     /// Returns a cold cluster with insufficient capacity. Some groups cannot be placed, and the planner has to
     /// consider displacing groups that were placed earlier.
     pub(super) fn too_small(nodes: usize, groups: usize) -> Self {
