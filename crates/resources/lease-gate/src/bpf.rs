@@ -11,6 +11,7 @@ pub(crate) mod assembler;
 pub(crate) mod attachment;
 mod cgroup;
 mod cgroup_tree;
+mod cgroup_watch;
 pub(crate) mod instruction;
 pub(crate) mod program;
 pub(crate) mod syscall;

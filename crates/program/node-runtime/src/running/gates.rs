@@ -355,9 +355,13 @@ impl Gates {
             (Target::Address(address), _) => gate.set_deadline(*address, deadline_ns),
             (Target::Port(_, port), None) => gate.set_port_deadline(*port, deadline_ns),
             (Target::Processes(_) | Target::Unit(_) | Target::Port(..), Some(path)) => {
-                // The cgroup must exist and be gated before processes are started in it.
-                let _ = std::fs::create_dir_all(&path);
-                gate.set_cgroup_deadline(&path, deadline_ns)
+                match gate.set_cgroup_deadline(&path, deadline_ns) {
+                    // The cgroup must exist and be gated before processes are started in it.
+                    Err(GateError::NoCgroup { .. }) if std::fs::create_dir_all(&path).is_ok() => {
+                        gate.set_cgroup_deadline(&path, deadline_ns)
+                    }
+                    written => written,
+                }
             }
             (Target::Processes(_) | Target::Unit(_), None) => Ok(()),
         }

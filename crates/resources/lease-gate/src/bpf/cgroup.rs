@@ -7,13 +7,14 @@
 //! has started, so a gate is never simply detached (see [`CgroupGates::remove`]).
 
 use super::cgroup_tree::CgroupTree;
+use super::cgroup_watch::CgroupWatch;
 use super::program::cgroup_gate;
 use super::syscall::{self, AttachPosition, Hook, Map, MapKind, Program, ProgramKind};
 use crate::error::{GateError, is_errno, system_error};
 use crate::{clock, sockets};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -28,7 +29,8 @@ const DEADLINE_KEY: [u8; 4] = [0; 4];
 pub(super) struct CgroupGates {
     /// The name of the programs and maps.
     name: String,
-    known: BTreeMap<PathBuf, GatedCgroup>,
+    known: HashMap<PathBuf, GatedCgroup>,
+    watch: CgroupWatch,
     /// The gates of removed cgroups, until their deadlines pass. They still apply to orphaned sockets.
     retired: Vec<(PathBuf, Map)>,
 }
@@ -37,13 +39,29 @@ pub(super) struct CgroupGates {
 struct GatedCgroup {
     /// The cgroup ID, which is the inode number of its directory.
     cgroup_id: u64,
+    /// The [`CgroupWatch::epoch`] in which the path was last found to have this ID. `None` if it is not watched.
+    verified_in: Option<u64>,
     deadline: Map,
     program: Program,
 }
 
+impl GatedCgroup {
+    fn set_deadline(&self, path: &Path, deadline_boot_ns: u64) -> Result<(), GateError> {
+        let written = self.deadline.set(&DEADLINE_KEY, deadline_boot_ns);
+        written.map_err(|error| {
+            system_error(format!("set the deadline of the cgroup {}", path.display()))(error)
+        })
+    }
+}
+
 impl CgroupGates {
     pub(super) fn new(name: &str) -> Self {
-        Self { name: format!("{name}_cg"), known: BTreeMap::new(), retired: Vec::new() }
+        Self {
+            name: format!("{name}_cg"),
+            known: HashMap::new(),
+            watch: CgroupWatch::default(),
+            retired: Vec::new(),
+        }
     }
 
     /// Records that the cgroup which was known at `path` no longer exists.
@@ -53,12 +71,17 @@ impl CgroupGates {
 
     /// Sets the deadline of a cgroup, and installs its gate first if necessary.
     pub(super) fn set_deadline(&mut self, path: &Path, deadline_boot_ns: u64) -> Result<(), GateError> {
+        let epoch = self.watch.epoch();
+        if let Some(gated) = self.known.get(path).filter(|gated| gated.verified_in == Some(epoch)) {
+            return gated.set_deadline(path, deadline_boot_ns);
+        }
+        // The watch precedes the lookup, so that no removal falls between them.
+        let verified_in = self.watch.add(path).then_some(epoch);
         // A renewal must not query the cgroup's programs: the query can block while other processes modify cgroups.
         let (dir, cgroup_id) = open_dir(path)?;
-        if let Some(gated) = self.known.get(path).filter(|gated| gated.cgroup_id == cgroup_id) {
-            let written = gated.deadline.set(&DEADLINE_KEY, deadline_boot_ns);
-            return written
-                .map_err(system_error(format!("set the deadline of the cgroup {}", path.display())));
+        if let Some(gated) = self.known.get_mut(path).filter(|gated| gated.cgroup_id == cgroup_id) {
+            gated.verified_in = verified_in;
+            return gated.set_deadline(path, deadline_boot_ns);
         }
         self.retire(path);
         ensure_cgroup_v2(path, &dir)?;
@@ -131,7 +154,7 @@ impl CgroupGates {
     pub(super) fn repair(&mut self) -> usize {
         let (mut repaired, mut removed) = (0, Vec::new());
         for (path, gated) in &self.known {
-            match open_cgroup(path) {
+            match open_dir(path) {
                 // A failed repair is retried on the next call.
                 Ok((dir, cgroup_id)) if cgroup_id == gated.cgroup_id => {
                     repaired +=
@@ -171,17 +194,17 @@ fn install_or_adopt(
     let program = syscall::load_program(ProgramKind::CgroupSkb, &cgroup_gate(map.descriptor()), name)
         .and_then(syscall::describe_program)?;
     ensure_attached(dir, name, &program)?;
-    Ok(Some(GatedCgroup { cgroup_id, deadline: map, program }))
+    Ok(Some(GatedCgroup { cgroup_id, verified_in: None, deadline: map, program }))
 }
 
 /// Attaches `program` to both hooks, replacing an older program of ours. Returns whether either hook lacked it.
 fn ensure_attached(dir: &OwnedFd, name: &str, program: &Program) -> io::Result<bool> {
     let mut missing = false;
     for hook in HOOKS {
-        let found = find_own_program(dir, hook, name)?;
-        if found.as_ref().is_some_and(|found| found.id == program.id) {
+        if syscall::query_program_ids(attach_target(dir), hook)?.contains(&program.id) {
             continue;
         }
+        let found = find_own_program(dir, hook, name)?;
         let position =
             found.as_ref().map_or(AttachPosition::Any, |old| AttachPosition::Replace(old.descriptor.as_fd()));
         syscall::attach(attach_target(dir), hook, program.descriptor.as_fd(), position)?;

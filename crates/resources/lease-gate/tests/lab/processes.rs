@@ -108,7 +108,8 @@ fn recreated_cgroup_is_gated_again() {
     let path = Path::new(CGROUP);
     run_shell(n1, &format!("mkdir -p {CGROUP}"));
     let mut set = |deadline| n1.within(|| gate.set_cgroup_deadline(path, deadline)).expect("n1 is up");
-    set(0).expect("closed");
+    // The later renewals do not look up the path.
+    (0..3).for_each(|_| set(0).expect("closed"));
     run_shell(n1, &format!("rmdir {CGROUP}"));
     let error = set(0).expect_err("the cgroup was removed");
     assert!(matches!(error, GateError::NoCgroup { .. }), "{error}");
