@@ -43,6 +43,7 @@ mod record;
 mod request_handler;
 mod sealing;
 mod settings;
+mod shared_proposal;
 mod stall;
 mod timeouts;
 mod two_node;

@@ -185,7 +185,7 @@ pub async fn force_quorum(
     writes.push(Write::Entry(log_id.index, record::encode(RecordName::Entry(log_id.index), &change)));
     if let Some(proposal) = first_change {
         let index = log_id.index + 1;
-        let entry = Entry::new(LogId::new(log_id.leader_id, index), Payload::Normal(proposal));
+        let entry = Entry::new(LogId::new(log_id.leader_id, index), Payload::Normal(proposal.into()));
         writes.push(Write::Entry(index, record::encode(RecordName::Entry(index), &entry)));
     }
     let written = disk.write(writes).await;

@@ -200,6 +200,7 @@ impl<R: AsyncRuntime> Engine<R> {
     /// # Errors
     /// [`ProposeError`]. A change that the state machine rejects is an [`Outcome`], not an error.
     pub async fn propose(&self, proposal: Proposal, timeout: Duration) -> Result<Outcome, ProposeError> {
+        let proposal = super::shared_proposal::SharedProposal::from(proposal);
         let bytes = Versioned::encode(&proposal).len();
         // A restore contains a whole state. Like a snapshot, it is limited only by the message size.
         let is_restore = matches!(proposal.command, model::stored::Command::Restore { .. });

@@ -29,6 +29,12 @@ use std::time::Duration;
 /// the pointer; otherwise the restarted node would show an older revision than before until a leader is elected.
 const COMMIT_POINTER_FLUSH_DELAY: Duration = Duration::from_millis(100);
 
+/// An entry of this size takes milliseconds to decode.
+const LARGE_ENTRY_BYTES: usize = 128 << 10;
+
+/// A large entry stays in memory until this many further entries are committed. By then it has been sent and applied.
+const LARGE_ENTRY_AGE_MAX: u64 = 4;
+
 /// The log of one node. Clones read and write the same log.
 #[derive(Clone)]
 pub(crate) struct LogStore {
@@ -43,6 +49,8 @@ pub(crate) struct LogStore {
 pub(crate) struct Log {
     /// Entries whose fsync has not completed yet.
     pub(crate) overlay: BTreeMap<u64, Entry>,
+    /// The latest large entry, and its record. It is used only in place of an identical record.
+    pub(crate) large_entry: Option<Arc<(Entry, Vec<u8>)>>,
     pub(crate) last: Option<LogId>,
     pub(crate) purged: Option<LogId>,
     pub(crate) vote: Option<Vote>,
@@ -126,7 +134,14 @@ impl LogStore {
         let end_on_disk = pending.first().map_or(end, Entry::index);
         let mut entries = Vec::new();
         if first < end_on_disk {
+            let large = self.lock_log().large_entry.clone();
             for (index, bytes) in self.disk.entries(first..end_on_disk)? {
+                if let Some((entry, _)) =
+                    large.as_deref().filter(|(entry, record)| entry.index() == index && *record == bytes)
+                {
+                    entries.push(entry.clone());
+                    continue;
+                }
                 let entry = record::decode(RecordName::Entry(index), &bytes)
                     .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
                 entries.push(entry);
@@ -190,6 +205,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         self.lock_log().committed = Some(committed);
+        self.lock_log().large_entry.take_if(|large| large.0.index() + LARGE_ENTRY_AGE_MAX <= committed.index);
         if self.disk.queue_commit_pointer(record::encode(RecordName::Committed, &committed)) {
             // A weak reference, so that the timer does not keep the file open.
             let disk = Arc::downgrade(&self.disk);
@@ -219,7 +235,11 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
             for entry in entries {
                 self.sealing.derive_keys_from_entry(&entry);
                 let index = entry.index();
-                writes.push(Write::Entry(index, record::encode(RecordName::Entry(index), &entry)));
+                let bytes = record::encode(RecordName::Entry(index), &entry);
+                if bytes.len() >= LARGE_ENTRY_BYTES {
+                    log.large_entry = Some(Arc::new((entry.clone(), bytes.clone())));
+                }
+                writes.push(Write::Entry(index, bytes));
                 indexes.push(index);
                 log.last = Some(entry.log_id());
                 log.overlay.insert(index, entry);

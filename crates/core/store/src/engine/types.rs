@@ -1,7 +1,8 @@
 //! The types that openraft is instantiated with.
 
+use super::shared_proposal::SharedProposal;
 use model::NodeId;
-use model::stored::{Outcome, Proposal};
+use model::stored::Outcome;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::vote::leader_id_std;
 use openraft::{EntryPayload, RaftTypeConfig, impls};
@@ -13,7 +14,7 @@ use std::sync::Arc;
 pub(crate) struct Types<R>(PhantomData<fn() -> R>);
 
 impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
-    type D = Proposal;
+    type D = SharedProposal;
     type R = Outcome;
     type NodeId = NodeId;
     // A node's addresses can change while its ID stays the same, so they are kept in the replicated state instead.
@@ -42,7 +43,7 @@ pub(crate) type LeaderId = leader_id_std::LeaderId<u64, NodeId>;
 pub(crate) type CommittedLeaderId = leader_id_std::CommittedLeaderId<u64>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
-pub(crate) type Payload = EntryPayload<Proposal, NodeId, ()>;
+pub(crate) type Payload = EntryPayload<SharedProposal, NodeId, ()>;
 pub(crate) type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, NodeId, ()>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, NodeId, ()>;

@@ -44,7 +44,7 @@ fn entries() -> Vec<Entry> {
     vec![
         Entry { log_id: id(3, 7), payload: EntryPayload::Blank },
         Entry { log_id: id(3, 8), payload: EntryPayload::Membership(membership()) },
-        Entry { log_id: id(3, 9), payload: EntryPayload::Normal(token(1)) },
+        Entry { log_id: id(3, 9), payload: EntryPayload::Normal(token(1).into()) },
     ]
 }
 
