@@ -18,6 +18,8 @@ const RESPONSE_GRACE_PERIOD: Duration = Duration::from_secs(3);
 pub(crate) struct PendingCalls {
     last_id: u64,
     calls: BTreeMap<u64, Call>,
+    /// The deadline for the response to each of `calls`.
+    deadlines: BTreeMap<(ResourceId, u64), Instant>,
     lists: VecDeque<oneshot::Sender<Vec<TypeAvailability>>>,
     descriptions: BTreeMap<TypeName, VecDeque<oneshot::Sender<Result<TypeDescription, String>>>>,
     /// The health check state of each open resource. While a resource is watched, a call may have to wait for a running
@@ -35,7 +37,6 @@ struct HealthCheckState {
 struct Call {
     id: ResourceId,
     verb: Verb,
-    until: Instant,
     response: oneshot::Sender<Outcome>,
 }
 
@@ -64,22 +65,30 @@ impl PendingCalls {
             .filter(|check| check.watched)
             .map_or(Duration::ZERO, |check| check.longest_timeout);
         // The calls for one resource run sequentially, so earlier calls delay this one.
-        let before = self.calls.values().filter(|call| call.id == *id).map(|call| call.until).max();
+        let before =
+            self.deadlines.range((id.clone(), 0)..(id.clone(), self.last_id)).map(|(_, until)| *until).max();
         let begins = before.unwrap_or_else(|| Instant::now() + check);
         // The cap of about 136 years is effectively no timeout.
         let until = begins + deadline.min(Duration::from_secs(u64::from(u32::MAX))) + RESPONSE_GRACE_PERIOD;
         let (sender, response) = oneshot::channel();
-        self.calls.insert(self.last_id, Call { id: id.clone(), verb, until, response: sender });
+        self.calls.insert(self.last_id, Call { id: id.clone(), verb, response: sender });
+        self.deadlines.insert((id.clone(), self.last_id), until);
         Ok(RegisteredCall { call: self.last_id, until, response })
     }
 
     /// Stops waiting for a call. Returns whether it was still pending.
     pub(crate) fn remove_call(&mut self, call: u64) -> bool {
-        self.calls.remove(&call).is_some()
+        self.take_call(call).is_some()
+    }
+
+    fn take_call(&mut self, call: u64) -> Option<Call> {
+        let pending = self.calls.remove(&call)?;
+        self.deadlines.remove(&(pending.id.clone(), call));
+        Some(pending)
     }
 
     pub(crate) fn complete_call(&mut self, call: u64, outcome: Outcome) {
-        if let Some(waiting) = self.calls.remove(&call) {
+        if let Some(waiting) = self.take_call(call) {
             let _ = waiting.response.send(outcome);
         }
     }
@@ -151,9 +160,10 @@ impl PendingCalls {
     /// Fails all pending requests because the monitor has exited. Returns the plug-in load failure, if any.
     pub(crate) fn fail_all(&mut self, reason: &str) -> Option<PluginLoadFailure> {
         self.exit_reason = Some(reason.to_owned());
-        for (_, Call { id, verb, response, .. }) in std::mem::take(&mut self.calls) {
+        for (_, Call { id, verb, response }) in std::mem::take(&mut self.calls) {
             let _ = response.send(crash_outcome(&id, verb, reason));
         }
+        self.deadlines.clear();
         self.lists.clear();
         self.descriptions.clear();
         self.load_failure.take()

@@ -12,6 +12,7 @@
 //! * `changes` forwards the changes that a monitor reports, `failures` builds the events for failed resources, and
 //!   `flapping` rate-limits those events so that one resource cannot fill the log.
 //! * `subscribers` queues the changes for each subscriber, and loses none that is still current.
+//! * `admission` limits how many calls begin at once.
 //! * `runtime_dirs` manages the directory and the cgroups in which monitors run.
 //! * `secrets` resolves references in the parameters that monitors receive, and masks the values in their output.
 //!
@@ -24,6 +25,7 @@
 //!
 //! This crate does not decide what should run. Its caller, the executor, does.
 
+mod admission;
 mod availability;
 mod changes;
 mod failures;
@@ -114,6 +116,7 @@ pub struct Monitors(Arc<Inner>);
 
 struct Inner {
     built_in: Arc<Slot>,
+    admission: admission::Admission,
     /// The program that loads plug-ins.
     host: Program,
     registered: Mutex<PluginRegistry>,
@@ -174,7 +177,14 @@ impl Monitors {
         });
         let built_in = Slot::new(built_in, None, shared.clone());
         let (registered, resources) = (Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner { built_in, host, registered, resources, shared }))
+        Self(Arc::new(Inner {
+            built_in,
+            admission: admission::Admission::new(),
+            host,
+            registered,
+            resources,
+            shared,
+        }))
     }
 
     /// Keeps the monitor of the built-in types, agents and units running, until [`Self::stop`].
@@ -295,9 +305,19 @@ impl Monitors {
         self.0.resources.lock().get(id).cloned()
     }
 
-    /// Runs an operation on an open resource. Always returns an outcome, at the latest shortly after the deadline.
-    /// Dropping the future cancels the call.
+    /// Runs an operation on an open resource. Always returns an outcome, at the latest shortly after the deadline,
+    /// which counts from the call's admission. Dropping the future cancels the call.
     pub async fn call(
+        &self,
+        id: &ResourceId,
+        verb: Verb,
+        deadline: Duration,
+        arguments: BTreeMap<String, String>,
+    ) -> Outcome {
+        self.0.admission.run(verb, self.call_now(id, verb, deadline, arguments)).await
+    }
+
+    async fn call_now(
         &self,
         id: &ResourceId,
         verb: Verb,

@@ -43,6 +43,8 @@ pub(crate) struct Deadlines {
     daemon: Option<Pid>,
     own_identity: String,
     groups: BTreeMap<GroupName, Deadline>,
+    /// No deadline that has yet to be enforced is earlier. Until then, a message needs no search of all groups.
+    lower_bound_ns: u64,
 }
 
 #[derive(Debug)]
@@ -79,6 +81,7 @@ impl Deadlines {
             daemon: getppid(),
             own_identity: process_identity(std::process::id()),
             groups: BTreeMap::new(),
+            lower_bound_ns: u64::MAX,
         }
     }
 
@@ -93,6 +96,7 @@ impl Deadlines {
             // A predecessor that is still running may stop the group needlessly.
             tracing::warn!(%error, %group, "could not record this monitor in the guard file of the group");
         }
+        self.lower_bound_ns = self.lower_bound_ns.min(until_ns);
         self.groups.insert(group, Deadline { until_ns, plan, expired: false });
     }
 
@@ -103,6 +107,13 @@ impl Deadlines {
                 deadline.until_ns = until_ns;
             }
         }
+        self.lower_bound_ns = self.earliest_ns();
+    }
+
+    /// The earliest deadline that has yet to be enforced, or `u64::MAX`.
+    fn earliest_ns(&self) -> u64 {
+        let pending = self.groups.values().filter(|deadline| !deadline.expired);
+        pending.map(|deadline| deadline.until_ns).min().unwrap_or(u64::MAX)
     }
 
     /// Removes the deadline of a group that has stopped completely on this node.
@@ -134,7 +145,8 @@ impl Deadlines {
 
     /// Whether [`Self::take_expired`] would return a group.
     pub(crate) fn is_any_due(&self, now: Moment, called: Option<&GroupName>) -> bool {
-        self.groups.iter().any(|(group, deadline)| deadline.is_due(now, called == Some(group)))
+        now >= to_moment(self.lower_bound_ns)
+            && self.groups.iter().any(|(group, deadline)| deadline.is_due(now, called == Some(group)))
     }
 
     /// Whether there are no deadlines to enforce.
@@ -144,10 +156,8 @@ impl Deadlines {
 
     /// The time until [`Self::take_expired`] must be called again.
     pub(crate) fn poll_delay(&self) -> Duration {
-        let earliest =
-            self.groups.values().filter(|deadline| !deadline.expired).map(|deadline| deadline.until_ns).min();
-        let delay = earliest.map(|until_ns| enforcement_time(to_moment(until_ns)).since(now()));
-        delay.map_or(POLL_INTERVAL, |delay| delay.min(POLL_INTERVAL))
+        let next_ns = if now_ns() < self.lower_bound_ns { self.lower_bound_ns } else { self.earliest_ns() };
+        enforcement_time(to_moment(next_ns)).since(now()).min(POLL_INTERVAL)
     }
 
     /// Returns the groups that must be stopped at `now`. Each expiry is returned only once. `called` is a group whose
@@ -244,6 +254,26 @@ mod tests {
         assert!(deadlines.has_expired(&group("a")), "an expired group needs a new lease");
         deadlines.set_lease(group("a"), u64::MAX, StopPlan::default());
         assert!(!deadlines.has_expired(&group("a")));
+    }
+
+    #[test]
+    fn earliest_deadline_is_due_after_any_sequence_of_changes() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut deadlines = Deadlines::new(dir.path());
+        let first_due = |deadlines: &Deadlines| {
+            (0..10).find(|secs| deadlines.is_any_due(Moment::from_ms(secs * 1_000), None))
+        };
+        deadlines.set_lease(group("a"), 3_000_000_000, StopPlan::default());
+        deadlines.set_lease(group("b"), 5_000_000_000, StopPlan::default());
+        assert_eq!(first_due(&deadlines), Some(3));
+        deadlines.renew(&[group("a")], 7_000_000_000);
+        assert_eq!(first_due(&deadlines), Some(5));
+        deadlines.renew(&[group("a")], 2_000_000_000);
+        assert_eq!(first_due(&deadlines), Some(2));
+        deadlines.remove_lease(&group("a"));
+        assert_eq!(first_due(&deadlines), Some(5));
+        deadlines.remove_lease(&group("b"));
+        assert_eq!(deadlines.poll_delay(), POLL_INTERVAL);
     }
 
     #[test]

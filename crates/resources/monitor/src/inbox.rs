@@ -88,6 +88,10 @@ impl Inbox {
     async fn read(&mut self) -> io::Result<bool> {
         let count = self.socket.read(&mut self.buffer).await?;
         self.decoder.feed(&self.buffer[..count]);
+        if count == self.buffer.len() {
+            // There is a backlog. The daemon has the same real-time priority, and would wait for a whole time slice.
+            std::thread::yield_now();
+        }
         Ok(count > 0)
     }
 
