@@ -137,6 +137,9 @@ const TAKEOVER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// An accepted order is sent again if its result, such as a recorded release, has not appeared within this time.
 const ORDER_RESULT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A node probes new resources without an order, so thousands of orders would only delay it.
+const PROBES_PER_NODE_MAX: usize = 100;
+
 /// Turns plans into requests, and tracks the outstanding ones.
 #[derive(Debug, Default)]
 pub struct Executor {
@@ -182,7 +185,7 @@ impl Executor {
             .revoke_or_release()
             .chain(inputs.withdraw_primaries(plan))
             .chain(inputs.designate_running_primaries())
-            .chain(plan.steps.iter().filter_map(|step| inputs.dispatch_for_step(plan, step)));
+            .chain(steps_to_dispatch(plan).filter_map(|step| inputs.dispatch_for_step(plan, step)));
         for (key, dispatch) in desired {
             // A node that was ordered to promote may be promoting although it has not reported that yet.
             let withdraws_promotion = matches!(&dispatch, Dispatch::SetPrimary { group, node, primary: false, .. }
@@ -293,6 +296,15 @@ impl Executor {
             }
         }
     }
+}
+
+/// The steps of a plan, without the probes beyond [`PROBES_PER_NODE_MAX`].
+fn steps_to_dispatch(plan: &Plan) -> impl Iterator<Item = &Step> {
+    let mut probes = BTreeMap::new();
+    plan.steps.iter().filter(move |step| {
+        step.action != Action::Probe
+            || *probes.entry(&step.node).and_modify(|count| *count += 1).or_insert(1) <= PROBES_PER_NODE_MAX
+    })
 }
 
 /// The group and node of a promotion step; `None` for any other key.

@@ -30,12 +30,16 @@
 //! * `migration`: this node's part in live migrations. `strays`: addresses that were assigned externally.
 //! * `enforcement`: deadlines that a monitor or the kernel has enforced although the lease was valid.
 //! * `service`: whether each instance serves clients, for the outage history.
+//! * `indexes`: finds the groups that an input concerns. `resource_map`: the resources of a group.
+//! * `backlog`: lets the caller execute the effects of a large edit in batches.
 //! * `invariants`: checks the invariants above after each input, in builds with debug assertions.
 
 mod activity;
+mod backlog;
 mod calls;
 mod enforcement;
 mod gates;
+mod indexes;
 mod invariants;
 mod local;
 mod maintenance;
@@ -49,6 +53,7 @@ mod opening;
 mod reconfiguration;
 mod records;
 mod reservations;
+mod resource_map;
 mod role_recovery;
 mod routed;
 mod service;
@@ -60,6 +65,7 @@ mod virtual_ips;
 mod watchdog;
 
 pub use activity::inactive_state;
+pub use backlog::Backlog;
 pub use enforcement::{Enforcement, Enforcer, MonitorState};
 pub use migration::MIGRATION_TARGET_ARGUMENT;
 pub use service::{Interruption, ServiceStatus};
@@ -246,10 +252,15 @@ pub struct Runner {
     revision: Revision,
     /// The cluster configuration that was applied last.
     spec: Arc<ClusterSpec>,
+    /// Whether a group of that configuration provides storage.
+    has_storage: bool,
     /// The revision from which that configuration applies.
     configured_as_of: Revision,
     translator: continuity::Translator,
     groups: BTreeMap<GroupName, LocalGroup>,
+    indexes: indexes::Indexes,
+    /// Whether the deadlines of all open groups have been written since the last heartbeat.
+    has_written_deadlines: bool,
     /// Includes every group in which a resource has a pending configuration.
     outdated_groups: BTreeSet<GroupName>,
     calls: BTreeMap<u64, (ResourceId, Verb)>,
@@ -316,9 +327,12 @@ impl Runner {
             is_inheritance_resolved: false,
             revision: Revision(0),
             spec: Arc::default(),
+            has_storage: false,
             configured_as_of: Revision(0),
             translator: continuity::Translator::default(),
             groups: BTreeMap::new(),
+            indexes: indexes::Indexes::default(),
+            has_written_deadlines: false,
             outdated_groups: BTreeSet::new(),
             calls: BTreeMap::new(),
             last_call_id: 0,
@@ -395,7 +409,13 @@ impl Runner {
 
     /// Runs the periodic work of a heartbeat, including stopping expired groups, and returns the lease request.
     pub fn on_heartbeat(&mut self, clock: Clock) -> LeaseRequest {
-        self.reconcile_with_lease(clock);
+        self.prune_polled_groups();
+        // Every grant writes the deadlines. Without grants, a new address or a replaced cgroup still needs its deadline.
+        if self.adopt_running_groups(clock) || !self.has_written_deadlines {
+            self.write_deadlines(clock);
+        }
+        self.has_written_deadlines = false;
+        self.advance_migrations(clock);
         self.stop_expired_groups(clock);
         self.retry_terminations(clock);
         self.recheck_obstacles(clock);
@@ -477,8 +497,8 @@ impl Runner {
 
     /// The changes since report number `since` of this incarnation. Zero requests a full report.
     pub fn report(&self, since: u64) -> Report {
-        let changed = self.groups.iter().filter(|(_, local)| local.changed_at_report > since);
-        let mut groups = changed.map(|(name, local)| (name.clone(), local.report())).collect();
+        let changed = self.changed_groups(since);
+        let mut groups = changed.map(|local| (local.name.clone(), local.report())).collect();
         self.report_unprobed_orphans(&mut groups, since == 0);
         let (node, incarnation, number) = (self.me, self.incarnation, self.report_number);
         let (revision, leaving) = (self.revision, self.leaving);
@@ -505,7 +525,7 @@ impl Runner {
 
     /// Whether no group is open on this node.
     pub fn is_all_closed(&self) -> bool {
-        self.groups.values().all(|local| local.opened.is_none())
+        self.indexes.open.is_empty()
     }
 
     /// Stops and closes every open group.
@@ -570,13 +590,5 @@ impl Runner {
 
     fn local_group(&mut self, group: &GroupName) -> Result<&mut LocalGroup, OrderError> {
         self.groups.get_mut(group).ok_or_else(|| OrderError::Unknown(group.to_string()))
-    }
-
-    fn mark_changed(&mut self, group: &GroupName) {
-        self.checker.record_change(group);
-        self.report_number += 1;
-        if let Some(local) = self.groups.get_mut(group) {
-            local.changed_at_report = self.report_number;
-        }
     }
 }

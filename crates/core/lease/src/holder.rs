@@ -192,9 +192,9 @@ impl LeaseHolder {
         let until = self.lease_expiry.filter(|until| *until > now);
         let until = until.ok_or_else(|| GateOpenError::NoLease(ownership.clone()))?;
         let is_conflicting = |(other, gate): &(&GroupGeneration, &OpenGate)| {
-            other.group == ownership.group && (*other != ownership || gate.closing || gate.deadline <= now)
+            *other != ownership || gate.closing || gate.deadline <= now
         };
-        if let Some((first, _)) = self.gates.iter().find(is_conflicting) {
+        if let Some((first, _)) = self.gates_of(&ownership.group).find(is_conflicting) {
             return Err(GateOpenError::NotClosed { requested: ownership.clone(), first: first.clone() });
         }
         self.gates.insert(ownership.clone(), OpenGate { deadline: until, closing: false });
@@ -206,8 +206,9 @@ impl LeaseHolder {
     pub fn extend_deadlines(&mut self, now: Moment) -> Vec<(GroupGeneration, Moment)> {
         let Some(until) = self.lease_expiry.filter(|until| *until > now) else { return Vec::new() };
         let Some((_, owned)) = &self.owned else { return Vec::new() };
+        let mut is_owned = ascending_lookup(owned);
         let must_close = |(ownership, gate): &(&GroupGeneration, &OpenGate)| {
-            gate.closing || gate.deadline <= now || owned.get(&ownership.group) != Some(&ownership.generation)
+            gate.closing || gate.deadline <= now || !is_owned(ownership)
         };
         // A restarted daemon may adopt two generations of a group, and the kernel has one gate for both.
         let closing: BTreeSet<GroupName> =
@@ -221,21 +222,34 @@ impl LeaseHolder {
             .collect()
     }
 
+    /// As [`Self::extend_deadlines`], for one ownership.
+    pub fn extend_deadline(&mut self, now: Moment, ownership: &GroupGeneration) -> Option<Moment> {
+        let previous = self.gates.get(ownership)?.deadline;
+        let deadline = self.open(now, ownership).ok()?.max(previous);
+        self.gates.get_mut(ownership)?.deadline = deadline;
+        Some(deadline)
+    }
+
     /// Marks and returns the ownerships that must be closed because they have expired or were lost. Each is returned
     /// by every call until [`Self::confirm_closed`], and is not extended in the meantime.
     pub fn mark_for_closing(&mut self, now: Moment) -> Vec<GroupGeneration> {
         let mut close = Vec::new();
+        // Until this incarnation has had a lease, the applied state may be stale.
+        let known = self.owned.as_ref().filter(|_| self.lease_expiry.is_some());
+        let mut is_owned = known.map(|(_, owned)| ascending_lookup(owned));
         for (ownership, gate) in &mut self.gates {
-            // Until this incarnation has had a lease, the applied state may be stale.
-            let known = self.owned.as_ref().filter(|_| self.lease_expiry.is_some());
-            let lost =
-                known.is_some_and(|(_, owned)| owned.get(&ownership.group) != Some(&ownership.generation));
+            let lost = is_owned.as_mut().is_some_and(|is_owned| !is_owned(ownership));
             gate.closing |= lost || gate.deadline <= now;
             if gate.closing {
                 close.push(ownership.clone());
             }
         }
         close
+    }
+
+    /// Whether an ownership of the group is past its deadline or marked for closing.
+    pub fn has_expired(&self, now: Moment, group: &GroupName) -> bool {
+        self.gates_of(group).any(|(_, gate)| gate.closing || gate.deadline <= now)
     }
 
     /// Records that an ownership is closed: first its gate was closed, then its processes were terminated and their
@@ -255,8 +269,7 @@ impl LeaseHolder {
     /// The result is capped by the lease of the current incarnation, because the deadline of a group left by a previous
     /// incarnation may be unknown.
     pub fn deadline(&self, group: &GroupName) -> Option<Moment> {
-        let gates = self.gates.iter().filter(|(ownership, _)| ownership.group == *group);
-        let until = gates.map(|(_, gate)| gate.deadline).min()?;
+        let until = self.gates_of(group).map(|(_, gate)| gate.deadline).min()?;
         Some(until.min(self.lease_expiry.unwrap_or_default()))
     }
 
@@ -268,6 +281,11 @@ impl LeaseHolder {
     /// Returns the remaining duration of the lease.
     pub fn remaining(&self, now: Moment) -> Duration {
         self.lease_expiry.map_or(Duration::ZERO, |until| until.since(now))
+    }
+
+    fn gates_of(&self, group: &GroupName) -> impl Iterator<Item = (&GroupGeneration, &OpenGate)> + use<'_> {
+        let bound = |generation| GroupGeneration { group: group.clone(), generation: Generation(generation) };
+        self.gates.range(bound(0)..=bound(u64::MAX))
     }
 
     fn owns(&self, ownership: &GroupGeneration) -> bool {
@@ -290,6 +308,15 @@ impl LeaseHolder {
         for gate in self.gates.values_mut() {
             *gate = OpenGate { deadline: now.min(gate.deadline), closing: true };
         }
+    }
+}
+
+/// Tests whether ownerships are in `owned`, in one pass over it. They must be given in ascending order.
+fn ascending_lookup(owned: &BTreeMap<GroupName, Generation>) -> impl FnMut(&GroupGeneration) -> bool {
+    let mut remaining = owned.iter().peekable();
+    move |ownership| {
+        while remaining.next_if(|(group, _)| **group < ownership.group).is_some() {}
+        remaining.peek() == Some(&(&ownership.group, &ownership.generation))
     }
 }
 

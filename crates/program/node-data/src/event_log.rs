@@ -32,7 +32,7 @@ use tokio::sync::{broadcast, oneshot};
 pub(crate) const RETAINED_EVENTS_MAX: u64 = 20_000;
 
 /// The number of events that are buffered while the disk cannot be written.
-pub(crate) const PENDING_EVENTS_MAX: usize = 4_096;
+pub(crate) const PENDING_EVENTS_MAX: usize = 16_384;
 
 /// The delay before a failed write is retried.
 const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);

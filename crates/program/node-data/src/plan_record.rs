@@ -18,11 +18,14 @@ use nonpoison::Mutex;
 use planner::{Plan, View};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 /// The number of plans that can be queued. In a large cluster, each can take several megabytes.
 const PENDING_PLANS_MAX: usize = 16;
+
+/// No plan is queued while those that are not written yet have this many groups in total.
+const PENDING_GROUPS_MAX: usize = 8_000;
 
 /// The retention limits of the record.
 #[derive(Debug, Clone, Copy)]
@@ -70,6 +73,7 @@ enum Message {
 #[derive(Clone)]
 pub struct PlanRecord {
     queue: SyncSender<Message>,
+    pending_groups: Arc<AtomicUsize>,
     lost: Arc<AtomicU64>,
     disk: Arc<Mutex<Result<Disk, String>>>,
 }
@@ -92,15 +96,24 @@ impl PlanRecord {
         let disk = opened.map(|(disk, _)| disk).map_err(|problem| problem.to_string());
         let disk = Arc::new(Mutex::new(disk));
         let (queue, messages) = sync_channel(PENDING_PLANS_MAX);
-        let record = Self { queue, lost: Arc::default(), disk };
-        let writer = Writer { node, log, lost: record.lost.clone(), disk: record.disk.clone() };
+        let record = Self { queue, pending_groups: Arc::default(), lost: Arc::default(), disk };
+        let writer = Writer {
+            node,
+            log,
+            pending_groups: record.pending_groups.clone(),
+            lost: record.lost.clone(),
+            disk: record.disk.clone(),
+        };
         std::thread::Builder::new().name("plan-record".to_owned()).spawn(move || writer.run(&messages))?;
         Ok(record)
     }
 
     /// Queues a plan for recording.
     pub fn add(&self, plan: MadePlan) {
-        if let Err(TrySendError::Full(_)) = self.queue.try_send(Message::Plan(Box::new(plan))) {
+        let groups = plan.state.spec.groups.len();
+        let has_room = self.pending_groups.fetch_add(groups, Ordering::Relaxed) < PENDING_GROUPS_MAX;
+        if !has_room || self.queue.try_send(Message::Plan(Box::new(plan))).is_err() {
+            self.pending_groups.fetch_sub(groups, Ordering::Relaxed);
             self.lost.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -131,6 +144,7 @@ impl PlanRecord {
 struct Writer {
     node: NodeName,
     log: EventLog,
+    pending_groups: Arc<AtomicUsize>,
     lost: Arc<AtomicU64>,
     disk: Arc<Mutex<Result<Disk, String>>>,
 }
@@ -151,8 +165,10 @@ impl Writer {
                     Message::Flush(done) => flushes.push(done),
                 }
             }
-            let dropped = self.lost.swap(0, Ordering::Relaxed);
             let written = self.write(&plans);
+            let groups = plans.iter().map(|made| made.state.spec.groups.len()).sum();
+            self.pending_groups.fetch_sub(groups, Ordering::Relaxed);
+            let dropped = self.lost.swap(0, Ordering::Relaxed);
             let count = dropped + if written.is_err() { plans.len() as u64 } else { 0 };
             let problem = written.err();
             if count > 0 && !has_failed {

@@ -22,7 +22,7 @@ use model::desired::GroupSpec;
 use model::stored::{ClusterState, Secrets};
 use model::{GroupName, NodeId};
 use node_data::clock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,31 +58,33 @@ async fn open_books(node: &Arc<Node>) -> OwnedMutexGuard<Books> {
     let is_known = |known: &(Arc<ClusterState>, u64)| known.0.revision == state.revision && known.1 == number;
     let is_needed = state.supports_protocol(DRILL_PROTOCOL) && !books.followed.as_ref().is_some_and(is_known);
     let Some(me) = node.id().filter(|_| is_needed) else { return books };
-    let here = node.clone();
+    // A thread of normal priority must not hold the lock of the runner.
+    let (here, online) =
+        (node.clone(), with_runner(node, |runner| runner.online_groups()).unwrap_or_default());
     let books = off_thread(move || {
         let secrets = books.followed.replace((state, number)).map(|(known, _)| known.secrets.clone());
-        books.follow(&here, me, secrets.as_deref());
+        books.follow(&here, me, &online, secrets.as_deref());
         books
     });
     publish(node, books.await).await
 }
 
 impl Books {
-    fn follow(&mut self, node: &Node, me: NodeId, previous_secrets: Option<&Secrets>) {
+    fn follow(
+        &mut self,
+        node: &Node,
+        me: NodeId,
+        online: &BTreeSet<GroupName>,
+        previous_secrets: Option<&Secrets>,
+    ) {
         if self.saved.is_none() {
             // Without the file, a failure on all nodes is inconclusive until a drill has passed again.
             let stored = std::fs::read(node.dir.drill_history()).ok();
             let history = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok());
             self.ledger = Ledger::new(self.saved.insert(history.unwrap_or_default()).clone());
         }
-        let (now, state, report) = (clock::moment(), node.runtime_state(), node.running.report(0));
-        let is_online = |group: &GroupSpec| {
-            let copy = report.as_ref().and_then(|report| report.groups.get(&group.name));
-            let mut required = group.resources.iter().filter(|resource| !resource.policy.optional);
-            required.all(|it| {
-                copy.and_then(|copy| copy.resources.get(&it.name)).is_some_and(|it| it.state.is_serving())
-            })
-        };
+        let (now, state) = (clock::moment(), node.runtime_state());
+        let is_online = |group: &GroupSpec| online.contains(&group.name);
         self.ledger.follow(now, &state, me, is_online);
         let is_changed =
             |name| previous_secrets.is_some_and(|known| known.get(name) != state.secrets.get(name));

@@ -191,11 +191,11 @@ impl LeaderLoop {
             }
             let woken = clock::moment();
             self.poll();
-            // With a thousand groups, polls are slow and changes are continuous. Leave half of the time to the tasks
-            // that keep this node the leader.
+            // With a thousand groups, polls are slow and changes are continuous. Leave most of the time to the tasks
+            // that keep this node the leader, and to the services that it starts.
             let elapsed = clock::moment().since(woken);
             if elapsed > SHORT_POLL_MAX {
-                tokio::time::sleep(elapsed).await;
+                tokio::time::sleep(elapsed * 2).await;
             }
         }
     }

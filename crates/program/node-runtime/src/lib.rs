@@ -50,6 +50,7 @@ pub mod tasks;
 pub mod tiebreaker;
 pub mod types;
 pub mod upgrade;
+mod used_types;
 mod write;
 
 pub use node::Node;

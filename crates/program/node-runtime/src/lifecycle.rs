@@ -56,6 +56,7 @@ pub fn start_tasks(node: &Arc<Node>) {
 /// Starts the tasks that run and protect this node's resources.
 fn start_resource_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "monitor events", running::handle_monitor_events);
+    tasks::keep_running(node, "deferred probes", running::drain_backlog);
     tasks::keep_running(node, "status reports", running::reporting::run);
     tasks::keep_running(node, "lease gate", running::gates::maintain_gates);
     tasks::keep_running(node, "container images", running::images::watch_images);

@@ -69,11 +69,12 @@ use crate::leading::fencing::target::{FenceTarget, unfence};
 use crate::leases::renewal as lease;
 use crate::node::Node;
 
+use execution::runner::Backlog;
 use execution::{Clock, Effect, Notice, ObservedFailure, Report, Runner};
 use gates::Gates;
 use lifetimes::Lifetimes;
 use model::stored::{Actor, ClusterState, Command, NodeCapabilities, Outcome, Proposal};
-use model::{ClusterId, GroupName, Moment, NodeId, RequestId, Revision};
+use model::{ClusterId, Generation, GroupName, Moment, NodeId, RequestId, Revision};
 use monitor_supervisor::Change;
 use node_data::clock;
 use nonpoison::Mutex;
@@ -81,16 +82,20 @@ use resource_api::{ResourceId, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::AbortHandle;
 use watchdog::Watchdog;
 
 /// The delay before a failed write about this node is retried, for example while there is no quorum.
 const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// The pause before each batch of deferred effects, in which the monitor executes the previous one.
+const BACKLOG_BATCH_DELAY: Duration = Duration::from_millis(5);
+
 /// The resources that run here.
 pub struct LocalResources {
     inner: Mutex<Inner>,
+    has_backlog: Notify,
     /// The number of the latest report.
     pub changes: watch::Sender<u64>,
     /// Resets this machine if nothing else can stop its resources.
@@ -109,6 +114,8 @@ pub struct LocalResources {
     known_instances: Mutex<lost_instances::KnownInstances>,
     /// Limits the concurrent writes about this node.
     write_permits: Semaphore,
+    /// The releases that wait for a permit. They are written as one command.
+    pending_releases: Mutex<Vec<(GroupName, Generation)>>,
 }
 
 /// The maximum number of concurrent writes about this node. Each needs its own connection to the leader, and a new
@@ -121,6 +128,7 @@ struct Inner {
     /// The membership for which the runner was made. It changes if the node joins again after an eviction.
     membership: Option<(ClusterId, NodeId)>,
     gates: Gates,
+    backlog: Backlog,
     /// The monitor calls in progress, by call ID.
     calls: BTreeMap<u64, AbortHandle>,
     /// The database attributes as last sent to the local monitors.
@@ -142,9 +150,18 @@ impl LocalResources {
         let gates = Gates::new(config.node.as_str(), &config.socket, tickles.clone());
         let watchdog = Watchdog::new(config.watchdog.as_ref());
         let (attributes, notes_received) = (BTreeMap::new(), BTreeSet::new());
-        let inner = Mutex::new(Inner { runner, membership: None, gates, calls, attributes, notes_received });
+        let inner = Mutex::new(Inner {
+            runner,
+            membership: None,
+            gates,
+            backlog: Backlog::default(),
+            calls,
+            attributes,
+            notes_received,
+        });
         Self {
             inner,
+            has_backlog: Notify::new(),
             changes: watch::Sender::new(0),
             watchdog,
             tickles,
@@ -158,6 +175,7 @@ impl LocalResources {
             image_store: watch::Sender::default(),
             known_instances: Mutex::default(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
+            pending_releases: Mutex::default(),
         }
     }
 
@@ -211,18 +229,40 @@ impl LocalResources {
 /// Calls `update` with the runner locked, and applies the resulting effects. Returns `None` if there is no runner yet.
 pub fn with_runner<R>(node: &Arc<Node>, update: impl FnOnce(&mut Runner) -> R) -> Option<R> {
     let mut inner = node.running.lock();
-    let inner = &mut *inner;
-    let runner = inner.runner.as_mut()?;
-    let result = update(runner);
+    let result = update(inner.runner.as_mut()?);
+    let had_backlog = !inner.backlog.is_empty();
+    apply_effects(node, &mut inner, Vec::new());
+    if !had_backlog && !inner.backlog.is_empty() {
+        node.running.has_backlog.notify_one();
+    }
+    Some(result)
+}
+
+/// Applies the effects that a large edit has deferred. Never returns.
+pub(crate) async fn drain_backlog(node: Arc<Node>) {
+    loop {
+        while node.running.lock().backlog.is_empty() {
+            node.running.has_backlog.notified().await;
+        }
+        tokio::time::sleep(BACKLOG_BATCH_DELAY).await;
+        let mut inner = node.running.lock();
+        let batch = inner.backlog.next_batch();
+        apply_effects(&node, &mut inner, batch);
+    }
+}
+
+/// Applies `effects`, and then those of the runner.
+fn apply_effects(node: &Arc<Node>, inner: &mut Inner, mut effects: Vec<Effect>) {
+    let Some(runner) = inner.runner.as_mut() else { return };
     let mut renewed = BTreeMap::new();
     loop {
         // Update the watchdog deadline first: groups that the effects open depend on it.
         node.running.watchdog.update_deadline(|| runner.watchdog_deadline(&inner.gates.capabilities()));
-        let effects = runner.take_effects();
+        effects.extend(inner.backlog.admit(runner.take_effects()));
         if effects.is_empty() {
             break;
         }
-        for effect in effects {
+        for effect in effects.drain(..) {
             apply_effect(node, runner, &mut inner.gates, &mut inner.calls, &mut renewed, effect);
         }
     }
@@ -233,7 +273,6 @@ pub fn with_runner<R>(node: &Arc<Node>, update: impl FnOnce(&mut Runner) -> R) -
     let number = runner.report_number();
     crate::outages::track_instances(node, runner);
     node.running.changes.send_if_modified(|known| std::mem::replace(known, number) != number);
-    Some(result)
 }
 
 /// Passes the current lease settings to the runner after the timers have changed.
@@ -415,8 +454,16 @@ async fn call_monitor(
 
 fn release_ownership(node: &Arc<Node>, ownership: ::lease::GroupGeneration) {
     let Some(id) = node.id() else { return };
-    let ownerships = vec![(ownership.group, ownership.generation)];
-    write_with_retry(node, clock::wall(), Command::Release { node: id, ownerships }, |_| {});
+    let mut pending = node.running.pending_releases.lock();
+    pending.push((ownership.group, ownership.generation));
+    if pending.len() == 1 {
+        let (node, at) = (node.clone(), clock::wall());
+        scheduling::spawn(async move {
+            drop(node.running.write_permits.acquire().await);
+            let ownerships = std::mem::take(&mut *node.running.pending_releases.lock());
+            write_with_retry(&node, at, Command::Release { node: id, ownerships }, |_| {});
+        });
+    }
 }
 
 fn record_failure(node: &Arc<Node>, group: GroupName, failure: ObservedFailure) {

@@ -46,8 +46,8 @@ impl GroupChecks {
         }
         let policy = &group.policy;
         let is_linked = !(policy.runs_with.is_empty() && policy.start_after.is_empty());
-        let providers =
-            || cluster.groups.iter().filter(|_| is_linked).chain([group]).flat_map(|it| &it.resources);
+        let others: &[GroupSpec] = if is_linked { &cluster.groups } else { &[] };
+        let providers = || others.iter().chain([group]).flat_map(|it| &it.resources);
         let has_own_interfaces =
             providers().any(|it| it.kind.agent().is_some_and(|(_, agent)| agent.0.starts_with("iface-")));
         let is_started = check_drillable(group).is_ok() && !matches!(policy.drill, DrillPolicy::Command(_));

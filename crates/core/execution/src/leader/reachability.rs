@@ -199,10 +199,15 @@ impl Reachability {
             actions.push(Action::HandOver(successor));
         }
         let ownerships = tick.state.groups.values().flat_map(|record| &record.ownerships);
-        let owners: BTreeSet<NodeId> =
-            ownerships.filter(|(_, copy)| copy.stage == OwnershipStage::Held).map(|(id, _)| *id).collect();
+        let mut held = ownerships.filter(|(_, copy)| copy.stage == OwnershipStage::Held);
+        let mut without_groups: BTreeSet<NodeId> = self.peers.keys().copied().collect();
+        while !without_groups.is_empty()
+            && let Some((owner, _)) = held.next()
+        {
+            without_groups.remove(owner);
+        }
         for (id, peer) in &mut self.peers {
-            peer.evaluate(now, *id, owners.contains(id), tick, &mut actions);
+            peer.evaluate(now, *id, !without_groups.contains(id), tick, &mut actions);
         }
         self.evaluate_links(tick, &mut actions);
         actions

@@ -81,11 +81,9 @@ impl Runner {
 
     /// Extends the deadline of an open group, which writes the gates of all its resources.
     fn extend_group_deadline(&mut self, clock: Clock, ownership: &GroupGeneration) -> Result<(), OrderError> {
-        if let Some((ownership, until)) =
-            self.holder.extend_deadlines(clock.boot).into_iter().find(|(other, _)| other == ownership)
-        {
+        if let Some(until) = self.holder.extend_deadline(clock.boot, ownership) {
             let addresses_up = self.local_group(&ownership.group)?.addresses_up();
-            let (targets, group) = (self.gate_targets(&ownership.group), ownership.group);
+            let (targets, group) = (self.gate_targets(&ownership.group), ownership.group.clone());
             self.effects.push(Effect::ExtendDeadline { group, targets, addresses_up, until });
         }
         Ok(())
@@ -232,12 +230,19 @@ impl Runner {
             return;
         }
         resource.call = None;
+        // Standbys validate resources all the time, and each reported change makes the leader plan.
+        let is_uneventful = verb == Verb::Validate
+            && outcome.is_success()
+            && resource.is_idle_without_findings()
+            && !self.held.contains_key(group);
         if !self.on_migration_call_finished(group, call, verb, outcome) {
             self.apply_call_result(clock, &id, verb, outcome);
         }
         // A stopped resource may have been removed during a check.
         self.drop_removed_resources_and_gates(group);
-        self.mark_changed(group);
+        if !is_uneventful {
+            self.mark_changed(group);
+        }
         self.continue_closing(group);
         self.advance_migrations(clock);
     }
@@ -287,7 +292,7 @@ impl Runner {
     /// Processes a state change that a monitor detected outside a call, such as a failed health check.
     pub fn on_monitor_event(&mut self, clock: Clock, id: &ResourceId, outcome: &Outcome) {
         // Check the lease first: a resource that stopped because its lease expired has not failed.
-        self.stop_expired_groups(clock);
+        self.stop_if_expired(clock, &id.group);
         let (group, name, is_leaving) = (&id.group, &id.resource, self.leaving);
         let is_closing = self.groups.get(group).is_some_and(LocalGroup::is_closing);
         let Ok(resource) = self.resource_mut(group, name) else { return };
@@ -336,17 +341,19 @@ impl Runner {
     /// crashed during the stop, or an administrator has fixed the problem.
     pub(super) fn retry_terminations(&mut self, clock: Clock) {
         let mut due = Vec::new();
-        for (group, local) in &mut self.groups {
-            for (name, resource) in &mut local.resources {
+        for (group, local) in self.polled_groups() {
+            for (name, resource) in local.resources.iter() {
                 if resource.call.is_none()
                     && resource.terminate_retry_at.is_some_and(|retry_at| retry_at <= clock.boot)
                 {
-                    resource.terminate_retry_at = Some(clock.boot.plus(TERMINATE_RETRY_DELAY));
                     due.push((group.clone(), name.clone()));
                 }
             }
         }
         for (group, name) in due {
+            if let Ok(resource) = self.resource_mut(&group, &name) {
+                resource.terminate_retry_at = Some(clock.boot.plus(TERMINATE_RETRY_DELAY));
+            }
             self.call_monitor(&group, &name, Verb::Terminate);
         }
     }

@@ -118,7 +118,7 @@ impl Runner {
     /// which would otherwise count as failures.
     pub fn on_deadline_enforced(&mut self, clock: Clock, group: &GroupName, enforcement: Enforcement) {
         // If the lease itself has expired, that is the cause.
-        self.stop_expired_groups(clock);
+        self.stop_if_expired(clock, group);
         let Some(local) = self.groups.get_mut(group) else { return };
         let Some(opened) = &mut local.opened else { return };
         if opened.phase == Phase::Closing || enforcement.at < local.enforcement.opened_at {
@@ -202,7 +202,7 @@ impl Runner {
 
     /// The resources of a group whose processes the monitor kills at the deadline, without a grace period.
     pub fn killed_at_deadline(&self, group: &GroupName) -> Vec<ResourceName> {
-        let resources = self.groups.get(group).into_iter().flat_map(|local| &local.resources);
+        let resources = self.groups.get(group).into_iter().flat_map(|local| local.resources.iter());
         resources
             .filter(|(_, resource)| is_killed_at_deadline(&resource.spec))
             .map(|(name, _)| name.clone())

@@ -4,19 +4,23 @@
 //! the former group still has it. The gate then stays with the former group. If the new group renewed or removed it, an
 //! address whose ownership has ended would become reachable again.
 
-use super::local::LocalResource;
+use super::local::{LocalGroup, LocalResource};
 use super::{Effect, Runner, Target};
 use model::GroupName;
 
 impl Runner {
     /// The gates that a group controls.
     pub(super) fn gate_targets(&self, group: &GroupName) -> Vec<Target> {
+        self.groups.get(group).map(|local| self.gate_targets_of(local)).unwrap_or_default()
+    }
+
+    pub(super) fn gate_targets_of(&self, local: &LocalGroup) -> Vec<Target> {
+        let group = &local.name;
         let is_own = |resource: &LocalResource| {
             resource.has_start_note
                 || self.former_holders(group, &resource.spec).all(|(other, _)| other == group)
         };
-        let gates = self.groups.get(group).into_iter().flat_map(|local| local.gates());
-        gates.filter(|(resource, _)| is_own(resource)).map(|(_, target)| target).collect()
+        local.gates().filter(|(resource, _)| is_own(resource)).map(|(_, target)| target).collect()
     }
 
     /// The gates that are installed for a group; empty unless the group is open.

@@ -1,7 +1,6 @@
 //! Checks the invariants in the header of `runner` after each input, in builds with debug assertions.
 //!
-//! Only the groups that have changed are checked. All groups are checked after a heartbeat and after a new revision,
-//! for which the runner visits all of them anyway.
+//! Only the groups that have changed are checked. All groups are checked after a heartbeat and after a new revision.
 
 use super::local::{LocalGroup, LocalResource, Phase};
 use super::{Effect, Runner};
@@ -106,7 +105,7 @@ impl Runner {
         let is_reopened =
             |local: &&LocalGroup| local.opened.is_some_and(|opened| opened.generation > ownership.generation);
         let local = self.groups.get(&ownership.group).filter(|local| !is_reopened(local));
-        let mut resources = local.into_iter().flat_map(|local| &local.resources);
+        let mut resources = local.into_iter().flat_map(|local| local.resources.iter());
         match resources.find(|(_, resource)| resource.state.may_run() && resource.state != State::Unknown) {
             Some((name, resource)) => {
                 Err(format!("{ownership} is released while {name} is {:?}", resource.state))
@@ -128,10 +127,16 @@ impl Runner {
                 ));
             }
         }
+        if local.opened.is_some() != self.indexes.open.contains(group) {
+            return Err(format!("the index of open groups is outdated for group {group}"));
+        }
+        if local.needs_polling() && !self.indexes.polled.contains(group) {
+            return Err(format!("group {group} has periodic work, but is not polled"));
+        }
         if local.has_pending_spec() && !self.outdated_groups.contains(group) {
             return Err(format!("group {group} has a pending configuration, but is not listed as outdated"));
         }
-        for (name, resource) in &local.resources {
+        for (name, resource) in local.resources.iter() {
             check_resource(local, resource).map_err(|why| format!("{group}/{name} {why}"))?;
         }
         Ok(())

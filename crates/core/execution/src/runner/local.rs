@@ -6,6 +6,7 @@ use crate::runner::Target;
 use crate::runner::enforcement::EnforcementLog;
 use crate::runner::newcomers::Newcomer;
 use crate::runner::obstacles::{Obstacle, PendingFailure};
+use crate::runner::resource_map::ResourceMap;
 use crate::runner::role_recovery::Recovery;
 use model::catalogue::ClaimRule;
 use model::desired::{GroupSpec, ResourceSpec, Value};
@@ -13,7 +14,6 @@ use model::stored::ReplicationReport;
 use model::{Generation, GroupName, Moment, ResourceName};
 use planner::State;
 use resource_api::{Instance, ResourceId, Verb};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(super) struct LocalGroup {
     /// The group's configuration. `None` if the group was removed, in which case its resources are stopped.
     pub(super) spec: Option<GroupSpec>,
     pub(super) opened: Option<OpenOwnership>,
-    pub(super) resources: BTreeMap<ResourceName, LocalResource>,
+    pub(super) resources: ResourceMap,
     /// The resources to start as soon as the gates are open.
     pub(super) pending_starts: Vec<ResourceName>,
     pub(super) primary: bool,
@@ -169,17 +169,13 @@ impl LocalResource {
 }
 
 impl LocalGroup {
-    pub(super) fn new(spec: GroupSpec) -> Self {
-        Self { spec: Some(spec.clone()), ..Self::removed(spec.name) }
-    }
-
-    /// Creates a group that is no longer in the cluster configuration.
-    pub(super) fn removed(name: GroupName) -> Self {
+    /// Creates a group without a configuration.
+    pub(super) fn new(name: GroupName) -> Self {
         Self {
             name,
             spec: None,
             opened: None,
-            resources: BTreeMap::new(),
+            resources: ResourceMap::default(),
             pending_starts: Vec::new(),
             primary: false,
             failures: Vec::new(),
@@ -267,7 +263,10 @@ impl LocalGroup {
         let mut order = Vec::new();
         while !left.is_empty() {
             let needed = |name: &ResourceName| {
-                left.iter().any(|other| **other != *name && Self::depends_on(&self.resources[*other], name))
+                let others = left.iter().filter(|other| **other != name);
+                others
+                    .filter_map(|other| self.resources.get(other))
+                    .any(|other| Self::depends_on(other, name))
             };
             let (first, rest): (Vec<_>, Vec<_>) = left.iter().partition(|name| !needed(name));
             // A dependency cycle, which the planner breaks at some point. Stop the remaining resources in parallel.

@@ -34,7 +34,7 @@ impl Runner {
 
     /// Whether no group is open except these.
     pub fn is_all_closed_except(&self, exempt: &BTreeMap<GroupName, Generation>) -> bool {
-        self.groups.iter().all(|(group, local)| local.opened.is_none() || exempt.contains_key(group))
+        self.indexes.open.iter().all(|group| exempt.contains_key(group))
     }
 
     /// Extends the deadlines of the groups for which the database holds a grace period of this incarnation, and returns

@@ -91,12 +91,12 @@ impl Runner {
     /// Stops added resources that failed, and starts those whose retry is due.
     pub(super) fn retry_newcomers(&mut self, clock: Clock) {
         let (mut failed, mut due) = (Vec::new(), Vec::new());
-        for (group, local) in &self.groups {
+        for (group, local) in self.polled_groups() {
             if local.opened.is_none_or(|opened| opened.phase != Phase::Open) || self.is_in_maintenance(group)
             {
                 continue;
             }
-            for (name, resource) in &local.resources {
+            for (name, resource) in local.resources.iter() {
                 let is_due =
                     resource.newcomer.as_ref().is_none_or(|newcomer| !newcomer.is_backing_off(clock.boot));
                 if resource.awaits_start_retry() && is_due && resource.pending_spec.is_none() {
@@ -121,8 +121,9 @@ impl Runner {
 
     /// Resets the backoff of newcomers whose failures were cleared, so that they are retried immediately.
     pub fn reset_cleared_backoffs(&mut self, has_failures: impl Fn(&GroupName, &ResourceName) -> bool) {
-        for (group, local) in &mut self.groups {
-            for (name, resource) in &mut local.resources {
+        for group in &self.indexes.polled {
+            let Some(local) = self.groups.get_mut(group) else { continue };
+            for (name, resource) in local.resources.iter_mut() {
                 let is_unrecorded = local.failures.iter().any(|failure| failure.resource == *name);
                 if let Some(newcomer) = &mut resource.newcomer
                     && newcomer.retry_at.is_some()

@@ -19,6 +19,7 @@ impl Runner {
     /// Loads the notes that previous incarnations saved since boot. Call it before any [`Runner::apply_revision`].
     pub fn load_start_notes(&mut self, notes: BTreeMap<ResourceId, ResourceSpec>) {
         self.noted_groups = notes.keys().map(|id| id.group.clone()).collect();
+        notes.iter().for_each(|(id, spec)| self.indexes.add_resource(&id.group, &spec.kind));
         self.start_notes = notes;
     }
 
@@ -91,8 +92,9 @@ impl Runner {
             return;
         }
         for (id, spec) in std::mem::take(&mut self.start_notes) {
+            self.indexes.add_resource(&id.group, &spec.kind);
             let local =
-                self.groups.entry(id.group.clone()).or_insert_with(|| LocalGroup::removed(id.group.clone()));
+                self.groups.entry(id.group.clone()).or_insert_with(|| LocalGroup::new(id.group.clone()));
             let resource =
                 LocalResource { has_start_note: true, pending_spec: Some(None), ..LocalResource::new(spec) };
             self.effects.push(Effect::RegisterResource(resource.to_instance(&id.group)));

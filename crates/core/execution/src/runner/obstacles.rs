@@ -158,7 +158,7 @@ impl Runner {
         outcome: &Outcome,
     ) {
         // Never start a resource behind a gate that has closed during the probe, or is not open yet.
-        self.stop_expired_groups(clock);
+        self.stop_if_expired(clock, group);
         let Some(local) = self.groups.get(group) else { return };
         let is_open = local.opened.is_some_and(|opened| opened.phase == Phase::Open);
         if !is_open
@@ -252,7 +252,9 @@ impl Runner {
     /// Validates the addresses of groups on other nodes if the interfaces that are down here have changed.
     pub fn check_standby_addresses(&mut self, links_down: &[String]) {
         let mut due = Vec::new();
-        for (group, local) in self.groups.iter().filter(|(group, _)| !self.held.contains_key(*group)) {
+        for (group, local) in
+            self.groups_with_addresses().filter(|(group, _)| !self.held.contains_key(*group))
+        {
             let is_due = |(name, resource): &(&ResourceName, &LocalResource)| {
                 let is_refused =
                     resource.obstacle.as_ref().is_some_and(|obstacle| obstacle.detected_by == Verb::Probe);
@@ -276,9 +278,9 @@ impl Runner {
     /// Validates the disks and probes of groups on other nodes when they are due. An obstacle has its own schedule.
     pub(super) fn check_standby_resources(&mut self, clock: Clock) {
         let mut due = Vec::new();
-        for (group, local) in &self.groups {
+        for (group, local) in self.polled_groups() {
             let is_due = |(name, resource): &(&ResourceName, &LocalResource)| {
-                (resource.is_block_device() || resource.spec.is_load_balancer_probe())
+                resource.has_standby_checks()
                     && resource.next_standby_check <= clock.boot
                     && resource.obstacle.is_none()
                     && !self.held.contains_key(group)
@@ -297,8 +299,8 @@ impl Runner {
     /// Repeats the check of every obstacle that is due.
     pub(super) fn recheck_obstacles(&mut self, clock: Clock) {
         let mut due = Vec::new();
-        for (group, local) in &self.groups {
-            for (name, resource) in &local.resources {
+        for (group, local) in self.polled_groups() {
+            for (name, resource) in local.resources.iter() {
                 let is_idle = resource.call.is_none() && resource.state == State::Offline;
                 let obstacle =
                     resource.obstacle.as_ref().filter(|known| is_idle && known.next_check <= clock.boot);
@@ -337,6 +339,19 @@ impl LocalResource {
     fn is_block_device(&self) -> bool {
         self.spec.kind.has(Feature::PhysicalDisk)
             && matches!(self.spec.parameters.get("device"), Some(Value::Text(device)) if device.starts_with("/dev/"))
+    }
+
+    /// Whether [`Runner::check_standby_resources`] applies to the resource.
+    pub(super) fn has_standby_checks(&self) -> bool {
+        self.is_block_device() || self.spec.is_load_balancer_probe()
+    }
+
+    /// Whether a successful validation changes nothing.
+    pub(super) fn is_idle_without_findings(&self) -> bool {
+        self.state == State::Offline
+            && self.obstacle.is_none()
+            && self.pending_failure.is_none()
+            && self.pending_spec.is_none()
     }
 
     fn is_idle_address(&self) -> bool {

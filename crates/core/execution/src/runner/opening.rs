@@ -40,12 +40,22 @@ impl Runner {
 
     /// Adopts groups found running, extends the gate deadlines of open groups, and retries releases.
     pub(super) fn reconcile_with_lease(&mut self, clock: Clock) {
+        self.adopt_running_groups(clock);
+        self.write_deadlines(clock);
+        self.retry_releases(clock);
+        self.advance_migrations(clock);
+    }
+
+    /// Returns whether an owned group was found running.
+    pub(super) fn adopt_running_groups(&mut self, clock: Clock) -> bool {
         self.inherit_ownerships(clock);
         self.probe_orphans();
         self.close_revoked_in_maintenance(clock);
         // An owned group that was found running is opened as soon as there is a lease.
+        let held = self.indexes.polled.iter().filter_map(|name| self.held.get_key_value(name));
         let found: Vec<GroupGeneration> =
-            self.held.iter().filter(|(name, _)| self.is_found_running(name)).map(to_ownership).collect();
+            held.filter(|(name, _)| self.is_found_running(name)).map(to_ownership).collect();
+        let has_found = !found.is_empty();
         for ownership in found {
             if self.runs_superseded_primary(&ownership.group) && !self.lease_remaining(clock).is_zero() {
                 // Without a lease, the local database may be out of date. This deadline has passed, so the group stops.
@@ -57,43 +67,49 @@ impl Runner {
                 self.holder.adopt_gate(clock.boot, ownership, deadline);
             }
         }
+        has_found
+    }
+
+    pub(super) fn write_deadlines(&mut self, clock: Clock) {
+        self.has_written_deadlines = true;
         for (ownership, until) in self.holder.extend_deadlines(clock.boot) {
             // An adopted deadline may include a grace period that has ended since.
-            let until = until
-                .min(self.holder.lease_expiry().unwrap_or(until).plus(self.restart_grace(&ownership.group)));
+            let lease = self.holder.lease_expiry().filter(|lease| *lease < until);
+            let until =
+                lease.map_or(until, |lease| until.min(lease.plus(self.restart_grace(&ownership.group))));
+            let group = ownership.group;
+            let Some(local) = self.groups.get(&group) else { continue };
             // The group may have been adopted before this node learned that it must be a replica.
-            if self.awaits_role(&ownership.group) {
+            if self.awaits_role(local) {
                 continue;
             }
-            let targets = self.gate_targets(&ownership.group);
-            let Some(local) = self.groups.get_mut(&ownership.group) else { continue };
-            if local.opened.is_some() && std::mem::take(&mut local.is_stop_order_outdated) {
+            let (targets, addresses_up) = (self.gate_targets_of(local), local.addresses_up());
+            if local.opened.is_some()
+                && local.is_stop_order_outdated
+                && let Some(local) = self.groups.get_mut(&group)
+            {
+                local.is_stop_order_outdated = false;
                 self.effects.push(Effect::UpdateStopOrder {
-                    group: ownership.group.clone(),
+                    group: group.clone(),
                     until,
                     stop_order: local.stop_order(),
                 });
             }
-            let (group, addresses_up) = (ownership.group, local.addresses_up());
             self.effects.push(Effect::ExtendDeadline { group, targets, addresses_up, until });
         }
-        self.retry_releases(clock);
-        self.advance_migrations(clock);
     }
 
     fn is_found_running(&self, name: &GroupName) -> bool {
         let Some(local) = self.groups.get(name) else { return false };
         let is_serving = local.resources.values().any(|resource| resource.state.is_serving());
-        local.opened.is_none() && is_serving && !self.awaits_role(name)
+        local.opened.is_none() && is_serving && !self.awaits_role(local)
     }
 
     /// Whether a closed group must be a replica, and has a resource that has not been probed yet.
-    fn awaits_role(&self, name: &GroupName) -> bool {
-        let is_unprobed = |local: &LocalGroup| {
-            local.opened.is_none()
-                && local.resources.values().any(|resource| resource.state == State::Unknown)
-        };
-        self.must_be_replica(name) && self.groups.get(name).is_some_and(is_unprobed)
+    fn awaits_role(&self, local: &LocalGroup) -> bool {
+        local.opened.is_none()
+            && local.resources.values().any(|resource| resource.state == State::Unknown)
+            && self.must_be_replica(&local.name)
     }
 
     /// Whether the group may not be opened with a running primary. In maintenance mode, the administrator decides.
@@ -126,6 +142,16 @@ impl Runner {
                     self.stop_and_close(&ownership.group);
                 }
             }
+        }
+    }
+
+    /// Calls [`Self::stop_expired_groups`] if this group has expired, and is not being stopped yet. When a lease expires,
+    /// there is an input for each group, and only the first has to visit all of them.
+    pub(super) fn stop_if_expired(&mut self, clock: Clock, group: &GroupName) {
+        if self.holder.has_expired(clock.boot, group)
+            && !self.groups.get(group).is_some_and(LocalGroup::is_closing)
+        {
+            self.stop_expired_groups(clock);
         }
     }
 

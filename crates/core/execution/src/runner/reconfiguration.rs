@@ -17,6 +17,7 @@ use std::sync::Arc;
 impl Runner {
     pub(super) fn apply_configuration(&mut self, spec: &Arc<ClusterSpec>) {
         let before = std::mem::replace(&mut self.spec, Arc::clone(spec));
+        self.has_storage = spec.groups.iter().any(super::standby_services::provides_storage);
         for group in &spec.groups {
             if self.groups.get(&group.name).is_none_or(|local| !local.has_spec(group)) {
                 self.configure_group(group, &before);
@@ -36,11 +37,13 @@ impl Runner {
     /// Applies the configuration of a new or changed group. `before` is the previous cluster configuration.
     fn configure_group(&mut self, spec: &GroupSpec, before: &ClusterSpec) {
         let gates = self.installed_gates(&spec.name);
-        let local = self.groups.entry(spec.name.clone()).or_insert_with(|| LocalGroup::new(spec.clone()));
+        let local =
+            self.groups.entry(spec.name.clone()).or_insert_with(|| LocalGroup::new(spec.name.clone()));
         local.spec = Some(spec.clone());
         local.is_stop_order_outdated = true;
         let mut unknown = Vec::new();
         for item in &spec.resources {
+            self.indexes.add_resource(&spec.name, &item.kind);
             let needs_dirsync = super::mount_options::needs_dirsync(spec, item);
             match local.resources.get_mut(&item.name) {
                 None => {
@@ -132,7 +135,7 @@ fn was_configured(before: &ClusterSpec, item: &ResourceSpec) -> bool {
 }
 
 fn mark_removed_resources(local: &mut LocalGroup, spec: &GroupSpec) {
-    for (name, resource) in &mut local.resources {
+    for (name, resource) in local.resources.iter_mut() {
         if spec.resources.iter().all(|item| item.name != *name) {
             resource.pending_spec = Some(None);
         }
@@ -140,9 +143,10 @@ fn mark_removed_resources(local: &mut LocalGroup, spec: &GroupSpec) {
 }
 
 fn set_implicit_dependencies(local: &mut LocalGroup, spec: &GroupSpec) {
+    let order = spec.start_order();
     for item in &spec.resources {
         if let Some(resource) = local.resources.get_mut(&item.name) {
-            let implied = spec.implied_order(item);
+            let implied = order.implied_order(item);
             resource.implicit_dependencies =
                 implied.required.into_iter().chain(implied.ordered).cloned().collect();
         }

@@ -73,8 +73,7 @@ impl Runner {
     /// The state of the instances that have changed since report number `since`. An interruption that has already
     /// ended precedes the current state of its instance.
     pub fn service_changes(&self, clock: Clock, since: u64) -> impl Iterator<Item = ServiceStatus> {
-        let changed = self.groups.values().filter(move |local| local.changed_at_report > since);
-        changed.flat_map(move |local| {
+        self.changed_groups(since).flat_map(move |local| {
             let current = self.service_status(clock, local);
             let gap = local
                 .enforcement

@@ -10,6 +10,7 @@ use crate::drill::StandbyReport;
 use model::desired::{GroupSpec, ResourceSpec};
 use model::{GroupName, Moment, ResourceName};
 use planner::State;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The delay before the first check of a service. A new group is placed during this time.
@@ -35,31 +36,39 @@ impl Runner {
         }
     }
 
+    /// The open groups whose required resources all run. Such a start replaces the result of a drill.
+    pub fn online_groups(&self) -> BTreeSet<GroupName> {
+        let is_online = |local: &&LocalGroup| {
+            let mut required = local.resources.values().filter(|it| !it.spec.policy.optional);
+            required.all(|resource| resource.state.is_serving())
+        };
+        let open = self.indexes.open.iter().filter_map(|name| self.groups.get(name));
+        open.filter(is_online).map(|local| local.name.clone()).collect()
+    }
+
     /// Validates the service whose check is most overdue.
     pub(super) fn check_standby_services(&mut self, clock: Clock) {
         if clock.boot < self.next_service_check {
             return;
         }
         self.next_service_check = clock.boot.plus(CHECK_SPACING);
-        let has_storage = self.has_storage();
-        let mut most_overdue: Option<(Moment, &GroupName, &ResourceName)> = None;
-        for (group, local) in &mut self.groups {
-            if self.held.contains_key(group) || !local.is_self_contained(has_storage) {
-                continue;
-            }
+        let mut most_overdue: Option<(Moment, &GroupName, ResourceName)> = None;
+        for group in self.indexes.with_services.iter().filter(|group| !self.held.contains_key(*group)) {
+            let local = self.groups.get_mut(group).filter(|local| local.is_self_contained(self.has_storage));
+            let Some(local) = local else { continue };
             for (name, resource) in local.resources.iter_mut().filter(|(_, it)| it.is_idle_service()) {
                 if resource.next_standby_check == Moment::default() {
                     resource.next_standby_check = clock.boot.plus(FIRST_CHECK_DELAY);
                 }
                 let due = resource.next_standby_check;
-                let is_first = most_overdue.is_none_or(|(earliest, ..)| due < earliest);
+                let is_first = most_overdue.as_ref().is_none_or(|(earliest, ..)| due < *earliest);
                 // An obstacle has its own schedule.
                 if due <= clock.boot && is_first && resource.obstacle.is_none() {
-                    most_overdue = Some((due, group, name));
+                    most_overdue = Some((due, group, name.clone()));
                 }
             }
         }
-        let Some((group, name)) = most_overdue.map(|(_, group, name)| (group.clone(), name.clone())) else {
+        let Some((group, name)) = most_overdue.map(|(_, group, name)| (group.clone(), name)) else {
             return;
         };
         if let Ok(resource) = self.resource_mut(&group, &name) {
@@ -72,16 +81,12 @@ impl Runner {
     pub(super) fn is_standby_service(&self, group: &GroupName, name: &ResourceName) -> bool {
         self.groups.get(group).is_some_and(|local| {
             local.resources.get(name).is_some_and(LocalResource::is_idle_service)
-                && local.is_self_contained(self.has_storage())
+                && local.is_self_contained(self.has_storage)
         })
-    }
-
-    fn has_storage(&self) -> bool {
-        self.spec.groups.iter().any(provides_storage)
     }
 }
 
-fn provides_storage(group: &GroupSpec) -> bool {
+pub(super) fn provides_storage(group: &GroupSpec) -> bool {
     group.resources.iter().any(|resource| resource.storage_access().is_some())
 }
 

@@ -18,7 +18,7 @@ impl Runner {
         for (group, local) in self.groups.iter_mut().filter(|(group, _)| !self.held.contains_key(*group)) {
             let is_idle =
                 |resource: &LocalResource| resource.state == State::Offline && resource.call.is_none();
-            for (name, resource) in &mut local.resources {
+            for (name, resource) in local.resources.iter_mut() {
                 resource.stray_address = match resource.spec.exclusive_claim() {
                     Some((_, ExclusiveClaim::Address(address))) if is_idle(resource) => {
                         here.contains(&address).then_some(address)

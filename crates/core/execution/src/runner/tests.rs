@@ -9,6 +9,7 @@ mod notes;
 mod reconfiguration;
 mod recovery;
 mod role_recovery;
+mod scale;
 mod shutdown;
 mod virtual_ips;
 

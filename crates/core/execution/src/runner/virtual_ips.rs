@@ -22,7 +22,7 @@ impl Runner {
     /// The virtual IPs of the cluster configuration, except those that may be active on several nodes at once.
     pub fn virtual_ips(&self) -> BTreeMap<IpAddr, VirtualIpState> {
         let mut all = BTreeMap::new();
-        for local in self.groups.values() {
+        for (_, local) in self.groups_with_addresses() {
             let is_clone = local.spec.as_ref().is_some_and(|spec| spec.policy.clones.is_some());
             for resource in local.resources.values() {
                 if gate_scope(&resource.spec.kind) == GateScope::Address

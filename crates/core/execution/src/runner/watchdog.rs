@@ -56,7 +56,8 @@ impl Runner {
 
     /// The systemd services that run here, with the names of their units.
     pub fn services_online(&self) -> Vec<(ResourceId, String)> {
-        let running = self.groups.iter().flat_map(|(group, local)| {
+        let groups = self.indexes.with_services.iter().filter_map(|name| self.groups.get_key_value(name));
+        let running = groups.flat_map(|(group, local)| {
             let online = local.resources.values().filter(|resource| resource.state.is_serving());
             online.map(move |resource| (group, &resource.spec))
         });

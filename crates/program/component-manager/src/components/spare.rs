@@ -22,6 +22,9 @@ pub struct GroupWithoutSpare {
 
 /// All groups without a spare node.
 pub fn groups_without_spare(state: &ClusterState) -> Vec<GroupWithoutSpare> {
+    if state.nodes.values().all(|node| !node.readiness.maintenance && node.readiness.resources.is_empty()) {
+        return Vec::new();
+    }
     state.spec.groups.iter().filter_map(|group| check_group(state, group)).collect()
 }
 

@@ -7,6 +7,7 @@
 
 use crate::node::Node;
 use crate::node::obstacle::MembershipObstacle;
+use crate::used_types::UsedTypes;
 use model::TypeName;
 use model::desired::ClusterSpec;
 use model::stored::{Actor, Command, TypeProblem};
@@ -77,6 +78,7 @@ pub(crate) async fn reconcile_types(node: Arc<Node>) {
 /// Caches the availability of the types that are not registered plug-ins.
 #[derive(Default)]
 struct TypeCache {
+    configured: UsedTypes,
     used: BTreeSet<TypeName>,
     checked_at: Option<Instant>,
     others: TypeAvailabilityMap,
@@ -84,8 +86,12 @@ struct TypeCache {
 
 impl TypeCache {
     /// The status of each type: `None` if it is usable, otherwise the problem.
-    async fn types(&mut self, node: &Node, spec: &ClusterSpec) -> BTreeMap<TypeName, Option<TypeProblem>> {
-        let all = spec.groups.iter().flat_map(|group| &group.resources).map(|resource| &resource.kind);
+    async fn types(
+        &mut self,
+        node: &Node,
+        spec: &Arc<ClusterSpec>,
+    ) -> BTreeMap<TypeName, Option<TypeProblem>> {
+        let all = self.configured.get(spec);
         let used: BTreeSet<TypeName> = all.filter(|kind| spec.library(kind).is_none()).cloned().collect();
         let fresh = self.checked_at.is_some_and(|checked_at| checked_at.elapsed() < AGENT_CHECK_INTERVAL);
         if !fresh || used != self.used {

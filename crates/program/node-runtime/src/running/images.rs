@@ -3,6 +3,7 @@
 //! The results reach the database with the node's capabilities (`gates`). `execution::images` compares them.
 
 use crate::node::Node;
+use crate::used_types::UsedTypes;
 use api::Alarm;
 use execution::images::{containers_of_node, image_verdicts, reference_containers, replaced_images};
 use model::stored::{ClusterState, ImageRecord, NodeRecord, StartedImage};
@@ -40,10 +41,16 @@ const ERROR_CHARS_MAX: usize = 200;
 /// Keeps the images in this node's capabilities current. Never returns.
 pub async fn watch_images(node: Arc<Node>) {
     let (mut problems, mut started) = (BTreeMap::new(), BTreeMap::new());
-    let mut cache = ImageCache::default();
+    let (mut cache, mut types) = (ImageCache::default(), UsedTypes::default());
     loop {
         let state = node.state();
-        if let Some(member) = node.id().and_then(|id| state.nodes.get(&id)) {
+        let member = node.id().and_then(|id| state.nodes.get(&id));
+        if member.is_some()
+            && !types.get(&state.spec).any(|kind| kind.has(model::catalogue::Feature::Container))
+        {
+            (cache, problems, started) = Default::default();
+            node.running.lock().gates.set_images(BTreeMap::new(), BTreeMap::new());
+        } else if let Some(member) = member {
             let containers = containers_of_node(&state, member);
             let names = containers.filter_map(|(_, resource)| resource.container_image()).map(str::to_owned);
             let names: BTreeSet<String> = names.collect();

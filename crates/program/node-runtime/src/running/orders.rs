@@ -65,6 +65,8 @@ pub async fn execute_orders(node: &Arc<Node>, orders: &[&Order]) -> Vec<OrderRes
     for next_order in orders {
         results.push(execute_order(node, next_order));
         tokio::task::yield_now().await;
+        // The monitor has the same real-time priority, and would wait for a whole time slice.
+        std::thread::yield_now();
     }
     results
 }

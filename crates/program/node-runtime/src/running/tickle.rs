@@ -140,12 +140,15 @@ async fn watch_virtual_ips(node: &Node) {
     let mut changes = node.running.changes.subscribe();
     let mut reported = BTreeMap::new();
     loop {
+        let began = std::time::Instant::now();
         let addresses = read_virtual_ips(node);
+        // With thousands of addresses, this must leave most of the time to the starts.
+        let delay = ADDRESS_POLL_INTERVAL_MIN.max(began.elapsed() * 10);
         if addresses != reported {
             reported.clone_from(&addresses);
             node.running.tickles.send_input(Input::Addresses(addresses)).await;
         }
-        tokio::time::sleep(ADDRESS_POLL_INTERVAL_MIN).await;
+        tokio::time::sleep(delay).await;
         // This cannot fail, because `node` owns the sender.
         let _ = changes.changed().await;
     }

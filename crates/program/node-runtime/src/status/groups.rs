@@ -130,7 +130,9 @@ fn map_groups<R>(
 /// The reports that this node has received as the leader, and its own.
 fn current_reports(node: &Node, state: &ClusterState) -> Reports {
     let (mut reports, _) = node.leading.runtime_reports();
-    if let Some(report) = node.running.report(0) {
+    // A full report of many groups would hold the lock of the runner for a long time.
+    let own = node.id().and_then(|id| reports.latest(id)).filter(|own| own.incarnation == node.incarnation());
+    if let Some(report) = node.running.report(own.map_or(0, |own| own.number)) {
         reports.merge(report);
     }
     reports.with_configured_names(state)
