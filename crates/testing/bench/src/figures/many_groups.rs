@@ -1,29 +1,44 @@
-//! Time from one `apply` until many groups are online, and leader changes during that time. Then measures the
-//! failover of the third of the groups that one node owns, and whether a large `apply` interrupts a running group.
+//! Time from one `apply` until many groups are online, and leader changes during that time. Then measures the idle
+//! daemons, the failover of the third of the groups that one node owns, and whether a large `apply` interrupts a
+//! running group.
 
 use crate::cluster::{BenchSettings, Cluster};
+use crate::daemon::Daemon;
 use crate::problem::{BenchError, ErrorContext as _};
-use crate::report::{Figure, Target, in_ms};
+use crate::report::{Figure, Target};
 use api::{ApplyRequest, Status};
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-/// Number of groups in each round. The first is the reference for the others.
-const SIZES: [usize; 3] = [100, 400, 1_000];
+/// Number of groups in each round.
+const SIZES: [usize; 4] = [100, 1_000, 3_000, 10_000];
 
 /// Number of groups that are added beside a running one.
-const ADDED_GROUPS: usize = 3_000;
+const ADDED_GROUPS: usize = 9_999;
+
+/// The target for bringing groups online: 10,000 in 15 s, and fewer in proportion.
+const ONLINE_MS_PER_GROUP: f64 = 1.5;
+
+/// The time for the work that follows the starts to end.
+const SETTLE: Duration = Duration::from_secs(5);
+
+/// The observation period of idle daemons.
+const IDLE_SPAN: Duration = Duration::from_secs(20);
+
+/// The target for an idle daemon, in MiB.
+const MEMORY_MIB_MAX: f64 = 250.0;
 
 /// Timeout for all groups to come online.
 const ONLINE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Poll interval. More frequent polling would distort the result.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The status of many groups is expensive, so more frequent polling would distort the result.
+fn poll_interval(groups: usize) -> Duration {
+    Duration::from_micros(100 * groups.max(1_000) as u64)
+}
 
 /// Runs the benchmark.
 pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut figures = Vec::new();
-    let mut least: Option<f64> = None;
     for size in SIZES {
         let mut cluster = Cluster::form(place).await?;
         let (time, leaders) = match all_online(&mut cluster, file(size), size).await? {
@@ -33,17 +48,32 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
                 break;
             }
         };
-        let target = least.map_or(Target::None, |least| Target::AtMost(least * 10.0));
-        least.get_or_insert(in_ms(time));
-        let note =
-            format!("{} changes of the leader seen; at most ten times as long as {}", leaders, SIZES[0]);
+        let target = Target::AtMost(ONLINE_MS_PER_GROUP * size.max(1_000) as f64);
+        let note = format!("{leaders} changes of the leader seen");
         figures.push(Figure::time(format!("{size} groups online"), time).against(target).note(note));
-        if Some(&size) == SIZES.last() {
-            figures.push(taken_over(&mut cluster, size).await?);
-        }
+        figures.extend(idle_usage(&cluster).await?);
+        figures.push(taken_over(&mut cluster, size).await?);
     }
     figures.extend(added_beside_running_group(place).await?);
     Ok(figures)
+}
+
+/// The mean CPU usage and the highest memory usage of the daemons.
+async fn idle_usage(cluster: &Cluster) -> Result<[Figure; 2], BenchError> {
+    tokio::time::sleep(SETTLE).await;
+    let total = || cluster.daemons.iter().map(Daemon::cpu_time).sum::<Result<Duration, BenchError>>();
+    let before = total()?;
+    tokio::time::sleep(IDLE_SPAN).await;
+    let cores = total()?.saturating_sub(before).div_duration_f64(IDLE_SPAN) / cluster.daemons.len() as f64;
+    let mut memory = 0.0;
+    for daemon in &cluster.daemons {
+        memory = daemon.memory_mib()?.0.max(memory);
+    }
+    Ok([
+        Figure::number("  idle CPU per daemon", cores * 100.0, "%"),
+        Figure::number("  memory of the largest daemon (PSS)", memory, "MiB")
+            .against(Target::AtMost(MEMORY_MIB_MAX)),
+    ])
 }
 
 /// Adds many groups to a cluster that runs a program, which counts its own starts.
@@ -94,7 +124,7 @@ async fn all_online(cluster: &mut Cluster, text: String, size: usize) -> Result<
     client.apply(&request).await.with_context(|| format!("applying {size} groups"))?;
     let mut changes = 0;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(poll_interval(size)).await;
         // Retry if the daemon is too busy to respond.
         let Ok(status) = client.status().await else { continue };
         if status.leader.is_some() && status.leader != leader {
@@ -126,12 +156,12 @@ async fn taken_over(cluster: &mut Cluster, size: usize) -> Result<Figure, BenchE
         online(status) == size && status.groups.iter().all(|group| group.owner.as_ref() != Some(&name))
     };
     while begun.elapsed() < ONLINE_TIMEOUT && !client.status().await.is_ok_and(|status| moved(&status)) {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(poll_interval(size)).await;
     }
     let note = format!("after the takeover delay of {} ms", wait.as_millis());
     let time = begun.elapsed().saturating_sub(wait);
     let figure = Figure::time(format!("{} groups of a lost node online elsewhere", waits.len()), time);
-    Ok(figure.against(Target::AtMost(3_000.0)).note(note))
+    Ok(figure.against(if size <= 1_000 { Target::AtMost(3_000.0) } else { Target::None }).note(note))
 }
 
 fn online(status: &Status) -> usize {

@@ -4,7 +4,7 @@ use super::peers::usage::cpu_time;
 use super::services::{LIMIT, PREPARE, SERVICES, lose};
 use super::{DUMMY, file, outage_figure};
 use crate::cluster::BenchSettings;
-use crate::hosts::{Hosts, MEMBERS};
+use crate::hosts::{Hosts, MEMBERS, Tiebreaker, is_online};
 use crate::problem::BenchError;
 use crate::report::{Figure, Target};
 use api::{EvidenceBasis, Status};
@@ -19,11 +19,11 @@ const DETECTION_ROUNDS_MAX: usize = 4;
 
 const GROUPS: usize = 1_000;
 
-/// Starting all programs at once would overload two CPUs that three nodes share, and leases would expire.
-const GROUPS_PER_APPLY: usize = 50;
+/// Status requests for many groups are expensive, so they must not compete with the starts.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time that the groups of one `apply` get to start undisturbed.
-const START_TIME: Duration = Duration::from_secs(2);
+/// Only detects failures and does not affect results.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The time in which a node with many groups uses up its initial CPU budget.
 const BURST_TIME: Duration = Duration::from_secs(240);
@@ -55,7 +55,7 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
     )?;
     figures.push(takeover(&hosts, place.rounds, false).await?);
     drop(hosts);
-    figures.push(many_groups(place).await?);
+    figures.extend(many_groups(place).await?);
     Ok(figures)
 }
 
@@ -116,26 +116,26 @@ async fn takeover(hosts: &Hosts, rounds: usize, is_drilling: bool) -> Result<Fig
 }
 
 /// The same groups run in both periods, so the difference is the cost of the drills.
-async fn many_groups(place: &BenchSettings) -> Result<Figure, BenchError> {
-    let configuration = |count: usize, keys: &str| {
+async fn many_groups(place: &BenchSettings) -> Result<[Figure; 2], BenchError> {
+    let configuration = |keys: &str| {
         let group = |number| {
             format!(
                 "[[group]]\nname = \"g{number}\"\n{keys}\n[[group.resource]]\nname = \"app\"\ntype = \"process\"\n\
                  command = [\"/bin/sleep\", \"infinity\"]\n"
             )
         };
-        "[cluster]\nname = \"bench\"\n".to_owned() + &(0..count).map(group).collect::<String>()
+        "[cluster]\nname = \"bench\"\n".to_owned() + &(0..GROUPS).map(group).collect::<String>()
     };
-    let undrilled = |count| configuration(count, "drill = \"off\"");
-    let hosts = Hosts::form(&place.binary, &undrilled(GROUPS_PER_APPLY)).await?;
-    for count in (2 * GROUPS_PER_APPLY..=GROUPS).step_by(GROUPS_PER_APPLY) {
-        hosts.run(0, &["apply", "--file", "-"], &undrilled(count))?;
-        // Status requests for many groups are expensive, so they must not compete with the starts.
-        sleep(START_TIME).await;
-        hosts.wait_until_stable().await?;
+    let hosts = Hosts::form_empty(&place.binary, Tiebreaker::Node, MEMBERS).await?;
+    let began = Instant::now();
+    hosts.run(0, &["apply", "--file", "-"], &configuration("drill = \"off\""))?;
+    while began.elapsed() < START_TIMEOUT && !hosts.poll_statuses().await.iter().flatten().any(is_online) {
+        sleep(POLL_INTERVAL).await;
     }
+    let start = Figure::time(format!("{GROUPS} programs online after one apply"), began.elapsed());
+    hosts.wait_until_stable().await?;
     let without = cpu_percent(&hosts).await?;
-    hosts.run(0, &["apply", "--file", "-"], &configuration(GROUPS, ""))?;
+    hosts.run(0, &["apply", "--file", "-"], &configuration(""))?;
     sleep(BURST_TIME).await;
     let with = cpu_percent(&hosts).await?;
     let statuses = hosts.poll_statuses().await;
@@ -145,7 +145,7 @@ async fn many_groups(place: &BenchSettings) -> Result<Figure, BenchError> {
         protections.flat_map(|it| &it.evidence).filter(|it| it.basis == EvidenceBasis::Drill).count();
     let note = format!("{with:.1} % with drills, {without:.1} % without; {drilled} drills passed so far");
     let name = format!("CPU per node for the drills of {GROUPS} groups");
-    Ok(Figure::number(name, with - without, "%").against(Target::AtMost(CPU_PERCENT_MAX)).note(note))
+    Ok([start, Figure::number(name, with - without, "%").against(Target::AtMost(CPU_PERCENT_MAX)).note(note)])
 }
 
 /// The mean of the members, in percent of one core.
