@@ -2,6 +2,7 @@
 
 use crate::diagnostic::Diagnostic;
 use crate::findings::Findings;
+use crate::keys::{CHECK, CLONES, CLUSTER, GROUP, HOOK, KeyTable, NODE, NOTIFY, RESOURCE, RULE, TYPE};
 use crate::parse::Parsed;
 use crate::read::WebhookSecret;
 use model::catalogue::Feature;
@@ -89,8 +90,8 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
             "`fence`, `[[notify]]` and `[[check]]` have no effect until you run `steadfast cluster upgrade`";
         findings.warning(&parsed.cluster_span, message);
     }
-    if version < 3 {
-        crate::imported::require_protocol_3(parsed, &mut findings);
+    for (subject, required) in unsupported_keys(spec, version) {
+        findings.error(&parsed.cluster_span, upgrade_message(&subject, required));
     }
     if version < 4 && spec.groups.iter().any(|group| group.policy.drill != model::desired::DrillPolicy::Start)
     {
@@ -98,8 +99,7 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
         findings.warning(&parsed.cluster_span, message);
     }
     if version < 3 && spec.profile == model::desired::Profile::Dedicated {
-        let message = "the profile `dedicated` requires protocol 3; upgrade all nodes, then run `steadfast cluster upgrade`";
-        findings.error(&parsed.cluster_span, message);
+        findings.error(&parsed.cluster_span, upgrade_message("the profile `dedicated`", 3));
     }
     let has_extended_webhook = spec.notify.iter().any(|to| matches!(to.channel, Channel::ExtendedWebhook(_)));
     if version < 3 && (has_extended_webhook || !parsed.secrets.is_empty()) {
@@ -108,15 +108,43 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
         findings.error(&parsed.cluster_span, message);
     }
     if version < 3 {
-        let keys = tracking_keys_of_protocol_3(spec).map(|key| key.to_string());
+        let keys = settings_of_protocol_3(spec).map(|key| key.to_string());
         for subject in keys.chain(spec.groups.iter().flat_map(features_of_protocol_3)) {
-            let message = format!(
-                "{subject} requires protocol 3; upgrade all nodes, then run `steadfast cluster upgrade`"
-            );
-            findings.error(&parsed.cluster_span, message);
+            findings.error(&parsed.cluster_span, upgrade_message(&subject, 3));
         }
     }
     findings.into_list()
+}
+
+fn upgrade_message(subject: &str, required: u32) -> String {
+    format!("{subject} requires protocol {required}; upgrade all nodes, then run `steadfast cluster upgrade`")
+}
+
+/// The keys that the configuration sets and protocol `version` lacks, each as its name in messages and the version that
+/// it requires.
+fn unsupported_keys(spec: &model::desired::ClusterSpec, version: u32) -> Vec<(String, u32)> {
+    let groups = || spec.groups.iter();
+    let policies = || groups().map(|group| &group.policy);
+    let by_section = [
+        ("", RESOURCE.unsupported_keys(&groups().flat_map(|group| &group.resources), version)),
+        ("", CLUSTER.unsupported_keys(&std::iter::once(spec), version)),
+        ("", NODE.unsupported_keys(&spec.nodes.iter(), version)),
+        (" of a type", TYPE.unsupported_keys(&spec.types.iter(), version)),
+        (" of a check", CHECK.unsupported_keys(&spec.checks.iter(), version)),
+        (" of a recipient", NOTIFY.unsupported_keys(&spec.notify.iter(), version)),
+        ("", GROUP.unsupported_keys(&groups(), version)),
+        ("", CLONES.unsupported_keys(&policies().flat_map(|policy| &policy.clones), version)),
+        (" of a rule", RULE.unsupported_keys(&policies().flat_map(|policy| &policy.rules), version)),
+        (" of a hook", HOOK.unsupported_keys(&policies().flat_map(|policy| &policy.hooks), version)),
+    ];
+    let mut subjects = Vec::new();
+    for (qualifier, keys) in by_section {
+        for (key, required) in keys {
+            let name = key.kind.subsection_table().map_or(key.name, KeyTable::header);
+            subjects.push((format!("`{name}`{qualifier}"), required));
+        }
+    }
+    subjects
 }
 
 /// The features of protocol 3 that the group uses, each as the subject of "requires protocol 3".
@@ -143,19 +171,17 @@ fn features_of_protocol_3(group: &model::desired::GroupSpec) -> Vec<String> {
     features
 }
 
-/// The keys of checks, hooks, failback and virtual IPs that the configuration uses and that protocol 2 lacks.
-fn tracking_keys_of_protocol_3(spec: &model::desired::ClusterSpec) -> impl Iterator<Item = &'static str> {
+/// The conditions, kinds of checks and parameters that the configuration uses and that protocol 2 lacks.
+fn settings_of_protocol_3(spec: &model::desired::ClusterSpec) -> impl Iterator<Item = &'static str> {
     let addresses = || {
         let resources = spec.groups.iter().flat_map(|group| &group.resources);
         resources.filter(|resource| resource.kind.has(Feature::VirtualIp))
     };
     let has_parameter = |name: &str| addresses().any(|resource| resource.parameters.contains_key(name));
+    let rules = spec.groups.iter().flat_map(|group| &group.policy.rules);
     let keys = [
+        ("`#health`", rules.flat_map(|rule| rule.node.keys()).any(|name| name.starts_with('#'))),
         ("a check with `interface` or `process`", spec.checks.iter().any(|check| check.builtin.is_some())),
-        ("`user` of a check", spec.checks.iter().any(|check| check.user.is_some())),
-        ("`nodes` of a check", spec.checks.iter().any(|check| !check.nodes.is_empty())),
-        ("`[[group.hook]]`", spec.groups.iter().any(|group| !group.policy.hooks.is_empty())),
-        ("`failback_delay`", spec.groups.iter().any(|group| group.policy.failback_delay_ms.is_some())),
         ("`routes`", has_parameter("routes")),
         ("`virtual_mac`", has_parameter("virtual_mac")),
         ("`routed`", has_parameter("routed")),

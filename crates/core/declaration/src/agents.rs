@@ -6,9 +6,10 @@
 use crate::agent_names::{AgentSuggestion, suggest_agent};
 use crate::diagnostic::Diagnostic;
 use crate::findings::Findings;
+use crate::keys::RESOURCE;
 use crate::parse::Parsed;
 use crate::place::{Located, Span, excerpt};
-use crate::read::{LocatedAgent, LocatedGroup, common_keys, report_key_under_parameters};
+use crate::read::{LocatedAgent, LocatedGroup, report_key_under_parameters};
 use crate::types::resource_type;
 use model::desired::Value;
 use model::{AbsolutePath, TypeName};
@@ -93,7 +94,7 @@ const AMBIGUOUS_KEYS: [&str; 6] = ["name", "type", "exclusive", "optional", "res
 /// Reports resource keys among the parameters of an agent whose metadata is unavailable.
 fn report_misplaced_keys(agent: &LocatedAgent, findings: &mut Findings<'_>) {
     for (name, _) in &agent.parameters {
-        if common_keys().any(|key| key == name.value) && !AMBIGUOUS_KEYS.contains(&name.value.as_str()) {
+        if RESOURCE.has_key(&name.value) && !AMBIGUOUS_KEYS.contains(&name.value.as_str()) {
             report_key_under_parameters(&agent.label, name, findings);
         }
     }
@@ -176,9 +177,7 @@ fn check_agent(agent: &LocatedAgent, description: &TypeDescription, findings: &m
     }
     for problem in description.check(&given) {
         match (&problem, find_parameter(problem.name())) {
-            (ParameterProblem::Unknown { name, .. }, Some((at, _)))
-                if common_keys().any(|key| key == name) =>
-            {
+            (ParameterProblem::Unknown { name, .. }, Some((at, _))) if RESOURCE.has_key(name) => {
                 report_key_under_parameters(label, at, findings);
             }
             (ParameterProblem::Unknown { name, nearest }, Some((at, _))) => {

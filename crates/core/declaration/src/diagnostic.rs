@@ -34,6 +34,18 @@ pub struct Diagnostic {
 }
 
 impl Diagnostic {
+    /// Renders the position, the message and the suggestion on one line, for a log.
+    pub fn render_line(&self, file_name: &str) -> String {
+        let suggestion = self.suggestion.as_ref().map(|text| format!("; did you mean `{text}`?"));
+        format!(
+            "{file_name}:{}:{}: {}{}",
+            self.line,
+            self.column,
+            self.message,
+            suggestion.unwrap_or_default()
+        )
+    }
+
     /// Renders the diagnostic with its source line and carets, in the style of a compiler:
     ///
     /// ```text

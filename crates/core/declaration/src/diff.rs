@@ -5,7 +5,6 @@
 
 mod compare;
 mod interruptions;
-mod keys;
 mod text;
 
 pub use compare::diff;

@@ -62,21 +62,3 @@ pub fn check_initial_attributes(
     }
     findings.into_list()
 }
-
-/// Reports the settings for imported resources that nodes before protocol 3 would ignore.
-pub(crate) fn require_protocol_3(parsed: &Parsed, findings: &mut Findings<'_>) {
-    let policies =
-        || parsed.spec.groups.iter().flat_map(|group| &group.resources).map(|resource| &resource.policy);
-    let rules = parsed.spec.groups.iter().flat_map(|group| &group.policy.rules);
-    let keys = [
-        ("#health", rules.flat_map(|rule| rule.node.keys()).any(|name| name.starts_with('#'))),
-        ("check_within", policies().any(|policy| policy.check_within_ms.is_some())),
-        ("instance_name", policies().any(|policy| policy.instance_name.is_some())),
-        ("initial_attributes", !parsed.spec.initial_attributes.is_empty()),
-    ];
-    for (key, _) in keys.into_iter().filter(|(_, is_used)| *is_used) {
-        let message =
-            format!("`{key}` requires protocol 3; upgrade all nodes, then run `steadfast cluster upgrade`");
-        findings.error(&parsed.cluster_span, message);
-    }
-}

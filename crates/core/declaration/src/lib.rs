@@ -5,18 +5,18 @@
 //! valid name. [`check_against`] checks a valid file against the target cluster, and [`check_agents`] checks
 //! its resources against the metadata of their types. [`diff()`] reports what would change, [`types()`]
 //! lists the built-in resource types and their parameters, and [`default_configuration`] is the file that a
-//! new cluster exports.
+//! new cluster exports. [`parse_node_config`] parses the node configuration.
 //!
 //! This crate reads no files (callers pass in the text), applies nothing, and never serializes the desired
 //! state back to TOML: `export` prints the applied text byte for byte, to preserve the administrator's
 //! comments.
 //!
 //! The input arrives over the network, so it is limited by [`TEXT_BYTES_MAX`], [`GROUPS_MAX`],
-//! [`RESOURCES_MAX`] and a nesting check ([`find_excessive_nesting`]; the TOML parser itself rejects more
+//! [`RESOURCES_MAX`] and a nesting check (the TOML parser itself rejects more
 //! than 80 levels).
 //!
-//! See `read` for the parsing of each section, `check` for the constraints between sections, and `diff` for
-//! the comparison.
+//! See [`keys`] for the table of keys, `read` for the parsing of each section, `check` for the constraints
+//! between sections, and `diff` for the comparison.
 
 mod against;
 mod agent_names;
@@ -31,10 +31,12 @@ mod findings;
 mod golden;
 mod imported;
 mod invisible;
+pub mod keys;
 mod locate;
 pub mod merge;
 mod nearest;
 mod nesting;
+mod node_config;
 mod parse;
 mod place;
 mod read;
@@ -53,7 +55,7 @@ pub use diagnostic::{Diagnostic, Severity, render};
 pub use diff::{Change, ChangeKind, Diff, Item, KeyChange, diff, interruptions};
 pub use imported::{PLACEHOLDER, check_initial_attributes, check_placeholders};
 pub use locate::{ResourceFinding, locate_findings};
-pub use nesting::find_excessive_nesting;
+pub use node_config::{NodeConfig, NodeEnvironment, NodeOptions, WatchdogChoice, parse_node_config};
 pub use parse::{
     FAILURES_MAX, GROUPS_MAX, LIBRARIES_MAX, NODES_MAX, Parsed, RESOURCES_MAX, TEXT_BYTES_MAX, TYPES_MAX,
     parse,

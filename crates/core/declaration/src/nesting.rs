@@ -14,7 +14,7 @@ use toml_parser::lexer::TokenKind;
 const OPEN_BRACKETS_MAX: usize = 400;
 
 /// Returns the byte offset of the first bracket that exceeds the nesting limit, if there is one.
-pub fn find_excessive_nesting(text: &str) -> Option<usize> {
+pub(crate) fn find_excessive_nesting(text: &str) -> Option<usize> {
     let mut open = Vec::new();
     for token in Source::new(text).lex() {
         match token.kind() {

@@ -4,6 +4,7 @@ use crate::agents::LocatedRoles;
 use crate::check;
 use crate::diagnostic::Diagnostic;
 use crate::findings::Findings;
+use crate::keys::TOP_LEVEL;
 use crate::nesting::find_excessive_nesting;
 use crate::place::{Located, Span};
 use crate::read::{self, LocatedAgent, LocatedGroup, LocatedNode, LocatedType, Section};
@@ -88,10 +89,6 @@ pub fn parse(text: &str) -> Result<Parsed, Vec<Diagnostic>> {
         return Err(findings.into_list());
     }
     let mut findings = Findings::new(text);
-    if let Some(at) = find_excessive_nesting(text) {
-        findings.error(&(at..at + 1), "invalid TOML: brackets are nested too deeply");
-        return Err(findings.into_list());
-    }
     let Some(mut table) = parse_toml(text, &mut findings) else { return Err(findings.into_list()) };
     read::apply_defaults(&mut table, &mut findings);
     match read_document(text, &table, &mut findings) {
@@ -100,7 +97,12 @@ pub fn parse(text: &str) -> Result<Parsed, Vec<Diagnostic>> {
     }
 }
 
-fn parse_toml<'t>(text: &'t str, findings: &mut Findings<'t>) -> Option<DeTable<'t>> {
+/// Parses the TOML syntax. Returns `None` only if an error was reported.
+pub(crate) fn parse_toml<'t>(text: &'t str, findings: &mut Findings<'t>) -> Option<DeTable<'t>> {
+    if let Some(at) = find_excessive_nesting(text) {
+        findings.error(&(at..at + 1), "invalid TOML: brackets are nested too deeply");
+        return None;
+    }
     let first = match DeTable::parse(text) {
         Ok(table) => return Some(table.into_inner()),
         Err(first) => first,
@@ -135,7 +137,7 @@ fn parse_toml<'t>(text: &'t str, findings: &mut Findings<'t>) -> Option<DeTable<
 /// Reads and checks all sections. Returns `None` only if an error was reported.
 fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Option<Parsed> {
     let root = Section::new(table, 0..0, "the file".to_owned());
-    root.check_keys(&read::TOP_LEVEL, findings);
+    root.check_keys(&TOP_LEVEL.key_names(), findings);
     let cluster = read::cluster(&root, findings);
     let nodes = read::nodes(&root, findings);
     let types = read::types(&root, findings);
@@ -152,11 +154,6 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
     let synchronous_replicas = read::find_synchronous_replicas(&groups);
     let (cluster, types) = (cluster?, types.into_iter().map(name_and_library).collect::<Option<Vec<_>>>()?);
     let spec = ClusterSpec {
-        profile: cluster.profile,
-        stall_policy: cluster.stall_policy,
-        when_none_ready: cluster.when_none_ready,
-        assume_pause_below_ms: cluster.assume_pause_below_ms,
-        maintenance: cluster.maintenance,
         one_at_a_time: cluster.one_at_a_time.iter().map(|list| names(list)).collect(),
         initial_attributes: initial_attributes(&cluster.initial_attributes, &nodes),
         nodes: nodes.into_iter().map(|node| node.spec).collect(),
@@ -164,7 +161,7 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
         groups: keep_apart(groups.into_iter().map(|group| group.spec).collect::<Option<_>>()?, &apart),
         notify,
         checks,
-        places: Default::default(),
+        ..cluster.settings
     };
     Some(Parsed {
         cluster: cluster.name.value,

@@ -4,6 +4,7 @@
 //! missing quotes, or a trailing comma. This module identifies it from the line that has the error.
 
 use crate::invisible::{self, is_invalid_whitespace};
+use crate::keys::{is_flag, is_repeated_section};
 use crate::place::{Span, excerpt};
 use toml::de::{DeTable, DeValue};
 use toml_parser::Source;
@@ -16,18 +17,8 @@ pub(crate) struct SyntaxDiagnosis {
     pub(crate) suggestion: Option<String>,
 }
 
-/// Keys that are booleans in every section that has them.
-const BOOLEAN_KEYS: [&str; 9] = [
-    "maintenance",
-    "unmanaged",
-    "optional",
-    "live_migration",
-    "interleave",
-    "one_by_one",
-    "primary",
-    "read_only",
-    "check",
-];
+/// Parameters that are booleans in every built-in type that has them.
+const BOOLEAN_PARAMETERS: [&str; 2] = ["read_only", "check"];
 
 /// Longer lines are not diagnosed: they are machine-generated and would be slow to analyze.
 const LINE_BYTES_MAX: usize = 4_096;
@@ -157,8 +148,7 @@ impl<'t> Line<'t> {
         {
             return None;
         }
-        let repeated = matches!(name, "node" | "type" | "group" | "group.rule" | "group.resource");
-        let whole = if repeated { format!("[[{name}]]") } else { format!("[{name}]") };
+        let whole = if is_repeated_section(name) { format!("[[{name}]]") } else { format!("[{name}]") };
         let start = self.text.find(header)?;
         let message = format!("mismatched brackets in section header: expected `{whole}`");
         (header != whole).then(|| self.at(start..start + header.len(), message, Some(whole)))
@@ -238,7 +228,7 @@ impl<'t> Line<'t> {
             _ => None,
         };
         let indent = &piece[..piece.len() - piece.trim_start().len()];
-        match flag.filter(|_| BOOLEAN_KEYS.contains(&self.key())) {
+        match flag.filter(|_| is_flag(self.key()) || BOOLEAN_PARAMETERS.contains(&self.key())) {
             Some(flag) => whole.push_str(&format!("{indent}{flag}")),
             None => whole.push_str(&format!("{indent}\"{text}\"")),
         }

@@ -28,7 +28,7 @@ mod tests {
                     !parameter.required || parameter.default.is_none(),
                     "{which}: required, but has a default"
                 );
-                let common = crate::read::common_keys().any(|key| key == parameter.name);
+                let common = crate::keys::RESOURCE.has_key(parameter.name);
                 assert!(!common, "{which}: every resource has a key of this name");
             }
             assert!(kind.parameters.is_sorted_by_key(|parameter| !parameter.required), "{}", kind.name);

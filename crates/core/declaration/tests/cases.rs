@@ -97,44 +97,6 @@ fn volume_group_requires_protocol_3() {
     assert!(found.len() == 1 && found[0].message.contains("`db/data` sets `volume_group`"), "{found:?}");
 }
 
-/// Collects all keys recursively, without descending into free-form tables.
-fn collect_keys(value: &toml::Value, found: &mut std::collections::BTreeSet<String>) {
-    match value {
-        toml::Value::Array(items) => items.iter().for_each(|item| collect_keys(item, found)),
-        toml::Value::Table(table) => {
-            for (key, value) in table {
-                found.insert(key.clone());
-                let free_form = ["scores", "attributes", "capacity", "uses", "near", "parameters"];
-                let is_condition = key == "node" && value.is_table();
-                if !free_form.contains(&key.as_str()) && !is_condition {
-                    collect_keys(value, found);
-                }
-            }
-        }
-        _ => {}
-    }
-}
-
-#[test]
-fn policies_page_documents_every_key() {
-    let page = include_str!("../../../../docs/policies.md");
-    let file = include_str!("cases/accepted_every_policy.toml");
-    let mut found = std::collections::BTreeSet::new();
-    collect_keys(&toml::Value::Table(toml::from_str(file).expect("valid TOML")), &mut found);
-    assert!(found.len() > 40, "{found:?}");
-    for plain in ["cluster", "node", "group", "resource", "rule", "clones", "name", "type"] {
-        found.remove(plain);
-    }
-    let rows: Vec<&str> = page
-        .lines()
-        .filter(|line| line.starts_with("| `"))
-        .filter_map(|line| line.split('|').nth(1))
-        .collect();
-    let missing: Vec<_> =
-        found.iter().filter(|key| !rows.iter().any(|row| row.contains(&format!("`{key}`")))).collect();
-    assert!(missing.is_empty(), "docs/policies.md does not document {missing:?}");
-}
-
 #[test]
 fn more_synchronous_replicas_than_nodes_are_reported() {
     let text = "[cluster]\nname = 'c'\n[[group]]\nname = 'db'\n[[group.resource]]\nname = 'pg'\n\

@@ -7,6 +7,7 @@ mod diff;
 mod hints;
 mod hooks_and_defaults;
 mod imported;
+mod node_config;
 mod properties;
 mod renames;
 mod secrets_and_webhooks;

@@ -1,11 +1,10 @@
 //! The node configuration (`steadfast.toml`): the settings that are needed before the node has joined a cluster.
 //!
 //! All other settings are in the cluster database, so they are identical on every node and cannot be missed on one.
+//! [`declaration::parse_node_config`] parses the text; this module reads the file and supplies the defaults.
 
-use model::desired::parse_duration;
-use model::{AbsolutePath, Endpoint, NodeName};
-use serde::Deserialize;
-use std::net::IpAddr;
+use declaration::{Diagnostic, NodeConfig, NodeEnvironment, WatchdogChoice};
+use model::{Endpoint, NodeName};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -59,38 +58,6 @@ fn default_watchdog() -> Option<Watchdog> {
     (is_enabled && !is_container()).then(|| Watchdog { is_default: true, ..Watchdog::default() })
 }
 
-/// The value of the `watchdog` key.
-#[derive(Deserialize)]
-#[serde(try_from = "String")]
-enum WatchdogChoice {
-    Off,
-    Auto,
-    Device(AbsolutePath),
-}
-
-/// An invalid value in the node configuration.
-#[derive(Debug, thiserror::Error)]
-enum ValueError {
-    #[error("{0}; or use `auto` to detect a watchdog, or `off` for none")]
-    Watchdog(<AbsolutePath as std::str::FromStr>::Err),
-    #[error("`{0}` is not a DNS name such as n1.example.org")]
-    DnsName(String),
-    #[error("`{0}` is not a timeout in whole seconds, `1s` to `600s`")]
-    Seconds(String),
-}
-
-impl TryFrom<String> for WatchdogChoice {
-    type Error = ValueError;
-
-    fn try_from(text: String) -> Result<Self, ValueError> {
-        match text.as_str() {
-            "off" => Ok(Self::Off),
-            "auto" => Ok(Self::Auto),
-            path => path.parse().map(Self::Device).map_err(ValueError::Watchdog),
-        }
-    }
-}
-
 /// An error in loading the node configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -104,78 +71,25 @@ pub enum ConfigError {
         /// The I/O error.
         source: std::io::Error,
     },
-    /// The file is invalid. The message gives the position and what was expected.
-    #[error("{path}:{line}:{column}: {message}")]
+    /// The file has another encoding than TOML requires.
+    #[error("{path}: the file is not valid UTF-8; save it with that encoding")]
+    Encoding {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The file is invalid. The message has one line for each error, with its position and what was expected.
+    #[error("{}", format_errors(path, errors))]
     Invalid {
         /// The file.
         path: PathBuf,
-        /// The line number, starting at 1.
-        line: usize,
-        /// The column in characters, starting at 1.
-        column: usize,
-        /// The problem.
-        message: String,
+        /// The errors in file order; never empty.
+        errors: Vec<Diagnostic>,
     },
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ConfigFile {
-    node: NodeName,
-    data_dir: Option<AbsolutePath>,
-    socket: Option<AbsolutePath>,
-    listen: Endpoint,
-    #[serde(default)]
-    networks: Vec<IpAddr>,
-    watchdog: Option<WatchdogChoice>,
-    watchdog_timeout: Option<Seconds>,
-    #[serde(default)]
-    console_names: Vec<DnsName>,
-    console_certificate: Option<AbsolutePath>,
-}
-
-impl ConfigFile {
-    /// One endpoint per network, with `listen` first.
-    fn endpoints(&self) -> Vec<Endpoint> {
-        let mut endpoints = vec![self.listen];
-        for network in &self.networks {
-            let endpoint = self.listen.with_ip(*network);
-            if !endpoints.contains(&endpoint) {
-                endpoints.push(endpoint);
-            }
-        }
-        endpoints
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(try_from = "String")]
-struct DnsName(String);
-
-impl TryFrom<String> for DnsName {
-    type Error = ValueError;
-
-    fn try_from(text: String) -> Result<Self, ValueError> {
-        match rustls::pki_types::DnsName::try_from(text.as_str()) {
-            Ok(_) => Ok(Self(text.to_lowercase())),
-            Err(_) => Err(ValueError::DnsName(text)),
-        }
-    }
-}
-
-/// A duration in whole seconds, the resolution of watchdog devices.
-#[derive(Deserialize)]
-#[serde(try_from = "String")]
-struct Seconds(Duration);
-
-impl TryFrom<String> for Seconds {
-    type Error = ValueError;
-
-    fn try_from(text: String) -> Result<Self, ValueError> {
-        let is_valid = |span: &Duration| span.subsec_nanos() == 0 && (1..=600).contains(&span.as_secs());
-        let span = parse_duration(&text).filter(is_valid);
-        span.map(Self).ok_or(ValueError::Seconds(text))
-    }
+fn format_errors(path: &Path, errors: &[Diagnostic]) -> String {
+    let file_name = path.to_string_lossy();
+    errors.iter().map(|error| error.render_line(&file_name)).collect::<Vec<_>>().join("\n")
 }
 
 fn resolve_watchdog(
@@ -213,8 +127,9 @@ impl Config {
 
     /// Like [`Self::load`], with other default paths than those of a node.
     pub fn load_with_defaults(path: &Path, defaults: DefaultPaths) -> Result<Self, ConfigError> {
-        let text = std::fs::read_to_string(path)
+        let bytes = std::fs::read(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+        let text = String::from_utf8(bytes).map_err(|_| ConfigError::Encoding { path: path.to_owned() })?;
         Self::parse_with(&text, path, default_watchdog(), defaults)
     }
 
@@ -229,42 +144,20 @@ impl Config {
         default_config: Option<Watchdog>,
         defaults: DefaultPaths,
     ) -> Result<Self, ConfigError> {
-        let invalid = |at: usize, message: String| {
-            let before = &text[..text.floor_char_boundary(at)];
-            let line = before.matches('\n').count() + 1;
-            let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
-            ConfigError::Invalid { path: path.to_owned(), line, column, message }
+        let environment = NodeEnvironment {
+            has_default_watchdog: default_config.is_some(),
+            is_dns_name: |name| rustls::pki_types::DnsName::try_from(name).is_ok(),
         };
-        if let Some(at) = declaration::find_excessive_nesting(text) {
-            return Err(invalid(at, "brackets are nested too deeply".to_owned()));
-        }
-        let file: ConfigFile = toml::from_str(text).map_err(|error| {
-            let at = error.span().map_or(0, |span| span.start);
-            invalid(at, error.message().to_owned())
-        })?;
-        let endpoints = file.endpoints();
-        if !file.networks.is_empty() && !file.networks.contains(&file.listen.0.ip()) {
-            let at = text.find("networks").unwrap_or(0);
-            let ip = file.listen.0.ip();
-            return Err(invalid(at, format!("`networks` must include the address of `listen`, {ip}")));
-        }
-        if endpoints.len() > 8 {
-            return Err(invalid(0, "at most 8 networks are supported".to_owned()));
-        }
-        let timeout = file.watchdog_timeout.map(|timeout| timeout.0);
-        let watchdog = resolve_watchdog(file.watchdog, timeout, default_config);
-        if watchdog.is_none() && timeout.is_some() {
-            let at = text.find("watchdog_timeout").unwrap_or(0);
-            return Err(invalid(at, "`watchdog_timeout` requires a `watchdog`".to_owned()));
-        }
+        let NodeConfig { node, endpoints, options } = declaration::parse_node_config(text, environment)
+            .map_err(|errors| ConfigError::Invalid { path: path.to_owned(), errors })?;
         Ok(Self {
-            node: file.node,
-            data_dir: file.data_dir.map_or(defaults.data_dir.into(), |path| path.to_path_buf()),
-            socket: file.socket.map_or(defaults.socket.into(), |path| path.to_path_buf()),
+            node,
+            data_dir: options.data_dir.map_or(defaults.data_dir.into(), |path| path.to_path_buf()),
+            socket: options.socket.map_or(defaults.socket.into(), |path| path.to_path_buf()),
             endpoints,
-            watchdog,
-            console_names: file.console_names.into_iter().map(|name| name.0).collect(),
-            console_certificate: file.console_certificate.map(|path| path.to_path_buf()),
+            watchdog: resolve_watchdog(options.watchdog, options.watchdog_timeout, default_config),
+            console_names: options.console_names,
+            console_certificate: options.console_certificate.map(|path| path.to_path_buf()),
         })
     }
 }
@@ -286,6 +179,21 @@ mod tests {
         .unwrap();
         let endpoints: Vec<String> = config.endpoints.iter().map(ToString::to_string).collect();
         assert_eq!(endpoints, ["10.99.0.1:7400", "10.99.1.1:7400"]);
+    }
+
+    #[test]
+    fn console_names_follow_the_rules_for_certificates() {
+        let with =
+            |name: &str| parse(&format!("node = 'n1'\nlisten = '10.0.0.1:1'\nconsole_names = ['{name}']"));
+        assert_eq!(with("N_1.example.org.").unwrap().console_names, ["n_1.example.org."]);
+        assert!(with("10.0.0.1").unwrap_err().to_string().contains("is not a DNS name"));
+    }
+
+    #[test]
+    fn utf16_is_reported_as_the_wrong_encoding() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"\xff\xfen\0").unwrap();
+        assert!(matches!(Config::load(file.path()), Err(ConfigError::Encoding { .. })));
     }
 
     #[test]

@@ -1,22 +1,22 @@
 //! Compares configurations by converting each object to a list of keys with string values.
 
-use super::keys::{Keys, cluster_keys, group_keys, node_keys, resource_keys, type_keys};
 use super::{Change, ChangeKind, Diff, Item, KeyChange};
+use crate::keys::{Entries, GROUP, NODE, RESOURCE, TOP_LEVEL, TYPE, Table};
 use model::desired::{ClusterSpec, NodeSpec, ResourceSpec, TypeSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the changes from `old` to `new`. The list of changes is empty if and only if the specs are equal.
 pub fn diff(old: &ClusterSpec, new: &ClusterSpec, text_differs: bool) -> Diff {
     let mut changes = Vec::new();
-    let mut keys = diff_keys(&cluster_keys(old), &cluster_keys(new));
+    let mut keys = diff_keys(&TOP_LEVEL.diff_entries(old), &TOP_LEVEL.diff_entries(new));
     keys.extend(diff_order("order of nodes", &old.nodes, &new.nodes, |node| node.name.to_string()));
     keys.extend(diff_order("order of types", &old.types, &new.types, |plugin| plugin.name.to_string()));
     keys.extend(diff_order("order of groups", &old.groups, &new.groups, |group| group.name.to_string()));
     changes.extend(changed(Item::Cluster, keys));
     let item = |node: &NodeSpec| Item::Node(node.name.clone());
-    diff_objects(&old.nodes, &new.nodes, |node| node.name.clone(), item, node_keys, &mut changes);
+    diff_objects(&old.nodes, &new.nodes, |node| node.name.clone(), item, &NODE, &mut changes);
     let item = |plugin: &TypeSpec| Item::Type(plugin.name.clone());
-    diff_objects(&old.types, &new.types, |plugin| plugin.name.clone(), item, type_keys, &mut changes);
+    diff_objects(&old.types, &new.types, |plugin| plugin.name.clone(), item, &TYPE, &mut changes);
     diff_groups(old, new, &mut changes);
     Diff { changes, text_differs }
 }
@@ -28,9 +28,9 @@ fn diff_groups(old: &ClusterSpec, new: &ClusterSpec, changes: &mut Vec<Change>) 
         let item = Item::Group(group.name.clone());
         let before = old_by_name.get(&group.name).copied();
         match before {
-            None => changes.push(added(item, group_keys(group))),
+            None => changes.push(added(item, GROUP.diff_entries(group))),
             Some(before) => {
-                let mut keys = diff_keys(&group_keys(before), &group_keys(group));
+                let mut keys = diff_keys(&GROUP.diff_entries(before), &GROUP.diff_entries(group));
                 let name = |resource: &ResourceSpec| resource.name.to_string();
                 keys.extend(diff_order("order of resources", &before.resources, &group.resources, name));
                 changes.extend(changed(item, keys));
@@ -39,7 +39,7 @@ fn diff_groups(old: &ClusterSpec, new: &ClusterSpec, changes: &mut Vec<Change>) 
         let before = before.map_or(&[][..], |before| &before.resources);
         let item = |resource: &ResourceSpec| Item::Resource(group.name.clone(), resource.name.clone());
         let name = |resource: &ResourceSpec| resource.name.clone();
-        diff_objects(before, &group.resources, name, item, resource_keys, changes);
+        diff_objects(before, &group.resources, name, item, &RESOURCE, changes);
     }
     for group in old.groups.iter().filter(|group| !in_new.contains(&group.name)) {
         changes.push(removed(Item::Group(group.name.clone())));
@@ -51,14 +51,15 @@ fn diff_groups(old: &ClusterSpec, new: &ClusterSpec, changes: &mut Vec<Change>) 
 }
 
 /// Compares objects that have no children: first those in `new`, in order, then those that only `old` has.
-fn diff_objects<T, N: Ord>(
+fn diff_objects<T, D, N: Ord>(
     old: &[T],
     new: &[T],
     name: impl Fn(&T) -> N,
     item: impl Fn(&T) -> Item,
-    keys: impl Fn(&T) -> Keys,
+    table: &Table<T, D>,
     changes: &mut Vec<Change>,
 ) {
+    let keys = |object| table.diff_entries(object);
     let old_by_name: BTreeMap<N, &T> = old.iter().map(|object| (name(object), object)).collect();
     let in_new: BTreeSet<N> = new.iter().map(&name).collect();
     for object in new {
@@ -72,7 +73,7 @@ fn diff_objects<T, N: Ord>(
     );
 }
 
-fn added(item: Item, keys: Keys) -> Change {
+fn added(item: Item, keys: Entries) -> Change {
     let keys = keys.into_iter().map(|(key, new)| KeyChange { key, old: None, new: Some(new) }).collect();
     Change { item, kind: ChangeKind::Added, keys }
 }
@@ -85,8 +86,8 @@ fn removed(item: Item) -> Change {
     Change { item, kind: ChangeKind::Removed, keys: Vec::new() }
 }
 
-fn diff_keys(old: &Keys, new: &Keys) -> Vec<KeyChange> {
-    let by_key = |keys: &Keys| keys.iter().cloned().collect::<BTreeMap<String, String>>();
+fn diff_keys(old: &Entries, new: &Entries) -> Vec<KeyChange> {
+    let by_key = |keys: &Entries| keys.iter().cloned().collect::<BTreeMap<String, String>>();
     let (old_values, new_values) = (by_key(old), by_key(new));
     let gone = old.iter().filter(|(key, _)| !new_values.contains_key(key));
     let all = new.iter().chain(gone).map(|(key, _)| key);

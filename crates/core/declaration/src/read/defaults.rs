@@ -2,24 +2,8 @@
 
 use super::Section;
 use crate::findings::Findings;
+use crate::keys::{DEFAULTS, GROUP_DEFAULTS, RESOURCE_DEFAULTS};
 use toml::de::{DeTable, DeValue};
-
-pub(super) const GROUP_KEYS: [&str; 11] = [
-    "preferred_owners",
-    "possible_owners",
-    "scores",
-    "stickiness",
-    "failback",
-    "failback_delay",
-    "priority",
-    "apart_by",
-    "restarts",
-    "failovers",
-    "found_twice",
-];
-
-pub(super) const RESOURCE_KEYS: [&str; 6] =
-    ["on_fail", "looks_alive", "is_alive", "online_within", "offline_within", "check_within"];
 
 /// Copies the defaults into each section. The copies keep their spans, so an error is reported at the default.
 pub(crate) fn apply_defaults(file: &mut DeTable<'_>, findings: &mut Findings<'_>) {
@@ -28,10 +12,10 @@ pub(crate) fn apply_defaults(file: &mut DeTable<'_>, findings: &mut Findings<'_>
     let (group_defaults, resource_defaults) =
         (defaults("group").unwrap_or_default(), defaults("resource").unwrap_or_default());
     for group in sections(file, "group") {
-        insert_missing(group, &group_defaults, &GROUP_KEYS);
+        insert_missing(group, &group_defaults, &GROUP_DEFAULTS);
         sections(group, "resource")
             .into_iter()
-            .for_each(|resource| insert_missing(resource, &resource_defaults, &RESOURCE_KEYS));
+            .for_each(|resource| insert_missing(resource, &resource_defaults, &RESOURCE_DEFAULTS));
     }
 }
 
@@ -44,8 +28,8 @@ fn check_keys(file: &DeTable<'_>, findings: &mut Findings<'_>) {
         }
     };
     let defaults = Section::new(table, span, "`[defaults]`".to_owned());
-    only(&defaults, &["group", "resource"], findings);
-    for (kind, keys) in [("group", &GROUP_KEYS[..]), ("resource", &RESOURCE_KEYS)] {
+    only(&defaults, &DEFAULTS.key_names(), findings);
+    for (kind, keys) in [("group", &GROUP_DEFAULTS[..]), ("resource", &RESOURCE_DEFAULTS)] {
         if let Some((table, span)) = defaults.table(kind, &format!("defaults.{kind}"), findings) {
             only(&Section::new(table, span, format!("`[defaults.{kind}]`")), keys, findings);
         }

@@ -3,11 +3,10 @@
 use super::Section;
 use super::hooks::read_list;
 use crate::findings::Findings;
+use crate::keys::DRILL;
 use crate::types::Kind;
 use model::desired::DrillPolicy;
 use toml::de::DeValue;
-
-pub(super) const KEYS: [&str; 1] = ["command"];
 
 pub(super) fn read_drill(group: &Section<'_>, findings: &mut Findings<'_>) -> DrillPolicy {
     let Some(value) = group.get("drill") else { return DrillPolicy::Start };
@@ -23,7 +22,7 @@ pub(super) fn read_drill(group: &Section<'_>, findings: &mut Findings<'_>) -> Dr
         };
     };
     let section = Section::new(table, value.span(), format!("the drill of {}", group.label));
-    section.check_keys(&KEYS, findings);
+    section.check_keys(&DRILL.key_names(), findings);
     if section.get("command").is_none() {
         findings.error(&value.span(), format!("{} has no `command`", section.label));
     }

@@ -1,11 +1,11 @@
 //! Reads the `[[group]]` sections.
 
 use super::hours::{parse_hours, suggest_hours};
-use super::keys;
 use super::placing::{LocatedGroupPolicy, read_group_policy};
 use super::resource::{LocatedResource, RegisteredTypes, read_resources};
 use super::section::Section;
 use crate::findings::Findings;
+use crate::keys::GROUP;
 use crate::nearest::nearest;
 use crate::parse::GROUPS_MAX;
 use crate::place::{Located, Span, excerpt};
@@ -33,9 +33,6 @@ impl LocatedGroup {
         self.name.as_ref().map_or("this group".to_owned(), |name| format!("group `{}`", name.value))
     }
 }
-
-pub(super) const KEYS: [&str; 6] =
-    ["name", "description", "preferred_owners", "possible_owners", "anti_affinity", "failback"];
 
 /// Reads the `[[group]]` sections. `registered` lists the plug-in types that their resources may use.
 pub(crate) fn groups(
@@ -70,8 +67,7 @@ fn read_group(
     resources_so_far: &mut usize,
     findings: &mut Findings<'_>,
 ) -> LocatedGroup {
-    let known: Vec<&str> = keys::group_keys().collect();
-    section.check_keys(&known, findings);
+    section.check_keys(&GROUP.key_names(), findings);
     let name: Option<Located<GroupName>> =
         section.required("name", "the group's name, such as name = \"web\"", findings);
     let description = section.text("description", findings).map(|at| at.value.to_owned());

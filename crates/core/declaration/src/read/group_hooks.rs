@@ -2,14 +2,13 @@
 
 use super::Section;
 use super::group::values;
-use super::hooks::{HOOKS_MAX, read_list, read_text};
+use super::hooks::HOOKS_MAX;
 use crate::findings::Findings;
+use crate::keys::{HOOK, Keyword};
 use crate::place::Located;
 use crate::types::Kind;
 use model::NodeName;
 use model::desired::{GroupHook, HookState};
-
-pub(super) const KEYS: [&str; 5] = ["on", "command", "user", "nodes", "timeout"];
 
 const DEFAULT_TIMEOUT_MS: u64 = 30_000;
 
@@ -21,7 +20,7 @@ pub(super) fn read_hooks(
     let (mut hooks, mut mentions) = (Vec::new(), Vec::new());
     for (number, (table, span)) in (1..).zip(group.tables("hook", "group.hook", findings)) {
         let section = Section::new(table, span, format!("hook {number} of {}", group.label));
-        section.check_keys(&KEYS, findings);
+        section.check_keys(&HOOK.key_names(), findings);
         if number == HOOKS_MAX + 1 {
             findings.error(
                 &section.span,
@@ -32,14 +31,15 @@ pub(super) fn read_hooks(
             findings.error(&section.span, format!("{} requires `command`: {}", section.label, Kind::Command));
         }
         let nodes: Vec<Located<NodeName>> = section.names("nodes", findings);
-        let timeout = section.duration("timeout", 100..=3_600_000, findings);
-        hooks.push(GroupHook {
+        let mut hook = GroupHook {
             on: read_states(&section, findings),
-            command: read_list(&section, "command", Kind::Command, findings).unwrap_or_default(),
-            user: read_text(&section, "user", Kind::User, findings),
+            command: Vec::new(),
+            user: None,
             nodes: values(&nodes),
-            timeout_ms: timeout.map_or(DEFAULT_TIMEOUT_MS, |at| at.value),
-        });
+            timeout_ms: DEFAULT_TIMEOUT_MS,
+        };
+        HOOK.read_fields(&section, &mut hook, findings);
+        hooks.push(hook);
         mentions.extend(nodes);
     }
     (hooks, mentions)
@@ -53,7 +53,7 @@ fn read_states(section: &Section<'_>, findings: &mut Findings<'_>) -> Vec<HookSt
         items.and_then(|items| items.iter().map(|item| parse(item.get_ref().as_str())).collect());
     let states = states.unwrap_or_default();
     if states.is_empty() {
-        let words = HookState::ALL.map(HookState::as_str).join("\", \"");
+        let words = HookState::keywords().join("\", \"");
         let message = format!("`on` of {} must be a list of one or more of \"{words}\"", section.label);
         findings.error(&value.map_or(section.span.clone(), |value| value.span()), message);
     }

@@ -3,6 +3,7 @@
 use super::group::values;
 use super::{LocatedGroup, Section, webhook};
 use crate::findings::Findings;
+use crate::keys::{CHECK, EVENT_ID, LEVELS, NOTIFY};
 use crate::place::Located;
 use crate::types::Kind;
 use crate::types::ReadValue as _;
@@ -16,25 +17,8 @@ pub(super) const HOOKS_MAX: usize = 64;
 /// The ID of the event that reports a group's new owner.
 const GROUP_OWNED_EVENT: u32 = 20_901;
 
-pub(super) const CHECK_KEYS: [&str; 10] =
-    ["name", "command", "interface", "process", "user", "nodes", "interval", "timeout", "fall", "rise"];
-
 /// The keys of a check of which exactly one is required.
 const CHECK_KINDS: [&str; 3] = ["command", "interface", "process"];
-
-pub(super) const NOTIFY_KEYS: [&str; 11] = [
-    "name",
-    "command",
-    "mail",
-    "webhook",
-    "format",
-    "headers",
-    "routing_key",
-    "proxy",
-    "level",
-    "events",
-    "groups",
-];
 
 const CHANNELS: [&str; 3] = ["command", "mail", "webhook"];
 
@@ -71,7 +55,7 @@ fn read_value(section: &Section<'_>, key: &str, kind: Kind, findings: &mut Findi
     kind.read(section.get(key)?).map_err(report).ok()
 }
 
-pub(super) fn read_list(
+pub(crate) fn read_list(
     section: &Section<'_>,
     key: &str,
     kind: Kind,
@@ -81,7 +65,7 @@ pub(super) fn read_list(
     Some(items)
 }
 
-pub(super) fn read_text(
+pub(crate) fn read_text(
     section: &Section<'_>,
     key: &str,
     kind: Kind,
@@ -97,22 +81,26 @@ pub(crate) fn checks(
     mentions: &mut Vec<Located<model::NodeName>>,
     findings: &mut Findings<'_>,
 ) -> Vec<CheckSpec> {
-    let sections = named_sections(root, "check", &CHECK_KEYS, findings);
+    let sections = named_sections(root, "check", &CHECK.key_names(), findings);
     let check = |(name, section): (HookName, Section<'_>)| {
         let builtin = read_builtin_check(&section, findings);
         let interval_ms = if builtin.is_some() { 1_000 } else { 5_000 };
-        let [interval_ms, timeout_ms] =
-            [("interval", interval_ms), ("timeout", 10_000)].map(|(key, default)| {
-                section.duration(key, 100..=3_600_000, findings).map_or(default, |at| at.value)
-            });
-        let [fall, rise] =
-            ["fall", "rise"].map(|key| section.number(key, 1..=100, findings).map_or(1, |at| at.value));
         let named: Vec<Located<model::NodeName>> = section.names("nodes", findings);
         let nodes = values(&named);
         mentions.extend(named);
-        let command = read_list(&section, "command", Kind::Command, findings).unwrap_or_default();
-        let user = read_text(&section, "user", Kind::User, findings);
-        CheckSpec { name, command, builtin, user, nodes, interval_ms, timeout_ms, fall, rise }
+        let mut check = CheckSpec {
+            name,
+            command: Vec::new(),
+            builtin,
+            user: None,
+            nodes,
+            interval_ms,
+            timeout_ms: 10_000,
+            fall: 1,
+            rise: 1,
+        };
+        CHECK.read_fields(&section, &mut check, findings);
+        check
     };
     sections.into_iter().map(check).collect()
 }
@@ -135,10 +123,10 @@ pub(crate) fn notify(
     groups: &[LocatedGroup],
     findings: &mut Findings<'_>,
 ) -> Vec<NotifySpec> {
-    let sections = named_sections(root, "notify", &NOTIFY_KEYS, findings);
+    let sections = named_sections(root, "notify", &NOTIFY.key_names(), findings);
     let known = || groups.iter().filter_map(|group| Some(group.name.as_ref()?.value.as_str()));
     let recipient = |(name, section): (HookName, Section<'_>)| {
-        let levels = ["information", "warning", "error", "critical"].map(|word| (word, word));
+        let levels = LEVELS.map(|word| (word, word));
         let channel = read_channel(&section, findings);
         let is_pager = matches!(&channel, Some(Channel::ExtendedWebhook(webhook))
             if matches!(webhook.format, WebhookFormat::Alertmanager | WebhookFormat::Pagerduty));
@@ -165,7 +153,7 @@ pub(crate) fn notify(
 
 fn read_event_ids(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Vec<u32>> {
     let value = section.get("events")?;
-    let number = |item| match (Kind::Number { min: 1_000, max: 99_999 }).read(item) {
+    let number = |item| match EVENT_ID.read(item) {
         Ok(Value::Number(number)) => u32::try_from(number).ok(),
         _ => None,
     };

@@ -1,15 +1,15 @@
 //! Reads the `[[node]]` sections: attributes, capacities, failure domains and fence devices.
 
+use super::Section;
 use super::initial_attributes::read_initial_attributes;
 use super::values::{CustomName, read_custom_value};
-use super::{Section, keys};
 use crate::findings::Findings;
+use crate::keys::{AMOUNT_RANGE, NODE};
 use crate::parse::NODES_MAX;
 use crate::place::{Located, excerpt};
 use model::desired::{Condition, InitialAttribute, NodeSpec};
 use model::{AbsolutePath, NodeName};
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 /// A `[[node]]` section with a valid name.
 pub(crate) struct LocatedNode {
@@ -17,10 +17,6 @@ pub(crate) struct LocatedNode {
     pub(crate) spec: NodeSpec,
     pub(crate) initial_attributes: Vec<InitialAttribute>,
 }
-
-/// The allowed amounts in `capacity` and `uses`. The sum over all groups in a file fits in 64 bits, and a
-/// petabyte of memory can be expressed in bytes.
-pub(super) const AMOUNT_RANGE: RangeInclusive<i64> = 0..=1_000_000_000_000_000;
 
 /// The maximum number of attributes per node. Placement rules typically need only a few.
 const ATTRIBUTES_MAX: usize = 100;
@@ -42,7 +38,7 @@ pub(crate) fn nodes(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Loca
 }
 
 fn read_node(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<LocatedNode> {
-    section.check_keys(&keys::NODE, findings);
+    section.check_keys(&NODE.key_names(), findings);
     let name: Option<Located<NodeName>> =
         section.required("name", "the node's name, such as name = \"n1\"", findings);
     let failure_domain = section.parsed("failure_domain", findings).map(|at| at.value);

@@ -2,12 +2,11 @@
 //! against the type's table. Those of an agent or plug-in are in `[group.resource.parameters]`, are free-form,
 //! and are validated later against the type's metadata. systemd units have no parameters.
 
-use super::keys;
-use super::resource::common_keys;
 use super::secrets;
 use super::section::{Section, report_wrong_header};
 use crate::findings::Findings;
 use crate::invisible::{describe_invisible, strip_invisible};
+use crate::keys::{GROUP, PARAMETERS, RESOURCE};
 use crate::nearest::nearest;
 use crate::place::{Located, excerpt};
 use crate::types::ReadValue as _;
@@ -31,7 +30,8 @@ pub(super) fn read_builtin(
     kind: &ResourceType,
     findings: &mut Findings<'_>,
 ) -> Parameters {
-    let known: Vec<&str> = common_keys().chain(kind.parameters.iter().map(|own| own.name)).collect();
+    let known: Vec<&str> =
+        RESOURCE.key_names().into_iter().chain(kind.parameters.iter().map(|own| own.name)).collect();
     let label = format!("{} (type `{}`)", section.label, kind.name);
     if let Some((key, _)) = section.entries().into_iter().find(|(key, _)| key.value == "parameters") {
         // The parameters are misplaced, so do not also report them as missing.
@@ -209,7 +209,7 @@ pub(crate) fn report_key_under_parameters(label: &str, key: &Located<String>, fi
 }
 
 fn reject_unit_parameter(label: &str, key: &Located<String>, findings: &mut Findings<'_>) {
-    if common_keys().any(|common| common == key.value) {
+    if RESOURCE.has_key(&key.value) {
         return report_key_under_parameters(label, key, findings);
     }
     let message = format!(
@@ -222,9 +222,9 @@ fn reject_unit_parameter(label: &str, key: &Located<String>, findings: &mut Find
 /// Reports unknown keys in the section of an agent resource. These are usually misplaced agent parameters.
 fn check_agent_keys(section: &Section<'_>, kind: &TypeName, findings: &mut Findings<'_>) {
     let label = format!("{} (type `{kind}`)", section.label);
-    let known: Vec<&str> = common_keys().chain(["parameters"]).collect();
+    let known: Vec<&str> = RESOURCE.key_names().into_iter().chain([PARAMETERS.name]).collect();
     for (key, _) in section.entries().into_iter().filter(|(key, _)| !known.contains(&key.value)) {
-        if keys::group_keys().any(|of_group| of_group == key.value) {
+        if GROUP.has_key(key.value) {
             report_wrong_header(&label, &key, "`[[group]]`", findings);
         } else if nearest(key.value, section.unset_keys(&known)).is_some() || kind.unit().is_some() {
             section.report_unknown_key(&label, &key, &known, findings);

@@ -6,34 +6,10 @@ use super::rule::{LocatedRule, read_rules};
 use super::values::CustomName;
 use super::{Section, clones};
 use crate::findings::Findings;
+use crate::keys::{GROUP, SCORE_RANGE};
 use crate::place::{Located, Span};
-use model::desired::{AnyOf, GroupPolicy, MultipleActivePolicy, SCORE_MAX, Score, SeparationScope, Target};
+use model::desired::{AnyOf, GroupPolicy, Score, SeparationScope, Target};
 use model::{GroupName, NodeName};
-use std::ops::RangeInclusive;
-
-pub(super) const KEYS: [&str; 21] = [
-    "failback_delay",
-    "priority",
-    "stickiness",
-    "scores",
-    "rule",
-    "runs_with",
-    "never_with",
-    "near",
-    "apart_by",
-    "start_after",
-    "prefer_after",
-    "uses",
-    "unmanaged",
-    "restarts",
-    "failovers",
-    "found_twice",
-    "renamed_from",
-    "drill",
-    "clones",
-    "hook",
-    "resource",
-];
 
 /// The policy of a group, with the spans of the keys that later checks report on.
 pub(crate) struct LocatedGroupPolicy {
@@ -53,25 +29,24 @@ pub(crate) struct LocatedGroupPolicy {
     pub(crate) clones: Option<clones::LocatedClones>,
 }
 
-const SCORE_RANGE: RangeInclusive<i64> = -(SCORE_MAX as i64)..=SCORE_MAX as i64;
-
-/// Negative stickiness is not allowed: it would make a group leave its current node again and again.
-const STICKINESS_RANGE: RangeInclusive<i64> = 0..=SCORE_MAX as i64;
-
 pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'_>) -> LocatedGroupPolicy {
     let scores: Vec<(Located<NodeName>, Score)> =
         section.numbers("scores", SCORE_RANGE, "{ n1 = 100, n2 = -50 }", findings);
     let near: Vec<(Located<Target>, Score)> =
         section.numbers("near", SCORE_RANGE, "{ db = 100, \"cache:primary\" = -50 }", findings);
     let (hooks, hook_nodes) = super::group_hooks::read_hooks(section, findings);
+    let mut value =
+        GroupPolicy { drill: super::drill::read_drill(section, findings), ..GroupPolicy::default() };
+    let mut spans = GROUP.read_fields(section, &mut value, findings);
+    let apart_by = spans.remove("apart_by").map(|span| Located { value: value.apart_by, span });
     let mut located = LocatedGroupPolicy {
         hook_nodes,
-        value: read_scalar_keys(section, findings),
+        value,
         rules: read_rules(section, findings),
         renamed_from: section.get("renamed_from").map(|value| value.span()),
         runs_with: section.names("runs_with", findings),
         never_with: section.names("never_with", findings),
-        apart_by: read_apart_by(section, findings),
+        apart_by,
         start_after: section.choices("start_after", findings),
         prefer_after: section.names("prefer_after", findings),
         uses: read_amounts(section, "uses", findings),
@@ -85,7 +60,6 @@ pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'
         rules: located.rules.iter().map(|rule| rule.at.value.clone()).collect(),
         runs_with: values(&located.runs_with),
         never_with: values(&located.never_with),
-        apart_by: located.apart_by.as_ref().map(|at| at.value).unwrap_or_default(),
         start_after: located.start_after.iter().map(strip_spans).collect(),
         prefer_after: values(&located.prefer_after),
         uses: located.uses.iter().map(|(name, amount)| (name.value.0.clone(), *amount)).collect(),
@@ -102,32 +76,4 @@ pub(super) fn strip_spans<T: Clone>(located: &AnyOf<Located<T>>) -> AnyOf<T> {
         AnyOf::One(item) => AnyOf::One(item.value.clone()),
         AnyOf::Any(any) => AnyOf::Any(values(any)),
     }
-}
-
-/// Reads the keys whose spans no later check needs.
-fn read_scalar_keys(section: &Section<'_>, findings: &mut Findings<'_>) -> GroupPolicy {
-    let found_twice = [
-        ("stop_all", MultipleActivePolicy::StopAll),
-        ("keep_owner", MultipleActivePolicy::KeepOwner),
-        ("block", MultipleActivePolicy::Block),
-    ];
-    let number = |at: Option<Located<i32>>| at.map(|at| at.value).unwrap_or_default();
-    GroupPolicy {
-        priority: number(section.number("priority", SCORE_RANGE, findings)),
-        stickiness: number(section.number("stickiness", STICKINESS_RANGE, findings)),
-        unmanaged: section.flag("unmanaged", findings).is_some_and(|at| at.value),
-        restarts: section.limit("restarts", findings).map(|at| at.value),
-        failovers: section.limit("failovers", findings).map(|at| at.value),
-        found_twice: section.one_of("found_twice", &found_twice, findings).unwrap_or_default(),
-        failback_delay_ms: section.duration("failback_delay", 100..=86_400_000, findings).map(|at| at.value),
-        renamed_from: section.parsed("renamed_from", findings).map(|at| at.value),
-        drill: super::drill::read_drill(section, findings),
-        ..GroupPolicy::default()
-    }
-}
-
-fn read_apart_by(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Located<SeparationScope>> {
-    let words = [("node", SeparationScope::Node), ("failure_domain", SeparationScope::FailureDomain)];
-    let value = section.one_of("apart_by", &words, findings)?;
-    Some(Located { value, span: section.get("apart_by")?.span() })
 }

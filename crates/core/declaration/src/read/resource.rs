@@ -2,11 +2,12 @@
 
 use super::parameters::{self, AgentParameters, Parameters};
 use super::placing::strip_spans;
-use super::resource_policy::{self, LocatedResourcePolicy, read_resource_policy};
+use super::resource_policy::{LocatedResourcePolicy, read_resource_policy};
 use super::section::Section;
 use crate::agent_names::find_known_agent;
 use crate::findings::Findings;
 use crate::invisible::{describe_invisible, strip_invisible};
+use crate::keys::Keyword;
 use crate::nearest::nearest;
 use crate::parse::RESOURCES_MAX;
 use crate::place::{Located, Span, excerpt};
@@ -47,11 +48,6 @@ pub(crate) struct LocatedAgent {
     pub(crate) parameters: AgentParameters,
     /// The span of `live_migration`, if it is enabled.
     pub(crate) live_migration: Option<Span>,
-}
-
-/// Returns the keys that every resource has. No built-in type has a parameter with one of these names.
-pub(crate) fn common_keys() -> impl Iterator<Item = &'static str> {
-    ["name", "type", "depends_on", "exclusive"].into_iter().chain(resource_policy::KEYS)
 }
 
 /// The plug-in types that the file registers.
@@ -111,8 +107,7 @@ fn read_resource(
     let given = section.get("depends_on").and_then(|value| value.get_ref().as_array());
     care.value.unordered = given.is_some_and(|list| list.is_empty());
     let depends_on = if care.value.unordered { Vec::new() } else { section.choices("depends_on", findings) };
-    let words = [Exclusive::Gate, Exclusive::Process, Exclusive::None].map(|word| (word.as_str(), word));
-    let exclusive = section.one_of("exclusive", &words, findings);
+    let exclusive = section.one_of("exclusive", &Exclusive::keyword_values(), findings);
     let (parameters, agent) = match &kind {
         None => (None, None),
         Some(kind) => match types::resource_type(kind.value.as_str()) {

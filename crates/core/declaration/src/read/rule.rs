@@ -1,11 +1,12 @@
 //! Reads the `[[group.rule]]` sections.
 
+use super::Section;
 use super::hours::{parse_hours, suggest_hours};
 use super::section::parse_or_report;
 use super::values::{CustomName, read_custom_value};
-use super::{Section, keys};
 use crate::findings::Findings;
 use crate::invisible::strip_invisible;
+use crate::keys::RULE;
 use crate::nearest::nearest;
 use crate::place::{Located, excerpt};
 use crate::types::format_list;
@@ -45,7 +46,7 @@ pub(super) fn read_rules(group: &Section<'_>, findings: &mut Findings<'_>) -> Ve
 /// Reads one rule. Returns `None` after any error, because a partial rule would have a different meaning.
 fn read_rule(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<LocatedRule> {
     let errors_before = findings.error_count();
-    section.check_keys(&keys::RULE, findings);
+    section.check_keys(&RULE.key_names(), findings);
     let conditions = read_conditions(section, findings);
     let when = read_schedule(section, findings);
     let primary = section.flag("primary", findings).is_some_and(|at| at.value);

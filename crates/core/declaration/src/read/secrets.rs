@@ -2,16 +2,12 @@
 
 use super::Section;
 use crate::findings::Findings;
+use crate::keys::{SECRET_REFERENCE, VARIABLE_NAME};
 use crate::place::excerpt;
 use crate::types::{Kind, Parameter, is_variable};
 use crate::value::TomlValue;
 use model::SecretName;
 use model::desired::{PLACEMENT_PARAMETERS, SecretReference, TextOrSecret, Value};
-
-const REFERENCE_KEYS: [&str; 3] = ["secret", "prefix", "suffix"];
-
-/// The keys of a reference in a list of environment variables.
-const VARIABLE_KEYS: [&str; 4] = ["name", "secret", "prefix", "suffix"];
 
 /// Whether a value is written as a reference. Other tables are reported as values of the wrong type.
 pub(super) fn is_reference(value: &TomlValue<'_>) -> bool {
@@ -29,7 +25,7 @@ pub(super) fn read_reference(
     label: &str,
     findings: &mut Findings<'_>,
 ) -> Option<SecretReference> {
-    read_reference_keys(&reference_section(value, label)?, &REFERENCE_KEYS, findings)
+    read_reference_keys(&reference_section(value, label)?, &[], findings)
 }
 
 fn reference_section<'a>(value: &'a TomlValue<'a>, label: &str) -> Option<Section<'a>> {
@@ -38,10 +34,10 @@ fn reference_section<'a>(value: &'a TomlValue<'a>, label: &str) -> Option<Sectio
 
 fn read_reference_keys(
     section: &Section<'_>,
-    keys: &[&str],
+    additional_keys: &[&str],
     findings: &mut Findings<'_>,
 ) -> Option<SecretReference> {
-    section.check_keys(keys, findings);
+    section.check_keys(&[additional_keys, &SECRET_REFERENCE.key_names()].concat(), findings);
     let [prefix, suffix] = ["prefix", "suffix"].map(|key| {
         let text = section.text(key, findings)?;
         if text.value.contains('\0') {
@@ -93,7 +89,7 @@ fn read_variable(item: &TomlValue<'_>, label: &str, findings: &mut Findings<'_>)
         findings.error(&item.span(), format!("each item in {label} must be {expected}"));
         return None;
     };
-    let reference = read_reference_keys(&section, &VARIABLE_KEYS, findings);
+    let reference = read_reference_keys(&section, &[VARIABLE_NAME.name], findings);
     let name = section.required_text("name", "the variable's name, such as name = \"PASSWORD\"", findings)?;
     let assignment = format!("{}=", name.value);
     if name.value.contains('=') || !is_variable(&assignment) {

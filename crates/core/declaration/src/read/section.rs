@@ -1,8 +1,8 @@
 //! A TOML table with typed accessors that report errors.
 
-use super::keys::headers_for_key;
 use crate::findings::Findings;
 use crate::invisible::{describe_invisible, strip_invisible};
+use crate::keys::headers_for_key;
 use crate::place::{Located, Span, excerpt};
 use crate::value::{TomlValue, describe_type, in_quotes};
 use std::fmt::Display;
@@ -64,7 +64,7 @@ impl<'a> Section<'a> {
     }
 
     /// Reports an unknown key, suggesting the closest valid key that the section does not already have.
-    pub(super) fn report_unknown_key(
+    pub(crate) fn report_unknown_key(
         &self,
         label: &str,
         key: &Located<&str>,
@@ -87,7 +87,7 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a string value. For a value of another type, suggests quoting it if the result satisfies `is_valid`.
-    pub(super) fn text_with_hint(
+    pub(crate) fn text_with_hint(
         &self,
         key: &str,
         is_valid: impl Fn(&str) -> bool,
@@ -138,7 +138,7 @@ impl<'a> Section<'a> {
         self.text(key, findings)
     }
 
-    fn require_key(&self, key: &str, example: &str, findings: &mut Findings<'_>) {
+    pub(crate) fn require_key(&self, key: &str, example: &str, findings: &mut Findings<'_>) {
         if self.get(key).is_none() {
             findings.error(&self.span, format!("{} is missing `{key}`: expected {example}", self.label));
         }
@@ -210,7 +210,7 @@ impl<'a> Section<'a> {
         tables
     }
 
-    pub(super) fn wrong_type(
+    pub(crate) fn wrong_type(
         &self,
         key: &str,
         expected: &str,

@@ -1,7 +1,8 @@
 //! Reads the `[[type]]` sections, which register the resource types of native plug-ins.
 
-use super::{Section, keys};
+use super::Section;
 use crate::findings::Findings;
+use crate::keys::TYPE;
 use crate::parse::{LIBRARIES_MAX, TYPES_MAX};
 use crate::place::Located;
 use crate::types::resource_type;
@@ -39,7 +40,7 @@ pub(crate) fn types(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Loca
 }
 
 fn read_type(section: &Section<'_>, findings: &mut Findings<'_>) -> LocatedType {
-    section.check_keys(&keys::TYPE, findings);
+    section.check_keys(&TYPE.key_names(), findings);
     let name: Option<Located<TypeName>> =
         section.required("name", "the type's name, such as name = \"vendor-disk\"", findings);
     let name = name.filter(|name| check_name_not_reserved(name, findings));

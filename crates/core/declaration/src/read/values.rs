@@ -1,10 +1,11 @@
 //! Reads values other than names: booleans, numbers, durations, failure limits, and free-form tables with
 //! user-defined keys.
 
+use super::Section;
 use super::section::{parse_or_report, report_wrong_header};
-use super::{Section, keys};
 use crate::findings::Findings;
 use crate::invisible::{describe_invisible, strip_invisible};
+use crate::keys::intended_header;
 use crate::parse::FAILURES_MAX;
 use crate::place::{Located, excerpt};
 use crate::spans::normalize_duration_in;
@@ -169,7 +170,7 @@ impl<'a> Section<'a> {
         let section = Section::new(table, value.span(), format!("`{key}` of {}", self.label));
         let has_header = findings.has_header(&value.span());
         for (name, _) in section.entries().iter().filter(|_| has_header) {
-            if let Some(header) = keys::intended_header(key, name.value) {
+            if let Some(header) = intended_header(key, name.value) {
                 report_wrong_header(&section.label, name, header, findings);
             }
         }

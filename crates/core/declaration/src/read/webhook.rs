@@ -2,6 +2,7 @@
 
 use super::{Section, secrets};
 use crate::findings::Findings;
+use crate::keys::{Keyword, NOTIFY};
 use crate::place::{Located, excerpt};
 use model::desired::{Channel, SecretReference, TextOrSecret, WebhookFormat, WebhookSpec};
 use std::collections::BTreeMap;
@@ -48,7 +49,7 @@ pub(crate) struct WebhookSecret {
 }
 
 pub(super) fn read_webhook(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Channel> {
-    let formats = WebhookFormat::ALL.map(|format| (format.as_str(), format));
+    let formats = WebhookFormat::keyword_values();
     let url = read_text_or_secret(section, "webhook", TextRule::Url, findings);
     let format = section.one_of("format", &formats, findings).unwrap_or(WebhookFormat::Event);
     let headers = read_headers(section, findings);
@@ -114,9 +115,7 @@ fn read_headers(section: &Section<'_>, findings: &mut Findings<'_>) -> BTreeMap<
             }
             name if RESERVED_HEADERS.contains(&name.to_ascii_lowercase().as_str()) => "is set automatically",
             // Below `[notify.headers]`, a key of the recipient would silently become a header.
-            name if super::hooks::NOTIFY_KEYS.contains(&name) => {
-                "is a key of `[[notify]]`: move it directly under that header"
-            }
+            name if NOTIFY.has_key(name) => "is a key of `[[notify]]`: move it directly under that header",
             name => {
                 let value = read_text_or_secret(&table, name, TextRule::Line, findings);
                 headers.extend(value.map(|value| (name.to_owned(), value)));

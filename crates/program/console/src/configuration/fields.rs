@@ -1,8 +1,9 @@
-//! The form fields: the configuration keys that each form edits, with their help texts.
+//! The form fields: the configuration keys and parameters that each form edits.
 
 use api::ParameterInfo;
 use declaration::Kind;
 use declaration::edit::{Section, Shape};
+use declaration::keys::{self, KeyTable, ValueKind};
 use serde::Deserialize;
 
 /// The kind of section that a form edits.
@@ -67,75 +68,21 @@ pub struct Field {
     pub(super) is_required: bool,
 }
 
-/// The key, the value's shape, the space-separated choices, and the help text.
-type FieldSpec = (&'static str, Shape, &'static str, &'static str);
-
-const NAME_FIELD: FieldSpec = ("name", Shape::Text, "", "Letters, digits and hyphens.");
-
-/// Keys of `[cluster]`.
-const CLUSTER_FIELDS: [FieldSpec; 3] = [
-    (
-        "profile",
-        Shape::Text,
-        "default fast patient dedicated",
-        "A node is considered lost after 1.4 s, 0.3 s, 10 s or 70 ms without a heartbeat, respectively.",
-    ),
-    (
-        "when_none_ready",
-        Shape::Text,
-        "best_effort stay",
-        "Whether a group starts if no node has its validated components.",
-    ),
-    ("assume_pause_below", Shape::Text, "", "The longest expected pause of a virtual machine, such as `5s`."),
-];
-
-/// Keys of `[[node]]`.
-const NODE_FIELDS: [FieldSpec; 2] = [
-    ("fence", Shape::Lines, "", "The files of the node's fence devices, created by root on the other nodes."),
-    ("failure_domain", Shape::Text, "", "The rack, room or hypervisor whose failure takes this node down."),
-];
-
-/// Keys of `[[group]]`.
-const GROUP_FIELDS: [FieldSpec; 9] = [
-    ("description", Shape::Text, "", "A one-line description of the group."),
-    ("preferred_owners", Shape::Names, "", "The preferred nodes, most preferred first."),
-    ("possible_owners", Shape::Names, "", "The only nodes that may run the group. Default: all."),
-    (
-        "failback",
-        Shape::Text,
-        "",
-        "When the group returns to a preferred node: `never`, `immediate`, or hours such as `22-04`.",
-    ),
-    ("priority", Shape::Literal, "", "Groups with a higher priority are placed first."),
-    ("runs_with", Shape::Names, "", "Groups that must run on the same node."),
-    ("never_with", Shape::Names, "", "Groups that must not run on the same node."),
-    ("start_after", Shape::Names, "", "Groups that must be online first; `a or b` accepts either."),
-    ("restarts", Shape::Text, "", "Restarts on the same node before a failover. Default: `3 in 15m`."),
-];
-
-/// Keys of every `[[group.resource]]`.
-const RESOURCE_FIELDS: [FieldSpec; 5] = [
-    (
-        "depends_on",
-        Shape::Names,
-        "",
-        "Resources in the same group that must start first. Default: the disks and addresses.",
-    ),
-    ("on_fail", Shape::Text, "restart failover demote ignore stop block drain", "The action on failure."),
-    ("optional", Shape::Literal, "true false", "Whether the group keeps running without this resource."),
-    ("online_within", Shape::Text, "", "The start timeout. Default: `3m`."),
-    ("offline_within", Shape::Text, "", "The stop timeout. Default: `1m`."),
-];
-
-fn field_from_spec(&(key, shape, choices, help): &FieldSpec) -> Field {
-    let choices = choices.split_whitespace().collect();
-    Field {
-        key: key.to_owned(),
-        shape,
-        value: String::new(),
-        help: help.to_owned(),
-        choices,
-        is_required: key == NAME_FIELD.0,
+impl Field {
+    /// Creates a field without a value.
+    fn new(key: &str, kind: ValueKind, help: &str, is_required: bool) -> Self {
+        let (shape, choices) = match kind {
+            ValueKind::Plain(Kind::Texts | Kind::Variables | Kind::Command | Kind::Arguments) => {
+                (Shape::Lines, Vec::new())
+            }
+            ValueKind::Plain(Kind::Number { .. }) => (Shape::Literal, Vec::new()),
+            ValueKind::Plain(Kind::Flag) => (Shape::Literal, vec!["true", "false"]),
+            ValueKind::Plain(Kind::OneOf { words }) => (Shape::Text, words.to_vec()),
+            ValueKind::OneOf(words) => (Shape::Text, words()),
+            ValueKind::Names | ValueKind::Alternatives => (Shape::Names, Vec::new()),
+            _ => (Shape::Text, Vec::new()),
+        };
+        Self { key: key.to_owned(), shape, value: String::new(), help: help.to_owned(), choices, is_required }
     }
 }
 
@@ -148,44 +95,34 @@ fn help_with_default(help: &str, default: Option<&str>) -> String {
 }
 
 fn built_in_field(parameter: &declaration::Parameter) -> Field {
-    let (shape, choices) = match parameter.kind {
-        Kind::Texts | Kind::Variables | Kind::Command | Kind::Arguments => (Shape::Lines, Vec::new()),
-        Kind::Number { .. } => (Shape::Literal, Vec::new()),
-        Kind::Flag => (Shape::Literal, vec!["true", "false"]),
-        Kind::OneOf { words } => (Shape::Text, words.to_vec()),
-        _ => (Shape::Text, Vec::new()),
-    };
     let help = help_with_default(parameter.description, parameter.default);
-    Field {
-        key: parameter.name.to_owned(),
-        shape,
-        value: String::new(),
-        help,
-        choices,
-        is_required: parameter.required,
-    }
+    Field::new(parameter.name, ValueKind::Plain(parameter.kind), &help, parameter.required)
 }
 
 fn agent_field(parameter: &ParameterInfo) -> Field {
     let help = help_with_default(&parameter.summary, parameter.default.as_deref());
     let is_required = parameter.required && parameter.default.is_none();
-    Field { key: format!("parameters.{}", parameter.name), help, is_required, ..field_from_spec(&NAME_FIELD) }
+    Field::new(&format!("parameters.{}", parameter.name), ValueKind::Text, &help, is_required)
 }
 
 /// Returns the fields of a form, without values. `described` lists the parameters of an agent or a plug-in.
 pub fn fields(target: &Target, described: &[ParameterInfo]) -> Vec<Field> {
-    let mut fields: Vec<Field> = target.is_new().then(|| field_from_spec(&NAME_FIELD)).into_iter().collect();
+    let name = || Field::new("name", ValueKind::Text, "Letters, digits and hyphens.", true);
+    let mut fields: Vec<Field> = target.is_new().then(name).into_iter().collect();
     match declaration::resource_type(&target.kind) {
         Some(built_in) => fields.extend(built_in.parameters.iter().map(built_in_field)),
         None => fields
             .extend(described.iter().filter(|parameter| parameter.replaced_by.is_none()).map(agent_field)),
     }
-    let rows: &[FieldSpec] = match target.section {
-        SectionKind::Cluster => &CLUSTER_FIELDS,
-        SectionKind::Node => &NODE_FIELDS,
-        SectionKind::Group => &GROUP_FIELDS,
-        SectionKind::Resource => &RESOURCE_FIELDS,
+    let keys = match target.section {
+        SectionKind::Cluster => keys::CLUSTER.keys(),
+        SectionKind::Node => keys::NODE.keys(),
+        SectionKind::Group => keys::GROUP.keys(),
+        SectionKind::Resource => keys::RESOURCE.keys(),
     };
-    fields.extend(rows.iter().map(field_from_spec));
+    let mut in_form: Vec<_> = keys.into_iter().filter_map(|key| Some((key, key.form?))).collect();
+    in_form.sort_by_key(|(_, form)| form.position);
+    fields
+        .extend(in_form.iter().map(|(key, form)| Field::new(key.name, key.kind, form.help, key.is_required)));
     fields
 }

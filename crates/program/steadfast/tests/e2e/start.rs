@@ -21,7 +21,7 @@ fn node_configuration_error_is_reported_with_line_and_column() {
         (usual.replace("\"n1\"", "\"N_1\""), "steadfast.toml:1:8: `N_1` is not a node name"),
         (usual.replace("\"/steadfast/data\"", "\"data\""), "steadfast.toml:2:12: "),
         (usual.replace(":7400\"", "\""), "steadfast.toml:4:10: `10.99.0.1` is not an address"),
-        (usual.replace("networks", "netwroks"), "steadfast.toml:5:1: unknown field `netwroks`"),
+        (usual.replace("networks", "netwroks"), "steadfast.toml:5:1: unknown key `netwroks`"),
         (usual.replace("\"10.99.0.1\", ", ""), "must include the address of `listen`"),
         (format!("{usual}= 1\n"), "steadfast.toml:6:1: "),
     ];
