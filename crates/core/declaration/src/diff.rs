@@ -10,8 +10,10 @@ mod text;
 pub use compare::diff;
 pub use interruptions::interruptions;
 
+use model::desired::{ClusterSpec, GroupSpec};
 use model::{GroupName, NodeName, ResourceName, TypeName};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// All changes between two configurations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +99,11 @@ impl Diff {
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty() && !self.text_differs
     }
+}
+
+/// Indexes the groups for lookups of names that may be absent, for which [`ClusterSpec::group`] searches all groups.
+pub(crate) fn groups_by_name(spec: &ClusterSpec) -> BTreeMap<&GroupName, &GroupSpec> {
+    spec.groups.iter().map(|group| (&group.name, group)).collect()
 }
 
 #[cfg(test)]

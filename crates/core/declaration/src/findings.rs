@@ -96,9 +96,13 @@ impl<'t> Findings<'t> {
         given: &str,
         valid: impl IntoIterator<Item = &'w str>,
     ) {
-        let has_room = self.warnings.list.len() < DIAGNOSTICS_MAX;
-        let near = if has_room { nearest(given, valid).map(str::to_owned) } else { None };
+        let near = if self.has_room_for_warning() { nearest(given, valid).map(str::to_owned) } else { None };
         self.add(Severity::Warning, span, message.as_ref(), near);
+    }
+
+    /// Returns whether another warning would be shown, and not only counted.
+    pub(crate) fn has_room_for_warning(&self) -> bool {
+        self.warnings.list.len() < DIAGNOSTICS_MAX
     }
 
     /// Returns whether the error limit is reached, so that further errors are only counted.

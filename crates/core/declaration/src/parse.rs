@@ -189,9 +189,11 @@ fn initial_attributes(
 
 /// Adds mutual anti-affinity between the groups of each pair.
 fn keep_apart(mut groups: Vec<GroupSpec>, pairs: &[(usize, usize)]) -> Vec<GroupSpec> {
+    let mut listed: Vec<BTreeSet<GroupName>> =
+        groups.iter().map(|group| group.anti_affinity.iter().cloned().collect()).collect();
     for (this, other) in pairs.iter().flat_map(|(this, other)| [(*this, *other), (*other, *this)]) {
         let name = groups[other].name.clone();
-        if !groups[this].anti_affinity.contains(&name) {
+        if listed[this].insert(name.clone()) {
             groups[this].anti_affinity.push(name);
         }
     }

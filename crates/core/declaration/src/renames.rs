@@ -1,6 +1,7 @@
 //! Checks the renames of a configuration against the one that it replaces.
 
 use crate::diagnostic::Diagnostic;
+use crate::diff::groups_by_name;
 use crate::findings::Findings;
 use crate::parse::Parsed;
 use continuity::Renames;
@@ -22,24 +23,23 @@ pub fn check_renames(parsed: &Parsed, before: &ClusterSpec, version: u32) -> Vec
         findings.warning(&parsed.cluster_span, message);
     }
     let former_names = renames.name_map().to_inverse();
+    let old_groups = groups_by_name(before);
     for key in parsed.former_names.iter().filter(|_| version >= 4 && !before.groups.is_empty()) {
         let (group, resource) = &key.value;
         let Some(spec) = parsed.spec.group(group) else { continue };
-        let old = before.group(&former_names.map_group(group));
+        let old = old_groups.get(&former_names.map_group(group));
         let (former, is_known, valid): (String, bool, Vec<&str>) = match resource {
             None => {
                 let Some(former) = &spec.policy.renamed_from else { continue };
-                let is_known = before.group(former).or(before.group(group)).is_some();
-                (
-                    former.to_string(),
-                    is_known,
-                    before.groups.iter().map(|group| group.name.as_str()).collect(),
-                )
+                let is_known = old_groups.contains_key(former) || old_groups.contains_key(group);
+                let candidates =
+                    if !is_known && findings.has_room_for_warning() { &before.groups[..] } else { &[] };
+                (former.to_string(), is_known, candidates.iter().map(|group| group.name.as_str()).collect())
             }
             Some(name) => {
                 let own = spec.resources.iter().find(|resource| resource.name == *name);
                 let Some(former) = own.and_then(|own| own.policy.renamed_from.as_ref()) else { continue };
-                let source = former.group.as_ref().map_or(old, |group| before.group(group));
+                let source = former.group.as_ref().map_or(old, |group| old_groups.get(group));
                 let valid =
                     source.iter().flat_map(|group| &group.resources).map(|resource| resource.name.as_str());
                 let valid: Vec<&str> = valid.collect();

@@ -136,3 +136,18 @@ fn too_many_nodes_rules_or_entries_are_rejected() {
     let node = format!("{head}[[node]]\nname=\"n\"\nattributes={{{}}}\n", attributes.trim_end_matches(','));
     assert!(first_error(&node).contains("entries; the maximum is 100"));
 }
+
+/// Each group depends on the next one in the file, which is the worst order for a search that restarts after each stop.
+#[test]
+fn interruption_propagates_through_a_chain_of_the_maximum_length() {
+    let groups = (0..GROUPS_MAX).map(|index| {
+        let next =
+            if index + 1 < GROUPS_MAX { format!("start_after=['{}']", index + 1) } else { String::new() };
+        format!("[[group]]\nname='{index}'\n{next}\nresource=[{{name='r',type='dummy'}}]\n")
+    });
+    let before = parse(&format!("[cluster]\nname='c'\n{}", groups.collect::<String>())).unwrap().spec;
+    let mut after = before.clone();
+    after.groups[GROUPS_MAX - 1].resources[0].kind = "systemd:a".parse().unwrap();
+    let lines = declaration::interruptions(&before, &after);
+    assert_eq!((lines.len(), lines[0].as_str()), (GROUPS_MAX, "0/r is restarted: its group starts after 1"));
+}

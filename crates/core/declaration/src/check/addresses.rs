@@ -3,12 +3,15 @@
 use crate::findings::Findings;
 use crate::place::{Located, excerpt};
 use crate::read::{LocatedGroup, LocatedResource};
-use model::Network;
 use model::catalogue::Feature;
 use model::desired::{Effect, Route, Value, VirtualMac};
+use model::{GroupName, Network};
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
-    let (mut routes, mut macs) = (Vec::new(), Vec::new());
+    let (mut routes, mut macs) = (BTreeMap::new(), BTreeMap::new());
+    let restricted = groups.iter().filter(|group| excludes_nodes_by_attribute(group));
+    let restricted: BTreeSet<_> = restricted.filter_map(|group| Some(&group.name.as_ref()?.value)).collect();
     for group in groups {
         let is_address = |resource: &&LocatedResource| {
             resource.spec.as_ref().is_some_and(|spec| spec.kind.has(Feature::VirtualIp))
@@ -16,7 +19,7 @@ pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
         for resource in group.resources.iter().filter(is_address) {
             check_routes(resource, &mut routes, findings);
             check_virtual_mac(group, resource, &mut macs, findings);
-            check_routed(groups, group, resource, findings);
+            check_routed(&restricted, group, resource, findings);
         }
     }
 }
@@ -30,29 +33,36 @@ fn text<'r>(resource: &'r LocatedResource, name: &str) -> Option<&'r str> {
     Some(text)
 }
 
+/// Routes by destination and routing table.
+type RouteIndex = BTreeMap<(Network, Option<u32>), Vec<Route>>;
+
 /// A route belongs to one resource, because stopping either of two would remove it.
-fn check_routes(resource: &LocatedResource, known: &mut Vec<Route>, findings: &mut Findings<'_>) {
+fn check_routes(resource: &LocatedResource, known: &mut RouteIndex, findings: &mut Findings<'_>) {
     let Some(Located { value: Value::List(lines), span }) = parameter(resource, "routes") else { return };
     for line in lines {
         match line.parse::<Route>() {
-            Ok(route) if known.contains(&route) => {
+            Ok(route)
+                if known
+                    .get(&(route.destination, route.table))
+                    .is_some_and(|similar| similar.contains(&route)) =>
+            {
                 let message =
                     format!("duplicate route `{}`; a route can move with only one address", excerpt(line));
                 findings.error(span, message);
             }
-            Ok(route) => known.push(route),
+            Ok(route) => known.entry((route.destination, route.table)).or_default().push(route),
             Err(error) => findings.error(span, format!("invalid route `{}`: {error}", excerpt(line))),
         }
     }
 }
 
-/// A virtual MAC address with its interface, if that is configured, and its group.
-type MacUse<'g> = (VirtualMac, Option<&'g str>, &'g LocatedGroup);
+/// A use of a virtual MAC address: its interface, if that is configured, and its group.
+type MacUse<'g> = (Option<&'g str>, &'g LocatedGroup);
 
 fn check_virtual_mac<'g>(
     group: &'g LocatedGroup,
     resource: &'g LocatedResource,
-    known: &mut Vec<MacUse<'g>>,
+    known: &mut BTreeMap<VirtualMac, Vec<MacUse<'g>>>,
     findings: &mut Findings<'_>,
 ) {
     let Some(Located { value: Value::Text(given), span }) = parameter(resource, "virtual_mac") else {
@@ -65,10 +75,9 @@ fn check_virtual_mac<'g>(
         }
     };
     let interface = text(resource, "interface");
-    let conflict = known.iter().find(|(other, on, owner)| {
-        *other == mac
-            && owner.span != group.span
-            && on.zip(interface).is_none_or(|(left, right)| left == right)
+    let known = known.entry(mac).or_default();
+    let conflict = known.iter().find(|(on, owner)| {
+        owner.span != group.span && on.zip(interface).is_none_or(|(left, right)| left == right)
     });
     if text(resource, "address").is_some_and(|address| address.contains(':')) {
         findings.error(span, "`virtual_mac` requires an IPv4 address");
@@ -81,11 +90,12 @@ fn check_virtual_mac<'g>(
         );
         findings.error(span, message);
     }
-    known.push((mac, interface, group));
+    known.push((interface, group));
 }
 
+/// `restricted` has the groups that exclude nodes by an attribute.
 fn check_routed(
-    groups: &[LocatedGroup],
+    restricted: &BTreeSet<&GroupName>,
     group: &LocatedGroup,
     resource: &LocatedResource,
     findings: &mut Findings<'_>,
@@ -103,7 +113,9 @@ fn check_routed(
         findings.error(span, message);
     } else if parameter(resource, "virtual_mac").is_some() {
         findings.error(span, "a routed address cannot have a `virtual_mac`; remove one of the two keys");
-    } else if !is_placed_by_attribute(groups, group) {
+    } else if !excludes_nodes_by_attribute(group)
+        && !group.policy.runs_with.iter().any(|target| restricted.contains(&target.value.group))
+    {
         let message = format!(
             "{} has a routed address, but may be placed on a node whose routing daemon is down; add a `[[check]]` \
              of the routing daemon, and a rule with then = \"only\" that tests it",
@@ -113,16 +125,7 @@ fn check_routed(
     }
 }
 
-/// Whether the group, or a group that it runs with, has a rule that excludes nodes by an attribute.
-fn is_placed_by_attribute(groups: &[LocatedGroup], group: &LocatedGroup) -> bool {
-    let runs_with = &group.policy.runs_with;
-    let is_target = |other: &&LocatedGroup| {
-        other
-            .name
-            .as_ref()
-            .is_some_and(|name| runs_with.iter().any(|target| target.value.group == name.value))
-    };
-    let specs = groups.iter().filter(is_target).chain([group]).filter_map(|group| group.spec.as_ref());
-    let mut rules = specs.flat_map(|spec| &spec.policy.rules);
+fn excludes_nodes_by_attribute(group: &LocatedGroup) -> bool {
+    let mut rules = group.spec.iter().flat_map(|spec| &spec.policy.rules);
     rules.any(|rule| !rule.node.is_empty() && matches!(rule.then, Effect::Only | Effect::Never))
 }

@@ -2,9 +2,10 @@
 
 use crate::findings::Findings;
 use crate::read::LocatedGroup;
+use model::GroupName;
 use model::catalogue::Feature;
 use model::desired::{ExclusiveClaim, GroupSpec, ResourceSpec, Target};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the groups that a group refers to with one key.
 type References = fn(&GroupSpec) -> Vec<&Target>;
@@ -18,6 +19,7 @@ pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
     let specs: Vec<&GroupSpec> = groups.iter().filter_map(|group| group.spec.as_ref()).collect();
     // Without a DRBD resource, DRBD may promote itself when the device is mounted.
     let drbd_group = specs.iter().find(|spec| has_drbd(spec));
+    let reaching = REQUIRED_KEYS.map(|(key, references)| (key, groups_reaching_drbd(&specs, references)));
     for (group, spec) in groups.iter().filter_map(|group| Some((group, group.spec.as_ref()?))) {
         if has_drbd(spec) && spec.replicated_resource().is_none() {
             let message = format!(
@@ -30,8 +32,8 @@ pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
         let Some(drbd_group) = drbd_group.filter(|_| spec.resources.iter().any(mounts_drbd_device)) else {
             continue;
         };
-        for (key, references) in REQUIRED_KEYS {
-            if !reaches_drbd(spec, &specs, references) {
+        for (key, names) in &reaching {
+            if !names.contains(&spec.name) {
                 let message = format!(
                     "{} mounts a DRBD device, which fails unless its node is the primary; add \"{}:primary\" to `{key}`",
                     group.label(),
@@ -51,18 +53,21 @@ fn mounts_drbd_device(resource: &ResourceSpec) -> bool {
     matches!(resource.exclusive_claim(), Some((_, ExclusiveClaim::Disk(path))) if path.starts_with("/dev/drbd"))
 }
 
-/// Whether `start` has a DRBD resource, or refers to a group with one, directly or through other groups.
-fn reaches_drbd(start: &GroupSpec, all: &[&GroupSpec], references: References) -> bool {
-    let (mut pending, mut seen) = (vec![start], BTreeSet::new());
-    while let Some(group) = pending.pop() {
-        if has_drbd(group) {
-            return true;
-        }
-        for target in references(group).into_iter().filter(|target| seen.insert(&target.group)) {
-            pending.extend(all.iter().copied().find(|other| other.name == target.group));
+/// The groups that have a DRBD resource, or refer to a group with one, directly or through other groups.
+fn groups_reaching_drbd<'g>(all: &[&'g GroupSpec], references: References) -> BTreeSet<&'g GroupName> {
+    let mut referrers: BTreeMap<&GroupName, Vec<&GroupName>> = BTreeMap::new();
+    for group in all {
+        for target in references(group) {
+            referrers.entry(&target.group).or_default().push(&group.name);
         }
     }
-    false
+    let mut pending: Vec<_> = all.iter().filter(|group| has_drbd(group)).map(|group| &group.name).collect();
+    let mut reaching = BTreeSet::new();
+    while let Some(name) = pending.pop() {
+        reaching.insert(name);
+        pending.extend(referrers.remove(name).unwrap_or_default());
+    }
+    reaching
 }
 
 #[cfg(test)]

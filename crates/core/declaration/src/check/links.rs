@@ -34,7 +34,8 @@ pub(super) struct Links<'g> {
 /// A map from group names to indexes.
 pub(super) struct GroupIndex<'g> {
     index_of: BTreeMap<&'g GroupName, usize>,
-    all_known: bool,
+    /// Whether every group has a valid name.
+    pub(super) all_known: bool,
 }
 
 impl<'g> GroupIndex<'g> {
@@ -48,6 +49,10 @@ impl<'g> GroupIndex<'g> {
         Self { index_of, all_known: groups.iter().all(|group| group.name.is_some()) }
     }
 
+    pub(super) fn position_of(&self, name: &GroupName) -> Option<usize> {
+        self.index_of.get(name).copied()
+    }
+
     /// Returns the index of the group that `referrer` names in `key`. Reports an error if there is none.
     pub(super) fn find(
         &self,
@@ -57,7 +62,7 @@ impl<'g> GroupIndex<'g> {
         span: &Span,
         findings: &mut Findings<'_>,
     ) -> Option<usize> {
-        let found = self.index_of.get(name).copied();
+        let found = self.position_of(name);
         // If a group has an invalid name, the reference may be to that group.
         if found.is_none() && self.all_known {
             let message =

@@ -1,5 +1,6 @@
 //! Checks resources of the type `load-balancer-probe`. Conflicts with the ports of other resources are in `claims`.
 
+use super::links::GroupIndex;
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::findings::Findings;
 use crate::locate::{ResourceFinding, locate_findings};
@@ -19,11 +20,12 @@ pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
     let is_probe = |resource: &&LocatedResource| {
         resource.spec.as_ref().is_some_and(ResourceSpec::is_load_balancer_probe)
     };
+    let index = GroupIndex::new(groups);
     for group in groups {
         for probe in group.resources.iter().filter(is_probe) {
             warn_if_port_is_ephemeral(probe, findings);
             match probe.parameters.iter().find(|(name, _)| name == "replica_of") {
-                Some((_, database)) => check_replica_probe(groups, group, probe, database, findings),
+                Some((_, database)) => check_replica_probe(groups, &index, group, probe, database, findings),
                 None => warn_if_open_on_replicas(group, probe, findings),
             }
         }
@@ -55,6 +57,7 @@ fn warn_if_open_on_replicas(group: &LocatedGroup, probe: &LocatedResource, findi
 
 fn check_replica_probe(
     groups: &[LocatedGroup],
+    index: &GroupIndex<'_>,
     group: &LocatedGroup,
     probe: &LocatedResource,
     database: &Located<Value>,
@@ -66,16 +69,15 @@ fn check_replica_probe(
         return;
     };
     let names = || groups.iter().filter_map(|other| other.name.as_ref()).map(|name| name.value.as_str());
-    let is_named = |other: &&LocatedGroup| other.name.as_ref().is_some_and(|own| own.value.as_str() == name);
-    let Some(target) = groups.iter().find(is_named) else {
+    let Some(target) = name.parse().ok().and_then(|name| index.position_of(&name)) else {
         // The reference may be to a group whose name is invalid, which has been reported.
-        if names().count() == groups.len() {
+        if index.all_known {
             let message = format!("{subject} refers to unknown group `{}`", excerpt(name));
             findings.error_near(&database.span, message, name, names());
         }
         return;
     };
-    let Some(spec) = &target.spec else { return };
+    let Some(spec) = &groups[target].spec else { return };
     let problem = if !spec.resources.iter().any(|resource| resource.kind.has(Feature::Postgresql)) {
         format!("refers to group `{name}`, which has no resource of type `{POSTGRESQL}`")
     } else if spec.is_asynchronous() {

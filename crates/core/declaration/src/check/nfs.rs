@@ -4,7 +4,7 @@ use crate::findings::Findings;
 use crate::read::LocatedGroup;
 use model::catalogue::Feature;
 use model::desired::{GroupSpec, ResourceSpec, Value};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// The parameters of `nfsserver` without which clients cannot reclaim their locks, and what to set them to.
@@ -70,11 +70,12 @@ fn export_after_address<'g>(group: &'g GroupSpec, address: &ResourceSpec) -> Opt
     if pending.first()?.name != address.name {
         return None;
     }
+    let by_name: BTreeMap<_, _> = group.resources.iter().map(|resource| (&resource.name, resource)).collect();
     let mut earlier = BTreeSet::new();
     while let Some(current) = pending.pop() {
         for name in current.depends_on.iter().flat_map(|any| any.names()).filter(|name| earlier.insert(*name))
         {
-            pending.extend(group.resources.iter().find(|resource| resource.name == *name));
+            pending.extend(by_name.get(name).copied());
         }
     }
     exports.find(|export| !earlier.contains(&export.name))

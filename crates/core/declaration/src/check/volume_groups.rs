@@ -4,6 +4,7 @@
 use crate::findings::Findings;
 use crate::read::{LocatedGroup, LocatedResource};
 use model::desired::{ResourceSpec, Value, logical_volume_name};
+use std::collections::BTreeMap;
 
 pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
     let mut all: Vec<(usize, &LocatedResource, &ResourceSpec)> = Vec::new();
@@ -12,6 +13,14 @@ pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
             group.resources.iter().filter_map(|resource| Some((index, resource, resource.spec.as_ref()?))),
         );
     }
+    // By volume group: the position in `all` of the first resource that activates it, and of the first other user.
+    let (mut activators, mut users) = (BTreeMap::new(), BTreeMap::new());
+    for (position, (.., spec)) in all.iter().enumerate().rev() {
+        match spec.volume_group() {
+            Some(name) => activators.extend([(name, position)]),
+            None => users.extend(used_volume_groups(spec).map(|name| (name, position))),
+        }
+    }
     for &(index, resource, spec) in &all {
         let Some(name) = spec.volume_group() else { continue };
         if text(spec, "device").is_some_and(|device| logical_volume_name(name, device).is_none()) {
@@ -19,10 +28,9 @@ pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
                 format!("`device` of {} must be /dev/{name}/VOLUME, with valid LVM names", resource.label());
             findings.error(&resource.span, message);
         }
-        let conflict = all.iter().find(|(other_index, _, other)| match other.volume_group() {
-            Some(other) => other == name && *other_index < index,
-            None => uses_volume_group(other, name),
-        });
+        let earlier_activator = activators.get(name).filter(|position| all[**position].0 < index);
+        let conflict =
+            earlier_activator.into_iter().chain(users.get(name)).min().map(|position| &all[*position]);
         if let Some((other_index, other, _)) = conflict {
             let message = format!(
                 "{} activates the volume group {name}, which {} of {} also uses; all its volumes must be \
@@ -43,13 +51,17 @@ fn text<'s>(spec: &'s ResourceSpec, parameter: &str) -> Option<&'s str> {
     }
 }
 
-/// Whether a resource names the volume group, as the agents `LVM-activate` and `LVM` do, or one of its volumes.
-fn uses_volume_group(spec: &ResourceSpec, name: &str) -> bool {
-    let map_prefix = format!("/dev/mapper/{}-", name.replace('-', "--"));
-    let is_volume = |device: &str| {
-        logical_volume_name(name, device).is_some()
-            || device.strip_prefix(map_prefix.as_str()).is_some_and(|volume| !volume.starts_with('-'))
-    };
-    ["vgname", "volgrpname"].into_iter().any(|parameter| text(spec, parameter) == Some(name))
-        || text(spec, "device").is_some_and(is_volume)
+/// The volume groups that a resource names, as the agents `LVM-activate` and `LVM` do, or of which it names a volume.
+fn used_volume_groups(spec: &ResourceSpec) -> impl Iterator<Item = String> {
+    let device = text(spec, "device").unwrap_or_default();
+    let in_path = device.split('/').nth(2).filter(|name| logical_volume_name(name, device).is_some());
+    // The device mapper joins the two names with a hyphen, and doubles the hyphens in them. No value contains NUL.
+    let in_map = device
+        .strip_prefix("/dev/mapper/")
+        .and_then(|map| Some(map.replace("--", "\0").split_once('-')?.0.replace('\0', "-")));
+    [text(spec, "vgname"), text(spec, "volgrpname"), in_path]
+        .into_iter()
+        .flatten()
+        .map(str::to_owned)
+        .chain(in_map)
 }

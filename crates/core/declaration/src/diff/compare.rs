@@ -22,13 +22,14 @@ pub fn diff(old: &ClusterSpec, new: &ClusterSpec, text_differs: bool) -> Diff {
 }
 
 fn diff_groups(old: &ClusterSpec, new: &ClusterSpec, changes: &mut Vec<Change>) {
-    let old_by_name: BTreeMap<_, _> = old.groups.iter().map(|group| (&group.name, group)).collect();
+    let old_by_name = super::groups_by_name(old);
     let in_new: BTreeSet<_> = new.groups.iter().map(|group| &group.name).collect();
     for group in &new.groups {
         let item = Item::Group(group.name.clone());
         let before = old_by_name.get(&group.name).copied();
         match before {
             None => changes.push(added(item, GROUP.diff_entries(group))),
+            Some(before) if before == group => continue,
             Some(before) => {
                 let mut keys = diff_keys(&GROUP.diff_entries(before), &GROUP.diff_entries(group));
                 let name = |resource: &ResourceSpec| resource.name.to_string();

@@ -1,5 +1,6 @@
 //! Determines which running resources a configuration change would interrupt.
 
+use super::groups_by_name;
 use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
 use model::{GroupName, ResourceName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,8 +36,9 @@ type Stopped = BTreeMap<ResourceName, StopReason>;
 /// Describes each resource that the new configuration interrupts, one per line. Moves are shown by `plan` instead.
 pub fn interruptions(before: &ClusterSpec, after: &ClusterSpec) -> Vec<String> {
     let mut stopped: BTreeMap<&GroupName, Stopped> = BTreeMap::new();
+    let new_groups = groups_by_name(after);
     for old in &before.groups {
-        stopped.insert(&old.name, stopped_in_group(old, after.group(&old.name)));
+        stopped.insert(&old.name, stopped_in_group(old, new_groups.get(&old.name).copied()));
     }
     stop_dependent_groups(before, after, &mut stopped);
     explain_moves(before, after, &mut stopped);
@@ -62,41 +64,58 @@ fn explain_moves(before: &ClusterSpec, after: &ClusterSpec, stopped: &mut BTreeM
 }
 
 fn stopped_in_group(old: &GroupSpec, new: Option<&GroupSpec>) -> Stopped {
-    let cause = |resource: &ResourceSpec| {
-        let next = new.and_then(|new| new.resources.iter().find(|next| next.name == resource.name));
-        match next {
-            None => Some(StopReason::Removed),
-            Some(next) => (!next.runs_like(resource)).then_some(StopReason::Changed),
-        }
+    let successors: BTreeMap<_, _> =
+        new.iter().flat_map(|new| &new.resources).map(|next| (&next.name, next)).collect();
+    let cause = |resource: &ResourceSpec| match successors.get(&resource.name) {
+        None => Some(StopReason::Removed),
+        Some(next) => (!next.runs_like(resource)).then_some(StopReason::Changed),
     };
     let mut stopped: Stopped =
         old.resources.iter().filter_map(|resource| Some((resource.name.clone(), cause(resource)?))).collect();
-    let Some(new) = new else { return stopped };
+    let Some(new) = new.filter(|_| !stopped.is_empty()) else { return stopped };
     let ran: BTreeSet<&ResourceName> = old.resources.iter().map(|resource| &resource.name).collect();
-    loop {
-        let waits =
-            |resource: &&ResourceSpec| ran.contains(&resource.name) && !stopped.contains_key(&resource.name);
-        let next = new.resources.iter().filter(waits).find_map(|resource| {
-            let needs = find_stopped_dependency(new, resource, &stopped)?;
-            Some((resource.name.clone(), StopReason::DependsOn(needs)))
-        });
-        let Some((name, cause)) = next else { return stopped };
-        stopped.insert(name, cause);
-    }
+    let running =
+        new.resources.iter().filter(|next| ran.contains(&next.name) && !stopped.contains_key(&next.name));
+    let running: Vec<_> = running.map(|resource| (&resource.name, dependencies_of(new, resource))).collect();
+    propagate_stops(&running, |name, dependencies| {
+        let broken = dependencies
+            .iter()
+            .find(|any| !any.is_empty() && any.iter().all(|name| stopped.contains_key(*name)));
+        stopped.extend(broken.map(|any| (name.clone(), StopReason::DependsOn(any[0].clone()))));
+        broken.is_some()
+    });
+    stopped
 }
 
-/// Returns a dependency of `resource` that is stopped together with all of its alternatives.
-fn find_stopped_dependency(
-    group: &GroupSpec,
-    resource: &ResourceSpec,
-    stopped: &Stopped,
-) -> Option<ResourceName> {
-    let named = resource.depends_on.iter().map(|any| any.names().iter().collect::<Vec<_>>());
-    let implied = group.implied_order(resource).required.into_iter().map(|disk| vec![disk]);
-    let broken = named
-        .chain(implied)
-        .find(|any| !any.is_empty() && any.iter().all(|name| stopped.contains_key(*name)));
-    broken.and_then(|any| any.first().map(|name| (*name).clone()))
+/// The dependencies of a resource or group. Each is a list of alternatives.
+type Dependencies<'s, N> = Vec<Vec<&'s N>>;
+
+fn dependencies_of<'s>(group: &'s GroupSpec, resource: &'s ResourceSpec) -> Dependencies<'s, ResourceName> {
+    let named = resource.depends_on.iter().map(|any| any.names().iter().collect());
+    named.chain(group.implied_order(resource).required.into_iter().map(|disk| vec![disk])).collect()
+}
+
+/// Calls `try_stop` for each item, and again after each stop of one of its dependencies, until it returns `true`. The
+/// earliest pending item goes first, which determines the reason given for an item with several stopped dependencies.
+fn propagate_stops<N: Ord>(
+    items: &[(&N, Dependencies<'_, N>)],
+    mut try_stop: impl FnMut(&N, &[Vec<&N>]) -> bool,
+) {
+    let mut dependents: BTreeMap<&N, Vec<usize>> = BTreeMap::new();
+    for (index, (_, dependencies)) in items.iter().enumerate() {
+        for name in dependencies.iter().flatten() {
+            dependents.entry(*name).or_default().push(index);
+        }
+    }
+    let mut pending: BTreeSet<usize> = (0..items.len()).collect();
+    let mut is_stopped = vec![false; items.len()];
+    while let Some(index) = pending.pop_first() {
+        let (name, dependencies) = &items[index];
+        if !is_stopped[index] && try_stop(name, dependencies) {
+            is_stopped[index] = true;
+            pending.extend(dependents.remove(name).unwrap_or_default());
+        }
+    }
 }
 
 /// Whether a group does not count as running at some point after the change: it is new, one of its resources restarts,
@@ -113,21 +132,25 @@ fn stop_dependent_groups<'b>(
     after: &ClusterSpec,
     stopped: &mut BTreeMap<&'b GroupName, Stopped>,
 ) {
-    loop {
-        let next = before.groups.iter().find_map(|old| {
-            let new = after.group(&old.name)?;
-            let broken = new.policy.start_after.iter().find(|any| {
-                let is_down = |group| is_prerequisite_down(before.group(group), stopped.get(group));
-                !any.names().is_empty() && any.names().iter().all(|target| is_down(&target.group))
-            })?;
-            let still_running =
-                old.resources.iter().any(|resource| !stopped[&old.name].contains_key(&resource.name));
-            still_running.then(|| (old, broken.names()[0].group.clone()))
-        });
-        let Some((group, needed)) = next else { return };
+    let (old_groups, new_groups) = (groups_by_name(before), groups_by_name(after));
+    let running = before.groups.iter().filter(|old| stopped[&old.name].len() < old.resources.len());
+    let running = running.filter_map(|old| {
+        let start_after = new_groups.get(&old.name)?.policy.start_after.iter();
+        let prerequisites = start_after.map(|any| any.names().iter().map(|target| &target.group).collect());
+        Some((&old.name, prerequisites.collect()))
+    });
+    let running: Vec<(_, Dependencies<'_, GroupName>)> = running.collect();
+    propagate_stops(&running, |name, prerequisites| {
+        let is_down =
+            |group: &&GroupName| is_prerequisite_down(old_groups.get(*group).copied(), stopped.get(*group));
+        let Some(broken) = prerequisites.iter().find(|any| !any.is_empty() && any.iter().all(is_down)) else {
+            return false;
+        };
+        let (group, needed) = (old_groups[name], broken[0].clone());
         let awaits = |reason: &StopReason| matches!(reason, StopReason::Awaits(_));
-        let clones = |spec: &ClusterSpec| spec.group(&needed).map(|group| group.policy.clones);
-        let is_certain = clones(before) == clones(after)
+        let [old_clones, new_clones] =
+            [&old_groups, &new_groups].map(|groups| groups.get(&needed).map(|group| group.policy.clones));
+        let is_certain = old_clones == new_clones
             && stopped.get(&needed).is_some_and(|reasons| {
                 reasons.values().any(|reason| *reason != StopReason::Removed) && !reasons.values().any(awaits)
             });
@@ -136,5 +159,6 @@ fn stop_dependent_groups<'b>(
         for resource in &group.resources {
             stopped.entry(resource.name.clone()).or_insert_with(|| reason.clone());
         }
-    }
+        true
+    });
 }

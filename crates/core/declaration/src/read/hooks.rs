@@ -125,6 +125,7 @@ pub(crate) fn notify(
 ) -> Vec<NotifySpec> {
     let sections = named_sections(root, "notify", &NOTIFY.key_names(), findings);
     let known = || groups.iter().filter_map(|group| Some(group.name.as_ref()?.value.as_str()));
+    let group_names: BTreeSet<&str> = known().collect();
     let recipient = |(name, section): (HookName, Section<'_>)| {
         let levels = LEVELS.map(|word| (word, word));
         let channel = read_channel(&section, findings);
@@ -138,7 +139,7 @@ pub(crate) fn notify(
                 (level, events) => (level, events.unwrap_or_default()),
             };
         let named: Vec<Located<GroupName>> = section.names("groups", findings);
-        for name in named.iter().filter(|name| !known().any(|group| group == name.value.as_str())) {
+        for name in named.iter().filter(|name| !group_names.contains(name.value.as_str())) {
             let message = format!(
                 "`groups` of {} refers to `{}`, but there is no such group in the file",
                 section.label, name.value

@@ -27,9 +27,15 @@ impl ExclusionCheck {
             let soft = links.anti_affinity[*index].iter().map(|link| (link, "has anti-affinity with"));
             for (link, relation) in hard.chain(soft) {
                 if graph.was_reached(link.to, link.primary) && self.reported.insert(link.span.start) {
-                    let message =
-                        conflict_message(groups, links, colocated, *index, link, relation, findings);
-                    if relation == "never runs with" {
+                    let is_error = relation == "never runs with";
+                    // The explanation traverses all colocated groups, so skip it if the finding is only counted.
+                    let is_shown =
+                        if is_error { !findings.is_full() } else { findings.has_room_for_warning() };
+                    let message = match is_shown {
+                        true => conflict_message(groups, links, colocated, *index, link, relation, findings),
+                        false => String::new(),
+                    };
+                    if is_error {
                         findings.error(link.span, message);
                     } else {
                         findings.warning(link.span, message);
