@@ -17,6 +17,7 @@
 
 pub mod backup_file;
 pub mod client;
+pub mod endpoint;
 #[cfg(test)]
 #[path = "../../model/tests/formats/mod.rs"]
 mod golden;

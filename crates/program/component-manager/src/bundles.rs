@@ -11,7 +11,7 @@
 
 use crate::components::{changed_components, check_signed_with, signed_baseline, signed_text, valid_signers};
 use crate::rollouts::{self, Provision, check_package_managers, open_store, provide};
-use crate::{Node, RequestError, peer_requests};
+use crate::{Node, RequestError, peer_endpoints};
 use api::{BundleInfo, BundleInstall, RolloutRequest, RolloutStarted, SignatureInfo, SignedText};
 use baselines::bundle::Contents;
 use baselines::capture::Provenance;
@@ -353,7 +353,7 @@ async fn provision_all_nodes(node: &Node, provision: &Provision) -> Result<(), R
     let others: Vec<_> = node.others().into_iter().filter(|other| node.is_up(other.id)).collect();
     let requests = others.iter().map(|other| async move {
         let done: Result<(), _> =
-            node.call_json(other.id, peer_requests::PROVIDE, provision, PROVIDE_TIMEOUT).await;
+            node.call(other.id, peer_endpoints::PROVIDE, provision, PROVIDE_TIMEOUT).await;
         done.map_err(|error| provision_error(&other.name, &error))
     });
     futures::future::join_all(requests).await.into_iter().collect()

@@ -17,7 +17,7 @@ mod error;
 mod golden;
 pub mod guard;
 mod node;
-pub mod peer_requests;
+pub mod peer_endpoints;
 pub mod rollouts;
 
 pub use error::{CallError, RequestError, WriteError};

@@ -3,6 +3,7 @@
 use crate::components::ComponentState;
 use crate::error::{CallError, WriteError};
 use crate::rollouts::RolloutProgress;
+use api::endpoint::{EncodesAs, PeerEndpoint, PeerResponse};
 use baselines::last_ready::ComponentChecks;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -37,7 +38,7 @@ pub trait Cluster {
     /// Waits up to a few seconds until the local copy of the cluster database has reached `revision`.
     fn catch_up(&self, revision: Revision) -> BoxFuture<'_, ()>;
     /// Sends a request to a member, and returns the response body.
-    fn call<'c>(
+    fn post<'c>(
         &'c self,
         to: NodeId,
         path: &'c str,
@@ -142,17 +143,16 @@ impl Node {
         leader.is_some() && leader == self.id()
     }
 
-    /// Sends a JSON request to a member, and decodes the JSON response.
-    pub(crate) async fn call_json<T: serde::de::DeserializeOwned>(
+    /// Sends a request to a member, and decodes the response.
+    pub(crate) async fn call<Caller, Request, Response: PeerResponse>(
         &self,
         to: NodeId,
-        path: &str,
-        body: &impl serde::Serialize,
+        endpoint: PeerEndpoint<Caller, Request, Response>,
+        request: &impl EncodesAs<Request>,
         limit: Duration,
-    ) -> Result<T, CallError> {
+    ) -> Result<Response::Decoded, CallError> {
         let unreadable = |error: serde_json::Error| CallError(format!("invalid JSON: {error}"));
-        let body = serde_json::to_vec(body).map_err(unreadable)?;
-        let response = self.call(to, path, body.into(), limit).await?;
-        serde_json::from_slice(&response).map_err(unreadable)
+        let body = request.to_body().map_err(unreadable)?;
+        Response::from_body(self.post(to, endpoint.path, body, limit).await?).map_err(unreadable)
     }
 }

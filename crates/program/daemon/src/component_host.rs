@@ -72,7 +72,7 @@ impl Cluster for ComponentHost {
         Box::pin(self.0.catch_up(revision))
     }
 
-    fn call<'c>(
+    fn post<'c>(
         &'c self,
         to: NodeId,
         path: &'c str,
@@ -80,7 +80,7 @@ impl Cluster for ComponentHost {
         limit: Duration,
     ) -> BoxFuture<'c, Result<Bytes, CallError>> {
         Box::pin(async move {
-            self.0.call(to, path, body, limit).await.map_err(|error| CallError(error.to_string()))
+            self.0.post(to, path, body, limit).await.map_err(|error| CallError(error.to_string()))
         })
     }
 }

@@ -10,6 +10,7 @@ pub mod listen;
 #[cfg(test)]
 mod openapi;
 mod origin;
+mod peer_endpoints;
 pub mod routes;
 mod session;
 mod unread_body;

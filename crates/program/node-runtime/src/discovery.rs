@@ -7,12 +7,13 @@
 use crate::hello;
 use crate::node::Node;
 use crate::node::obstacle::MembershipObstacle;
+use crate::peer_endpoints;
 use api::{DiscoveredAddress, Problem, ProblemKind};
 use futures::future::join_all;
 use model::stored::{HelloAnswer, MemberHint};
 use model::{Endpoint, NodeId};
+use peer_network::CallError;
 use peer_network::member_directory::CertificateOwner;
-use peer_network::{CallError, paths};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -106,11 +107,8 @@ async fn connect_member(node: &Node, member: &MemberHint) -> Result<(), Discover
 
 /// Sends a hello to the endpoints in `member`, instead of those in the member directory.
 async fn announce_to(node: &Node, member: &MemberHint) -> Result<HelloAnswer, CallError> {
-    let invalid = |error: serde_json::Error| CallError::NoResponse(format!("invalid JSON: {error}"));
     let hello = hello::own_hello(node, node.id().ok_or(CallError::NoAddress)?);
-    let body = serde_json::to_vec(&hello).map_err(invalid)?;
-    let response = node.links.call(member, |_| true, paths::HELLO, body.into(), REQUEST_TIMEOUT).await?;
-    serde_json::from_slice(&response).map_err(invalid)
+    node.links.call(member, peer_endpoints::HELLO, &hello, REQUEST_TIMEOUT).await
 }
 
 /// After each round of hellos in which a member did not respond, queries another node for that member's addresses. The
@@ -128,7 +126,7 @@ pub(crate) async fn find_moved_members(node: Arc<Node>) {
         let responding = responding.filter(|id| !unanswered.contains(id));
         let Some(next) = responding.min_by_key(|id| (*id <= last_queried, *id)) else { continue };
         last_queried = next;
-        let listed = node.call_json::<Vec<MemberHint>>(next, paths::MEMBERS, &(), REQUEST_TIMEOUT).await;
+        let listed = node.call(next, peer_endpoints::MEMBERS, &(), REQUEST_TIMEOUT).await;
         let candidates = listed.unwrap_or_default().into_iter().filter_map(|listed| {
             let known = node.members.member(listed.id).filter(|_| unanswered.contains(&listed.id))?;
             (known.endpoints != listed.endpoints)

@@ -5,10 +5,10 @@
 //! while it can still write the voter change. With two nodes and no tiebreaker, the only vote moves with leadership.
 
 use crate::node::Node;
+use crate::peer_endpoints;
 use model::NodeId;
 use node_data::clock;
 use node_data::disk_space::{NEARLY_FULL_BYTES, free_bytes};
-use peer_network::paths;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,11 +68,9 @@ fn successor_candidates(free: u64, mut others: Vec<(NodeId, u64)>) -> Vec<NodeId
 /// The free bytes of the other nodes that are up, are not shutting down, and respond.
 async fn free_space_of_others(node: &Node) -> Vec<(NodeId, u64)> {
     let others = node.other_nodes().into_iter().map(|other| other.id);
-    let queries = others.filter(|id| node.is_up(*id) && !node.leading.is_leaving(*id)).map(|id| async move {
-        let free = node.call_json::<Option<u64>>(id, paths::FREE_SPACE, &(), QUERY_TIMEOUT).await;
-        Some((id, free.ok()??))
-    });
-    futures::future::join_all(queries).await.into_iter().flatten().collect()
+    let others = others.filter(|id| node.is_up(*id) && !node.leading.is_leaving(*id)).collect();
+    let responses = node.call_all(others, peer_endpoints::FREE_SPACE, &(), QUERY_TIMEOUT).await;
+    responses.into_iter().filter_map(|(id, free)| Some((id, free.ok()??))).collect()
 }
 
 async fn hand_over_if_low(node: &Node, free: u64) {

@@ -2,10 +2,11 @@
 
 use crate::node::Node;
 use crate::node::obstacle::MembershipObstacle;
+use crate::peer_endpoints::RAFT;
 use api::ProblemKind;
+use bytes::Bytes;
 use model::NodeId;
 use peer_network::CallError;
-use peer_network::paths::RAFT;
 use std::sync::Weak;
 use std::time::Duration;
 use store::engine::{BoxFuture, Transport, TransportError};
@@ -26,7 +27,7 @@ impl Transport for PeerTransport {
         Box::pin(async move {
             let node = node.ok_or_else(|| TransportError::Unreachable("shutting down".to_owned()))?;
             let requester_id = node.id();
-            match node.call(to, RAFT, message.into(), within).await {
+            match node.call(to, RAFT, &Bytes::from(message), within).await {
                 Ok(response) => Ok(response.into()),
                 Err(CallError::Refused(problem)) => {
                     if let Some(requester_id) = requester_id.filter(|_| problem.kind == ProblemKind::Evicted)

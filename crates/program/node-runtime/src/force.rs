@@ -15,6 +15,7 @@ pub mod survivors;
 
 use crate::liveness::{self, Evidence, Sighting};
 use crate::node::Node;
+use crate::peer_endpoints;
 use crate::problems::internal;
 use crate::tiebreaker::fence_vote::{is_fence, power_off_permanently};
 use api::{Problem, ProblemKind, QuorumForce};
@@ -22,7 +23,6 @@ use membership::force::{LostNodes, SplitBrainRisk, TiebreakerEvidence, check_los
 use model::stored::{Actor, ClusterState, Command, Identity};
 use model::{NodeId, NodeName, Revision};
 use node_data::clock;
-use peer_network::paths;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -184,7 +184,7 @@ async fn retire_tiebreaker(node: &Node, state: &ClusterState) -> (WitnessLog, bo
         let log = tokio::time::timeout(limit, engine.fetch_witness_log(*id)).await;
         match log {
             Ok(Ok(log)) => {
-                let retired = node.call_json::<()>(*id, paths::RETIRE, &(), RETIRE_TIMEOUT).await;
+                let retired = node.call(*id, peer_endpoints::RETIRE, &(), RETIRE_TIMEOUT).await;
                 return (log, retired.is_ok());
             }
             Ok(Err(error)) => tracing::warn!(%error, "could not fetch the log of the witness"),

@@ -4,6 +4,7 @@
 use crate::engine_transport::record_eviction;
 use crate::node::Node;
 use crate::node::obstacle::MembershipObstacle;
+use crate::peer_endpoints;
 use api::ProblemKind;
 use membership::incarnation::Claim;
 use model::stored::{ClusterState, Hello, HelloAnswer, MemberHint, PROTOCOL, ProtocolRange, SoftwareVersion};
@@ -12,7 +13,6 @@ use node_data::clock;
 use nonpoison::Mutex;
 use peer_network::links::CallError;
 use peer_network::member_directory::CertificateOwner;
-use peer_network::paths;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
@@ -98,7 +98,7 @@ async fn send_hello(
 ) -> HelloOutcome {
     let Some(id) = node.id() else { return HelloOutcome::NoResponse };
     let hello = own_hello(node, id);
-    let response = node.call_json::<HelloAnswer>(member.id, paths::HELLO, &hello, REQUEST_TIMEOUT).await;
+    let response = node.call(member.id, peer_endpoints::HELLO, &hello, REQUEST_TIMEOUT).await;
     match response {
         Ok(HelloAnswer::Welcome { software, .. }) => {
             if software != SoftwareVersion::current() && reported.get(&member.id) != Some(&software) {
@@ -279,8 +279,7 @@ pub fn look_up_certificate(node: &Arc<Node>, certificate: &str, from: IpAddr) {
     scheduling::spawn(async move {
         let mut no_response = true;
         for member in node.other_nodes() {
-            let known =
-                node.call_json::<Vec<MemberHint>>(member.id, paths::MEMBERS, &(), REQUEST_TIMEOUT).await;
+            let known = node.call(member.id, peer_endpoints::MEMBERS, &(), REQUEST_TIMEOUT).await;
             if let Ok(members) = known {
                 no_response = false;
                 node.members.introduce(members);

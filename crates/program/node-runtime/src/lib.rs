@@ -39,6 +39,7 @@ pub mod lifecycle;
 pub mod liveness;
 pub mod node;
 pub mod outages;
+pub mod peer_endpoints;
 pub mod planning;
 pub mod problems;
 pub mod rate_limit;

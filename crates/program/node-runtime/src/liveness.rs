@@ -2,6 +2,7 @@
 //! `status`. `membership::liveness` evaluates it. Before protocol 4, other members and the tiebreaker provide none.
 
 use crate::node::Node;
+use crate::peer_endpoints;
 use crate::tiebreaker::fence_vote::is_fence;
 use crate::tiebreaker::{ACCESS_TIMEOUT, is_responsive};
 use api::{Problem, ProblemKind};
@@ -11,7 +12,6 @@ use model::stored::{ClusterState, MemberHint, VotePlace};
 use model::{Moment, NodeId};
 use node_data::clock;
 use nonpoison::Mutex;
-use peer_network::paths;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
@@ -26,7 +26,7 @@ const QUERY_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The interval at which a node without quorum gathers evidence, and at which the tiebreaker's record is read.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The response to [`paths::HEARTBEAT_AGES`]. Since protocol 4.
+/// The response to [`peer_endpoints::HEARTBEAT_AGES`]. Since protocol 4.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReport {
     /// How long the member has been running.
@@ -125,7 +125,7 @@ impl LivenessState {
     }
 }
 
-/// This node's response to [`paths::HEARTBEAT_AGES`].
+/// This node's response to [`peer_endpoints::HEARTBEAT_AGES`].
 pub fn own_report(node: &Node) -> HeartbeatReport {
     node.incarnations(|incarnations| HeartbeatReport::new(incarnations, node.heartbeats.liveness.started))
 }
@@ -159,14 +159,12 @@ async fn query_once(
 ) -> Evidence {
     let mut observers = if node.state().supports_protocol(4) { node.other_members() } else { Vec::new() };
     observers.retain(is_selected);
-    let queries = observers.iter().map(|observer| async {
-        let report = node.call_json(observer.id, paths::HEARTBEAT_AGES, &(), QUERY_TIMEOUT).await;
-        Some((observer.id, report.ok()?))
-    });
-    let reports: Vec<Option<(NodeId, HeartbeatReport)>> = futures::future::join_all(queries).await;
+    let ids = observers.iter().map(|observer| observer.id).collect();
+    let responses = node.call_all(ids, peer_endpoints::HEARTBEAT_AGES, &(), QUERY_TIMEOUT).await;
+    let reports = responses.into_iter().filter_map(|(id, report)| Some((id, report.ok()?)));
     let own = node.id().map(|id| (id, own_report(node)));
     let (mut evidence, silence) = (Evidence::default(), node.heartbeat_timers().silence);
-    for (observer, report) in reports.into_iter().flatten().chain(own) {
+    for (observer, report) in reports.chain(own) {
         let (ages, mut are_all_silent) = (report.into_ages(), true);
         for target in targets {
             let liveness = ages.evaluate(*target, recent, silence);

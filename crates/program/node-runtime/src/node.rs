@@ -5,6 +5,7 @@
 //! operations.
 
 pub mod obstacle;
+mod peer_calls;
 pub mod quorum;
 
 use crate::config::Config;
@@ -13,7 +14,6 @@ use crate::heartbeat::{HeartbeatState, Sockets};
 use crate::leading::LeaderState;
 use crate::running::LocalResources;
 use crate::tiebreaker::TiebreakerState;
-use bytes::Bytes;
 use membership::datagram::Key;
 use membership::incarnation::Incarnations;
 use membership::peers::PeerTable;
@@ -28,7 +28,7 @@ use node_data::PlanRecord;
 use nonpoison::{Mutex, RwLock};
 use obstacle::MembershipObstacle;
 use peer_network::tls::{self, TlsError};
-use peer_network::{CallError, Links, MemberDirectory};
+use peer_network::{Links, MemberDirectory};
 use rustls::ServerConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -361,34 +361,5 @@ impl Node {
         let others: BTreeMap<NodeId, usize> =
             self.other_members().into_iter().map(|member| (member.id, member.endpoints.len())).collect();
         self.peers(|peers| peers.set_members(&others));
-    }
-
-    /// Sends a request to a member.
-    pub async fn call(
-        &self,
-        to: NodeId,
-        path: &str,
-        body: Bytes,
-        timeout: Duration,
-    ) -> Result<Bytes, CallError> {
-        let member = self.members.member(to).ok_or(CallError::NoAddress)?;
-        self.links.call(&member, |network| self.is_network_up(to, network), path, body, timeout).await
-    }
-
-    /// Sends a JSON request to a member, and decodes the response.
-    ///
-    /// # Errors
-    /// As [`Self::call`]. A response that cannot be decoded counts as no response.
-    pub async fn call_json<T: serde::de::DeserializeOwned>(
-        &self,
-        to: NodeId,
-        path: &str,
-        body: &impl serde::Serialize,
-        timeout: Duration,
-    ) -> Result<T, CallError> {
-        let unreadable = |error: serde_json::Error| CallError::NoResponse(format!("invalid JSON: {error}"));
-        let body = serde_json::to_vec(body).map_err(unreadable)?;
-        let response = self.call(to, path, body.into(), timeout).await?;
-        serde_json::from_slice(&response).map_err(unreadable)
     }
 }

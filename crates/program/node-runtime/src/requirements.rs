@@ -3,15 +3,15 @@
 //! `membership::requirements` has the limits and makes the decision.
 
 use crate::node::Node;
+use crate::peer_endpoints;
 use api::Alarm;
-use bytes::Bytes;
+use api::endpoint::EmptyBody;
 use membership::requirements::{Measurements, NodeProperties, Shortfall};
 use membership::timers::Timers;
 use model::Moment;
 use model::desired::Profile;
 use node_data::clock;
 use nonpoison::Mutex;
-use peer_network::paths;
 use std::fs::File;
 use std::io;
 use std::mem::discriminant;
@@ -118,7 +118,11 @@ async fn sample_round_trips(node: &Node) {
     node.requirements.lock().0.round_trips.retain(|name, _| peers.iter().any(|peer| peer.name == *name));
     for peer in peers {
         let began = clock::moment();
-        if node.call(peer.id, paths::MEMBERS, Bytes::new(), ROUND_TRIP_TIMEOUT).await.is_ok() {
+        if node
+            .call(peer.id, peer_endpoints::MEMBERS.undecoded(), &EmptyBody, ROUND_TRIP_TIMEOUT)
+            .await
+            .is_ok()
+        {
             let round_trip = clock::moment().since(began);
             node.requirements.lock().0.round_trips.entry(peer.name).or_default().record(round_trip);
         }

@@ -1,11 +1,11 @@
 //! Fetches the descriptions of resource types from any node that has them.
 
 use crate::node::Node;
+use crate::peer_endpoints;
 use api::{ParameterInfo, ResourceTypeInfo};
 use declaration::TypeDescriptions;
 use futures::StreamExt as _;
 use model::{AbsolutePath, TypeName};
-use peer_network::paths;
 use resource_api::{Kind, Parameter, TypeDescription};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -36,8 +36,7 @@ pub async fn find_description(
     }
     for other in node.other_nodes() {
         if node.is_up(other.id) && should_query(other.name.as_str()) {
-            let response =
-                node.call_json::<TypeDescription>(other.id, paths::TYPE, kind, DESCRIBE_TIMEOUT).await;
+            let response = node.call(other.id, peer_endpoints::TYPE, kind, DESCRIBE_TIMEOUT).await;
             if let Ok(described) = response {
                 return Some(described);
             }
@@ -90,9 +89,8 @@ async fn description_from_library(
             reasons.push(format!("{}: the node is down", other.name));
             continue;
         }
-        let response = node
-            .call_json::<TypeDescription>(other.id, paths::LIBRARY_TYPE, &request, LIBRARY_DESCRIBE_TIMEOUT)
-            .await;
+        let response =
+            node.call(other.id, peer_endpoints::LIBRARY_TYPE, &request, LIBRARY_DESCRIBE_TIMEOUT).await;
         match response {
             Ok(described) => return Ok(described),
             Err(error) => reasons.push(format!("{}: {error}", other.name)),

@@ -8,12 +8,12 @@ use crate::expected_revision;
 use crate::node::obstacle::MembershipObstacle;
 use crate::node::quorum::Quorum;
 use crate::node::{Node, NodeEngine};
+use crate::peer_endpoints;
 use api::{Problem, ProblemKind};
 use model::stored::{Actor, Command, Outcome, Proposal};
 use model::{NodeId, RequestId, Revision};
 use node_data::clock;
 use peer_network::links::CallError;
-use peer_network::paths;
 use std::time::Duration;
 use store::engine::ProposeError;
 use tokio::time::Instant;
@@ -87,7 +87,7 @@ impl Node {
                 }
                 Some(leader) => {
                     let response =
-                        self.call_json::<Outcome>(leader, paths::PROPOSE, &proposal, ATTEMPT_TIMEOUT).await;
+                        self.call(leader, peer_endpoints::PROPOSE, &proposal, ATTEMPT_TIMEOUT).await;
                     match response {
                         Ok(outcome) => return Ok(outcome),
                         Err(CallError::NoResponse(_)) => undecided = true,

@@ -85,7 +85,7 @@ async fn post(address: Endpoint, pin: [u8; 32], body: Bytes) -> io::Result<(u16,
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     let driver = tokio::spawn(connection);
-    let request = hyper::Request::post(crate::paths::JOIN_REQUEST)
+    let request = hyper::Request::post(crate::peer_endpoints::JOIN_REQUEST.path)
         .header(hyper::header::HOST, tls::SERVER_NAME)
         .body(Full::new(body))
         .map_err(io::Error::other)?;

@@ -4,14 +4,14 @@
 //! * [`MemberDirectory`]: the members, with their addresses and certificates.
 //! * [`admission`]: the client side of a join request.
 //! * [`Links`]: requests to members, with failover between networks.
-//! * [`paths`]: the paths of peer requests.
+//! * [`peer_endpoints`]: the peer requests for membership and consensus.
 //!
 //! Authorization is left to the daemon's routes.
 
 pub mod admission;
 pub mod links;
 pub mod member_directory;
-pub mod paths;
+pub mod peer_endpoints;
 pub mod tls;
 
 pub use links::{CallError, Links};

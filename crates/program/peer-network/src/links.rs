@@ -10,9 +10,10 @@
 //! thus costs only part of one request's timeout. Resending is safe: Raft messages are idempotent, and a write carries
 //! an id by which duplicates are detected.
 
-use super::paths::{INCARNATION, MEMBERS, RAFT};
+use super::peer_endpoints::{INCARNATION, MEMBERS, RAFT};
 use crate::tls::{self, connect};
 use api::Problem;
+use api::endpoint::{EncodesAs, PeerEndpoint, PeerResponse};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1::SendRequest;
@@ -63,6 +64,12 @@ pub enum CallError {
     /// The peer rejected the request.
     #[error("{0}")]
     Refused(Problem),
+}
+
+impl From<serde_json::Error> for CallError {
+    fn from(error: serde_json::Error) -> Self {
+        Self::NoResponse(format!("invalid JSON: {error}"))
+    }
 }
 
 /// The connections to one node on one network.
@@ -120,26 +127,37 @@ impl Links {
         *self.0.membership.write() = Arc::new(membership);
     }
 
+    /// Sends a request to a member, without knowledge of which networks are healthy.
+    pub async fn call<Caller, Request, Response: PeerResponse>(
+        &self,
+        to: &MemberHint,
+        endpoint: PeerEndpoint<Caller, Request, Response>,
+        request: &impl EncodesAs<Request>,
+        timeout: Duration,
+    ) -> Result<Response::Decoded, CallError> {
+        Ok(Response::from_body(self.post(to, &|_| true, endpoint.path, request.to_body()?, timeout).await?)?)
+    }
+
     /// Sends `body` to a member in a POST request, and returns the response body.
     ///
     /// `is_healthy` reports, by network index, whether the member's heartbeats arrive on that network. A long `timeout`
     /// is meant for a node that is processing the request: the call fails early if a probe gets no response either.
-    pub async fn call(
+    pub async fn post(
         &self,
         to: &MemberHint,
-        is_healthy: impl Fn(usize) -> bool,
+        is_healthy: &(dyn Fn(usize) -> bool + Sync),
         path: &str,
         body: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let call = self.call_on_any_network(to, &is_healthy, path, body, timeout);
+        let call = self.call_on_any_network(to, is_healthy, path, body, timeout);
         // A witness does not serve the probe, and a snapshot may saturate the link.
-        if timeout <= LONG_CALL_TIMEOUT || to.witness || path == RAFT {
+        if timeout <= LONG_CALL_TIMEOUT || to.witness || path == RAFT.path {
             return call.await;
         }
         let probe = async {
             tokio::time::sleep(PROBE_DELAY).await;
-            self.call_on_any_network(to, &is_healthy, MEMBERS, Bytes::new(), PROBE_TIMEOUT).await
+            self.call_on_any_network(to, is_healthy, MEMBERS.path, Bytes::new(), PROBE_TIMEOUT).await
         };
         tokio::select! {
             response = call => response,
@@ -166,7 +184,7 @@ impl Links {
     async fn call_on_any_network(
         &self,
         to: &MemberHint,
-        is_healthy: &impl Fn(usize) -> bool,
+        is_healthy: &(dyn Fn(usize) -> bool + Sync),
         path: &str,
         body: Bytes,
         timeout: Duration,

@@ -1,12 +1,13 @@
 //! Supervises the Raft engine of one cluster membership.
 
 use crate::cluster_membership::{Acceptance, ClusterMembership};
+use axum::body::Bytes;
 use events::Draft;
 use membership::timers::Timers;
 use model::{NodeId, Revision, Timestamp};
 use node_data::{AcknowledgedFile, clock, disk_space};
 use peer_network::links::CallError;
-use peer_network::paths::RAFT;
+use peer_network::peer_endpoints::RAFT;
 use std::io::ErrorKind;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -133,7 +134,7 @@ impl Transport for NodeTransport {
             let (Some(membership), Some(member)) = (membership, member) else {
                 return Err(unreachable(CallError::NoAddress));
             };
-            let response = membership.links.call(&member, |_| true, RAFT, message.into(), within).await;
+            let response = membership.links.call(&member, RAFT, &Bytes::from(message), within).await;
             response.map(Into::into).map_err(unreachable)
         })
     }

@@ -2,12 +2,11 @@
 
 use crate::cluster_membership::{Acceptance, ClusterMembership};
 use api::ProblemKind;
+use api::endpoint::{EncodesAs, PeerEndpoint, PeerResponse};
 use model::NodeId;
-use model::stored::{Hello, HelloAnswer, PROTOCOL, SoftwareVersion, WitnessBriefing};
+use model::stored::{Hello, HelloAnswer, PROTOCOL, SoftwareVersion};
 use peer_network::links::CallError;
-use peer_network::paths;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use peer_network::peer_endpoints;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,9 +55,9 @@ async fn send_hello(membership: &ClusterMembership, node: NodeId) -> Option<Acce
         protocol: PROTOCOL,
         software: SoftwareVersion::current(),
     };
-    match call_json::<HelloAnswer>(membership, node, paths::HELLO, &hello).await {
+    match call_node(membership, node, peer_endpoints::HELLO, &hello).await {
         Ok(HelloAnswer::Welcome { .. }) => {
-            if let Ok(briefing) = call_json::<WitnessBriefing>(membership, node, paths::WITNESS, &()).await {
+            if let Ok(briefing) = call_node(membership, node, peer_endpoints::WITNESS, &()).await {
                 membership.apply_briefing(briefing);
             }
             Some(Acceptance::Accepted)
@@ -86,15 +85,12 @@ async fn send_hello(membership: &ClusterMembership, node: NodeId) -> Option<Acce
     }
 }
 
-async fn call_json<T: DeserializeOwned>(
+async fn call_node<Caller, Request, Response: PeerResponse>(
     membership: &ClusterMembership,
     to: NodeId,
-    path: &str,
-    body: &impl Serialize,
-) -> Result<T, CallError> {
-    let unreadable = |error: serde_json::Error| CallError::NoResponse(format!("invalid message: {error}"));
+    endpoint: PeerEndpoint<Caller, Request, Response>,
+    request: &impl EncodesAs<Request>,
+) -> Result<Response::Decoded, CallError> {
     let member = membership.member_directory.member(to).ok_or(CallError::NoAddress)?;
-    let body = serde_json::to_vec(body).map_err(unreadable)?;
-    let response = membership.links.call(&member, |_| true, path, body.into(), REQUEST_TIMEOUT).await?;
-    serde_json::from_slice(&response).map_err(unreadable)
+    membership.links.call(&member, endpoint, request, REQUEST_TIMEOUT).await
 }

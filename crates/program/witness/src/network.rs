@@ -5,10 +5,10 @@ use crate::{Witness, heartbeat};
 use api::{Problem, ProblemKind};
 use api_server::body::Body;
 use api_server::problem::{ApiError, ApiResult};
+use api_server::serve::{AuthorizedByConnection, Serve};
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::Request;
-use axum::routing::post;
 use axum::{Extension, Json, Router};
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
@@ -19,8 +19,8 @@ use model::stored::{Hello, HelloAnswer, PROTOCOL, SoftwareVersion};
 use model::{Incarnation, NodeId};
 use node_data::clock;
 use node_runtime::liveness::HeartbeatReport;
+use node_runtime::peer_endpoints::{HEARTBEAT_AGES, HELLO, INCARNATION, RAFT, RETIRE};
 use peer_network::member_directory::CertificateOwner;
-use peer_network::paths::{HEARTBEAT_AGES, HELLO, INCARNATION, RAFT, RETIRE};
 use peer_network::tls;
 use rustls::server::Acceptor;
 use std::io;
@@ -45,10 +45,10 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
     let endpoint = witness.config.endpoints[index];
     let mut last_reported = String::new();
     let router = Router::new()
-        .route(RAFT, post(handle_raft_message))
-        .route(HELLO, post(handle_hello))
-        .route(HEARTBEAT_AGES, post(report_heartbeat_ages))
-        .route(RETIRE, post(handle_retire))
+        .serve(AuthorizedByConnection(RAFT), handle_raft_message)
+        .serve(AuthorizedByConnection(HELLO), handle_hello)
+        .serve(AuthorizedByConnection(HEARTBEAT_AGES), report_heartbeat_ages)
+        .serve(AuthorizedByConnection(RETIRE), handle_retire)
         .method_not_allowed_fallback(api_server::problem::method_not_allowed)
         .layer(DefaultBodyLimit::max(MAX_MESSAGE_BYTES + (1 << 20)));
     loop {

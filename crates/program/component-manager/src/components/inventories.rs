@@ -1,6 +1,6 @@
 //! Collects the component inventories of all nodes. Each node reports its own.
 
-use crate::{CallError, Node, peer_requests};
+use crate::{CallError, Node, peer_endpoints};
 use api::UnresponsiveNode;
 use model::stored::NodeInventory;
 use model::{NodeName, Revision};
@@ -45,7 +45,7 @@ pub async fn cluster_inventories(
     let request = InventoryRequest { fresh, revision: node.state().revision };
     let requests = others.iter().map(|other| async move {
         let response = match node.is_up(other.id) {
-            true => node.call_json(other.id, peer_requests::COMPONENTS, &request, RESCAN_TIMEOUT).await,
+            true => node.call(other.id, peer_endpoints::COMPONENTS, &request, RESCAN_TIMEOUT).await,
             false => Err(CallError("the node is down".to_owned())),
         };
         (other.name.clone(), response)

@@ -1,6 +1,6 @@
 //! Starts a rollout on the node that received the request.
 
-use crate::{Node, RequestError, peer_requests};
+use crate::{Node, RequestError, peer_endpoints};
 use api::{RolloutNode, RolloutRequest, RolloutStarted};
 use model::NodeId;
 use model::stored::{
@@ -122,8 +122,6 @@ pub async fn node_progress(node: &Node, rollout: &RolloutRecord) -> Option<Strin
     let id = works.or_else(|| node.leader())?;
     match Some(id) == node.id() {
         true => node.rollouts.activity(),
-        false => {
-            node.call_json(id, peer_requests::ROLLOUT, &(), ACTIVITY_REQUEST_TIMEOUT).await.ok().flatten()
-        }
+        false => node.call(id, peer_endpoints::ROLLOUT, &(), ACTIVITY_REQUEST_TIMEOUT).await.ok().flatten(),
     }
 }

@@ -1,7 +1,7 @@
 //! Fetches missing files from the file store of another node, in chunks, and verifies their hashes locally.
 
 use super::{open_store, retention};
-use crate::{Node, peer_requests};
+use crate::{Node, peer_endpoints};
 use bytes::Bytes;
 use file_store::Store;
 use model::{ContentHash, NodeId};
@@ -74,8 +74,7 @@ impl Read for RemoteReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         if self.chunk.is_empty() {
             let request = ChunkRequest { content: self.content, offset: self.offset };
-            let body = serde_json::to_vec(&request)?;
-            let call = self.node.call(self.from, peer_requests::CONTENT, body.into(), CHUNK_TIMEOUT);
+            let call = self.node.call(self.from, peer_endpoints::CONTENT, &request, CHUNK_TIMEOUT);
             self.chunk = self.runtime.block_on(call).map_err(io::Error::other)?;
             self.offset += self.chunk.len() as u64;
         }

@@ -5,7 +5,7 @@
 //! previous versions are retained.
 
 use super::{fetch, open_store, package_files};
-use crate::{Node, peer_requests};
+use crate::{Node, peer_endpoints};
 use file_store::EntryContent;
 use model::stored::{BundledPackage, PackageScheme, PackageVersion, RolloutPurpose};
 use model::{ContentHash, RolloutId};
@@ -93,7 +93,7 @@ pub fn share_package(node: &Node, requested: &PackageVersion) -> Result<ContentH
 pub(super) async fn fetch_package(node: &Node, package: &PackageVersion) -> Result<(), String> {
     let mut errors = vec!["the package file is not stored on this node".to_owned()];
     for other in node.others().into_iter().filter(|other| node.is_up(other.id)) {
-        match node.call_json(other.id, peer_requests::PACKAGE, package, PACKAGE_REQUEST_TIMEOUT).await {
+        match node.call(other.id, peer_endpoints::PACKAGE, package, PACKAGE_REQUEST_TIMEOUT).await {
             Ok(blake3) => {
                 let PackageVersion { name, version, scheme } = package.clone();
                 let packages = vec![BundledPackage { name, version, scheme, blake3 }];

@@ -3,9 +3,12 @@
 //! Nodes and administrators are different kinds of callers. A node certificate grants access to the peer routes only.
 //! A local user or a credential grants access to the administrative routes only.
 
+use crate::http::peer_endpoints::{INCARNATION, OPEN_TO_WITNESSES};
+use api::endpoint::RequestParts;
 use api::{Problem, ProblemKind};
 use api_server::Connection;
 use api_server::problem::ApiError;
+use api_server::serve::Extractor;
 use axum::extract::FromRequestParts;
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
@@ -14,7 +17,6 @@ use model::{CredentialName, Incarnation, NodeId, NodeName, Timestamp};
 use node_data::clock;
 use node_runtime::Node;
 use peer_network::member_directory::CertificateOwner;
-use peer_network::paths::{INCARNATION, OPEN_TO_WITNESSES};
 use peer_network::tls::secret_hash;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -71,6 +73,17 @@ pub struct Peer {
 /// A cluster member, whose incarnation has not been checked.
 #[derive(Debug, Clone)]
 pub struct AnyIncarnation(pub Peer);
+
+/// Associates each extractor with the caller of the same name in the declarations of endpoints.
+macro_rules! declare_callers {
+    ($($caller:ident),*) => { $(
+        impl Extractor for $caller {
+            type AddedTo<R: RequestParts> = (api::endpoint::caller::$caller, R::Path, R::Query, R::Body);
+        }
+    )* };
+}
+
+declare_callers!(Peer, AnyIncarnation);
 
 fn connection_of(parts: &Parts) -> Result<Connection, ApiError> {
     // Every listener attaches this extension. Without it, the caller cannot be authenticated.

@@ -1,12 +1,12 @@
 //! Caches the latest events of every node, so that all pages and streams on this node share one fetch.
 
 use super::routes::events::own_events;
+use crate::http::peer_endpoints;
 use api::EventQuery;
 use model::stored::EventRecord;
 use model::{Incarnation, NodeId};
 use node_runtime::Node;
 use nonpoison::Mutex;
-use peer_network::paths;
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
@@ -71,7 +71,7 @@ impl EventTails {
         let query = EventQuery { after: Some(after), limit: Some(TAIL_LEN), ..EventQuery::default() };
         let fresh: Vec<EventRecord> = match node.id() == Some(id) {
             true => own_events(&node, query).unwrap_or_default(),
-            false => node.call_json(id, paths::EVENTS, &query, PEER_TIMEOUT).await.unwrap_or_default(),
+            false => node.call(id, peer_endpoints::EVENTS, &query, PEER_TIMEOUT).await.unwrap_or_default(),
         };
         let mut tails = self.lock();
         let tail = tails.entry(id).or_default();

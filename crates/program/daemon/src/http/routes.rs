@@ -37,13 +37,13 @@ pub mod status;
 pub mod third_vote;
 pub mod types;
 
+use super::peer_endpoints;
 use api::paths;
+use api_server::Serve;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{delete, get, post};
-use component_manager::peer_requests;
 use node_runtime::Node;
-use peer_network::paths as peer_paths;
 use std::sync::Arc;
 
 /// The size limit of an administrative request. The largest is a cluster configuration, encoded in JSON.
@@ -71,7 +71,7 @@ pub(super) fn all_routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         .merge(peer_routes().layer(DefaultBodyLimit::max(PEER_MESSAGE_BYTES_MAX)))
         .merge(
             Router::new()
-                .route(peer_paths::JOIN_REQUEST, post(peers::join_request))
+                .serve(peer_endpoints::JOIN_REQUEST, peers::join_request)
                 .layer(DefaultBodyLimit::max(JOIN_REQUEST_BYTES_MAX)),
         )
 }
@@ -169,57 +169,57 @@ fn assessment_routes() -> Router<Arc<Node>> {
 
 fn drill_peer_routes() -> Router<Arc<Node>> {
     Router::new()
-        .route(peer_paths::DRILL, post(drills::handle_drill))
-        .route(peer_paths::DRILL_CONTROL, post(drills::handle_control))
-        .route(peer_paths::USER_ID, post(drills::handle_user_id))
-        .route(peer_paths::DRILL_EDITS, post(apply::drills::handle_edits))
+        .serve(peer_endpoints::DRILL, drills::handle_drill)
+        .serve(peer_endpoints::DRILL_CONTROL, drills::handle_control)
+        .serve(peer_endpoints::USER_ID, drills::handle_user_id)
+        .serve(peer_endpoints::DRILL_EDITS, apply::drills::handle_edits)
 }
 
 fn peer_routes() -> Router<Arc<Node>> {
     drill_peer_routes()
-        .route(peer_paths::RAFT, post(peers::handle_raft_message))
-        .route(peer_paths::LEASE, post(execution::handle_lease_request))
-        .route(peer_paths::REPORT, post(execution::handle_report))
-        .route(peer_paths::LINKS, post(execution::handle_link_probe))
-        .route(peer_paths::GROUPS, post(execution::list_groups))
-        .route(peer_paths::FAILOVER_PROBE, post(execution::failover_probe))
-        .route(peer_paths::VALIDATE_CHANGE, post(apply::validation::handle_validation))
-        .route(peer_paths::CHANGE_PROGRESS, post(config_wait::handle_progress_query))
-        .route(peer_paths::RESOURCE, post(resources::handle_forwarded))
-        .route(peer_paths::NOTE, post(execution::handle_note))
-        .route(peer_paths::NOTES, post(execution::exchange_notes))
-        .route(peer_paths::CONNECTIONS, post(execution::receive_connections))
-        .route(peer_paths::NOTIFY, post(execution::handle_notification))
-        .route(peer_paths::ORDER, post(execution::handle_order))
-        .route(peer_paths::ORDERS, post(execution::handle_orders))
-        .route(peer_paths::PROPOSE, post(peers::propose))
-        .route(peer_paths::PROGRAM, post(restarts::program_of_this_node))
-        .route(peer_paths::RESTART, post(restarts::restart_this_node))
-        .route(peer_paths::SHUTDOWN, post(cluster_stop::shutdown_status))
-        .route(peer_paths::PREPARE_FENCE, post(fencing::prepare_this_node))
-        .route(peer_paths::TEST_NOTIFICATION, post(notifications::test_from_this_node))
-        .route(peer_paths::INCIDENTS, post(notifications::exchange_incidents))
-        .route(peer_paths::DELIVER_NOTIFICATION, post(notifications::deliver_for_peer))
-        .route(peer_paths::HELLO, post(peers::handle_hello))
-        .route(peer_paths::MEMBERS, post(peers::list_members))
-        .route(peer_paths::WITNESS, post(peers::witness_briefing))
-        .route(peer_paths::LOG_SUMMARY, post(peers::log_summary))
-        .route(peer_paths::HEARTBEAT_AGES, post(peers::report_heartbeat_ages))
-        .route(peer_paths::ADDRESS_USES, post(apply::addresses::list_address_uses))
-        .route(peer_paths::FREE_SPACE, post(peers::free_space))
-        .route(peer_paths::TRY_VOTE_PLACE, post(third_vote::test_location))
-        .route(peer_paths::EVENTS, post(peers::list_events))
-        .route(peer_paths::LOGS, post(logs::logs_of_this_node))
-        .route(peer_paths::SUPPORT_REPORT, post(report::report_of_this_node))
-        .route(peer_paths::HISTORY, post(history::receive_batch))
-        .route(peer_paths::PLAN_INPUTS, post(peers::plan_inputs))
-        .route(peer_paths::PLANS, post(peers::list_plans))
-        .route(peer_paths::TYPES, post(peers::list_types))
-        .route(peer_requests::COMPONENTS, post(peers::component_inventory))
-        .route(peer_requests::CONTENT, post(peers::read_content))
-        .route(peer_requests::PACKAGE, post(peers::package_hash))
-        .route(peer_requests::PROVIDE, post(peers::prefetch_bundle))
-        .route(peer_requests::ROLLOUT, post(peers::rollout_activity))
-        .route(peer_paths::TYPE, post(peers::describe_type))
-        .route(peer_paths::LIBRARY_TYPE, post(peers::describe_library_type))
+        .serve(peer_endpoints::RAFT, peers::handle_raft_message)
+        .serve(peer_endpoints::LEASE, execution::handle_lease_request)
+        .serve(peer_endpoints::REPORT, execution::handle_report)
+        .serve(peer_endpoints::LINKS, execution::handle_link_probe)
+        .serve(peer_endpoints::GROUPS, execution::list_groups)
+        .serve(peer_endpoints::FAILOVER_PROBE, execution::failover_probe)
+        .serve(peer_endpoints::VALIDATE_CHANGE, apply::validation::handle_validation)
+        .serve(peer_endpoints::CHANGE_PROGRESS, config_wait::handle_progress_query)
+        .serve(peer_endpoints::RESOURCE, resources::handle_forwarded)
+        .serve(peer_endpoints::NOTE, execution::handle_note)
+        .serve(peer_endpoints::NOTES, execution::exchange_notes)
+        .serve(peer_endpoints::CONNECTIONS, execution::receive_connections)
+        .serve(peer_endpoints::NOTIFY, execution::handle_notification)
+        .serve(peer_endpoints::ORDER, execution::handle_order)
+        .serve(peer_endpoints::ORDERS, execution::handle_orders)
+        .serve(peer_endpoints::PROPOSE, peers::propose)
+        .serve(peer_endpoints::PROGRAM, restarts::program_of_this_node)
+        .serve(peer_endpoints::RESTART, restarts::restart_this_node)
+        .serve(peer_endpoints::SHUTDOWN, cluster_stop::shutdown_status)
+        .serve(peer_endpoints::PREPARE_FENCE, fencing::prepare_this_node)
+        .serve(peer_endpoints::TEST_NOTIFICATION, notifications::test_from_this_node)
+        .serve(peer_endpoints::INCIDENTS, notifications::exchange_incidents)
+        .serve(peer_endpoints::DELIVER_NOTIFICATION, notifications::deliver_for_peer)
+        .serve(peer_endpoints::HELLO, peers::handle_hello)
+        .serve(peer_endpoints::MEMBERS, peers::list_members)
+        .serve(peer_endpoints::WITNESS, peers::witness_briefing)
+        .serve(peer_endpoints::LOG_SUMMARY, peers::log_summary)
+        .serve(peer_endpoints::HEARTBEAT_AGES, peers::report_heartbeat_ages)
+        .serve(peer_endpoints::ADDRESS_USES, apply::addresses::list_address_uses)
+        .serve(peer_endpoints::FREE_SPACE, peers::free_space)
+        .serve(peer_endpoints::TRY_VOTE_PLACE, third_vote::test_location)
+        .serve(peer_endpoints::EVENTS, peers::list_events)
+        .serve(peer_endpoints::LOGS, logs::logs_of_this_node)
+        .serve(peer_endpoints::SUPPORT_REPORT, report::report_of_this_node)
+        .serve(peer_endpoints::HISTORY, history::receive_batch)
+        .serve(peer_endpoints::PLAN_INPUTS, peers::plan_inputs)
+        .serve(peer_endpoints::PLANS, peers::list_plans)
+        .serve(peer_endpoints::TYPES, peers::list_types)
+        .serve(peer_endpoints::COMPONENTS, peers::component_inventory)
+        .serve(peer_endpoints::CONTENT, peers::read_content)
+        .serve(peer_endpoints::PACKAGE, peers::package_hash)
+        .serve(peer_endpoints::PROVIDE, peers::prefetch_bundle)
+        .serve(peer_endpoints::ROLLOUT, peers::rollout_activity)
+        .serve(peer_endpoints::TYPE, peers::describe_type)
+        .serve(peer_endpoints::LIBRARY_TYPE, peers::describe_library_type)
 }

@@ -2,6 +2,7 @@
 
 use super::{is_being_changed, off_thread, open_books, publish};
 use crate::node::Node;
+use crate::peer_endpoints;
 use baselines::last_ready::ComponentChecks;
 use execution::drill::DRILL_PROTOCOL;
 use execution::drill::faults::Fault;
@@ -11,7 +12,6 @@ use model::desired::{ClusterSpec, DrillPolicy};
 use model::stored::ClusterState;
 use model::{GroupName, Moment, NodeId};
 use node_data::clock;
-use peer_network::paths;
 use resource_api::drill::Requirement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -218,7 +218,10 @@ impl Cache {
     async fn owner_user_id(&mut self, node: &Node, owner: NodeId, user: &str) -> Option<u32> {
         let (expires, id) = self.owner_users.entry((owner, user.to_owned())).or_default();
         if *expires <= clock::moment() && node.is_up(owner) {
-            *id = node.call_json(owner, paths::USER_ID, &user, OWNER_USER_TIMEOUT).await.unwrap_or(*id);
+            *id = node
+                .call(owner, peer_endpoints::USER_ID, &user.to_owned(), OWNER_USER_TIMEOUT)
+                .await
+                .unwrap_or(*id);
             *expires = clock::moment().plus(OWNER_USER_AGE_MAX);
         }
         *id

@@ -3,12 +3,12 @@
 use super::examination::{is_owner, local_plan, run_uninterrupted};
 use super::turns::Urgency;
 use crate::node::Node;
+use crate::peer_endpoints;
 use execution::drill::ledger::is_possible_owner;
 use execution::drill::plan::{definition_hash, with_timeout_limit};
 use execution::drill::verdict::{Control, Progress};
 use model::desired::GroupSpec;
 use model::{GroupName, NodeId};
-use peer_network::paths;
 use resource_api::drill::DrillPlan;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -45,8 +45,7 @@ pub(super) async fn find_control(
         state.nodes.keys().copied().filter(is_candidate).partition(|id| is_owner(&state, &group.name, *id));
     let mut latest = None;
     for id in standbys.into_iter().take(STANDBY_CONTROLS_MAX).chain(owners.into_iter().take(1)) {
-        let response =
-            node.call_json::<Option<Control>>(id, paths::DRILL_CONTROL, request, CONTROL_TIMEOUT).await;
+        let response = node.call(id, peer_endpoints::DRILL_CONTROL, request, CONTROL_TIMEOUT).await;
         latest = response.ok().flatten().or(latest);
         if latest.as_ref().is_some_and(|control| control.steps >= request.steps) {
             break;

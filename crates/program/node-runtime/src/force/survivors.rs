@@ -3,10 +3,10 @@
 //! `membership::force` has the rules.
 
 use crate::node::Node;
+use crate::peer_endpoints;
 use api::{Problem, ProblemKind};
 use membership::force::{self, ForceQuorumError, Survivor};
 use model::{NodeId, NodeName};
-use peer_network::paths;
 use std::time::Duration;
 use store::engine::LogSummary;
 
@@ -68,7 +68,7 @@ impl OtherNodes {
         let lost: Vec<NodeId> = self.lost.iter().map(|(id, _)| *id).collect();
         let mut others = Vec::new();
         for (id, name) in &self.survivors {
-            let summary = node.call_json(*id, paths::LOG_SUMMARY, &lost, QUERY_TIMEOUT).await.map_err(|error| {
+            let summary = node.call(*id, peer_endpoints::LOG_SUMMARY, &lost, QUERY_TIMEOUT).await.map_err(|error| {
                 let text = format!("quorum was not forced because the log of {name} cannot be compared: {error}");
                 conflict_problem(text).next(format!(
                     "on {name}: steadfast status. If {name} runs an older release, upgrade and restart it. To continue \

@@ -4,15 +4,14 @@
 //! leads.
 
 use crate::node::Node;
+use crate::peer_endpoints;
 use crate::planning;
 use crate::status::alarms::slow_witness_alarm;
 use crate::tiebreaker::fence_vote::is_fence;
 use execution::forecast::VoterFindings;
 use execution::forecast::alarms::ProtectionHistory;
-use futures::future::join_all;
 use model::NodeId;
 use node_data::{clock, disk_space};
-use peer_network::paths;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,14 +32,13 @@ pub(crate) async fn run(node: Arc<Node>) {
             continue;
         };
         let history = node.forecaster.lock_shared().history.clone();
-        // A voter that does not respond has an alarm of its own.
-        let probe = async |id| {
-            Some((id, node.call_json(id, paths::FAILOVER_PROBE, &history, PROBE_TIMEOUT).await.ok()?))
-        };
         let is_probed =
             |id: &NodeId| *id != raft_status.node && state.nodes.contains_key(id) && node.is_up(*id);
-        let responses = join_all(raft_status.voters.iter().copied().filter(is_probed).map(probe)).await;
-        node.forecaster.lock_shared().findings = responses.into_iter().flatten().collect();
+        let voters = raft_status.voters.iter().copied().filter(is_probed).collect();
+        let responses = node.call_all(voters, peer_endpoints::FAILOVER_PROBE, &history, PROBE_TIMEOUT).await;
+        // A voter that does not respond has an alarm of its own.
+        node.forecaster.lock_shared().findings =
+            responses.into_iter().filter_map(|(id, findings)| Some((id, findings.ok()?))).collect();
     }
 }
 

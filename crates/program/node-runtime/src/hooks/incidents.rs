@@ -23,6 +23,7 @@ pub use sending::deliver_message;
 pub(super) use sending::post_test;
 
 use crate::node::Node;
+use crate::peer_endpoints;
 use conditions::Conditions;
 use ledger::Ledger;
 use model::desired::{Channel, ClusterSpec, NotifySpec, WebhookFormat};
@@ -31,7 +32,6 @@ use model::{HookName, NodeId};
 use node_data::clock;
 use nonpoison::Mutex;
 use occurrence::Subject;
-use peer_network::paths;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, MutexGuard};
@@ -269,8 +269,7 @@ async fn report_to_sender(
             let (events, ledgers) = (shared.next_batch(), shared.ledgers.clone());
             ExchangeRequest { from: own, events, conditions: conditions.clone(), ledgers }
         };
-        let response =
-            node.call_json::<ExchangeResponse>(sender, paths::INCIDENTS, &request, EXCHANGE_TIMEOUT).await;
+        let response = node.call(sender, peer_endpoints::INCIDENTS, &request, EXCHANGE_TIMEOUT).await;
         if let Ok(response) = response {
             failing_since.remove(&sender);
             let mut shared = node.notifier.lock_shared();

@@ -1,14 +1,13 @@
 //! Drives `execution::leader::reachability`: sends its probes, and turns its verdicts into events and alarms.
 
 use crate::node::{Node, NodeEngine};
+use crate::peer_endpoints;
 use api::Alarm;
 use execution::leader::reachability::{
     Action, BrokenLinks, Fault, LinkFault, Reach, Tick, contact_timeout, idle_tick_interval,
 };
 use model::NodeId;
-use model::stored::MemberHint;
 use node_data::{clock, idle};
-use peer_network::paths;
 use std::sync::Arc;
 use std::time::Duration;
 use store::engine::Role;
@@ -82,12 +81,10 @@ fn execute_action(node: &Arc<Node>, engine: &NodeEngine, action: Action) {
 async fn probe(node: Arc<Node>, id: NodeId) {
     let timeout = contact_timeout(&node.timers());
     let response = if node.state().supports_protocol(3) {
-        node.call_json::<BrokenLinks>(id, paths::LINKS, &(), timeout).await
+        node.call(id, peer_endpoints::LINKS, &(), timeout).await
     } else {
         // Every protocol version supports this request.
-        node.call_json::<Vec<MemberHint>>(id, paths::MEMBERS, &(), timeout)
-            .await
-            .map(|_| BrokenLinks::default())
+        node.call(id, peer_endpoints::MEMBERS, &(), timeout).await.map(|_| BrokenLinks::default())
     };
     match response {
         Ok(links) => node.leading.reachability().record_probe_response(id, &links),

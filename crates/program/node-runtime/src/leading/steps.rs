@@ -2,15 +2,15 @@
 
 use super::queue_step_results;
 use crate::node::Node;
+use crate::peer_endpoints;
 use crate::running::orders::{OrderResult, execute_orders};
 use execution::executor::Request;
 use execution::leader::{ORDER_TIMEOUT, StepResult};
 use execution::{Dispatch, Order, RequestKey};
 use model::stored::{Actor, Command, NewOwner, Outcome, Proposal};
-use model::{GroupName, Incarnation, NodeId, RequestId};
+use model::{GroupName, NodeId, RequestId};
 use node_data::clock;
 use peer_network::links::CallError;
-use peer_network::paths;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -150,11 +150,10 @@ async fn send_orders(
     }
     let responses = match orders {
         [(_, order)] => {
-            let response =
-                node.call_json::<(Incarnation, u64)>(target, paths::ORDER, order, ORDER_TIMEOUT).await;
+            let response = node.call(target, peer_endpoints::ORDER, order, ORDER_TIMEOUT).await;
             response.map(|response| vec![Ok(response)])
         }
-        _ => node.call_json::<Vec<_>>(target, paths::ORDERS, &all, ORDER_TIMEOUT).await,
+        _ => node.call(target, peer_endpoints::ORDERS, &all, ORDER_TIMEOUT).await,
     }?;
     if responses.len() != orders.len() {
         return Err(SendOrdersError::ResponseCount { responses: responses.len(), orders: orders.len() });

@@ -3,11 +3,11 @@
 pub use execution::takeover_wait::settings_of;
 
 use crate::node::Node;
+use crate::peer_endpoints;
 use crate::running::{now, with_runner};
 use execution::member;
 use lease::{GrantOutcome, Settings};
 use model::stored::{LeaseGrant, LeaseRequest};
-use peer_network::paths;
 use std::sync::Arc;
 
 /// The lease settings of this node.
@@ -59,7 +59,7 @@ pub(crate) fn apply_grant(node: &Arc<Node>, grant: &LeaseGrant) {
 async fn send_request(node: &Node, leader: model::NodeId, request: &LeaseRequest) -> Option<LeaseGrant> {
     // A grant that arrives after the lease duration would already have expired.
     let timeout = node.timers().lease;
-    let response = node.call_json::<Option<LeaseGrant>>(leader, paths::LEASE, request, timeout).await;
+    let response = node.call(leader, peer_endpoints::LEASE, request, timeout).await;
     response
         .inspect_err(|error| tracing::debug!(%error, "the leader did not respond to a lease request"))
         .ok()?

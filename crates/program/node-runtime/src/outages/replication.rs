@@ -5,12 +5,12 @@
 
 use super::with_history;
 use crate::node::Node;
+use crate::peer_endpoints;
 use api::{Problem, ProblemKind};
 use bytes::Bytes;
 use history::{BATCH_LEN_MAX, Batch, BatchAck, clock_offset_ms};
 use model::{Moment, NodeId};
 use node_data::clock;
-use peer_network::paths;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,10 +96,8 @@ async fn send_next_batch(node: &Arc<Node>, id: NodeId, cursor: &mut PeerCursor) 
 
 async fn exchange_batch(node: &Node, id: NodeId, cursor: &mut PeerCursor, body: Vec<u8>) -> Option<()> {
     let sent = clock::wall();
-    let response = node.call(id, paths::HISTORY, body.into(), REQUEST_TIMEOUT).await;
-    let response =
-        response.inspect_err(|error| tracing::debug!(%error, "could not send the history")).ok()?;
-    let ack: BatchAck = serde_json::from_slice(&response).ok()?;
+    let response = node.call(id, peer_endpoints::HISTORY, &Bytes::from(body), REQUEST_TIMEOUT).await;
+    let ack = response.inspect_err(|error| tracing::debug!(%error, "could not send the history")).ok()?;
     let offset_ms = clock_offset_ms(sent, ack.clock, clock::wall());
     cursor.ack = Some((Arc::new(ack), clock::moment(), offset_ms));
     Some(())

@@ -15,10 +15,10 @@
 
 use super::{with_runner, write_with_retry};
 use crate::node::Node;
+use crate::peer_endpoints;
 use model::stored::{Actor, ClusterState, Command};
 use model::{NodeId, NodeName};
 use node_data::clock;
-use peer_network::paths;
 use resource_api::{Note, ResourceId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -202,8 +202,7 @@ pub fn on_node_down(node: &Node, peer: NodeId) {
 
 async fn exchange_now(node: &Arc<Node>, peer: NodeId) {
     for _ in 0..SEND_ATTEMPTS {
-        if let Ok(reported) =
-            node.call_json::<OwnNotes>(peer, paths::NOTES, &own_notes(node), REQUEST_TIMEOUT).await
+        if let Ok(reported) = node.call(peer, peer_endpoints::NOTES, &own_notes(node), REQUEST_TIMEOUT).await
         {
             return replace_peer_notes(node, peer, &reported);
         }
@@ -224,7 +223,7 @@ fn send_note(node: &Arc<Node>, peer: NodeId, note: Note) {
     let node = node.clone();
     scheduling::spawn(async move {
         for _ in 0..SEND_ATTEMPTS {
-            if node.call_json::<()>(peer, paths::NOTE, &note, REQUEST_TIMEOUT).await.is_ok() {
+            if node.call(peer, peer_endpoints::NOTE, &note, REQUEST_TIMEOUT).await.is_ok() {
                 return;
             }
         }

@@ -15,11 +15,11 @@
 
 use super::{lost_instances, notes};
 use crate::node::Node;
+use crate::peer_endpoints;
 use execution::order::RECOVERY_ARGUMENT;
 use model::stored::ClusterState;
 use model::{NodeId, NodeName, Revision, TypeName};
 use node_data::clock;
-use peer_network::paths;
 use planner::State;
 use resource_api::{Outcome, ResourceId, Verb};
 use serde::{Deserialize, Serialize};
@@ -166,7 +166,7 @@ async fn notify_node(
         }
     };
     tokio::select! {
-        response = node.call_json::<Option<bool>>(peer, paths::NOTIFY, notice, timeout) => {
+        response = node.call(peer, peer_endpoints::NOTIFY, notice, timeout) => {
             response.inspect_err(|why| tracing::debug!(?notice, %why, "notification not delivered")).ok()?
         }
         () = is_gone => {

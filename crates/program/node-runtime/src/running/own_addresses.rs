@@ -30,7 +30,7 @@ const CONFLICT_POLL_INTERVAL: Duration = Duration::from_secs(4);
 /// A kernel lifetime of 136 years.
 const UNLIMITED_LIFETIME: Duration = Duration::from_secs(u32::MAX as u64);
 
-/// How a node uses an address. The response to `paths::ADDRESS_USES` maps addresses to these. Since protocol 4.
+/// How a node uses an address. The response to `peer_endpoints::ADDRESS_USES` maps addresses to these. Since protocol 4.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AddressUse {

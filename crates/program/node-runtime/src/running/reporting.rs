@@ -1,11 +1,11 @@
 //! Sends this node's reports to the leader, as `execution::member::Reporter` schedules them.
 
 use crate::node::Node;
+use crate::peer_endpoints;
 use execution::member::{OutgoingReport, REPORT_TIMEOUT, Reporter};
 use execution::{Report, ReportAck};
 use model::NodeId;
 use node_data::clock;
-use peer_network::paths;
 use std::sync::Arc;
 
 /// Reports until the daemon exits.
@@ -42,6 +42,6 @@ async fn send_report(node: &Node, leader: NodeId, report: Report) -> Option<Repo
     if Some(leader) == node.id() {
         return Some(node.leading.receive_report(node.raft_term(), report));
     }
-    let response = node.call_json(leader, paths::REPORT, &report, REPORT_TIMEOUT).await;
+    let response = node.call(leader, peer_endpoints::REPORT, &report, REPORT_TIMEOUT).await;
     response.inspect_err(|error| tracing::debug!(%error, "could not send a report to the leader")).ok()
 }

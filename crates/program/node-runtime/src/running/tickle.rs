@@ -23,12 +23,12 @@ mod tracker;
 mod worker;
 
 use crate::node::Node;
+use crate::peer_endpoints;
 use bytes::Bytes;
 use execution::runner::VirtualIpState;
 use lease_gate::TcpConnection;
 use model::NodeId;
 use peer::PeerStatus;
-use peer_network::paths;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use worker::Worker;
 
-/// The first protocol version whose daemons serve [`paths::CONNECTIONS`].
+/// The first protocol version whose daemons serve [`peer_endpoints::CONNECTIONS`].
 const FIRST_PROTOCOL: u32 = 3;
 
 /// The maximum number of inputs that wait for the worker. A peer whose request is rejected sends it again.
@@ -193,7 +193,7 @@ fn list_peers(node: &Node) -> Vec<PeerStatus> {
 }
 
 async fn send_request(node: Arc<Node>, peer: NodeId, body: Vec<u8>) {
-    let response = node.call(peer, paths::CONNECTIONS, body.into(), REQUEST_TIMEOUT).await;
+    let response = node.call(peer, peer_endpoints::CONNECTIONS, &Bytes::from(body), REQUEST_TIMEOUT).await;
     if let Err(error) = &response {
         tracing::debug!(%peer, %error, "could not share the connections of virtual IPs");
     }

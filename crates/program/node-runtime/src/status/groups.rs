@@ -7,6 +7,7 @@ use crate::drills::evidence;
 use crate::forecast::{self, to_api};
 use crate::leading::concerns;
 use crate::node::Node;
+use crate::peer_endpoints;
 use crate::planning::view;
 use api::{Alarm, GroupState, GroupStatus, ResourceState, ResourceStatus};
 use execution::forecast::{Forecast, GroupForecast};
@@ -15,7 +16,6 @@ use lease::bound::Protection;
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, GroupRecord, OwnershipRecord};
 use model::{GroupName, NodeId};
-use peer_network::paths;
 use planner::{Action, GroupReport, NodeAvailability, Plan, State, Step};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,10 +45,7 @@ pub struct ClusterGroups {
 
 /// The groups as the leader knows them, or as this node does if no leader responds.
 pub async fn cluster_groups(node: &Arc<Node>) -> ClusterGroups {
-    let leader = node.quorum().leader.filter(|leader| Some(*leader) != node.id());
-    if let Some(leader) = leader
-        && let Ok(known) = node.call_json(leader, paths::GROUPS, &(), LEADER_QUERY_TIMEOUT).await
-    {
+    if let Some(Ok(known)) = node.call_leader(peer_endpoints::GROUPS, &(), LEADER_QUERY_TIMEOUT).await {
         return known;
     }
     local_groups(node).await

@@ -5,11 +5,11 @@ use super::health::exceeded_limit;
 use super::{ACCESS_TIMEOUT, check_readable};
 use crate::leading::fencing::{STORAGE_ONLY, devices};
 use crate::node::Node;
+use crate::peer_endpoints;
 use api::{Problem, ProblemKind, TiebreakerRequest, TiebreakerStatus};
 use model::stored::{Actor, ClusterState, Command, VotePlace};
 use model::{NodeId, NodeName, Revision};
 use node_data::clock;
-use peer_network::paths;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use store::engine::{VotePlaces, first_vote_record, vote_record_name};
@@ -86,7 +86,7 @@ async fn measure_latency_on(
     place: &VotePlace,
 ) -> Result<MeasuredLatency, Problem> {
     let timeout = TRIAL_TIMEOUT + ACCESS_TIMEOUT;
-    node.call_json(id, paths::TRY_VOTE_PLACE, place, timeout).await.map_err(|error| {
+    node.call(id, peer_endpoints::TRY_VOTE_PLACE, place, timeout).await.map_err(|error| {
         conflict_problem(format!("{} cannot be the tiebreaker; the test on {name} failed: {error}", place.at))
             .next("when all nodes can reach it: steadfast quorum set PLACE")
     })

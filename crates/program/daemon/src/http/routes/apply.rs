@@ -1,8 +1,8 @@
 //! Routes that apply and export the cluster configuration.
 
-pub(super) mod addresses;
+pub(in crate::http) mod addresses;
 pub(super) mod drills;
-pub(super) mod validation;
+pub(in crate::http) mod validation;
 
 use crate::http::caller::Administrator;
 use api::{ApplyRequest, ApplyResponse, Diagnostic, Export, Problem, ProblemKind};

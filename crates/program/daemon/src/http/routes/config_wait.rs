@@ -7,6 +7,7 @@ use super::apply;
 use super::config_versions::{current_version, state_with_history, version_text};
 use crate::http::caller::{Administrator, Peer};
 use crate::http::compute;
+use crate::http::peer_endpoints;
 use api::{
     ApplyRequest, ChangeResult, ChangeState, GroupProgress, Problem, ProblemKind, RollbackResult, WaitRequest,
 };
@@ -21,7 +22,6 @@ use model::{Revision, Timestamp};
 use node_data::clock;
 use node_runtime::problems::internal;
 use node_runtime::{Node, planning};
-use peer_network::paths;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -144,7 +144,7 @@ async fn query_progress(node: &Arc<Node>, query: &ProgressQuery) -> Vec<Progress
             evaluate_locally(node, query.clone()).await.map_err(|problem| problem.message)
         }
         Some(leader) => {
-            let response = node.call_json(leader, paths::CHANGE_PROGRESS, query, LEADER_TIMEOUT).await;
+            let response = node.call(leader, peer_endpoints::CHANGE_PROGRESS, query, LEADER_TIMEOUT).await;
             response.map_err(|error| format!("the request to the leader failed: {error}"))
         }
     };

@@ -1,6 +1,7 @@
 //! The route that drills a group now, and the peer requests for drills.
 
 use crate::http::caller::{Operator, Peer};
+use crate::http::peer_endpoints;
 use api::{DrillOutcome, DrillRequest, DrillVerdict, Problem, ProblemKind};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
@@ -17,7 +18,6 @@ use node_runtime::Node;
 use node_runtime::drills::controls::{ControlRequest, run_control};
 use node_runtime::drills::examination::{self, Examination, ExaminationRequest};
 use node_runtime::problems::rejected;
-use peer_network::paths;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,7 +89,7 @@ async fn drill_on(
 ) -> DrillOutcome {
     let examined = match node.id() == Some(id) {
         true => Ok(examination::examine_now(node, request.clone()).await),
-        false => node.call_json(id, paths::DRILL, request, PEER_TIMEOUT).await,
+        false => node.call(id, peer_endpoints::DRILL, request, PEER_TIMEOUT).await,
     };
     let inconclusive = |reason: String| (DrillVerdict::Inconclusive, reason, String::new());
     let (verdict, reason, output) = match examined {

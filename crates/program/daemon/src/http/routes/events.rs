@@ -7,6 +7,7 @@ pub(super) use filter::{EventFilter, parse_period};
 use crate::http::caller::{Viewer, role_of};
 use crate::http::compute;
 use crate::http::event_tails::EventTails;
+use crate::http::peer_endpoints;
 use crate::http::watcher::Watcher;
 use api::{EventQuery, Events, Problem, UnresponsiveNode};
 use api_server::body::Query;
@@ -20,7 +21,6 @@ use model::stored::EventRecord;
 use model::{NodeName, Timestamp};
 use node_data::{EventLog, clock};
 use node_runtime::Node;
-use peer_network::paths;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -113,10 +113,7 @@ pub(super) async fn query_all_nodes(node: &Node, query: EventQuery) -> Result<Ev
             others.iter().filter(|other| query.node.as_ref().is_none_or(|name| other.name.as_str() == name));
         let responses = targets.map(|other| async {
             let timeout = if node.is_up(other.id) { PEER_TIMEOUT } else { DOWN_PEER_TIMEOUT };
-            (
-                other.name.clone(),
-                node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, timeout).await,
-            )
+            (other.name.clone(), node.call(other.id, peer_endpoints::EVENTS, &query, timeout).await)
         });
         for (name, response) in futures::future::join_all(responses).await {
             match response {
@@ -228,8 +225,7 @@ impl EventFollower {
                 if let Some(events) = cached {
                     return (other.name.clone(), events);
                 }
-                let response =
-                    node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, PEER_TIMEOUT).await;
+                let response = node.call(other.id, peer_endpoints::EVENTS, &query, PEER_TIMEOUT).await;
                 (other.name.clone(), response.unwrap_or_default())
             }
         });

@@ -145,10 +145,10 @@ pub(super) async fn handle_notification(
     State(node): State<Arc<Node>>,
     _: Peer,
     Body(notification): Body<CloneNotification>,
-) -> Json<bool> {
+) -> Json<Option<bool>> {
     // Agents query the cluster state when they are notified, so the state must be current.
     wait_for_revision(&node, notification.revision).await;
-    Json(notify::notify_here(&node, &notification, notify::NOTIFY_TIMEOUT).await)
+    Json(Some(notify::notify_here(&node, &notification, notify::NOTIFY_TIMEOUT).await))
 }
 
 /// Receives the TCP connections of virtual IPs. The body is decoded later, at normal priority.

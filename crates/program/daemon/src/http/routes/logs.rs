@@ -2,18 +2,19 @@
 
 use crate::http::caller::{AnyIncarnation, Operator};
 use crate::http::compute;
+use crate::http::peer_endpoints;
 use crate::logs::{LogRequest, NodeLogs, Positions, READ_TIMEOUT, read_local_logs};
+use api::endpoint::PeerEndpoint;
 use api::{LogQuery, Logs, Problem, ProblemKind, UnresponsiveNode};
 use api_server::body::{Body, Query};
 use api_server::problem::ApiError;
-use axum::Json;
+use api_server::serve::EncodedJson;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::{NodeId, NodeName};
 use node_runtime::Node;
-use peer_network::{CallError, paths};
+use peer_network::CallError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -37,7 +38,7 @@ pub async fn show_logs(
     _: Operator,
     Path(group): Path<String>,
     Query(query): Query<LogQuery>,
-) -> Result<Response, ApiError> {
+) -> Result<EncodedJson<Logs>, ApiError> {
     large_json(collect_logs(&node, &group, &query).await?).await
 }
 
@@ -46,27 +47,26 @@ pub(super) async fn logs_of_this_node(
     State(node): State<Arc<Node>>,
     _: AnyIncarnation,
     Body(request): Body<LogRequest>,
-) -> Result<Response, ApiError> {
+) -> Result<EncodedJson<NodeLogs>, ApiError> {
     large_json(read_local_logs(&node, request).await?).await
 }
 
 /// Encodes a response of several megabytes off the heartbeat thread.
-pub(super) async fn large_json(value: impl Serialize + Send + 'static) -> Result<Response, ApiError> {
-    Ok(compute::run_short(move || Json(value).into_response()).await?)
+pub(super) async fn large_json<T: Serialize + Send + 'static>(value: T) -> Result<EncodedJson<T>, ApiError> {
+    Ok(compute::run_short(move || EncodedJson::new(value)).await?)
 }
 
-/// Like [`Node::call_json`], but decodes the response off the heartbeat thread.
-pub(super) async fn call_for_large_json<T: DeserializeOwned + Send + 'static>(
+/// Like [`Node::call`], but decodes the response off the heartbeat thread.
+pub(super) async fn call_for_large_json<Caller, Request: Serialize, T: DeserializeOwned + Send + 'static>(
     node: &Node,
     to: NodeId,
-    path: &str,
-    request: &impl Serialize,
+    endpoint: PeerEndpoint<Caller, Request, T>,
+    request: &Request,
     timeout: Duration,
 ) -> Result<T, CallError> {
-    let invalid = |error: serde_json::Error| CallError::NoResponse(format!("invalid JSON: {error}"));
-    let response = node.call(to, path, serde_json::to_vec(request).map_err(invalid)?.into(), timeout).await?;
+    let response = node.call(to, endpoint.undecoded(), request, timeout).await?;
     let decoded = compute::run_short(move || serde_json::from_slice(&response)).await;
-    decoded.map_err(CallError::Refused)?.map_err(invalid)
+    decoded.map_err(CallError::Refused)?.map_err(CallError::from)
 }
 
 /// Queries the selected nodes and concatenates their lines.
@@ -149,7 +149,7 @@ fn select_nodes(
 async fn query_node(node: &Node, id: Option<NodeId>, request: LogRequest) -> Result<NodeLogs, String> {
     let Some(id) = id else { return read_local_logs(node, request).await.map_err(|problem| problem.message) };
     // Waiting for a lost node would delay the lines of all others.
-    let call = call_for_large_json(node, id, paths::LOGS, &request, PEER_TIMEOUT);
+    let call = call_for_large_json(node, id, peer_endpoints::LOGS, &request, PEER_TIMEOUT);
     let lost = async {
         while node.is_up(id) {
             tokio::time::sleep(node.timers().heartbeat).await;

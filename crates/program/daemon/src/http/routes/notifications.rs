@@ -2,6 +2,7 @@
 //! on every node.
 
 use crate::http::caller::{Administrator, Peer};
+use crate::http::peer_endpoints;
 use api::{Changed, Problem, ProblemKind};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
@@ -12,7 +13,6 @@ use model::stored::Actor;
 use node_runtime::Node;
 use node_runtime::hooks::delivery::deliver_test;
 use node_runtime::hooks::incidents::{self, ExchangeRequest, ExchangeResponse, Message};
-use peer_network::paths;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ pub async fn test_notification(
         let result = match Some(*id) == node.id() {
             true => deliver_test(&node, &channel, &request.1).await.map_err(|error| error.to_string()),
             false => node
-                .call_json(*id, paths::TEST_NOTIFICATION, &request, PEER_TIMEOUT)
+                .call(*id, peer_endpoints::TEST_NOTIFICATION, &request, PEER_TIMEOUT)
                 .await
                 .map_err(|error| error.to_string()),
         };

@@ -1,6 +1,7 @@
 //! Routes for the current plan, the planner input and the plan history.
 
 use crate::http::caller::{Viewer, role_of};
+use crate::http::peer_endpoints;
 use api::{
     PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery, Problem, ProblemKind,
     UnresponsiveNode,
@@ -13,7 +14,6 @@ use model::NodeName;
 use node_runtime::Node;
 use node_runtime::planning;
 use node_runtime::problems::internal;
-use peer_network::paths;
 use planner::hypothesis::Hypothesis;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,7 +76,7 @@ pub(super) async fn inputs_at(node: &Node, query: PlanInputsQuery) -> ApiResult<
         return Err(Problem::new(ProblemKind::NotFound, text).next("steadfast node list").into());
     };
     let query = PlanInputsQuery { at: Some(seq), node: None };
-    let response = node.call_json(other.id, paths::PLAN_INPUTS, &query, PEER_TIMEOUT).await;
+    let response = node.call(other.id, peer_endpoints::PLAN_INPUTS, &query, PEER_TIMEOUT).await;
     Ok(Json(response.map_err(|error| {
         match error {
             peer_network::links::CallError::Refused(problem) => problem,
@@ -95,17 +95,13 @@ pub async fn list(
     Query(query): Query<PlansQuery>,
 ) -> ApiResult<PlanHistory> {
     let mut found = PlanHistory { plans: recorded_plans(&node, &query)?, silent: Vec::new() };
-    let others = node.other_nodes();
-    let responses = others.iter().map(|other| async {
-        (
-            other.name.to_string(),
-            node.call_json::<Vec<PlanSummary>>(other.id, paths::PLANS, &query, PEER_TIMEOUT).await,
-        )
-    });
-    for (node, response) in futures::future::join_all(responses).await {
+    let others = node.other_nodes().iter().map(|other| other.id).collect();
+    for (id, response) in node.call_all(others, peer_endpoints::PLANS, &query, PEER_TIMEOUT).await {
         match response {
             Ok(plans) => found.plans.extend(plans),
-            Err(error) => found.silent.push(UnresponsiveNode { node, reason: error.to_string() }),
+            Err(error) => {
+                found.silent.push(UnresponsiveNode { node: node.members.name(id), reason: error.to_string() })
+            }
         }
     }
     found.plans.sort_by(|a, b| (&a.time, &a.node, a.seq).cmp(&(&b.time, &b.node, b.seq)));
@@ -168,13 +164,10 @@ fn shared_power_remark(node: &NodeName) -> String {
 
 /// Returns the leader's current planner input, or this node's if no leader responds.
 pub(crate) async fn leader_inputs(node: &Node) -> PlanInputs {
-    let leader = node.quorum().leader.filter(|leader| Some(*leader) != node.id());
-    if let Some(leader) = leader {
-        let query = PlanInputsQuery::default();
-        match node.call_json(leader, paths::PLAN_INPUTS, &query, PEER_TIMEOUT).await {
-            Ok(inputs) => return inputs,
-            Err(error) => tracing::info!(%error, "could not retrieve the planner input from the leader"),
-        }
+    match node.call_leader(peer_endpoints::PLAN_INPUTS, &PlanInputsQuery::default(), PEER_TIMEOUT).await {
+        Some(Ok(inputs)) => return inputs,
+        Some(Err(error)) => tracing::info!(%error, "could not retrieve the planner input from the leader"),
+        None => {}
     }
     own_inputs(node)
 }

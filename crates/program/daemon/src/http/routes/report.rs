@@ -5,16 +5,18 @@
 //! is also masked. A part that cannot be retrieved is listed in `README.txt`, and never fails the report.
 
 mod archive;
-mod node_report;
+pub(in crate::http) mod node_report;
 
 use super::logs::{call_for_large_json, describe_call_error, large_json};
 use super::{assessment, components, history, plan};
 use crate::http::caller::{Administrator, AnyIncarnation, Viewer};
 use crate::http::compute;
+use crate::http::peer_endpoints;
 use crate::logs::masking::Masker;
 use api::{ComponentsQuery, EventQuery, HistoryQuery, PlansQuery, Problem, ReportQuery};
 use api_server::body::{Body, Query};
 use api_server::problem::{ApiError, ApiResult};
+use api_server::serve::EncodedJson;
 use archive::Archive;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -25,7 +27,7 @@ use node_data::clock;
 use node_report::{EVENTS_MAX, NodeReport};
 use node_runtime::Node;
 use node_runtime::problems::internal;
-use peer_network::{CallError, paths};
+use peer_network::CallError;
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,7 +93,7 @@ pub(super) async fn report_of_this_node(
     Extension(manager): Extension<component_manager::Node>,
     _: AnyIncarnation,
     Body(query): Body<ReportQuery>,
-) -> Result<Response, ApiError> {
+) -> Result<EncodedJson<NodeReport>, ApiError> {
     large_json(NodeReport::collect_locally(&node, &manager, query).await).await
 }
 
@@ -121,14 +123,17 @@ async fn collect_node_reports(
 
 /// Requests the part of another node, even if its heartbeats do not arrive. An earlier version returns only its events.
 async fn request_report(node: &Node, other: &MemberHint, query: ReportQuery) -> NodeReport {
-    let error = match call_for_large_json(node, other.id, paths::SUPPORT_REPORT, &query, PART_TIMEOUT).await {
-        Ok(report) => return report,
-        Err(error) => error,
-    };
+    let error =
+        match call_for_large_json(node, other.id, peer_endpoints::SUPPORT_REPORT, &query, PART_TIMEOUT).await
+        {
+            Ok(report) => return report,
+            Err(error) => error,
+        };
     let mut report = NodeReport { missing: vec![describe_call_error(&error)], ..NodeReport::default() };
     if matches!(error, CallError::Refused(_)) {
         let query = EventQuery { limit: Some(EVENTS_MAX), ..EventQuery::default() };
-        report.events = call_for_large_json(node, other.id, paths::EVENTS, &query, PART_TIMEOUT).await.ok();
+        report.events =
+            call_for_large_json(node, other.id, peer_endpoints::EVENTS, &query, PART_TIMEOUT).await.ok();
     }
     report
 }

@@ -1,6 +1,7 @@
 //! Routes for operations on individual resources.
 
 use crate::http::caller::{Operator, Peer};
+use crate::http::peer_endpoints;
 use api::{Changed, Problem, ProblemKind, ResourceVerb};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
@@ -9,7 +10,6 @@ use axum::extract::{Path, State};
 use model::stored::{ClusterState, Command, OwnershipStage};
 use model::{GroupName, NodeId, ResourceName};
 use node_runtime::Node;
-use peer_network::paths;
 use resource_api::ResourceId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An operation on a resource, sent to the node on which it runs.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct ResourceRequest {
+pub(in crate::http) struct ResourceRequest {
     id: ResourceId,
     verb: ResourceVerb,
     by: String,
@@ -62,7 +62,7 @@ pub async fn act(
         if Some(owner) == node.id() {
             execute_locally(&node, &request)?;
         } else {
-            let response = node.call_json::<()>(owner, paths::RESOURCE, &request, PEER_TIMEOUT).await;
+            let response = node.call(owner, peer_endpoints::RESOURCE, &request, PEER_TIMEOUT).await;
             response.map_err(|error| {
                 let text = format!("the request to {} failed: {error}", node.members.name(owner));
                 Problem::new(ProblemKind::Unavailable, text).next("steadfast status")

@@ -1,6 +1,7 @@
 //! Rolling daemon restarts for an upgrade: which nodes have a new program installed, and whether one can restart now.
 
 use crate::http::caller::{Administrator, Peer, Viewer};
+use crate::http::peer_endpoints;
 use api::{Changed, GroupState, NodeProgram, Problem, ProblemKind, RestartRequest};
 use api_server::body::{Body, parse};
 use api_server::problem::ApiResult;
@@ -11,7 +12,6 @@ use model::stored::Rejection;
 use node_runtime::Node;
 use node_runtime::planning::moves::{groups_stranded_by_drain, only_ready_nodes};
 use node_runtime::problems::rejected;
-use peer_network::paths;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -37,12 +37,9 @@ fn own_program(node: &Node) -> NodeProgram {
 }
 
 async fn all_programs(node: &Node) -> Vec<NodeProgram> {
-    let up = node.other_nodes().into_iter().filter(|other| node.is_up(other.id));
-    let responses = futures::future::join_all(
-        up.map(|other| node.call_json(other.id, paths::PROGRAM, &(), REQUEST_TIMEOUT)),
-    )
-    .await;
-    responses.into_iter().flatten().chain([own_program(node)]).collect()
+    let up = node.other_nodes().iter().map(|other| other.id).filter(|id| node.is_up(*id)).collect();
+    let responses = node.call_all(up, peer_endpoints::PROGRAM, &(), REQUEST_TIMEOUT).await;
+    responses.into_iter().filter_map(|(_, program)| program.ok()).chain([own_program(node)]).collect()
 }
 
 /// Lists the program status of each node, with the responding node last. Nodes that are down or run version 0.1.0
@@ -76,7 +73,7 @@ pub async fn restart(
     match Some(id) == node.id() {
         true => restart_here(&node).await?,
         false => node
-            .call_json(id, paths::RESTART, &(), REQUEST_TIMEOUT * 2)
+            .call(id, peer_endpoints::RESTART, &(), REQUEST_TIMEOUT * 2)
             .await
             .map_err(|error| conflict(error.to_string()))?,
     }

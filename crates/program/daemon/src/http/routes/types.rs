@@ -1,6 +1,7 @@
 //! Routes for resource types and their availability on each node.
 
 use crate::http::caller::Viewer;
+use crate::http::peer_endpoints;
 use api::{Problem, ProblemKind, ResourceTypeInfo, TypeOnNode, TypeQuery, Types, UnresponsiveNode};
 use api_server::body::Query;
 use api_server::problem::ApiResult;
@@ -11,7 +12,6 @@ use model::TypeName;
 use model::stored::{ClusterState, TypeProblem};
 use node_runtime::Node;
 use node_runtime::types::{self, CONCURRENT_DESCRIBES_MAX, LIST_TIMEOUT};
-use peer_network::paths;
 use resource_api::message::TypeAvailability;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,12 +60,13 @@ pub async fn show(
 
 /// Collects the resource types of all nodes, without their descriptions.
 async fn collect_types(node: &Arc<Node>) -> Types {
-    let others = node.other_nodes();
-    let requests = others.iter().map(|other| async {
-        let response = node.call_json(other.id, paths::TYPES, &(), LIST_TIMEOUT).await;
-        (other.name.to_string(), response.map_err(|error| error.to_string()))
-    });
-    let (own, mut responses) = tokio::join!(node.monitors.types(), futures::future::join_all(requests));
+    let others = node.other_nodes().iter().map(|other| other.id).collect();
+    let requests = node.call_all(others, peer_endpoints::TYPES, &(), LIST_TIMEOUT);
+    let (own, responses) = tokio::join!(node.monitors.types(), requests);
+    let mut responses: Vec<_> = responses
+        .into_iter()
+        .map(|(id, types)| (node.members.name(id), types.map_err(|error| error.to_string())))
+        .collect();
     responses.push((node.name().to_string(), own));
     merge_responses(responses, &last_reported_types(&node.state()))
 }

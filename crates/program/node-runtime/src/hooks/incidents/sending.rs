@@ -7,11 +7,11 @@ use super::{is_pager, webhook_format};
 use crate::hooks::delivery::{DELIVERY_TIMEOUT, cluster_name, report_failure, send_email};
 use crate::hooks::{HookError, webhook};
 use crate::node::Node;
+use crate::peer_endpoints;
 use model::HookName;
 use model::desired::{Channel, NotifySpec, WebhookFormat, WebhookSpec};
 use model::stored::EventRecord;
 use node_data::clock;
-use peer_network::paths;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -102,10 +102,11 @@ async fn deliver_all(
 
 /// Asks other nodes to deliver a message, because the incident may affect this node's uplink. Returns the one that did.
 async fn relay_message(node: &Node, recipient: &HookName, message: &Message) -> Option<model::NodeName> {
-    let (request, timeout) = ((recipient, message), DELIVERY_TIMEOUT + Duration::from_secs(5));
+    let request = (recipient.to_string(), message.clone());
+    let timeout = DELIVERY_TIMEOUT + Duration::from_secs(5);
     let relays: Vec<_> = node.other_nodes().into_iter().filter(|other| node.is_up(other.id)).collect();
     for relay in relays.into_iter().take(RELAYS_MAX) {
-        if node.call_json::<()>(relay.id, paths::DELIVER_NOTIFICATION, &request, timeout).await.is_ok() {
+        if node.call(relay.id, peer_endpoints::DELIVER_NOTIFICATION, &request, timeout).await.is_ok() {
             return Some(relay.name);
         }
     }

@@ -6,6 +6,7 @@
 use super::power::{self, AfterFence};
 use super::{STORAGE_ONLY, devices, live_incarnation, records};
 use crate::node::Node;
+use crate::peer_endpoints;
 use crate::problems::rejected;
 use crate::status::groups::cluster_groups;
 use crate::tiebreaker::fence_vote::is_fence;
@@ -14,7 +15,6 @@ use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
 use fencing::Device;
 use model::stored::{Actor, ClusterState, Command, FencingChange, NodeIntent, Rejection};
 use model::{AbsolutePath, NodeId, NodeName};
-use peer_network::paths;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -170,7 +170,7 @@ impl ManualFence {
     async fn require_majority(&self, node: &Node) -> Result<(), Problem> {
         if node.leader() == Some(self.id) {
             // The wait below detects whether the request succeeded.
-            let _ = node.call_json::<()>(self.id, paths::PREPARE_FENCE, &(), PREPARE_TIMEOUT).await;
+            let _ = node.call(self.id, peer_endpoints::PREPARE_FENCE, &(), PREPARE_TIMEOUT).await;
         }
         let can_be_spared = || {
             let (quorum, Some(raft_status)) = (node.quorum(), node.raft_status()) else { return false };

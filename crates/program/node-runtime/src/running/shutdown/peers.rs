@@ -4,9 +4,9 @@
 
 use super::{is_stopping, is_system_stopping};
 use crate::node::Node;
+use crate::peer_endpoints;
 use execution::shutdown::{ExitDecision, ShutdownPhase, ShutdownStatus, decide_exit};
 use model::NodeId;
-use peer_network::paths;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -40,7 +40,7 @@ async fn query_members(node: &Node) -> BTreeMap<NodeId, Option<ShutdownStatus>> 
         if record.protocol.max < 3 {
             return (*id, Some(ShutdownStatus::default()));
         }
-        (*id, node.call_json(*id, paths::SHUTDOWN, &(), QUERY_TIMEOUT).await.ok())
+        (*id, node.call(*id, peer_endpoints::SHUTDOWN, &(), QUERY_TIMEOUT).await.ok())
     });
     let responses = futures::future::join_all(queries).await;
     let tiebreaker = state.vote_place().filter(|(id, _)| node.is_up(*id));

@@ -2,6 +2,7 @@
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
+use crate::http::peer_endpoints;
 use api::Problem;
 use api_server::problem::ApiResult;
 use axum::Json;
@@ -13,7 +14,6 @@ use model::stored::ClusterState;
 use node_runtime::Node;
 use node_runtime::problems::internal;
 use node_runtime::running::own_addresses::{AddressUse, find_uses};
-use peer_network::paths;
 use resource_api::cluster::ignores_loopback;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -22,7 +22,7 @@ use std::time::Duration;
 /// The timeout of the request to a node.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
-type AddressUses = BTreeMap<IpAddr, AddressUse>;
+pub(in crate::http) type AddressUses = BTreeMap<IpAddr, AddressUse>;
 
 /// Returns an error or a warning for each new virtual IP that a reachable node has already. The addresses of the
 /// current configuration are not checked, because the cluster itself assigns them. Before protocol 4, only this node
@@ -72,7 +72,7 @@ async fn query_uses(node: &Node, id: NodeId) -> (String, Result<AddressUses, Str
     let uses = match node.id() == Some(id) {
         true => find_uses(node).await.map_err(|error| error.to_string()),
         false => node
-            .call_json(id, paths::ADDRESS_USES, &(), PEER_TIMEOUT)
+            .call(id, peer_endpoints::ADDRESS_USES, &(), PEER_TIMEOUT)
             .await
             .map_err(|error| error.to_string()),
     };

@@ -2,6 +2,7 @@
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
+use crate::http::peer_endpoints;
 use api::Problem;
 use api_server::body::Body;
 use axum::Json;
@@ -16,7 +17,6 @@ use model::stored::ClusterState;
 use model::{GroupName, HumanDuration, NodeId, ResourceName};
 use node_runtime::Node;
 use node_runtime::drills::changes::{EDIT_TIMEOUT, EditVerdict, EditedGroup, drill_edits};
-use peer_network::paths;
 use resource_api::ResourceId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,7 +76,10 @@ fn select_node(node: &Node, state: &ClusterState, group: &GroupSpec) -> Option<N
 async fn drill_on(node: &Arc<Node>, id: NodeId, groups: &[EditedGroup]) -> Vec<ResourceFinding> {
     let verdicts = match node.id() == Some(id) {
         true => Ok(drill_edits(node, groups).await),
-        false => node.call_json(id, paths::DRILL_EDITS, &groups, EDIT_TIMEOUT + PEER_MARGIN).await,
+        false => {
+            node.call(id, peer_endpoints::DRILL_EDITS, &Vec::from_iter(groups), EDIT_TIMEOUT + PEER_MARGIN)
+                .await
+        }
     };
     let verdicts = verdicts.unwrap_or_else(|_| vec![EditVerdict::Unfinished; groups.len()]);
     let unfinished = verdicts.iter().filter(|verdict| **verdict == EditVerdict::Unfinished).count();

@@ -5,6 +5,7 @@
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
+use crate::http::peer_endpoints;
 use api::Problem;
 use api_server::body::Body;
 use axum::Json;
@@ -16,7 +17,6 @@ use model::desired::{ClusterSpec, ResourceSpec};
 use model::stored::ClusterState;
 use model::{GroupName, NodeId};
 use node_runtime::Node;
-use peer_network::paths;
 use resource_api::{Checks, Failure, Instance, Outcome, ResourceId, Verb, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -113,7 +113,7 @@ async fn validate_on(
     let request = ValidationRequest { resources };
     let results = match node.id() == Some(owner) {
         true => Ok(validate_locally(node, request).await),
-        false => node.call_json(owner, paths::VALIDATE_CHANGE, &request, PEER_TIMEOUT).await,
+        false => node.call(owner, peer_endpoints::VALIDATE_CHANGE, &request, PEER_TIMEOUT).await,
     };
     let results = results.unwrap_or_else(|error| {
         let reason = format!("the node did not respond, or runs an older version ({error})");

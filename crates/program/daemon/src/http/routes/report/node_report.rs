@@ -25,7 +25,7 @@ const DAEMON_LOG_LIMITS: Limits = Limits { lines: 2_000, bytes: 1 << 20 };
 /// The data from one node. The status is untyped, so that the fields of a later version are preserved.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct NodeReport {
+pub(in crate::http) struct NodeReport {
     pub(super) status: Option<Value>,
     pub(super) system: Option<Value>,
     pub(super) events: Option<Vec<EventRecord>>,

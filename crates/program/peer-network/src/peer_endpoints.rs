@@ -1,0 +1,30 @@
+//! The peer endpoints for membership and consensus. Other crates declare theirs in a module of the same name.
+
+use api::endpoint::caller::{AnyIncarnation, Peer};
+use api::endpoint::{PeerEndpoint, RawBody};
+use model::stored::{Hello, HelloAnswer, JoinAnswer, JoinRequest, MemberHint, WitnessBriefing};
+
+/// Carries Raft messages.
+pub const RAFT: PeerEndpoint<Peer, RawBody, RawBody> = PeerEndpoint::new("/peer/v1/raft");
+
+/// Announces a daemon's incarnation.
+pub const HELLO: PeerEndpoint<AnyIncarnation, Hello, HelloAnswer> = PeerEndpoint::new("/peer/v1/hello");
+
+/// Returns the members that the peer knows.
+pub const MEMBERS: PeerEndpoint<AnyIncarnation, (), Vec<MemberHint>> = PeerEndpoint::new("/peer/v1/members");
+
+/// Returns the cluster data that a witness may read. Since protocol 2.
+pub const WITNESS: PeerEndpoint<AnyIncarnation, (), WitnessBriefing> = PeerEndpoint::new("/peer/v1/witness");
+
+/// Tells a witness that the cluster continues without it. The witness responds after it has left the cluster
+/// permanently. Since protocol 2.
+pub const RETIRE: PeerEndpoint<AnyIncarnation, (), ()> = PeerEndpoint::new("/peer/v1/retire");
+
+/// The only endpoint that is open to a node without a certificate.
+pub const JOIN_REQUEST: PeerEndpoint<(), JoinRequest, JoinAnswer> = PeerEndpoint::new("/join/v1/request");
+
+/// The paths that a witness may use. It needs these in order to vote, and may not read anything else.
+pub const OPEN_TO_WITNESSES: [&str; 3] = [RAFT.path, HELLO.path, WITNESS.path];
+
+/// The request header that carries the incarnation of the calling node.
+pub const INCARNATION: &str = "x-steadfast-incarnation";
