@@ -13,23 +13,23 @@
 //! The client does not pool connections (a command makes only one or two calls), does not otherwise retry,
 //! and does not support HTTP/2.
 //!
-//! See `calls` for the available requests and [`ClientError`] for the errors.
+//! See [`crate::endpoints`] for the available requests and [`ClientError`] for the errors.
 
-mod calls;
-mod config_versions;
 mod connect;
-mod drills;
 mod error;
 mod exchange;
 mod outgoing;
 mod query;
-mod recovery;
+mod request;
 mod sse;
 mod stream;
 mod tls;
 
 pub use error::{Attempt, ClientError, ConnectionError};
+pub(crate) use exchange::RawResponse;
 pub use query::with_query;
+pub(crate) use request::ApiRequest;
+pub use request::Upload;
 pub use stream::EventStream;
 pub use tls::{Auth, CredentialError};
 

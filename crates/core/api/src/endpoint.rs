@@ -11,6 +11,12 @@ use std::marker::PhantomData;
 
 /// The callers that an endpoint can require. An endpoint that requires no authentication has the caller `()`.
 pub mod caller {
+    /// A user with any role.
+    pub enum Viewer {}
+    /// A user with at least the operator role.
+    pub enum Operator {}
+    /// A user with the administrator role.
+    pub enum Administrator {}
     /// A member whose request comes from its accepted incarnation.
     pub enum Peer {}
     /// A member, whose incarnation is not checked.
@@ -49,13 +55,59 @@ impl<Caller, Path, Query, Body> RequestParts for (Caller, Path, Query, Body) {
 
 /// The declaration of an endpoint, as a router needs it.
 pub trait Route {
-    /// What the handler must extract from the request.
+    /// The parts of the request that the handler must extract.
     type Request: RequestParts;
     /// The body of a successful response.
     type Response;
 
     /// Returns the method and the path, with parameters in braces.
     fn method_and_path(self) -> (Method, &'static str);
+}
+
+/// An endpoint of the public API. All are declared in [`crate::endpoints`].
+pub struct ApiEndpoint<Request, Response> {
+    method: Method,
+    /// The URL path, with parameters in braces.
+    pub path: &'static str,
+    types: PhantomData<fn(Request) -> Response>,
+}
+
+impl<Request, Response> ApiEndpoint<Request, Response> {
+    pub(crate) const fn new(method: Method, path: &'static str) -> Self {
+        Self { method, path, types: PhantomData }
+    }
+}
+
+impl<Request: RequestParts, Response> Route for ApiEndpoint<Request, Response> {
+    type Request = Request;
+    type Response = Response;
+
+    fn method_and_path(self) -> (Method, &'static str) {
+        (self.method, self.path)
+    }
+}
+
+/// A value that the client inserts into a path.
+pub trait PathParameter {
+    /// The type that the handler extracts. It parses names and numbers itself, so that an error is a [`crate::Problem`].
+    type Extracted;
+    /// The type in the OpenAPI document.
+    type Documented: utoipa::ToSchema;
+}
+
+impl<Name: ?Sized> PathParameter for &Name {
+    type Extracted = String;
+    type Documented = String;
+}
+
+impl PathParameter for u64 {
+    type Extracted = String;
+    type Documented = Self;
+}
+
+impl PathParameter for crate::ResourceVerb {
+    type Extracted = Self;
+    type Documented = Self;
 }
 
 /// A request between members: a POST on the same port as the API. Both bodies are JSON, unless they are [`RawBody`].

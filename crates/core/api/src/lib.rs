@@ -1,6 +1,6 @@
-//! The HTTP API of a node: types, paths and a client.
+//! The HTTP API of a node: types, [`endpoints`] and a client.
 //!
-//! Version 1 is served under [`paths::V1`]. Every node serves the entire API for the whole cluster and
+//! Version 1 is served under `/v1`. Every node serves the entire API for the whole cluster and
 //! forwards writes to the leader. The API is available on the local socket (the peer must be root or the
 //! daemon's own user) and over TLS (with a client certificate or a bearer token). The command line has no
 //! other access to the cluster.
@@ -11,17 +11,19 @@
 //!
 //! States and other closed sets of words are enums. Each enum has a variant `Other` for the words of other versions.
 //!
-//! [`OPENAPI`] describes the same interface for programs. A test in the daemon checks it against the routes.
+//! [`OPENAPI`] describes the same interface for programs. A test generates it from the endpoints.
 
 #![warn(missing_docs)]
 
 pub mod backup_file;
 pub mod client;
 pub mod endpoint;
+pub mod endpoints;
 #[cfg(test)]
 #[path = "../../model/tests/formats/mod.rs"]
 mod golden;
-pub mod paths;
+#[cfg(test)]
+mod openapi;
 pub mod types;
 pub mod verb;
 mod word;

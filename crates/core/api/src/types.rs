@@ -71,4 +71,4 @@ pub use verbs::{
     FenceRequest, MaintenanceRequest, MoveRequest, QuorumForce, ResourceVerb, TiebreakerRequest,
     TiebreakerStatus,
 };
-pub use verdicts::{GroupOutlook, ResourceWait, WaitTerm, WaitTermKind};
+pub use verdicts::{GroupOutlook, GroupQuery, ResourceWait, WaitTerm, WaitTermKind};

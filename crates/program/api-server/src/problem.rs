@@ -32,7 +32,7 @@ pub async fn no_such_path(uri: Uri) -> ApiError {
     let path: String = uri.path().chars().take(200).collect();
     ApiError(
         Problem::new(ProblemKind::NotFound, format!("`{path}` does not exist in this version of the API"))
-            .next(format!("GET {} lists the available endpoints", api::paths::OPENAPI)),
+            .next(format!("GET {} lists the available endpoints", api::endpoints::OPENAPI.path)),
     )
 }
 

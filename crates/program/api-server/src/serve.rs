@@ -4,12 +4,13 @@
 
 use crate::body::{Body, Query};
 use crate::problem::ApiError;
+use api::client::Upload;
 use api::endpoint::{Method, RawBody, RequestParts, Route};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::handler::Handler;
 use axum::http::HeaderMap;
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Response, Sse};
 use axum::routing::{MethodFilter, on};
 use axum::{Extension, Json, Router};
 use std::marker::PhantomData;
@@ -113,6 +114,10 @@ impl Extractor for Bytes {
     type AddedTo<R: RequestParts> = (R::Caller, R::Path, R::Query, RawBody);
 }
 
+impl Extractor for axum::body::Body {
+    type AddedTo<R: RequestParts> = (R::Caller, R::Path, R::Query, Upload);
+}
+
 /// The return type of a handler.
 pub trait HandlerOutput {
     /// The body of a successful response.
@@ -132,6 +137,14 @@ impl<T> HandlerOutput for EncodedJson<T> {
 }
 
 impl HandlerOutput for Vec<u8> {
+    type Body = RawBody;
+}
+
+impl HandlerOutput for Response {
+    type Body = RawBody;
+}
+
+impl<S> HandlerOutput for Sse<S> {
     type Body = RawBody;
 }
 

@@ -7,8 +7,6 @@ mod console_certificate;
 mod event_tails;
 mod if_revision;
 pub mod listen;
-#[cfg(test)]
-mod openapi;
 mod origin;
 mod peer_endpoints;
 pub mod routes;

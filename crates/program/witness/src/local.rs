@@ -3,13 +3,13 @@
 use crate::{Witness, join};
 use api::{
     Baseline, Database, JoinCommand, JoinResponse, MembershipStatus, Phase, Problem, ProblemKind, Quorum,
-    Status, paths,
+    Status, endpoints,
 };
 use api_server::Connection;
 use api_server::body::Body;
 use api_server::problem::{ApiError, ApiResult};
+use api_server::serve::{AuthorizedByConnection, Serve};
 use axum::extract::State;
-use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use model::stored::SoftwareVersion;
 use node_data::{clock, disk_space};
@@ -17,8 +17,8 @@ use std::sync::Arc;
 
 pub(crate) fn router(witness: Arc<Witness>) -> Router {
     Router::new()
-        .route(paths::STATUS, get(status))
-        .route(paths::JOIN, post(join_cluster))
+        .serve(AuthorizedByConnection(endpoints::STATUS), status)
+        .serve(AuthorizedByConnection(endpoints::JOIN), join_cluster)
         .fallback(unsupported_route)
         .method_not_allowed_fallback(api_server::problem::method_not_allowed)
         .with_state(witness)

@@ -3,83 +3,46 @@
 use super::connect::{Connection, Target};
 use super::error::{Attempt, ClientError, ConnectionError, find_tls_error};
 use super::outgoing::RequestBody;
-use super::{Client, SERVER_NAME};
+use super::{ApiRequest, Client, EventStream, SERVER_NAME, Upload};
 use crate::{Problem, ProblemKind};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, Response, StatusCode};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// The maximum size of a response body. 10,000 events of the longest kind take less than 20 MiB.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
-/// A request to a node.
-pub(super) struct ApiRequest {
-    method: Method,
-    path: String,
-    body: Bytes,
-    /// A file to send instead of `body`.
-    file: Option<PathBuf>,
-    accept: &'static str,
-    response_timeout: Duration,
+/// A response that is not decoded as JSON.
+pub(crate) trait RawResponse: Sized {
+    async fn receive(client: &Client, request: ApiRequest) -> Result<Self, ClientError>;
 }
 
-impl ApiRequest {
-    /// Creates a GET request.
-    pub(super) fn get(path: impl Into<String>, response_timeout: Duration) -> Self {
-        let (body, accept) = (Bytes::new(), "application/json");
-        Self { method: Method::GET, path: path.into(), body, file: None, accept, response_timeout }
+impl RawResponse for Bytes {
+    async fn receive(client: &Client, request: ApiRequest) -> Result<Self, ClientError> {
+        client.download_bytes(request).await
     }
+}
 
-    /// Creates a DELETE request.
-    pub(super) fn delete(path: impl Into<String>, response_timeout: Duration) -> Self {
-        Self { method: Method::DELETE, ..Self::get(path, response_timeout) }
-    }
-
-    /// Creates a POST request with a JSON body.
-    pub(super) fn post<T: Serialize>(path: impl Into<String>, body: &T, response_timeout: Duration) -> Self {
-        // All maps in the API types have string keys, so serialization cannot fail. If it did, the server
-        // would reject the empty body with an error that says so.
-        let body = serde_json::to_vec(body).unwrap_or_default().into();
-        Self { method: Method::POST, body, ..Self::get(path, response_timeout) }
-    }
-
-    /// Creates a POST request whose body is the content of a file.
-    pub(super) fn upload(path: impl Into<String>, file: PathBuf, response_timeout: Duration) -> Self {
-        Self { method: Method::POST, file: Some(file), ..Self::get(path, response_timeout) }
-    }
-
-    /// Creates a POST request whose body is sent unchanged.
-    pub(super) fn post_bytes(path: impl Into<String>, body: Bytes, response_timeout: Duration) -> Self {
-        Self { method: Method::POST, body, ..Self::get(path, response_timeout) }
-    }
-
-    /// Creates a POST request without a body.
-    pub(super) fn post_empty(path: impl Into<String>, response_timeout: Duration) -> Self {
-        Self { method: Method::POST, ..Self::get(path, response_timeout) }
-    }
-
-    /// Creates a GET request for a stream of server-sent events.
-    pub(super) fn stream(path: impl Into<String>, response_timeout: Duration) -> Self {
-        Self { accept: "text/event-stream", ..Self::get(path, response_timeout) }
+impl RawResponse for EventStream {
+    async fn receive(client: &Client, request: ApiRequest) -> Result<Self, ClientError> {
+        Ok(Self::new(client.open_stream(ApiRequest { accept: "text/event-stream", ..request }).await?))
     }
 }
 
 impl Client {
     /// Sends a request and decodes the complete response.
-    pub(super) async fn call<T: DeserializeOwned>(&self, request: ApiRequest) -> Result<T, ClientError> {
+    pub(crate) async fn call<T: DeserializeOwned>(&self, request: ApiRequest) -> Result<T, ClientError> {
         let (place, status, body) = self.try_targets(&request, Self::send_and_read_body).await?;
         decode_response(&place, status, &body)
     }
 
     /// Sends a request and returns the complete response body, which need not be JSON.
-    pub(super) async fn download_bytes(&self, request: ApiRequest) -> Result<Bytes, ClientError> {
+    async fn download_bytes(&self, request: ApiRequest) -> Result<Bytes, ClientError> {
         let request = ApiRequest { accept: "*/*", ..request };
         let (place, status, body) = self.try_targets(&request, Self::send_and_read_body).await?;
         if status.is_success() {
@@ -89,7 +52,7 @@ impl Client {
     }
 
     /// Sends a request and returns the response as soon as its headers have arrived.
-    pub(super) async fn open_stream(
+    async fn open_stream(
         &self,
         request: ApiRequest,
     ) -> Result<(String, Connection, Response<Incoming>), ClientError> {
@@ -171,7 +134,7 @@ impl Client {
             .header(HOST, SERVER_NAME)
             .header(USER_AGENT, concat!("steadfast/", env!("CARGO_PKG_VERSION")))
             .header(ACCEPT, api_request.accept);
-        if !api_request.body.is_empty() {
+        if matches!(&api_request.body, Upload::Bytes(bytes) if !bytes.is_empty()) {
             request = request.header(CONTENT_TYPE, "application/json");
         }
         if let Some(token) = self.transport.token() {
@@ -179,9 +142,9 @@ impl Client {
             value.set_sensitive(true);
             request = request.header(AUTHORIZATION, value);
         }
-        request.body(match &api_request.file {
-            Some(file) => RequestBody::file(file.clone()),
-            None => RequestBody::Buffered(Full::new(api_request.body.clone())),
+        request.body(match &api_request.body {
+            Upload::File(file) => RequestBody::file(file.clone()),
+            Upload::Bytes(bytes) => RequestBody::Buffered(Full::new(bytes.clone())),
         })
     }
 }

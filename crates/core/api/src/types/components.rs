@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 
 /// Query parameters for listing components.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct ComponentsQuery {
     /// Rescan all files before responding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -110,6 +111,7 @@ pub struct FindingInfo {
 
 /// Query parameters for selecting a baseline.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct BaselineQuery {
     /// The baseline generation. The default is the current baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -217,6 +219,7 @@ pub struct WaiverInfo {
 
 /// Query parameters for comparing two baselines.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct BaselineDiffQuery {
     /// The generation to compare from. The default is the one before `to`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

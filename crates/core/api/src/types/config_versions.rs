@@ -45,6 +45,7 @@ pub struct ConfigText {
 
 /// Query parameters that select two versions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct ConfigDiffQuery {
     /// The old version. The default is the version before `to`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

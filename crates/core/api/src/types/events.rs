@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 
 /// Filters for an event query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct EventQuery {
     /// The earliest time: an RFC 3339 timestamp, or a duration before now such as `15m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 /// The part of the history to return.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct HistoryQuery {
     /// Only this group, with its timeline.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 
 /// Selects the output of a group's resources.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct LogQuery {
     /// Only the output of this resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -67,6 +67,7 @@ pub struct PlanHistory {
 
 /// Query parameters for selecting planner inputs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct PlanInputsQuery {
     /// The sequence number of a past plan. By default, the current inputs are returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -78,6 +79,7 @@ pub struct PlanInputsQuery {
 
 /// Query parameters for computing a plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct PlanQuery {
     /// Comma-separated assumptions, such as `node:n1=down`.
     #[serde(default, rename = "if", skip_serializing_if = "Option::is_none")]
@@ -86,6 +88,7 @@ pub struct PlanQuery {
 
 /// Query parameters for the plan history.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct PlansQuery {
     /// The maximum number of plans; the most recent are returned. The default is 100 and the limit is 10,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]

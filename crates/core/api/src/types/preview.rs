@@ -7,8 +7,10 @@ use utoipa::ToSchema;
 
 /// A proposed change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct Intent {
     /// The kind of change.
+    #[cfg_attr(test, param(inline))]
     pub verb: Verb,
     /// The group, `GROUP/RESOURCE`, node, path, tiebreaker location or credential; empty for the whole cluster.
     #[serde(default)]

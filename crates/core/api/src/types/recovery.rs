@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 /// The options of a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct BackupQuery {
     /// Back up the node's local copy of the database, which needs no quorum and may lack the latest changes.
     #[serde(default)]

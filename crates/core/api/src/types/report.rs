@@ -12,6 +12,7 @@ pub const REPORT_MISSING_PREFIX: &str = "Incomplete: ";
 
 /// Selects the contents of a support report.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct ReportQuery {
     /// Omits the logs of the resources and of the daemons.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 /// Query parameters for listing resource types.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct TypeQuery {
     /// Include the parameters and other metadata. This runs every agent, which takes several seconds if there
     /// are many.

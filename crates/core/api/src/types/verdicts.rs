@@ -6,6 +6,14 @@ use planner::verdicts::NodeVerdict;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// Selects the groups whose verdicts are returned.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct GroupQuery {
+    /// The name of one group; by default, all groups.
+    pub group: Option<String>,
+}
+
 /// The current and possible placement of a group, and its takeover delay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupOutlook {

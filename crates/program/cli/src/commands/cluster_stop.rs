@@ -22,7 +22,7 @@ pub(super) async fn run(
         return dry_run(context, &request, options.format).await;
     }
     let client = context.client()?;
-    let changed = client.set_cluster_stopped(stopped).await?;
+    let changed = if stopped { client.stop_cluster().await? } else { client.start_cluster().await? };
     options.format.print_change(&changed, context.out)?;
     if options.no_wait {
         return Ok(Exit::Done);

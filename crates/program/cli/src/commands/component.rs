@@ -56,7 +56,7 @@ pub(crate) struct NodeFilter {
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let width = context.out.width();
     let fresh = matches!(command, Command::Scan(_));
-    let mut found = context.client()?.components(fresh).await?;
+    let mut found = context.client()?.components(&api::ComponentsQuery { fresh: Some(fresh) }).await?;
     let silent = found.silent.clone();
     let mut exit = Exit::Done;
     match command {

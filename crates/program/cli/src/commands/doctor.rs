@@ -127,8 +127,11 @@ async fn collect_responses(client: &Client, status: &Status, unseen: &mut Vec<St
     if status.cluster.is_none() {
         return Responses { events, ..Responses::default() };
     }
-    let components =
-        client.components(false).await.map_err(|error| missing("components", error.to_string())).ok();
+    let components = client
+        .components(&api::ComponentsQuery { fresh: Some(false) })
+        .await
+        .map_err(|error| missing("components", error.to_string()))
+        .ok();
     for silent in components.iter().flat_map(|components| &components.silent) {
         missing(&format!("the components of {}", silent.node), silent.reason.clone());
     }

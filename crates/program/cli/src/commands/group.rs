@@ -191,7 +191,8 @@ async fn set_desired_state(
         let request = if online { Request::Online } else { Request::Offline };
         return dry_run(context, &request(name.clone()), options.format).await;
     }
-    let changed = context.client()?.set_group_online(name, online).await?;
+    let client = context.client()?;
+    let changed = if online { client.group_online(name).await? } else { client.group_offline(name).await? };
     options.format.print_change(&changed, context.out)?;
     if options.no_wait {
         return Ok(Exit::Done);

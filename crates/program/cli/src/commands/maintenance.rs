@@ -33,8 +33,12 @@ pub(crate) enum Switch {
 }
 
 pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
-    let on = matches!(args.switch, Switch::On);
-    let done = context.client()?.set_maintenance(args.group.as_ref(), on).await?;
+    let (client, request) =
+        (context.client()?, api::MaintenanceRequest { on: matches!(args.switch, Switch::On) });
+    let done = match &args.group {
+        Some(group) => client.set_group_maintenance(group, &request).await?,
+        None => client.set_cluster_maintenance(&request).await?,
+    };
     args.format.print_change(&done, context.out)?;
     Ok(Exit::Done)
 }

@@ -134,16 +134,16 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             }
         }
         Command::Drain { name, options, .. } => {
-            return change_availability(&name, ("drain", Request::Drain), options, context).await;
+            return change_availability(&name, AvailabilityChange::Drain, options, context).await;
         }
         Command::Pause { name, options } => {
-            return change_availability(&name, ("pause", Request::Pause), options, context).await;
+            return change_availability(&name, AvailabilityChange::Pause, options, context).await;
         }
         Command::Resume { name, options, .. } => {
-            return change_availability(&name, ("resume", Request::Resume), options, context).await;
+            return change_availability(&name, AvailabilityChange::Resume, options, context).await;
         }
         Command::ConfirmDown { name, format } => {
-            let done = client.node_action(&name, "confirm-down").await?;
+            let done = client.confirm_down(&name).await?;
             format.print_change(&done, context.out)?;
         }
         Command::Discover { addresses, format } => {
@@ -184,19 +184,37 @@ async fn discover_members(
     Ok(if results.iter().all(|result| result.problem.is_none()) { Exit::Done } else { Exit::Failed })
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AvailabilityChange {
+    Drain,
+    Pause,
+    Resume,
+}
+
 async fn change_availability(
     name: &NodeName,
-    (verb, request): (&str, fn(NodeName) -> Request),
+    change: AvailabilityChange,
     options: WaitOptions,
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     if options.dry_run {
+        let request = match change {
+            AvailabilityChange::Drain => Request::Drain,
+            AvailabilityChange::Pause => Request::Pause,
+            AvailabilityChange::Resume => Request::Resume,
+        };
         return dry_run(context, &request(name.clone()), options.format).await;
     }
-    let served = if verb == "drain" { context.groups().await.unwrap_or_default() } else { Vec::new() };
-    let changed = context.client()?.node_action(name, verb).await?;
+    let is_drain = change == AvailabilityChange::Drain;
+    let served = if is_drain { context.groups().await.unwrap_or_default() } else { Vec::new() };
+    let client = context.client()?;
+    let changed = match change {
+        AvailabilityChange::Drain => client.drain_node(name).await?,
+        AvailabilityChange::Pause => client.pause_node(name).await?,
+        AvailabilityChange::Resume => client.resume_node(name).await?,
+    };
     options.format.print_change(&changed, context.out)?;
-    if options.no_wait || verb != "drain" {
+    if options.no_wait || !is_drain {
         return Ok(Exit::Done);
     }
     let is_on_node = |group: &GroupStatus| {

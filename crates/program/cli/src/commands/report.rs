@@ -46,7 +46,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     }
     // An unusable path is reported before the nodes collect their logs.
     let file = args.out.as_deref().filter(|_| !is_stdout).map(create_file).transpose()?;
-    let archive = context.client()?.support_report(ReportQuery { without_logs: args.without_logs }).await?;
+    let archive = context.client()?.support_report(&ReportQuery { without_logs: args.without_logs }).await?;
     let Summary { dir, missing } = summarize_archive(&archive)
         .map_err(|error| CliError::new("the node did not return a valid archive").because(error))?;
     let out = &mut *context.out;

@@ -39,7 +39,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         }
         return Ok(Exit::Done);
     }
-    let response = context.client()?.restore_backup(file).await?;
+    let response = context.client()?.restore_backup(&api::client::Upload::Bytes(file.into())).await?;
     match args.format.json {
         true => context.out.json(&response)?,
         false => print_next_steps(context.out, &response)?,

@@ -89,7 +89,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
 }
 
 async fn send_control(verb: &str, format: Format, context: &mut Context<'_>) -> Result<(), CliError> {
-    let changed = context.client()?.rollout_control(verb).await?;
+    let changed = context.client()?.rollout_control(verb, &()).await?;
     context.out.message(&sanitize(&changed.text));
     format.print_if_json(&changed, context.out)
 }

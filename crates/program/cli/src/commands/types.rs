@@ -36,7 +36,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     match command {
         Command::Test(args) => return test::run(args, context).await,
         Command::List(format) => {
-            let found = context.client()?.types(format.json).await?;
+            let found = context.client()?.types(&api::TypeQuery { described: Some(format.json) }).await?;
             if format.json {
                 context.out.json(&found.types)?;
             } else {
@@ -71,7 +71,7 @@ fn warn_unresponsive(silent: &[UnresponsiveNode], out: &mut Out) {
 /// Converts `error`, and suggests a similar name if no node knows the type.
 async fn type_lookup_error(client: &Client, name: &TypeName, error: ClientError) -> CliError {
     let is_unknown = matches!(&error, ClientError::Problem(why) if why.kind == ProblemKind::NotFound);
-    match client.types(false).await {
+    match client.types(&api::TypeQuery { described: Some(false) }).await {
         Ok(known) if is_unknown && known.silent.is_empty() => {
             let names = known.types.iter().map(|info| info.name.as_str());
             not_found("resource type", name.as_str(), names, "steadfast type list")

@@ -83,7 +83,7 @@ macro_rules! declare_callers {
     )* };
 }
 
-declare_callers!(Peer, AnyIncarnation);
+declare_callers!(Viewer, Operator, Administrator, Peer, AnyIncarnation);
 
 fn connection_of(parts: &Parts) -> Result<Connection, ApiError> {
     // Every listener attaches this extension. Without it, the caller cannot be authenticated.

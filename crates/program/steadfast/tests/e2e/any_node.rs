@@ -27,16 +27,16 @@ fn any_node_reads_and_writes_for_the_cluster() {
 fn api_serves_openapi_and_rejects_unknown_requests() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
-    let description = n1.request_locally("GET", api::paths::OPENAPI, "");
+    let description = n1.request_locally("GET", api::endpoints::OPENAPI.path, "");
     assert_eq!(description.status, 200);
     let description: serde_json::Value = serde_json::from_str(&description.body).unwrap();
     assert!(description["openapi"].as_str().unwrap().starts_with("3.1"));
-    for path in [api::paths::STATUS, api::paths::APPLY, api::paths::EVENTS] {
+    for path in [api::endpoints::STATUS.path, api::endpoints::APPLY.path, api::endpoints::EVENTS.path] {
         assert!(description["paths"][path].is_object(), "{path}");
     }
     let unknown_path = n1.request_locally("GET", "/v2/status", "");
     assert_eq!((unknown_path.status, unknown_path.problem().kind), (404, api::ProblemKind::NotFound));
-    let malformed = n1.request_locally("POST", api::paths::APPLY, "{");
+    let malformed = n1.request_locally("POST", api::endpoints::APPLY.path, "{");
     assert_eq!((malformed.status, malformed.problem().kind), (400, api::ProblemKind::BadRequest));
     // Local users cannot call the peer endpoints either.
     assert_eq!(n1.request_locally("POST", "/peer/v1/members", "null").status, 401);

@@ -180,7 +180,7 @@ fn backup_without_quorum_needs_an_option_and_a_large_backup_reaches_new_members(
     backup.state.declaration = format!("{}#{}\n", backup.state.declaration, "x".repeat(9 << 20)).into();
     let file = String::from_utf8(backup_file::encode(&backup).unwrap()).unwrap();
     n2.start();
-    let truncated = n2.request_locally("POST", api::paths::RESTORE, &file[..1_000]);
+    let truncated = n2.request_locally("POST", api::endpoints::RESTORE_BACKUP.path, &file[..1_000]);
     assert!(truncated.status == 422 && truncated.problem().message.contains("truncated"), "{truncated:?}");
     restore_on(n1, &file);
     n2.join(n1);

@@ -91,7 +91,7 @@ fn wrong_expired_and_revoked_credentials_are_rejected() {
         client.run(&format!("{server} {proof}")).refused(&[error]);
     }
     let anonymous = client.connect(&n1.address(), &n1.identity().ca_certificate, None);
-    assert_eq!(exchange(anonymous, &request("GET", api::paths::STATUS, "", "")).status, 401);
+    assert_eq!(exchange(anonymous, &request("GET", api::endpoints::STATUS.path, "", "")).status, 401);
 }
 
 #[test]
@@ -115,9 +115,11 @@ fn node_and_administrator_certificates_are_not_interchangeable() {
     let identity = n2.identity();
     let ca = &identity.ca_certificate;
     let proof = ClientCertificate { certificate: &identity.certificate, key: identity.key.expose_secret() };
-    for (method, path) in
-        [("GET", api::paths::STATUS), ("POST", api::paths::TOKENS), ("GET", api::paths::EXPORT)]
-    {
+    for (method, path) in [
+        ("GET", api::endpoints::STATUS.path),
+        ("POST", api::endpoints::TOKEN_CREATE.path),
+        ("GET", api::endpoints::EXPORT.path),
+    ] {
         let response =
             exchange(client.connect(&n1.address(), ca, Some(&proof)), &request(method, path, "", "{}"));
         assert_eq!(response.status, 403, "{method} {path}: {response:?}");

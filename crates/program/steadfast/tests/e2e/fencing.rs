@@ -238,7 +238,7 @@ fn confirm_down_works_while_fence_device_hangs() {
     other.until("three votes again", has_three_votes);
     eventually("the new incarnation to be recorded", || {
         let nodes = other
-            .try_get(api::paths::UPGRADE)
+            .try_get(api::endpoints::NODE_PROGRAMS.path)
             .map(|text| serde_json::from_str::<Vec<api::NodeProgram>>(&text));
         nodes.is_some_and(|nodes| nodes.unwrap().iter().all(|node| node.ready))
     });

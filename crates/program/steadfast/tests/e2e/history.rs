@@ -23,7 +23,7 @@ fn has_phase(incident: &Incident, phase: PhaseKind) -> bool {
 
 fn counter_of_web(node: Node<'_>, name: &str) -> f64 {
     let prefix = format!("steadfast_group_{name}_total{{cluster=\"shop\",group=\"web\"}} ");
-    let metrics = node.try_get(api::paths::METRICS).unwrap();
+    let metrics = node.try_get(api::endpoints::METRICS.path).unwrap();
     metrics.lines().find_map(|line| line.strip_prefix(prefix.as_str())).unwrap().parse().unwrap()
 }
 

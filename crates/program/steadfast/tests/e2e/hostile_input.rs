@@ -46,7 +46,7 @@ fn garbage_on_every_port_does_not_disturb_the_cluster() {
         let mut tls = outsider.connect(&address.to_string(), &ca, None);
         let _ = tls.write_all(&garbage(10_000, seed as u64));
         let mut stream = outsider.within(|| TcpStream::connect(address)).unwrap();
-        stream.write_all(request("GET", api::paths::STATUS, "", "").as_bytes()).unwrap();
+        stream.write_all(request("GET", api::endpoints::STATUS.path, "", "").as_bytes()).unwrap();
         let mut response = Vec::new();
         let _ = stream.read_to_end(&mut response);
         assert!(!response.starts_with(b"HTTP"), "the daemon must not respond in plaintext");
@@ -100,13 +100,13 @@ fn oversized_requests_are_rejected_and_block_nothing() {
     };
     refused_with(400, "/join/v1/request", "", &huge);
     // Authentication is checked before the size.
-    refused_with(401, api::paths::APPLY, "", &huge);
+    refused_with(401, api::endpoints::APPLY.path, "", &huge);
     refused_with(401, "/peer/v1/raft", "", &huge);
     let long = format!("x: {}\r\n", "y".repeat(1 << 20));
-    refused_with(431, api::paths::STATUS, &long, "");
+    refused_with(431, api::endpoints::STATUS.path, &long, "");
     refused_with(431, &format!("/{}", "z".repeat(1 << 20)), "", "");
     // An authorized client gets the size error.
-    let local = n1.request_locally("POST", api::paths::APPLY, &huge);
+    let local = n1.request_locally("POST", api::endpoints::APPLY.path, &huge);
     assert_eq!((local.status, local.problem().kind), (400, api::ProblemKind::BadRequest));
     cluster.wait_until_settled(&[n1, n2]);
     calm.assert_undisturbed();
@@ -213,7 +213,7 @@ fn unsupported_method_is_answered_with_a_problem() {
     node.start();
     witness.start_witness();
     for server in [node, witness] {
-        let response = server.request_locally("DELETE", api::paths::STATUS, "");
+        let response = server.request_locally("DELETE", api::endpoints::STATUS.path, "");
         let problem = response.problem();
         assert_eq!((response.status, problem.kind), (405, api::ProblemKind::BadRequest));
         assert!(problem.message.contains("DELETE /v1/status") && problem.next.is_some(), "{problem:?}");

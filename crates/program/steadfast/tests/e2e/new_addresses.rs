@@ -88,7 +88,7 @@ fn discovery_reports_addresses_without_a_member_and_rejects_invalid_requests() {
     n1.run("node discover n2.example.org").exited(2);
     for addresses in [Vec::new(), vec!["n2"], vec!["10.99.0.2:7400"; 257]] {
         let request = serde_json::json!({ "addresses": addresses }).to_string();
-        assert_eq!(n1.request_locally("POST", api::paths::DISCOVER, &request).status, 400);
+        assert_eq!(n1.request_locally("POST", api::endpoints::DISCOVER_MEMBERS.path, &request).status, 400);
     }
     cluster.wait_until_settled(&[n1, n2]);
 }

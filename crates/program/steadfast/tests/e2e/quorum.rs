@@ -36,7 +36,7 @@ fn without_quorum_reads_succeed_and_writes_fail_naming_the_missing_nodes() {
     n1.run("token create").refused(&words);
     n1.run("node evict n3").refused(&words);
     n1.run("group move web").refused(&words);
-    let response = n1.request_locally("POST", api::paths::TOKENS, "{}");
+    let response = n1.request_locally("POST", api::endpoints::TOKEN_CREATE.path, "{}");
     assert_eq!(response.status, 503);
     let problem = response.problem();
     assert_eq!(

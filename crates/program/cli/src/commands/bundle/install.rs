@@ -37,7 +37,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     let keys =
         args.key.iter().map(|path| SignerKey::read(path)).collect::<Result<Vec<SignerKey>, CliError>>()?;
     let client = context.client()?;
-    let offered = client.upload_bundle(args.file).await?;
+    let offered = client.upload_bundle(&api::client::Upload::File(args.file)).await?;
     let title = format!("{} {}", sanitize(&offered.name), sanitize(&offered.version));
     context.out.message(&format!(
         "{title}: {} (signed by {})",

@@ -28,9 +28,6 @@ pub(super) fn require_local(connection: &Connection) -> Result<(), Problem> {
     }
 }
 
-/// Forms a cluster on this node.
-#[utoipa::path(post, path = "/v1/init", request_body = InitRequest,
-    responses((status = 200, body = InitResponse), (status = "default", body = Problem)))]
 pub async fn init(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -47,9 +44,6 @@ pub async fn init(
     Ok(Json(enter::form(&node, actor, name).await?))
 }
 
-/// Joins this node to a cluster. Responds when the node is a full member.
-#[utoipa::path(post, path = "/v1/join", request_body = JoinCommand,
-    responses((status = 200, body = JoinResponse), (status = "default", body = Problem)))]
 pub async fn join(
     State(node): State<Arc<Node>>,
     _: Administrator,
@@ -66,9 +60,6 @@ pub async fn join(
     Ok(Json(enter::join(&node, address, &request.token).await?))
 }
 
-/// Upgrades the cluster to the newest protocol version that all members support. Older software is rejected afterwards.
-#[utoipa::path(post, path = "/v1/upgrade",
-    responses((status = 200, body = Upgraded), (status = "default", body = Problem)))]
 pub async fn upgrade(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -78,9 +69,6 @@ pub async fn upgrade(
     Ok(Json(upgraded))
 }
 
-/// Forces a quorum after the permanent loss of nodes: removes the lost nodes and makes this node the only voter.
-#[utoipa::path(post, path = "/v1/quorum/force", request_body = QuorumForce,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn force_quorum(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -104,9 +92,6 @@ pub async fn force_quorum(
     Ok(Json(Changed { revision: revision.0, text }))
 }
 
-/// Creates a single-use sign-in link for the web console of this node.
-#[utoipa::path(post, path = "/v1/console",
-    responses((status = 200, body = ConsoleLink), (status = "default", body = Problem)))]
 pub async fn console_link(
     State(node): State<Arc<Node>>,
     Viewer(actor): Viewer,
@@ -129,9 +114,6 @@ pub async fn console_link(
     Ok(Json(ConsoleLink { links, fingerprint }))
 }
 
-/// Creates a join token.
-#[utoipa::path(post, path = "/v1/tokens", request_body = TokenRequest,
-    responses((status = 200, body = TokenResponse), (status = "default", body = Problem)))]
 pub async fn create_token(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -145,8 +127,6 @@ pub async fn create_token(
     Ok(Json(enter::create_token(&node, actor, options).await?))
 }
 
-/// Lists the join tokens, without their secrets.
-#[utoipa::path(get, path = "/v1/tokens", responses((status = 200, body = Vec<TokenInfo>)))]
 pub async fn list_tokens(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<TokenInfo>> {
     Ok(Json(enter::list_tokens(&node)))
 }

@@ -20,9 +20,6 @@ use node_runtime::problems::internal;
 use node_runtime::types;
 use std::sync::Arc;
 
-/// Applies a cluster configuration atomically.
-#[utoipa::path(post, path = "/v1/apply", request_body = ApplyRequest,
-    responses((status = 200, body = ApplyResponse), (status = "default", body = Problem)))]
 pub async fn apply(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -295,9 +292,6 @@ fn diagnostic_to_api(found: &declaration::Diagnostic) -> Diagnostic {
     }
 }
 
-/// Returns the cluster configuration exactly as it was applied, byte for byte.
-#[utoipa::path(get, path = "/v1/export",
-    responses((status = 200, body = Export), (status = "default", body = Problem)))]
 pub async fn export(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Export> {
     let state = node.state();
     if state.cluster.is_none() {

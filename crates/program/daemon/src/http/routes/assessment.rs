@@ -5,12 +5,12 @@ use crate::http::caller::{Viewer, role_of};
 use crate::http::compute;
 use crate::http::watcher::Watcher;
 use api::{
-    ComponentsQuery, EventQuery, GroupOutlook, PlanInputs, Problem, ResourceWait, WaitTerm, WaitTermKind,
+    ComponentsQuery, EventQuery, GroupOutlook, GroupQuery, PlanInputs, ResourceWait, WaitTerm, WaitTermKind,
 };
 use api_server::body::Query;
 use api_server::problem::ApiResult;
 use axum::extract::State;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use doctor::facts::{EVENTS_MAX, Responses, collect_facts};
 use doctor::report::Report;
@@ -21,16 +21,6 @@ use node_runtime::Node;
 use planner::resilience::{CheckResult, check_failures};
 use std::sync::Arc;
 
-/// The query of [`verdicts`].
-#[derive(serde::Deserialize)]
-pub struct GroupQuery {
-    group: Option<String>,
-}
-
-/// Returns, for one group or for all, the placement verdict of every node, the failover target, and the terms that
-/// make up the takeover delay.
-#[utoipa::path(get, path = "/v1/verdicts", params(("group" = Option<String>, Query)),
-    responses((status = 200, body = Vec<GroupOutlook>), (status = "default", body = Problem)))]
 pub async fn verdicts(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -88,8 +78,6 @@ fn resource_wait(bound: &ResourceBound) -> ResourceWait {
     }
 }
 
-/// Lists the single failures that would leave a group down, in the format of `steadfast check --json`.
-#[utoipa::path(get, path = "/v1/check", responses((status = 200, body = Object), (status = "default", body = Problem)))]
 pub async fn check(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<CheckResult> {
     let PlanInputs { spec, view, .. } = leader_inputs(&node).await;
     let checked =
@@ -97,8 +85,6 @@ pub async fn check(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<CheckR
     Ok(Json(compute::run_long(checked).await?))
 }
 
-/// Diagnoses known problems, in the format of `steadfast doctor --json`.
-#[utoipa::path(get, path = "/v1/doctor", responses((status = 200, body = Object), (status = "default", body = Problem)))]
 pub async fn diagnose(
     node: State<Arc<Node>>,
     manager: Extension<component_manager::Node>,
@@ -127,14 +113,10 @@ pub async fn diagnose(
     Ok(Json(compute::run_short(report).await?))
 }
 
-/// Streams change notifications as server-sent events. `changed` is sent when the status or an event log has changed,
-/// at most ten times per second. Otherwise `here` is sent every second. `refused` is sent before the stream closes if
-/// the credential was revoked or has expired.
-#[utoipa::path(get, path = "/v1/changes", responses((status = 200, content_type = "text/event-stream")))]
 pub async fn changes(
     State(node): State<Arc<Node>>,
     Extension(watcher): Extension<Arc<Watcher>>,
     Viewer(actor): Viewer,
-) -> impl IntoResponse {
-    watcher.stream(move || role_of(&node.state(), node_data::clock::wall(), &actor).is_some())
+) -> Response {
+    watcher.stream(move || role_of(&node.state(), node_data::clock::wall(), &actor).is_some()).into_response()
 }

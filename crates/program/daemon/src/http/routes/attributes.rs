@@ -25,15 +25,10 @@ fn stored_attributes(state: &ClusterState) -> Vec<Attribute> {
     .collect()
 }
 
-/// Lists the attributes that commands and agents have stored.
-#[utoipa::path(get, path = "/v1/attributes", responses((status = 200, body = Vec<Attribute>)))]
 pub async fn list_attributes(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<Attribute>> {
     Ok(Json(stored_attributes(&node.state())))
 }
 
-/// Sets or removes an attribute.
-#[utoipa::path(post, path = "/v1/attributes", request_body = Attribute,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn set_attribute(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,

@@ -47,9 +47,6 @@ fn find_baseline(
     })
 }
 
-/// Returns the baseline with the given generation, or the current baseline.
-#[utoipa::path(get, path = "/v1/baseline", params(("generation" = Option<u64>, Query)),
-    responses((status = 200, body = BaselineInfo), (status = "default", body = Problem)))]
 pub async fn show(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -132,17 +129,12 @@ fn summarize(state: &ClusterState, signed: &Arc<SignedBaseline>, baseline: &Base
     }
 }
 
-/// Lists the retained baselines, oldest first.
-#[utoipa::path(get, path = "/v1/baseline/history", responses((status = 200, body = Vec<BaselineSummary>)))]
 pub async fn history(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<BaselineSummary>> {
     let state = node.state();
     let read = |signed: &Arc<SignedBaseline>| Some(summarize(&state, signed, &signed.baseline().ok()?));
     Ok(Json(state.baselines.iter().filter_map(read).collect()))
 }
 
-/// Returns the differences between two baselines.
-#[utoipa::path(get, path = "/v1/baseline/diff", params(("from" = Option<u64>, Query), ("to" = Option<u64>, Query)),
-    responses((status = 200, body = BaselineDiff), (status = "default", body = Problem)))]
 pub async fn diff(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -159,9 +151,6 @@ pub async fn diff(
     Ok(Json(BaselineDiff { from: before, to: to.generation.0, changes }))
 }
 
-/// Prepares a draft of the next baseline for signing.
-#[utoipa::path(post, path = "/v1/baseline/draft", request_body = BaselineDraftRequest,
-    responses((status = 200, body = BaselineDraft), (status = "default", body = Problem)))]
 pub async fn draft(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
@@ -182,9 +171,6 @@ pub async fn draft(
     }))
 }
 
-/// Installs a signed baseline. Nodes are validated against it from then on.
-#[utoipa::path(post, path = "/v1/baseline", request_body = BaselineInstall,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn install(
     Extension(components): Extension<component_manager::Node>,
     Administrator(actor): Administrator,
@@ -199,8 +185,6 @@ pub async fn install(
     Ok(Json(Changed { revision: components.state().revision.0, text }))
 }
 
-/// Lists the signers that may sign baselines.
-#[utoipa::path(get, path = "/v1/baseline/signers", responses((status = 200, body = Vec<SignerInfo>)))]
 pub async fn signers(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<SignerInfo>> {
     let to_api = |(name, signer): (&String, &model::stored::SignerRecord)| SignerInfo {
         name: name.clone(),
@@ -213,9 +197,6 @@ pub async fn signers(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<
     Ok(Json(node.state().signers.iter().map(to_api).collect()))
 }
 
-/// Adds a baseline signer.
-#[utoipa::path(post, path = "/v1/baseline/signers", request_body = SignerRequest,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn add_signer(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -242,9 +223,6 @@ pub async fn add_signer(
     Ok(Json(Changed { revision: written.revision.0, text }))
 }
 
-/// Removes a baseline signer.
-#[utoipa::path(delete, path = "/v1/baseline/signers/{name}", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn remove_signer(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,

@@ -10,10 +10,6 @@ use model::stored::Command;
 use node_runtime::Node;
 use std::sync::Arc;
 
-/// Requests that all groups be stopped, in dependency order. They stay offline, even after a reboot, until the cluster
-/// is started. The daemons keep running. Unmanaged groups and groups in maintenance mode are not stopped.
-#[utoipa::path(post, path = "/v1/cluster/stop",
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn stop_cluster(State(node): State<Arc<Node>>, Operator(actor): Operator) -> ApiResult<Changed> {
     let revision = node.write(actor, Command::SetStopped { stopped: true }).await?.revision;
     node.catch_up(revision).await;
@@ -21,9 +17,6 @@ pub async fn stop_cluster(State(node): State<Arc<Node>>, Operator(actor): Operat
     Ok(Json(Changed { revision: revision.0, text: text.to_owned() }))
 }
 
-/// Ends a stop of the cluster. Groups that were taken offline individually stay offline.
-#[utoipa::path(post, path = "/v1/cluster/start",
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn start_cluster(State(node): State<Arc<Node>>, Operator(actor): Operator) -> ApiResult<Changed> {
     let revision = node.write(actor, Command::SetStopped { stopped: false }).await?.revision;
     node.catch_up(revision).await;

@@ -3,7 +3,7 @@
 use crate::http::caller::{Administrator, Viewer};
 use api::{
     Changed, ComponentInfo, ComponentState, Components, ComponentsQuery, FileInfo, FindingInfo,
-    NodeComponents, ObservedUsage, Problem, SubjectInfo,
+    NodeComponents, ObservedUsage, SubjectInfo,
 };
 use api_server::body::{Body, Query};
 use api_server::problem::ApiResult;
@@ -16,9 +16,6 @@ use node_runtime::Node;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Lists the components of all nodes that respond.
-#[utoipa::path(get, path = "/v1/components", params(("fresh" = Option<bool>, Query)),
-    responses((status = 200, body = Components), (status = "default", body = Problem)))]
 pub async fn list(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
@@ -34,9 +31,6 @@ pub async fn list(
     Ok(Json(Components { baseline, nodes, silent }))
 }
 
-/// Records the files that a running resource was observed to use. They are monitored on all nodes from then on.
-#[utoipa::path(post, path = "/v1/components/used", request_body = ObservedUsage,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn used(
     Extension(components): Extension<component_manager::Node>,
     Administrator(actor): Administrator,

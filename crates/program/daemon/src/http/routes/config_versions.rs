@@ -60,9 +60,6 @@ pub(super) async fn version_text(state: &Arc<ClusterState>, version: u64) -> Res
     }
 }
 
-/// Lists the retained versions of the cluster configuration, oldest first.
-#[utoipa::path(get, path = "/v1/config/versions",
-    responses((status = 200, body = Vec<ConfigVersionInfo>), (status = "default", body = Problem)))]
 pub async fn list_versions(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<ConfigVersionInfo>> {
     let state = state_with_history(&node)?;
     let to_api = |version: &Arc<ConfigVersion>| ConfigVersionInfo {
@@ -77,9 +74,6 @@ pub async fn list_versions(State(node): State<Arc<Node>>, _: Viewer) -> ApiResul
     Ok(Json(state.config_history().iter().map(to_api).collect()))
 }
 
-/// Returns a version of the cluster configuration, byte for byte.
-#[utoipa::path(get, path = "/v1/config/versions/{version}", params(("version" = u64, Path)),
-    responses((status = 200, body = ConfigText), (status = "default", body = Problem)))]
 pub async fn show_version(
     State(node): State<Arc<Node>>,
     _: Administrator,
@@ -89,9 +83,6 @@ pub async fn show_version(
     Ok(Json(ConfigText { version, text: version_text(&state_with_history(&node)?, version).await? }))
 }
 
-/// Compares two versions of the cluster configuration.
-#[utoipa::path(get, path = "/v1/config/diff", params(("from" = Option<u64>, Query), ("to" = Option<u64>, Query)),
-    responses((status = 200, body = ConfigDiff), (status = "default", body = Problem)))]
 pub async fn diff_versions(
     State(node): State<Arc<Node>>,
     _: Administrator,
@@ -108,9 +99,6 @@ pub async fn diff_versions(
     Ok(Json(ConfigDiff { from, to, diff: diff.await? }))
 }
 
-/// Applies the text of an earlier version as a new version.
-#[utoipa::path(post, path = "/v1/config/rollback", request_body = RollbackRequest,
-    responses((status = 200, body = ApplyResponse), (status = "default", body = Problem)))]
 pub async fn roll_back(
     State(node): State<Arc<Node>>,
     administrator: Administrator,

@@ -39,9 +39,6 @@ const FAILURE_AGE_MAX_MS: u64 = 10_000;
 const ROLLBACK_ATTEMPTS: u32 = 5;
 const ROLLBACK_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Waits until the groups that a change affects are running, one of them fails, or the timeout expires.
-#[utoipa::path(post, path = "/v1/config/wait", request_body = WaitRequest,
-    responses((status = 200, body = ChangeResult), (status = "default", body = Problem)))]
 pub async fn wait_for_change(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,

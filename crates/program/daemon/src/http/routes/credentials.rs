@@ -22,9 +22,6 @@ use std::time::Duration;
 /// The prefix of every API token, so that it is recognised in a clipboard and by secret scanners.
 const TOKEN_PREFIX: &str = "sfa1_";
 
-/// Creates a credential. The secret is returned only in this response.
-#[utoipa::path(post, path = "/v1/credentials", request_body = CredentialRequest,
-    responses((status = 200, body = CredentialResponse), (status = "default", body = Problem)))]
 pub async fn create(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -82,8 +79,6 @@ fn parse_role(text: &str) -> Result<Role, Problem> {
     })
 }
 
-/// Lists the credentials, without their secrets.
-#[utoipa::path(get, path = "/v1/credentials", responses((status = 200, body = Vec<CredentialInfo>)))]
 pub async fn list(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<CredentialInfo>> {
     Ok(Json(node.state().credentials.iter().map(|(name, record)| credential_to_api(name, record)).collect()))
 }
@@ -102,9 +97,6 @@ fn credential_to_api(name: &CredentialName, record: &CredentialRecord) -> Creden
     }
 }
 
-/// Revokes a credential, with immediate effect.
-#[utoipa::path(delete, path = "/v1/credentials/{name}", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn revoke(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,

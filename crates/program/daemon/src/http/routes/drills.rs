@@ -24,9 +24,6 @@ use std::time::Duration;
 /// The time for a drill on another node, with its controls. It is shorter than the client's timeout.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1_200);
 
-/// Drills a group now, on one node or on every standby that is up.
-#[utoipa::path(post, path = "/v1/drills", request_body = DrillRequest,
-    responses((status = 200, body = Vec<DrillOutcome>), (status = "default", body = Problem)))]
 pub async fn drill_group(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,

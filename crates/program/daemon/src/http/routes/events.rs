@@ -74,13 +74,6 @@ fn read_log(log: &EventLog, filter: &EventFilter) -> Result<Vec<EventRecord>, Pr
     Ok(found)
 }
 
-/// Lists the events of all nodes that respond.
-#[utoipa::path(get, path = "/v1/events",
-    params(("since" = Option<String>, Query), ("id" = Option<u32>, Query), ("node" = Option<String>, Query),
-        ("group" = Option<String>, Query), ("text" = Option<String>, Query), ("about" = Option<String>, Query),
-        ("level" = Option<String>, Query), ("limit" = Option<u32>, Query), ("after" = Option<u64>, Query),
-        ("until" = Option<String>, Query), ("before" = Option<String>, Query)),
-    responses((status = 200, body = Events), (status = "default", body = Problem)))]
 pub async fn list(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -153,12 +146,6 @@ pub(crate) fn merge_events(
     events
 }
 
-/// Streams new events from all nodes as server-sent events. With `since`, the events from that time on are sent first.
-#[utoipa::path(get, path = "/v1/events/stream",
-    params(("since" = Option<String>, Query), ("id" = Option<u32>, Query), ("node" = Option<String>, Query),
-        ("group" = Option<String>, Query), ("text" = Option<String>, Query), ("about" = Option<String>, Query),
-        ("level" = Option<String>, Query)),
-    responses((status = 200, content_type = "text/event-stream"), (status = "default", body = Problem)))]
 pub async fn stream(
     State(node): State<Arc<Node>>,
     Extension(watcher): Extension<Arc<Watcher>>,

@@ -21,10 +21,6 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Held for the whole operation.
 static FENCING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// Drains a node, fences it, verifies that it has rebooted, and resumes it. Responds when the operation is complete,
-/// and continues if the client disconnects. The responding node runs the fence agent, so it must not be the target.
-#[utoipa::path(post, path = "/v1/nodes/{name}/fence", params(("name" = String, Path)), request_body = FenceRequest,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn fence_node(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,

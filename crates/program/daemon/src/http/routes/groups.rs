@@ -14,16 +14,10 @@ use node_runtime::problems::rejected;
 use planner::View;
 use std::sync::Arc;
 
-/// Lists the groups, with their state and owner nodes.
-#[utoipa::path(get, path = "/v1/groups",
-    responses((status = 200, body = [GroupStatus]), (status = "default", body = Problem)))]
 pub async fn list(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<GroupStatus>> {
     Ok(Json(node_runtime::status::groups::cluster_groups(&node).await.groups))
 }
 
-/// Requests that a group be brought online.
-#[utoipa::path(post, path = "/v1/groups/{name}/online", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn online(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
@@ -52,9 +46,6 @@ pub(super) fn clear_failures_command(state: &ClusterState, group: &GroupName) ->
     state.groups.get(group).is_some_and(has_failed).then(clear)
 }
 
-/// Requests that a group be taken offline. It stays offline until it is set online again.
-#[utoipa::path(post, path = "/v1/groups/{name}/offline", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn offline(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
@@ -66,11 +57,6 @@ pub async fn offline(
     Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }))
 }
 
-/// Requests that a group be moved to the given node or, if none is given, to the best other node. Fails if the group
-/// cannot run there.
-#[utoipa::path(post, path = "/v1/groups/{name}/move", params(("name" = String, Path)),
-    request_body = MoveRequest,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn relocate(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
@@ -141,10 +127,6 @@ pub(super) fn move_destination(
     })
 }
 
-/// Turns maintenance mode on or off for a group.
-#[utoipa::path(post, path = "/v1/groups/{name}/maintenance", params(("name" = String, Path)),
-    request_body = MaintenanceRequest,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn maintenance(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
@@ -162,9 +144,6 @@ pub async fn maintenance(
     Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }))
 }
 
-/// Turns maintenance mode on or off for the whole cluster.
-#[utoipa::path(post, path = "/v1/maintenance", request_body = MaintenanceRequest,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn maintenance_of_all(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,

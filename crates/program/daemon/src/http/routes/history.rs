@@ -18,11 +18,6 @@ use std::sync::Arc;
 /// The length of the period if the query has no `since`: 30 days.
 const DEFAULT_PERIOD_MS: u64 = 30 * 24 * 3_600_000;
 
-/// Returns the availability and the incidents of groups. Responds from this node's copy, even without quorum.
-#[utoipa::path(get, path = "/v1/history",
-    params(("group" = Option<String>, Query), ("since" = Option<String>, Query), ("until" = Option<String>, Query),
-        ("limit" = Option<u32>, Query), ("page" = Option<u32>, Query)),
-    responses((status = 200, body = History), (status = "default", body = Problem)))]
 pub async fn outage_history(
     State(node): State<Arc<Node>>,
     _: Viewer,

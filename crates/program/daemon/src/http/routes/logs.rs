@@ -27,12 +27,6 @@ const PEER_TIMEOUT: Duration = READ_TIMEOUT.saturating_add(Duration::from_secs(5
 /// The decoded cursor: the positions on each node that has responded so far.
 type Cursor = BTreeMap<NodeName, Positions>;
 
-/// Returns the output of a group's resources from all nodes that respond. Requires the operator role, but no quorum. To
-/// follow the output, repeat the request with the `cursor` of the previous response.
-#[utoipa::path(get, path = "/v1/logs/{group}",
-    params(("group" = String, Path), ("resource" = Option<String>, Query), ("node" = Option<String>, Query),
-        ("lines" = Option<u32>, Query), ("cursor" = Option<String>, Query)),
-    responses((status = 200, body = Logs), (status = "default", body = Problem)))]
 pub async fn show_logs(
     State(node): State<Arc<Node>>,
     _: Operator,

@@ -11,15 +11,10 @@ use node_runtime::Node;
 use node_runtime::problems::rejected;
 use std::sync::Arc;
 
-/// Lists the cluster members.
-#[utoipa::path(get, path = "/v1/nodes", responses((status = 200, body = Vec<NodeStatus>)))]
 pub async fn list(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<NodeStatus>> {
     Ok(Json(node_runtime::status::status(&node).await.nodes))
 }
 
-/// Returns one cluster member.
-#[utoipa::path(get, path = "/v1/nodes/{name}", params(("name" = String, Path)),
-    responses((status = 200, body = NodeStatus), (status = "default", body = Problem)))]
 pub async fn show(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -30,9 +25,6 @@ pub async fn show(
     Ok(Json(found.ok_or_else(|| unknown_node(name))?))
 }
 
-/// Evicts a member permanently. It can no longer vote, run resources, or rejoin with its certificate.
-#[utoipa::path(post, path = "/v1/nodes/{name}/evict", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn evict(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -45,9 +37,6 @@ pub async fn evict(
     Ok(Json(Changed { revision: written.revision.0, text }))
 }
 
-/// Resumes a paused or drained node. Groups that prefer the node may fail back to it.
-#[utoipa::path(post, path = "/v1/nodes/{name}/resume", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn resume(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
@@ -56,9 +45,6 @@ pub async fn resume(
     set_intent(&node, actor, name, NodeIntent::Active, "was resumed").await
 }
 
-/// Drains a node: moves all groups away and places no new groups on it.
-#[utoipa::path(post, path = "/v1/nodes/{name}/drain", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn drain(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
@@ -68,9 +54,6 @@ pub async fn drain(
         .await
 }
 
-/// Pauses a node: it keeps its groups, and no new groups are placed on it.
-#[utoipa::path(post, path = "/v1/nodes/{name}/pause", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn pause(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
@@ -99,10 +82,6 @@ async fn set_intent(
     Ok(Json(Changed { revision: written.revision.0, text }))
 }
 
-/// Confirms that a node is down and runs no resources, so that its groups can be taken over immediately. Fails while
-/// the node is still in contact with the cluster.
-#[utoipa::path(post, path = "/v1/nodes/{name}/confirm-down", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn confirm_down(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,

@@ -36,9 +36,6 @@ fn find_channel(node: &Node, name: &str) -> Result<Channel, Problem> {
     })
 }
 
-/// Sends one test event to a `[[notify]]` destination from every node that is up.
-#[utoipa::path(post, path = "/v1/notify/{name}/test", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn test_notification(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,

@@ -1,16 +1,13 @@
 //! The route that starts a rolling OS update.
 
 use crate::http::caller::Administrator;
-use api::{OsUpdateRequest, Problem, RolloutRequest, RolloutStarted};
+use api::{OsUpdateRequest, RolloutRequest, RolloutStarted};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
 use axum::{Extension, Json};
 use component_manager::rollouts::begin;
 use model::stored::{OsUpdate, RebootPolicy, RolloutPurpose};
 
-/// Starts a rollout that runs a command as root on each node in turn or, in a dry run, reports the order of the nodes.
-#[utoipa::path(post, path = "/v1/os-update", request_body = OsUpdateRequest,
-    responses((status = 200, body = RolloutStarted), (status = "default", body = Problem)))]
 pub async fn start_os_update(
     Extension(components): Extension<component_manager::Node>,
     Administrator(actor): Administrator,

@@ -27,9 +27,6 @@ const DEFAULT_LIMIT: u32 = 100;
 /// The maximum number of plans in one response.
 const PLANS_MAX: u32 = 10_000;
 
-/// Computes a plan without executing it, in the format of `steadfast plan --json`.
-#[utoipa::path(get, path = "/v1/plan", params(("if" = Option<String>, Query)),
-    responses((status = 200, body = Object), (status = "default", body = Problem)))]
 pub async fn plan(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -50,10 +47,6 @@ pub async fn plan(
     Ok(Json(planned.map_err(|error| internal("could not serialize the plan", &error))?))
 }
 
-/// Returns the planner input: the leader's current input, or the input of a recorded plan.
-#[utoipa::path(get, path = "/v1/plan/inputs",
-    params(("at" = Option<u64>, Query), ("node" = Option<String>, Query)),
-    responses((status = 200, body = PlanInputs), (status = "default", body = Problem)))]
 pub async fn inputs(
     State(node): State<Arc<Node>>,
     Viewer(actor): Viewer,
@@ -86,9 +79,6 @@ pub(super) async fn inputs_at(node: &Node, query: PlanInputsQuery) -> ApiResult<
     })?))
 }
 
-/// Lists the plans that each node computed while it was the leader.
-#[utoipa::path(get, path = "/v1/plans", params(("limit" = Option<u32>, Query)),
-    responses((status = 200, body = PlanHistory), (status = "default", body = Problem)))]
 pub async fn list(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -100,7 +90,7 @@ pub async fn list(
         match response {
             Ok(plans) => found.plans.extend(plans),
             Err(error) => {
-                found.silent.push(UnresponsiveNode { node: node.members.name(id), reason: error.to_string() })
+                found.silent.push(UnresponsiveNode { node: node.members.name(id), reason: error.to_string() });
             }
         }
     }

@@ -24,12 +24,6 @@ use std::sync::Arc;
 /// The soak time for each node in a rollout, in seconds. It equals the default of the CLI.
 pub(super) const SOAK_S: u64 = 5;
 
-/// Previews the effect of a change without making it. A verb that requires the administrator role can only be
-/// previewed by an administrator.
-#[utoipa::path(get, path = "/v1/preview",
-    params(("verb" = inline(Verb), Query), ("subject" = Option<String>, Query), ("to" = Option<String>, Query),
-        ("reason" = Option<String>, Query), ("credentials" = Option<String>, Query)),
-    responses((status = 200, body = Preview), (status = "default", body = Problem)))]
 pub async fn preview(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,

@@ -16,11 +16,6 @@ use node_runtime::problems::rejected;
 use planner::request::Request;
 use std::sync::Arc;
 
-/// Promotes an instance although it may lack acknowledged writes. Fails if the group has a primary, if the instance
-/// cannot be promoted, or if the loss is not accepted. In a dry run, `text` describes the loss.
-#[utoipa::path(post, path = "/v1/groups/{name}/promote", params(("name" = String, Path)),
-    request_body = PromoteRequest,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn promote(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,

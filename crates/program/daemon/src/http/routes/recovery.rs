@@ -17,9 +17,6 @@ use model::Endpoint;
 use node_runtime::{Node, backup, discovery};
 use std::sync::Arc;
 
-/// Returns a backup file of the cluster database. It contains the cluster configuration and other secrets.
-#[utoipa::path(get, path = "/v1/backup", params(("allow_stale" = Option<bool>, Query)),
-    responses((status = 200, content_type = "application/octet-stream"), (status = "default", body = Problem)))]
 pub async fn download_backup(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -41,11 +38,6 @@ pub async fn download_backup(
     Ok((headers, file).into_response())
 }
 
-/// Forms a cluster with a new identity on this node, from a backup file. No group starts until every old node is
-/// confirmed down.
-#[utoipa::path(post, path = "/v1/restore",
-    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
-    responses((status = 200, body = RestoreResponse), (status = "default", body = Problem)))]
 pub async fn restore_backup(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -69,9 +61,6 @@ pub async fn restore_backup(
     Ok(Json(response))
 }
 
-/// Looks for members at new addresses, and responds when they are connected. It needs no quorum.
-#[utoipa::path(post, path = "/v1/discover", request_body = DiscoverRequest,
-    responses((status = 200, body = Vec<DiscoveredAddress>), (status = "default", body = Problem)))]
 pub async fn discover_members(
     State(node): State<Arc<Node>>,
     _: Administrator,

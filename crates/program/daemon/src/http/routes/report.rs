@@ -13,7 +13,7 @@ use crate::http::caller::{Administrator, AnyIncarnation, Viewer};
 use crate::http::compute;
 use crate::http::peer_endpoints;
 use crate::logs::masking::Masker;
-use api::{ComponentsQuery, EventQuery, HistoryQuery, PlansQuery, Problem, ReportQuery};
+use api::{ComponentsQuery, EventQuery, HistoryQuery, PlansQuery, ReportQuery};
 use api_server::body::{Body, Query};
 use api_server::problem::{ApiError, ApiResult};
 use api_server::serve::EncodedJson;
@@ -35,10 +35,6 @@ use std::time::Duration;
 /// The time allowed for each part of the report. All parts are retrieved concurrently.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Returns a support report from all nodes that respond, as a gzip-compressed tar archive. Requires the administrator
-/// role, but no quorum.
-#[utoipa::path(get, path = "/v1/report", params(("without_logs" = Option<bool>, Query)),
-    responses((status = 200, content_type = "application/gzip"), (status = "default", body = Problem)))]
 pub async fn create_report(
     State(node): State<Arc<Node>>,
     Extension(manager): Extension<component_manager::Node>,

@@ -26,10 +26,6 @@ pub(in crate::http) struct ResourceRequest {
     by: String,
 }
 
-/// Injects a failure into a resource, clears its failure history, or restarts it on its current node.
-#[utoipa::path(post, path = "/v1/resources/{group}/{resource}/{verb}",
-    params(("group" = String, Path), ("resource" = String, Path), ("verb" = ResourceVerb, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn act(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,

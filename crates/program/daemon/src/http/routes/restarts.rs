@@ -42,9 +42,6 @@ async fn all_programs(node: &Node) -> Vec<NodeProgram> {
     responses.into_iter().filter_map(|(_, program)| program.ok()).chain([own_program(node)]).collect()
 }
 
-/// Lists the program status of each node, with the responding node last. Nodes that are down or run version 0.1.0
-/// are omitted.
-#[utoipa::path(get, path = "/v1/upgrade", responses((status = 200, body = Vec<NodeProgram>)))]
 pub async fn programs(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<NodeProgram>> {
     Ok(Json(all_programs(&node).await))
 }
@@ -53,10 +50,6 @@ pub(super) async fn program_of_this_node(State(node): State<Arc<Node>>, _: Peer)
     Ok(Json(own_program(&node)))
 }
 
-/// Restarts a node's daemon: the node moves its groups away, shuts down, and starts the installed program. Status 503
-/// means that the cluster has not settled yet; retry the request.
-#[utoipa::path(post, path = "/v1/nodes/{name}/restart", params(("name" = String, Path)), request_body = RestartRequest,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn restart(
     State(node): State<Arc<Node>>,
     _: Administrator,

@@ -19,9 +19,6 @@ use model::stored::{
 use node_runtime::Node;
 use std::sync::Arc;
 
-/// Returns the rollout in progress, or the most recent one.
-#[utoipa::path(get, path = "/v1/rollout",
-    responses((status = 200, body = Option<RolloutStatus>), (status = "default", body = Problem)))]
 pub async fn show(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
@@ -93,9 +90,6 @@ fn difference_count(record: &NodeRecord) -> Option<u64> {
     record.readiness.generation.map(|_| record.readiness.count).filter(|count| *count > 0)
 }
 
-/// Starts a rollout or, in a dry run, reports what it would do.
-#[utoipa::path(post, path = "/v1/rollout", request_body = RolloutRequest,
-    responses((status = 200, body = RolloutStarted), (status = "default", body = Problem)))]
 pub async fn start(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
@@ -121,9 +115,6 @@ pub async fn start(
     begin(&components, actor, purpose, target, &request).await.map(Json).map_err(Into::into)
 }
 
-/// Pauses, resumes or aborts the rollout in progress.
-#[utoipa::path(post, path = "/v1/rollout/{verb}", params(("verb" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn control(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,

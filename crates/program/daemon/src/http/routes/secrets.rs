@@ -12,9 +12,6 @@ use model::stored::{Command, Rejection, SECRET_BYTES_MAX, SECRET_BYTES_MIN};
 use node_runtime::{Node, WriteError};
 use std::sync::Arc;
 
-/// Lists the secrets, without their values.
-#[utoipa::path(get, path = "/v1/secrets",
-    responses((status = 200, body = Vec<SecretInfo>), (status = "default", body = Problem)))]
 pub async fn list_secrets(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<SecretInfo>> {
     let state = node.state();
     let users = state.spec.secret_users();
@@ -27,9 +24,6 @@ pub async fn list_secrets(State(node): State<Arc<Node>>, _: Administrator) -> Ap
     Ok(Json(listed.collect()))
 }
 
-/// Creates or changes a secret. Setting the current value again changes nothing.
-#[utoipa::path(post, path = "/v1/secrets", request_body = SecretRequest,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn set_secret(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -58,9 +52,6 @@ pub async fn set_secret(
     Ok(Json(Changed { revision: written.revision.0, text }))
 }
 
-/// Removes a secret that the cluster configuration does not refer to.
-#[utoipa::path(delete, path = "/v1/secrets/{name}", params(("name" = String, Path)),
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn remove_secret(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,

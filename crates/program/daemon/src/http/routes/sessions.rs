@@ -2,7 +2,7 @@
 
 use crate::http::caller::Administrator;
 use crate::http::session::SESSION_LIFETIME_MS;
-use api::{Changed, EventQuery, Problem, SessionInfo};
+use api::{Changed, EventQuery, SessionInfo};
 use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
@@ -10,9 +10,6 @@ use model::stored::{Command, EventRecord};
 use node_runtime::Node;
 use std::sync::Arc;
 
-/// Lists the console sessions of the last 12 hours that the cluster has not terminated, oldest first.
-#[utoipa::path(get, path = "/v1/sessions",
-    responses((status = 200, body = Vec<SessionInfo>), (status = "default", body = Problem)))]
 pub async fn list_sessions(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<SessionInfo>> {
     let query = |id| EventQuery {
         id: Some(id),
@@ -43,9 +40,6 @@ pub async fn list_sessions(State(node): State<Arc<Node>>, _: Administrator) -> A
     Ok(Json(sign_ins.iter().filter_map(to_session).collect()))
 }
 
-/// Terminates all console sessions on all nodes.
-#[utoipa::path(delete, path = "/v1/sessions",
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn end_sessions(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,

@@ -5,14 +5,12 @@ use api::{Alarm, Status};
 use api_server::problem::ApiResult;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use component_manager::components::groups_without_spare;
 use node_runtime::Node;
 use std::sync::Arc;
 
-/// Returns this node's view of the cluster. Responds immediately, even without quorum or cluster membership.
-#[utoipa::path(get, path = "/v1/status", responses((status = 200, body = Status)))]
 pub async fn status(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
@@ -28,13 +26,11 @@ pub(crate) fn with_baseline(mut status: Status, components: &component_manager::
     status
 }
 
-/// Returns metrics in the Prometheus text format.
-#[utoipa::path(get, path = "/metrics", responses((status = 200, content_type = "text/plain")))]
 pub async fn metrics(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
-) -> Result<impl IntoResponse, api_server::problem::ApiError> {
+) -> Result<Response, api_server::problem::ApiError> {
     let (status, state) =
         (with_baseline(node_runtime::status::status(&node).await, &components), node.state());
     let rollout =
@@ -45,7 +41,7 @@ pub async fn metrics(
         gauges + console::metrics::counter_exposition(&status, &counters).as_str()
     })
     .await?;
-    Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
+    Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
 }
 
 /// Returns alarms for expired baseline exceptions, and for groups for which no other node is ready.
@@ -67,8 +63,6 @@ fn baseline_alarms(components: &component_manager::Node) -> Vec<Alarm> {
     expired.chain(without_spare).collect()
 }
 
-/// Returns this OpenAPI document.
-#[utoipa::path(get, path = "/v1/openapi.json", responses((status = 200)))]
-pub async fn openapi(_: Viewer) -> impl IntoResponse {
-    ([(CONTENT_TYPE, "application/json")], api::OPENAPI)
+pub async fn openapi(_: Viewer) -> Response {
+    ([(CONTENT_TYPE, "application/json")], api::OPENAPI).into_response()
 }

@@ -16,9 +16,6 @@ use resource_api::message::TypeAvailability;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Lists the resource types of all nodes that respond.
-#[utoipa::path(get, path = "/v1/types", params(("described" = Option<bool>, Query)),
-    responses((status = 200, body = Types), (status = "default", body = Problem)))]
 pub async fn list(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -33,9 +30,6 @@ pub async fn list(
     Ok(Json(found))
 }
 
-/// Returns one resource type with its description.
-#[utoipa::path(get, path = "/v1/types/{name}", params(("name" = String, Path)),
-    responses((status = 200, body = ResourceTypeInfo), (status = "default", body = Problem)))]
 pub async fn show(
     State(node): State<Arc<Node>>,
     _: Viewer,

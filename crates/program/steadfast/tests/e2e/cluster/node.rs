@@ -232,7 +232,7 @@ impl<'c> Node<'c> {
 
     /// Returns the cluster status according to this node, or `None` if the node does not respond.
     pub(crate) fn try_status(self) -> Option<Status> {
-        let body = self.host.is_up().then(|| self.try_get(api::paths::STATUS))??;
+        let body = self.host.is_up().then(|| self.try_get(api::endpoints::STATUS.path))??;
         Some(serde_json::from_str(&body).unwrap())
     }
 
@@ -264,7 +264,7 @@ impl<'c> Node<'c> {
     /// Returns this node's own events with the given ID.
     #[track_caller]
     pub(crate) fn events_with_id(self, id: u32) -> Vec<EventRecord> {
-        let body = self.try_get(&format!("{}?node={}&id={id}", api::paths::EVENTS, self.name()));
+        let body = self.try_get(&format!("{}?node={}&id={id}", api::endpoints::EVENTS.path, self.name()));
         let found = body.map(|body| serde_json::from_str::<api::Events>(&body).unwrap().events);
         found.unwrap_or_else(|| self.events(&format!("--node {} --id {id}", self.name())))
     }

@@ -25,7 +25,7 @@ fn every_openapi_reference_resolves() {
     let references: BTreeSet<_> = references.collect();
     assert!(references.len() > 50);
     let missing: Vec<_> = references.iter().filter(|pointer| document.pointer(pointer).is_none()).collect();
-    assert!(missing.is_empty(), "add {missing:?} to `components(schemas(…))` in openapi.rs");
+    assert!(missing.is_empty(), "no schema for {missing:?}");
 }
 
 #[test]
@@ -67,24 +67,13 @@ fn every_openapi_operation_requires_a_token_or_a_certificate() {
 /// A router cannot list its routes, so this test reads them from the source.
 #[test]
 fn openapi_document_lists_exactly_the_routes_of_the_router() {
-    let constants = include_str!("../../../../../core/api/src/paths.rs");
-    let quoted = |text: &'static str| text.split('"').nth(1).unwrap();
-    let mut routed = BTreeSet::new();
-    for call in include_str!("../routes.rs").split(".route(").skip(1) {
-        let (path, handlers) = call.trim_start().split_once(',').unwrap();
-        let path = match path.strip_prefix("paths::") {
-            Some(name) => quoted(constants.split_once(&format!("const {name}:")).unwrap().1),
-            None if path.starts_with('"') => quoted(path),
-            None => continue,
-        };
-        let handlers = handlers.split("\n}").next().unwrap();
-        let methods = ["get", "post", "put", "delete"].into_iter();
-        routed.extend(
-            methods.filter(|method| handlers.contains(&format!("{method}("))).map(|method| (method, path)),
-        );
-    }
-    let document = document();
-    let documented: BTreeSet<_> = operations(&document).map(|(method, path, _)| (method, path)).collect();
-    let differences: Vec<_> = routed.symmetric_difference(&documented).collect();
-    assert!(differences.is_empty(), "only in routes.rs or only in openapi.rs: {differences:?}");
+    let router = include_str!("../../../../program/daemon/src/http/routes.rs");
+    assert!(!router.contains(".route("), "declare the endpoint, and route it with `serve`");
+    let calls = router.split(".serve(endpoints::").skip(1);
+    let mut routed: Vec<_> = calls.map(|call| call.split(',').next().unwrap()).collect();
+    let mut declared = crate::endpoints::NAMES.to_vec();
+    routed.sort_unstable();
+    declared.sort_unstable();
+    assert_eq!(routed, declared);
+    assert_eq!(operations(&document()).count(), declared.len(), "two endpoints share a method and a path");
 }
