@@ -1,8 +1,8 @@
 //! Routes that apply and export the cluster configuration.
 
-pub(super) mod addresses;
+pub(in crate::http) mod addresses;
 pub(super) mod drills;
-pub(super) mod validation;
+pub(in crate::http) mod validation;
 
 use crate::http::caller::Administrator;
 use api::{ApplyRequest, ApplyResponse, Diagnostic, Export, Problem, ProblemKind};
@@ -20,9 +20,6 @@ use node_runtime::problems::internal;
 use node_runtime::types;
 use std::sync::Arc;
 
-/// Applies a cluster configuration atomically.
-#[utoipa::path(post, path = "/v1/apply", request_body = ApplyRequest,
-    responses((status = 200, body = ApplyResponse), (status = "default", body = Problem)))]
 pub async fn apply(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
@@ -295,9 +292,6 @@ fn diagnostic_to_api(found: &declaration::Diagnostic) -> Diagnostic {
     }
 }
 
-/// Returns the cluster configuration exactly as it was applied, byte for byte.
-#[utoipa::path(get, path = "/v1/export",
-    responses((status = 200, body = Export), (status = "default", body = Problem)))]
 pub async fn export(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Export> {
     let state = node.state();
     if state.cluster.is_none() {

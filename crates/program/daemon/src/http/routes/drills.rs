@@ -1,6 +1,7 @@
 //! The route that drills a group now, and the peer requests for drills.
 
 use crate::http::caller::{Operator, Peer};
+use crate::http::peer_endpoints;
 use api::{DrillOutcome, DrillRequest, DrillVerdict, Problem, ProblemKind};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
@@ -17,16 +18,12 @@ use node_runtime::Node;
 use node_runtime::drills::controls::{ControlRequest, run_control};
 use node_runtime::drills::examination::{self, Examination, ExaminationRequest};
 use node_runtime::problems::rejected;
-use peer_network::paths;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The time for a drill on another node, with its controls. It is shorter than the client's timeout.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1_200);
 
-/// Drills a group now, on one node or on every standby that is up.
-#[utoipa::path(post, path = "/v1/drills", request_body = DrillRequest,
-    responses((status = 200, body = Vec<DrillOutcome>), (status = "default", body = Problem)))]
 pub async fn drill_group(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
@@ -89,7 +86,7 @@ async fn drill_on(
 ) -> DrillOutcome {
     let examined = match node.id() == Some(id) {
         true => Ok(examination::examine_now(node, request.clone()).await),
-        false => node.call_json(id, paths::DRILL, request, PEER_TIMEOUT).await,
+        false => node.call(id, peer_endpoints::DRILL, request, PEER_TIMEOUT).await,
     };
     let inconclusive = |reason: String| (DrillVerdict::Inconclusive, reason, String::new());
     let (verdict, reason, output) = match examined {

@@ -7,6 +7,7 @@ pub(super) use filter::{EventFilter, parse_period};
 use crate::http::caller::{Viewer, role_of};
 use crate::http::compute;
 use crate::http::event_tails::EventTails;
+use crate::http::peer_endpoints;
 use crate::http::watcher::Watcher;
 use api::{EventQuery, Events, Problem, UnresponsiveNode};
 use api_server::body::Query;
@@ -20,7 +21,6 @@ use model::stored::EventRecord;
 use model::{NodeName, Timestamp};
 use node_data::{EventLog, clock};
 use node_runtime::Node;
-use peer_network::paths;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -74,13 +74,6 @@ fn read_log(log: &EventLog, filter: &EventFilter) -> Result<Vec<EventRecord>, Pr
     Ok(found)
 }
 
-/// Lists the events of all nodes that respond.
-#[utoipa::path(get, path = "/v1/events",
-    params(("since" = Option<String>, Query), ("id" = Option<u32>, Query), ("node" = Option<String>, Query),
-        ("group" = Option<String>, Query), ("text" = Option<String>, Query), ("about" = Option<String>, Query),
-        ("level" = Option<String>, Query), ("limit" = Option<u32>, Query), ("after" = Option<u64>, Query),
-        ("until" = Option<String>, Query), ("before" = Option<String>, Query)),
-    responses((status = 200, body = Events), (status = "default", body = Problem)))]
 pub async fn list(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -113,10 +106,7 @@ pub(super) async fn query_all_nodes(node: &Node, query: EventQuery) -> Result<Ev
             others.iter().filter(|other| query.node.as_ref().is_none_or(|name| other.name.as_str() == name));
         let responses = targets.map(|other| async {
             let timeout = if node.is_up(other.id) { PEER_TIMEOUT } else { DOWN_PEER_TIMEOUT };
-            (
-                other.name.clone(),
-                node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, timeout).await,
-            )
+            (other.name.clone(), node.call(other.id, peer_endpoints::EVENTS, &query, timeout).await)
         });
         for (name, response) in futures::future::join_all(responses).await {
             match response {
@@ -156,12 +146,6 @@ pub(crate) fn merge_events(
     events
 }
 
-/// Streams new events from all nodes as server-sent events. With `since`, the events from that time on are sent first.
-#[utoipa::path(get, path = "/v1/events/stream",
-    params(("since" = Option<String>, Query), ("id" = Option<u32>, Query), ("node" = Option<String>, Query),
-        ("group" = Option<String>, Query), ("text" = Option<String>, Query), ("about" = Option<String>, Query),
-        ("level" = Option<String>, Query)),
-    responses((status = 200, content_type = "text/event-stream"), (status = "default", body = Problem)))]
 pub async fn stream(
     State(node): State<Arc<Node>>,
     Extension(watcher): Extension<Arc<Watcher>>,
@@ -228,8 +212,7 @@ impl EventFollower {
                 if let Some(events) = cached {
                     return (other.name.clone(), events);
                 }
-                let response =
-                    node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, PEER_TIMEOUT).await;
+                let response = node.call(other.id, peer_endpoints::EVENTS, &query, PEER_TIMEOUT).await;
                 (other.name.clone(), response.unwrap_or_default())
             }
         });

@@ -1,6 +1,7 @@
 //! Rolling daemon restarts for an upgrade: which nodes have a new program installed, and whether one can restart now.
 
 use crate::http::caller::{Administrator, Peer, Viewer};
+use crate::http::peer_endpoints;
 use api::{Changed, GroupState, NodeProgram, Problem, ProblemKind, RestartRequest};
 use api_server::body::{Body, parse};
 use api_server::problem::ApiResult;
@@ -11,7 +12,6 @@ use model::stored::Rejection;
 use node_runtime::Node;
 use node_runtime::planning::moves::{groups_stranded_by_drain, only_ready_nodes};
 use node_runtime::problems::rejected;
-use peer_network::paths;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -37,17 +37,11 @@ fn own_program(node: &Node) -> NodeProgram {
 }
 
 async fn all_programs(node: &Node) -> Vec<NodeProgram> {
-    let up = node.other_nodes().into_iter().filter(|other| node.is_up(other.id));
-    let responses = futures::future::join_all(
-        up.map(|other| node.call_json(other.id, paths::PROGRAM, &(), REQUEST_TIMEOUT)),
-    )
-    .await;
-    responses.into_iter().flatten().chain([own_program(node)]).collect()
+    let up = node.other_nodes().iter().map(|other| other.id).filter(|id| node.is_up(*id)).collect();
+    let responses = node.call_all(up, peer_endpoints::PROGRAM, &(), REQUEST_TIMEOUT).await;
+    responses.into_iter().filter_map(|(_, program)| program.ok()).chain([own_program(node)]).collect()
 }
 
-/// Lists the program status of each node, with the responding node last. Nodes that are down or run version 0.1.0
-/// are omitted.
-#[utoipa::path(get, path = "/v1/upgrade", responses((status = 200, body = Vec<NodeProgram>)))]
 pub async fn programs(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<NodeProgram>> {
     Ok(Json(all_programs(&node).await))
 }
@@ -56,10 +50,6 @@ pub(super) async fn program_of_this_node(State(node): State<Arc<Node>>, _: Peer)
     Ok(Json(own_program(&node)))
 }
 
-/// Restarts a node's daemon: the node moves its groups away, shuts down, and starts the installed program. Status 503
-/// means that the cluster has not settled yet; retry the request.
-#[utoipa::path(post, path = "/v1/nodes/{name}/restart", params(("name" = String, Path)), request_body = RestartRequest,
-    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn restart(
     State(node): State<Arc<Node>>,
     _: Administrator,
@@ -76,7 +66,7 @@ pub async fn restart(
     match Some(id) == node.id() {
         true => restart_here(&node).await?,
         false => node
-            .call_json(id, paths::RESTART, &(), REQUEST_TIMEOUT * 2)
+            .call(id, peer_endpoints::RESTART, &(), REQUEST_TIMEOUT * 2)
             .await
             .map_err(|error| conflict(error.to_string()))?,
     }

@@ -1,6 +1,7 @@
 //! Routes for resource types and their availability on each node.
 
 use crate::http::caller::Viewer;
+use crate::http::peer_endpoints;
 use api::{Problem, ProblemKind, ResourceTypeInfo, TypeOnNode, TypeQuery, Types, UnresponsiveNode};
 use api_server::body::Query;
 use api_server::problem::ApiResult;
@@ -11,14 +12,10 @@ use model::TypeName;
 use model::stored::{ClusterState, TypeProblem};
 use node_runtime::Node;
 use node_runtime::types::{self, CONCURRENT_DESCRIBES_MAX, LIST_TIMEOUT};
-use peer_network::paths;
 use resource_api::message::TypeAvailability;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Lists the resource types of all nodes that respond.
-#[utoipa::path(get, path = "/v1/types", params(("described" = Option<bool>, Query)),
-    responses((status = 200, body = Types), (status = "default", body = Problem)))]
 pub async fn list(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -33,9 +30,6 @@ pub async fn list(
     Ok(Json(found))
 }
 
-/// Returns one resource type with its description.
-#[utoipa::path(get, path = "/v1/types/{name}", params(("name" = String, Path)),
-    responses((status = 200, body = ResourceTypeInfo), (status = "default", body = Problem)))]
 pub async fn show(
     State(node): State<Arc<Node>>,
     _: Viewer,
@@ -60,12 +54,13 @@ pub async fn show(
 
 /// Collects the resource types of all nodes, without their descriptions.
 async fn collect_types(node: &Arc<Node>) -> Types {
-    let others = node.other_nodes();
-    let requests = others.iter().map(|other| async {
-        let response = node.call_json(other.id, paths::TYPES, &(), LIST_TIMEOUT).await;
-        (other.name.to_string(), response.map_err(|error| error.to_string()))
-    });
-    let (own, mut responses) = tokio::join!(node.monitors.types(), futures::future::join_all(requests));
+    let others = node.other_nodes().iter().map(|other| other.id).collect();
+    let requests = node.call_all(others, peer_endpoints::TYPES, &(), LIST_TIMEOUT);
+    let (own, responses) = tokio::join!(node.monitors.types(), requests);
+    let mut responses: Vec<_> = responses
+        .into_iter()
+        .map(|(id, types)| (node.members.name(id), types.map_err(|error| error.to_string())))
+        .collect();
     responses.push((node.name().to_string(), own));
     merge_responses(responses, &last_reported_types(&node.state()))
 }
