@@ -9,7 +9,7 @@ use api::endpoint::{Method, RawBody, RequestParts, Route};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::handler::Handler;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response, Sse};
 use axum::routing::{MethodFilter, on};
 use axum::{Extension, Json, Router};
@@ -154,6 +154,15 @@ pub struct EncodedJson<T>(Response, PhantomData<T>);
 impl<T: serde::Serialize> EncodedJson<T> {
     pub fn new(value: T) -> Self {
         Self(Json(value).into_response(), PhantomData)
+    }
+
+    /// Encodes on another thread. The status of thousands of groups would delay heartbeats.
+    pub async fn off_thread(value: T) -> Self
+    where
+        T: Send + 'static,
+    {
+        let encoded = scheduling::run_at_low_real_time(move || Self::new(value)).await;
+        encoded.unwrap_or_else(|_| Self(StatusCode::INTERNAL_SERVER_ERROR.into_response(), PhantomData))
     }
 }
 

@@ -1,5 +1,5 @@
 //! Builds the response of `status` from this node's current knowledge. The only remote request is to the leader, for
-//! the state of the groups, and it times out after half a second.
+//! the state of the groups, and it has a short timeout.
 
 pub(crate) mod alarms;
 pub mod groups;

@@ -203,8 +203,9 @@ fn describe_doubt(group: &GroupSpec, to: &NodeName, doubt: &TakeoverDoubt) -> (S
             ", but the group has failed on that node repeatedly".to_owned(),
             format!("removing the cause on {to}, then `steadfast resource clear {}/{resource}`", group.name),
         ),
-        TakeoverDoubt::NotReady(why) => {
-            (format!(", but is not ready for the group: {why}"), format!("removing the cause on {to}"))
-        }
+        TakeoverDoubt::NotReady(why) => (
+            format!(", but is not ready for the group: {why}"),
+            format!("removing the cause on {to} (see `steadfast doctor`)"),
+        ),
     }
 }

@@ -25,6 +25,9 @@ use std::time::Duration;
 /// The timeout for querying the leader. `status` responds even if it expires.
 const LEADER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Extends that timeout in a cluster with more than 1,000 groups.
+const LEADER_QUERY_TIME_PER_GROUP: Duration = Duration::from_micros(500);
+
 /// Shown instead of the planner's reason if no plan is available.
 const NO_PLAN_REASON: &str = "no leader with a plan is reachable; showing only this node's local state";
 
@@ -45,7 +48,11 @@ pub struct ClusterGroups {
 
 /// The groups as the leader knows them, or as this node does if no leader responds.
 pub async fn cluster_groups(node: &Arc<Node>) -> ClusterGroups {
-    if let Some(Ok(known)) = node.call_leader(peer_endpoints::GROUPS, &(), LEADER_QUERY_TIMEOUT).await {
+    let groups = u32::try_from(node.state().spec.groups.len()).unwrap_or(u32::MAX);
+    let timeout = LEADER_QUERY_TIMEOUT.max(LEADER_QUERY_TIME_PER_GROUP * groups);
+    if let Some(Ok(body)) = node.call_leader(peer_endpoints::GROUPS.undecoded(), &(), timeout).await
+        && let Ok(Ok(known)) = scheduling::run_at_low_real_time(move || serde_json::from_slice(&body)).await
+    {
         return known;
     }
     local_groups(node).await

@@ -90,7 +90,7 @@ pub async fn diagnose(
     manager: Extension<component_manager::Node>,
     viewer: Viewer,
 ) -> ApiResult<serde_json::Value> {
-    let Json(status) = super::status::status(node.clone(), manager.clone(), viewer.clone()).await?;
+    let status = super::status::with_baseline(node_runtime::status::status(&node).await, &manager);
     let query = EventQuery { since: Some("1d".to_owned()), limit: Some(EVENTS_MAX), ..EventQuery::default() };
     let events = super::events::query_all_nodes(&node, query).await?;
     let Json(components) =

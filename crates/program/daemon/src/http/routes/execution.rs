@@ -4,6 +4,7 @@ use crate::http::caller::Peer;
 use api::{Problem, ProblemKind};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
+use api_server::serve::EncodedJson;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
@@ -51,8 +52,8 @@ pub(super) async fn handle_link_probe(State(node): State<Arc<Node>>, peer: Peer)
 }
 
 /// Returns this node's view of the groups.
-pub(super) async fn list_groups(State(node): State<Arc<Node>>, _: Peer) -> Json<ClusterGroups> {
-    Json(node_runtime::status::groups::local_groups(&node).await)
+pub(super) async fn list_groups(State(node): State<Arc<Node>>, _: Peer) -> EncodedJson<ClusterGroups> {
+    EncodedJson::off_thread(node_runtime::status::groups::local_groups(&node).await).await
 }
 
 /// Reports to the leader what this node would lack in a failover.

@@ -2,11 +2,11 @@
 
 use crate::http::caller::Viewer;
 use api::{Alarm, Status};
-use api_server::problem::ApiResult;
+use api_server::serve::EncodedJson;
+use axum::Extension;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
 use component_manager::components::groups_without_spare;
 use node_runtime::Node;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ pub async fn status(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
-) -> ApiResult<Status> {
-    Ok(Json(with_baseline(node_runtime::status::status(&node).await, &components)))
+) -> EncodedJson<Status> {
+    EncodedJson::off_thread(with_baseline(node_runtime::status::status(&node).await, &components)).await
 }
 
 /// Adds the baseline's generation and alarms.
