@@ -90,7 +90,9 @@ pub async fn list(
         match response {
             Ok(plans) => found.plans.extend(plans),
             Err(error) => {
-                found.silent.push(UnresponsiveNode { node: node.members.name(id), reason: error.to_string() });
+                found
+                    .silent
+                    .push(UnresponsiveNode { node: node.members.name(id), reason: error.to_string() });
             }
         }
     }
