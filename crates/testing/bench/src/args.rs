@@ -61,7 +61,7 @@ pub(crate) enum FigureGroup {
     Writers,
     /// Time from killing the leader to the next acknowledged write
     LeaderLoss,
-    /// Time to bring 1,000 groups online
+    /// Start, idle cost and takeover of up to 10,000 groups
     ManyGroups,
     /// The web console in Chromium: first page, live updates, 100 open pages, 700 groups on 8 nodes
     Console,

@@ -44,6 +44,10 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(900);
 /// again is reserved for groups whose files have changed, so that routine drills do not delay an alarm.
 const CPU_BUDGET: (u32, Duration) = (33, Duration::from_secs(20));
 
+/// Each result also costs CPU time outside the drill, for each configured group: the node updates and saves this ledger,
+/// and the leader plans again. With 1,000 groups, that is as much as the drill of a small program.
+const OVERHEAD_PER_GROUP: Duration = Duration::from_micros(100);
+
 /// The facts about a group that a node keeps across restarts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -214,9 +218,10 @@ impl Ledger {
         due.min().map(|(.., name)| name)
     }
 
-    /// Counts the CPU time of a drill against the budget.
+    /// Counts the CPU time of a drill and of processing its result against the budget.
     pub fn charge(&mut self, now: Moment, cpu_time: Duration) {
-        self.paid_until = self.paid_until.max(now).plus(cpu_time * CPU_BUDGET.0);
+        let overhead = OVERHEAD_PER_GROUP * u32::try_from(self.groups.len()).unwrap_or(u32::MAX);
+        self.paid_until = self.paid_until.max(now).plus((cpu_time + overhead) * CPU_BUDGET.0);
     }
 
     /// The history of a group, if it has this definition.

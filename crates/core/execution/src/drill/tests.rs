@@ -181,6 +181,17 @@ fn drills_wait_once_they_have_used_their_share_of_the_cpu() {
 }
 
 #[test]
+fn processing_the_results_of_many_groups_counts_against_the_budget() {
+    let mut standby = Standby::new();
+    let others = (1..1_000)
+        .map(|number| GroupSpec { name: format!("g{number}").parse().unwrap(), ..standby.web.clone() });
+    std::sync::Arc::make_mut(&mut standby.state.spec).groups.extend(others);
+    standby.set_owner(0, OWNER);
+    (0..300).for_each(|_| standby.ledger.charge(at(0), Duration::ZERO));
+    assert_eq!(standby.due_second(), Some(331));
+}
+
+#[test]
 fn real_start_replaces_the_verdict_and_maintenance_mode_suspends_drills() {
     let mut standby = Standby::new();
     standby.record(10, Verdict::Failed);

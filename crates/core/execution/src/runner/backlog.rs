@@ -28,7 +28,8 @@ impl Backlog {
         for (index, effect) in effects.into_iter().enumerate() {
             match monitored_group(&effect) {
                 Some(group) if index >= IMMEDIATE_EFFECTS && may_wait(&effect) => {
-                    self.0.entry(group.clone()).or_default().push(effect);
+                    // Effects are large, and each resource has two.
+                    self.0.entry(group.clone()).or_insert_with(|| Vec::with_capacity(2)).push(effect);
                 }
                 group => {
                     admitted.extend(group.and_then(|group| self.0.remove(group)).into_iter().flatten());

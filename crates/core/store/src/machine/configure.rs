@@ -136,14 +136,12 @@ fn summarize_changes(before: &ClusterSpec, after: &ClusterSpec, renames: &Rename
 }
 
 fn summarize_group_changes(before: &ClusterSpec, after: &ClusterSpec, parts: &mut Vec<String>) {
-    let by_name = |spec: &ClusterSpec| -> BTreeMap<_, _> {
-        spec.groups.iter().map(|group| (group.name.clone(), group.clone())).collect()
-    };
-    let (old, new) = (by_name(before), by_name(after));
-    let added = new.keys().filter(|name| !old.contains_key(name)).count();
-    let removed = old.keys().filter(|name| !new.contains_key(name)).count();
+    let [old, new] = [before, after]
+        .map(|spec| spec.groups.iter().map(|group| (&group.name, group)).collect::<BTreeMap<_, _>>());
+    let added = new.keys().filter(|name| !old.contains_key(*name)).count();
+    let removed = old.keys().filter(|name| !new.contains_key(*name)).count();
     let changed =
-        new.iter().filter(|(name, group)| old.get(name).is_some_and(|previous| previous != *group)).count();
+        new.iter().filter(|(name, group)| old.get(*name).is_some_and(|previous| previous != *group)).count();
     for (count, verb) in [(added, "added"), (changed, "changed"), (removed, "removed")] {
         parts.extend(describe_count(count, "group", verb));
     }

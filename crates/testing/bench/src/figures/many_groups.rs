@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 const SIZES: [usize; 4] = [100, 1_000, 3_000, 10_000];
 
 /// Number of groups that are added beside a running one.
-const ADDED_GROUPS: usize = 9_999;
+const ADDED_GROUPS: [usize; 2] = [3_000, 9_999];
 
 /// The target for bringing groups online: 10,000 in 15 s, and fewer in proportion.
 const ONLINE_MS_PER_GROUP: f64 = 1.5;
@@ -54,7 +54,9 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
         figures.extend(idle_usage(&cluster).await?);
         figures.push(taken_over(&mut cluster, size).await?);
     }
-    figures.extend(added_beside_running_group(place).await?);
+    for added in ADDED_GROUPS {
+        figures.extend(added_beside_running_group(place, added).await?);
+    }
     Ok(figures)
 }
 
@@ -77,7 +79,7 @@ async fn idle_usage(cluster: &Cluster) -> Result<[Figure; 2], BenchError> {
 }
 
 /// Adds many groups to a cluster that runs a program, which counts its own starts.
-async fn added_beside_running_group(place: &BenchSettings) -> Result<[Figure; 2], BenchError> {
+async fn added_beside_running_group(place: &BenchSettings, added: usize) -> Result<[Figure; 2], BenchError> {
     let mut cluster = Cluster::form(place).await?;
     let starts = cluster.dir.join("starts");
     let program = format!(
@@ -86,10 +88,10 @@ async fn added_beside_running_group(place: &BenchSettings) -> Result<[Figure; 2]
         starts.display().to_string()
     );
     all_online(&mut cluster, file(0) + &program, 1).await?;
-    let time = match all_online(&mut cluster, file(ADDED_GROUPS) + &program, 1 + ADDED_GROUPS).await? {
-        Measured::Online(time, leaders) => Figure::time(format!("{ADDED_GROUPS} more groups online"), time)
+    let time = match all_online(&mut cluster, file(added) + &program, 1 + added).await? {
+        Measured::Online(time, leaders) => Figure::time(format!("{added} more groups online"), time)
             .note(format!("{leaders} changes of the leader seen")),
-        Measured::Late(online, leaders) => late_figure(1 + ADDED_GROUPS, online, leaders),
+        Measured::Late(online, leaders) => late_figure(1 + added, online, leaders),
     };
     let starts = std::fs::read(&starts).with_context(|| format!("read {}", starts.display()))?;
     #[expect(clippy::cast_precision_loss, reason = "there are few starts")]

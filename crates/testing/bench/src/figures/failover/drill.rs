@@ -43,7 +43,7 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
     hosts.run(0, &["apply", "--file", "-"], &configuration)?;
     hosts.move_group_to(0).await?;
     hosts.wait_until("the first drills", |all| has_evidence(all, &EvidenceBasis::Drill, 2)).await?;
-    let idle = cpu_percent(&hosts).await?;
+    let idle = cpu_percent(&hosts, CPU_SPAN).await?;
     let mut figures = vec![Figure::number("idle CPU per node, with drilled nginx", idle, "%")];
     figures.extend(detection(&hosts, place.rounds.min(DETECTION_ROUNDS_MAX)).await?);
     figures.extend(cost(&hosts, place.rounds)?);
@@ -116,7 +116,7 @@ async fn takeover(hosts: &Hosts, rounds: usize, is_drilling: bool) -> Result<Fig
 }
 
 /// The same groups run in both periods, so the difference is the cost of the drills.
-async fn many_groups(place: &BenchSettings) -> Result<[Figure; 2], BenchError> {
+async fn many_groups(place: &BenchSettings) -> Result<[Figure; 3], BenchError> {
     let configuration = |keys: &str| {
         let group = |number| {
             format!(
@@ -134,26 +134,32 @@ async fn many_groups(place: &BenchSettings) -> Result<[Figure; 2], BenchError> {
     }
     let start = Figure::time(format!("{GROUPS} programs online after one apply"), began.elapsed());
     hosts.wait_until_stable().await?;
-    let without = cpu_percent(&hosts).await?;
+    let without = cpu_percent(&hosts, CPU_SPAN).await?;
     hosts.run(0, &["apply", "--file", "-"], &configuration(""))?;
-    sleep(BURST_TIME).await;
-    let with = cpu_percent(&hosts).await?;
+    let initial = cpu_percent(&hosts, BURST_TIME).await? - without;
+    let burst =
+        Figure::number(format!("CPU per node for their drills in the first {BURST_TIME:?}"), initial, "%");
+    let with = cpu_percent(&hosts, CPU_SPAN).await?;
     let statuses = hosts.poll_statuses().await;
     let protections =
         statuses.iter().flatten().take(1).flat_map(|it| &it.groups).flat_map(|it| &it.protection);
     let drilled =
         protections.flat_map(|it| &it.evidence).filter(|it| it.basis == EvidenceBasis::Drill).count();
     let note = format!("{with:.1} % with drills, {without:.1} % without; {drilled} drills passed so far");
-    let name = format!("CPU per node for the drills of {GROUPS} groups");
-    Ok([start, Figure::number(name, with - without, "%").against(Target::AtMost(CPU_PERCENT_MAX)).note(note)])
+    let name = "CPU per node for their drills afterwards";
+    Ok([
+        start,
+        burst,
+        Figure::number(name, with - without, "%").against(Target::AtMost(CPU_PERCENT_MAX)).note(note),
+    ])
 }
 
 /// The mean of the members, in percent of one core.
-async fn cpu_percent(hosts: &Hosts) -> Result<f64, BenchError> {
+async fn cpu_percent(hosts: &Hosts, span: Duration) -> Result<f64, BenchError> {
     let members = &hosts.lab().hosts()[..MEMBERS];
     let total = || members.iter().map(cpu_time).sum::<Result<Duration, BenchError>>();
     let (before, began) = (total()?, Instant::now());
-    sleep(CPU_SPAN).await;
+    sleep(span).await;
     let per_member = total()?.saturating_sub(before) / u32::try_from(MEMBERS).unwrap_or(u32::MAX);
     Ok(per_member.div_duration_f64(began.elapsed()) * 100.0)
 }
