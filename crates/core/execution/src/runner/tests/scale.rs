@@ -6,6 +6,7 @@ use super::*;
 fn deadlines_are_written_once_per_heartbeat_with_or_without_grants() {
     let mut node = TestNode::new();
     node.apply_ownership(1, &spec(&[("app", "process")]), Some(1));
+    node.heartbeat(1);
     node.finish_call(&Outcome::running());
     node.heartbeat(1);
     let writes = |node: &mut TestNode| {
