@@ -243,8 +243,12 @@ impl Drill<'_> {
 
     async fn record(self, judged: Judged) -> Examination {
         let Self { node, group, plan, .. } = self;
+        // An update that began during the drill may have caused its failure.
+        let has_failed = judged.as_ref().is_some_and(|(it, _)| it.finding.verdict == Verdict::Failed);
+        let is_void =
+            has_failed && self.urgency == Urgency::Background && super::is_being_changed(node).await;
         let mut books = open_books(node).await;
-        let Some((examination, completed)) = judged else {
+        let Some((examination, completed)) = judged.filter(|_| !is_void) else {
             books.ledger.postpone(clock::moment(), &group.name);
             return Examination::new(
                 Verdict::Inconclusive,

@@ -93,6 +93,26 @@ fn defect_on_the_standby_raises_an_alarm_with_the_programs_error_until_it_is_rep
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
+fn update_that_begins_during_a_drill_raises_no_alarm() {
+    let cluster = formed!(2 of 3);
+    let [n1, n2, _] = add_witness(&cluster);
+    start_app(&cluster);
+    // The update takes the lock of dpkg once the drill has begun. Until its end, the program fails.
+    n2.write_file(SETTINGS, "exit 1\n");
+    n2.write_file(
+        "/root/update.py",
+        "import fcntl, subprocess, time\n\
+         while subprocess.call(['pgrep', '-f', '/opt/app/run']): time.sleep(0.02)\n\
+         lock = open('/var/lib/dpkg/lock', 'w'); fcntl.lockf(lock, fcntl.LOCK_EX)\n\
+         time.sleep(20); open('/opt/app/settings', 'w').close()\n",
+    );
+    n2.sh("python3 /root/update.py");
+    n1.until("a drill", |status| has_evidence(status, ProtectionState::Protected, EvidenceBasis::Drill));
+    assert_eq!(n2.events_with_id(DrillFailed::ENTRY.id).len(), 0);
+}
+
+#[test]
 #[ignore = "cargo xtask test"]
 fn node_whose_drill_has_failed_is_the_last_choice_but_is_never_excluded() {
     let cluster = formed!(3);

@@ -133,7 +133,8 @@ fn update_packages(nodes: [Node<'_>; 2], service: &Service) {
         });
     }
     for event in [events::DrillFailed::ENTRY, events::StandbyCheckFailed::ENTRY] {
-        assert_eq!(nodes[1].events_with_id(event.id).len(), 0, "event {}", event.id);
+        let raised = nodes[1].events_with_id(event.id);
+        assert!(raised.is_empty(), "{raised:#?}");
     }
 }
 
