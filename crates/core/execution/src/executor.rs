@@ -3,6 +3,7 @@
 //! The plan is recomputed on every change, so a step is due when it has no predecessor in the current plan. All
 //! due steps are dispatched together, so independent steps run in parallel. The executor tracks only outstanding
 //! requests. A new leader does not know them and may send them again; nodes and the database tolerate duplicates.
+//! Only probes are limited in number, per node and plan.
 //!
 //! The executor adds two things that plans do not contain. It revokes the ownerships of a lost node, which starts
 //! the takeover wait. And because plans use the wall clock, which can jump, it checks the wait against the caller's

@@ -3,7 +3,8 @@
 //! One lock protects the runner, the gates and the state sent to the monitors. A caller with input for the runner takes
 //! the lock, passes the input, and applies all resulting effects before releasing it. Gates are therefore written in
 //! the order of the decisions, and no resource starts before its gate is open. Slow operations (monitor calls, database
-//! writes) run as separate tasks, whose results are new input.
+//! writes) run as separate tasks, whose results are new input. The only effects that are applied later are the
+//! registrations and probes of a large edit (`execution::runner::Backlog`).
 //!
 //! * `agents`: the view of the cluster that agents query. `notes`: the scores and attributes that they set.
 //! * `dampening`: delays the effect of changed attributes on placement.
