@@ -7,6 +7,7 @@ mod licences;
 mod links;
 mod packaging;
 mod specification;
+mod subsystems;
 mod tidy;
 mod type_names;
 mod vocabulary;

@@ -23,7 +23,7 @@ const LONG_FUNCTION_LINES_MAX: usize = 100;
 const LONG_FUNCTIONS: [(&str, &str); 5] = [
     ("links.rs", "call_endpoint"),
     ("machine.rs", "apply_to_cluster"),
-    ("running.rs", "apply_effect"),
+    ("effects.rs", "apply_effect"),
     ("group_steps.rs", "add_start_steps"),
     ("group_steps.rs", "add_stop_steps"),
 ];

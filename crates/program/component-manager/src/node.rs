@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use model::stored::{Actor, ClusterState, Command, MemberHint};
 use model::{GroupName, NodeId, NodeName, Revision, TypeName};
+use node_data::idle::Idle;
 use node_data::{DataDir, EventLog};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -96,6 +97,7 @@ impl<T: Cluster + Workload + Placement + Send + Sync + 'static> Host for T {}
 pub struct Node {
     pub(crate) dir: Arc<DataDir>,
     pub(crate) log: EventLog,
+    pub(crate) idle: Idle,
     pub(crate) components: Arc<ComponentState>,
     pub(crate) rollouts: Arc<RolloutProgress>,
     host: Arc<dyn Host>,
@@ -117,9 +119,9 @@ impl Deref for Node {
 
 impl Node {
     /// Creates the handle. No files are monitored yet.
-    pub fn new(host: Arc<dyn Host>, dir: Arc<DataDir>, log: EventLog) -> std::io::Result<Self> {
+    pub fn new(host: Arc<dyn Host>, dir: Arc<DataDir>, log: EventLog, idle: Idle) -> std::io::Result<Self> {
         let components = Arc::new(ComponentState::new()?);
-        Ok(Self { dir, log, components, rollouts: Arc::default(), host })
+        Ok(Self { dir, log, idle, components, rollouts: Arc::default(), host })
     }
 
     /// The generation of the baseline that applies to this node.

@@ -83,6 +83,6 @@ async fn wait_for_next_check(node: &crate::Node, interval: std::time::Duration) 
     if node.state().rollout.as_ref().is_some_and(|rollout| !rollout.has_ended()) {
         node_data::clock::next_tick(interval).await;
     } else {
-        node_data::clock::next_poll(interval).await;
+        node.idle.next_poll(interval).await;
     }
 }

@@ -7,60 +7,80 @@ use futures::future::BoxFuture;
 use model::desired::GroupSpec;
 use model::stored::{Actor, ClusterState, Command, MemberHint};
 use model::{GroupName, NodeId, NodeName, Revision, TypeName};
-use monitor_supervisor::Program;
-use node_runtime::node::obstacle::MembershipObstacle;
-use node_runtime::planning::{moves, settled, view};
-use node_runtime::{Node, status};
+use monitor_supervisor::{Monitors, Program};
+use node_runtime::drills::Drills;
+use node_runtime::leader_state::LeaderState;
+use node_runtime::member::LocalMember;
+use node_runtime::member::obstacle::MembershipObstacle;
+use node_runtime::planning::{Planning, moves, settled, view};
+use node_runtime::running::LocalResources;
+use node_runtime::subsystems::Subsystems;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Adapts a [`Node`] to the host traits of `component-manager`.
-struct ComponentHost(Arc<Node>);
+/// Adapts the subsystems to the host traits of `component-manager`.
+struct ComponentHost {
+    node: Arc<LocalMember>,
+    leading: Arc<LeaderState>,
+    monitors: Arc<Monitors>,
+    running: Arc<LocalResources>,
+    planning: Arc<Planning>,
+    drills: Arc<Drills>,
+}
 
 /// Creates the component manager's handle for this node.
-pub(crate) fn component_node(node: &Arc<Node>) -> io::Result<component_manager::Node> {
-    component_manager::Node::new(Arc::new(ComponentHost(node.clone())), node.dir.clone(), node.log.clone())
+pub(crate) fn component_node(all: &Subsystems) -> io::Result<component_manager::Node> {
+    let host = ComponentHost {
+        node: all.node.clone(),
+        leading: all.leading.clone(),
+        monitors: all.monitors.clone(),
+        running: all.running.clone(),
+        planning: all.planning.clone(),
+        drills: all.drills.clone(),
+    };
+    let node = &all.node;
+    component_manager::Node::new(Arc::new(host), node.dir.clone(), node.log.clone(), node.idle.clone())
 }
 
 impl Cluster for ComponentHost {
     fn name(&self) -> &NodeName {
-        self.0.name()
+        self.node.name()
     }
 
     fn id(&self) -> Option<NodeId> {
-        self.0.id()
+        self.node.id()
     }
 
     fn state(&self) -> Arc<ClusterState> {
-        self.0.state()
+        self.node.state()
     }
 
     fn others(&self) -> Vec<MemberHint> {
-        self.0.other_nodes()
+        self.node.other_nodes()
     }
 
     fn is_up(&self, id: NodeId) -> bool {
-        self.0.is_up(id)
+        self.node.is_up(id)
     }
 
     fn leader(&self) -> Option<NodeId> {
-        self.0.quorum().leader
+        self.node.quorum().leader
     }
 
     fn can_write(&self) -> bool {
-        *self.0.obstacle.borrow() == MembershipObstacle::None && self.0.quorum().has
+        *self.node.obstacle.borrow() == MembershipObstacle::None && self.node.quorum().has
     }
 
     fn why_no_cluster(&self) -> String {
-        status::unavailable_reason(&self.0).0
+        self.node.unavailable_reason().0
     }
 
     fn write(&self, actor: Actor, command: Command) -> BoxFuture<'_, Result<Revision, WriteError>> {
         Box::pin(async move {
-            self.0
+            self.node
                 .write(actor, command)
                 .await
                 .map(|written| written.revision)
@@ -69,7 +89,7 @@ impl Cluster for ComponentHost {
     }
 
     fn catch_up(&self, revision: Revision) -> BoxFuture<'_, ()> {
-        Box::pin(self.0.catch_up(revision))
+        Box::pin(self.node.catch_up(revision))
     }
 
     fn post<'c>(
@@ -80,18 +100,18 @@ impl Cluster for ComponentHost {
         limit: Duration,
     ) -> BoxFuture<'c, Result<Bytes, CallError>> {
         Box::pin(async move {
-            self.0.post(to, path, body, limit).await.map_err(|error| CallError(error.to_string()))
+            self.node.post(to, path, body, limit).await.map_err(|error| CallError(error.to_string()))
         })
     }
 }
 
 impl Workload for ComponentHost {
     fn is_idle(&self) -> bool {
-        self.0.running.is_empty()
+        self.running.is_empty()
     }
 
     fn resources_cgroup(&self) -> Option<PathBuf> {
-        self.0.monitors.resources_cgroup()
+        self.monitors.resources_cgroup()
     }
 
     fn plugin_host(&self) -> PathBuf {
@@ -99,34 +119,32 @@ impl Workload for ComponentHost {
     }
 
     fn replace_monitors(&self, processes: BTreeSet<u32>) -> BoxFuture<'_, BTreeSet<u32>> {
-        Box::pin(
-            async move { self.0.monitors.restart_matching(|process| processes.contains(&process)).await },
-        )
+        Box::pin(async move { self.monitors.restart_matching(|process| processes.contains(&process)).await })
     }
 
     fn set_component_checks(&self, checks: BTreeMap<String, Arc<baselines::last_ready::ComponentChecks>>) {
-        node_runtime::drills::checks::set_component_checks(&self.0, checks);
+        node_runtime::drills::checks::set_component_checks(&self.drills, checks);
     }
 
     fn accepted_faults(&self) -> BoxFuture<'_, BTreeSet<String>> {
-        Box::pin(node_runtime::drills::checks::accepted_faults(&self.0))
+        Box::pin(node_runtime::drills::checks::accepted_faults(&self.drills))
     }
 
     fn drill_before_change(&self) -> BoxFuture<'_, ()> {
-        Box::pin(node_runtime::drills::changes::drill_before_change(&self.0))
+        Box::pin(node_runtime::drills::changes::drill_before_change(&self.drills))
     }
 
     fn find_drill_regression(&self) -> BoxFuture<'_, Option<String>> {
-        Box::pin(node_runtime::drills::changes::find_regression(&self.0))
+        Box::pin(node_runtime::drills::changes::find_regression(&self.drills))
     }
 
     fn unusable_type(&self, kinds: BTreeSet<TypeName>) -> BoxFuture<'_, Option<String>> {
         Box::pin(async move {
-            let state = self.0.state();
+            let state = self.node.state();
             let (registered, others): (BTreeSet<_>, BTreeSet<_>) =
                 kinds.into_iter().partition(|kind| state.spec.library(kind).is_some());
-            let mut problems = self.0.monitors.unusable_types(&others).await;
-            let standings = self.0.monitors.type_availability();
+            let mut problems = self.monitors.unusable_types(&others).await;
+            let standings = self.monitors.type_availability();
             let loading = registered.iter().find(|kind| !standings.contains_key(*kind));
             problems.extend(standings.into_iter().filter(|(kind, _)| registered.contains(kind)));
             let broken = problems
@@ -143,11 +161,11 @@ impl Workload for ComponentHost {
 
 impl Placement for ComponentHost {
     fn is_leaving(&self, node: NodeId) -> bool {
-        self.0.leading.is_leaving(node)
+        self.leading.is_leaving(node)
     }
 
     fn serving_groups(&self, state: &ClusterState, node: NodeId) -> BTreeSet<GroupName> {
-        let reports = self.0.leading.reports(state);
+        let reports = self.leading.reports(state);
         let Some(report) = reports.latest(node) else { return BTreeSet::new() };
         let serves = |group: &&GroupSpec| {
             report.groups.get(&group.name).is_some_and(|found| {
@@ -160,7 +178,7 @@ impl Placement for ComponentHost {
     }
 
     fn has_obstacle(&self, node: NodeId, group: &GroupName) -> bool {
-        let reports = self.0.leading.reports(&self.0.state());
+        let reports = self.leading.reports(&self.node.state());
         let copy = reports.latest(node).and_then(|report| report.groups.get(group));
         copy.is_some_and(|copy| copy.resources.values().any(|resource| resource.cause().is_some()))
     }
@@ -169,8 +187,8 @@ impl Placement for ComponentHost {
         if groups.is_empty() {
             return None;
         }
-        let reports = self.0.leading.reports(state);
-        let (spec, view) = (&state.spec, view::build_view(&self.0, state, &reports));
+        let reports = self.leading.reports(state);
+        let (spec, view) = (&state.spec, view::build_view(&self.planning, state, &reports));
         let is_movable = |group: &&&GroupName| moves::move_obstacle(spec, &view, group, to).is_none();
         groups.iter().find(is_movable).map(|group| (*group).clone())
     }
@@ -179,8 +197,9 @@ impl Placement for ComponentHost {
         if nodes.is_empty() {
             return BTreeMap::new();
         }
-        let reports = self.0.leading.reports(state);
-        let (spec, view) = (moves::only_ready_nodes(&state.spec), view::build_view(&self.0, state, &reports));
+        let reports = self.leading.reports(state);
+        let (spec, view) =
+            (moves::only_ready_nodes(&state.spec), view::build_view(&self.planning, state, &reports));
         let groups = |id: &NodeId| {
             Some((*id, moves::groups_stranded_by_drain(&spec, &view, &state.nodes.get(id)?.name)))
         };
@@ -188,8 +207,8 @@ impl Placement for ComponentHost {
     }
 
     fn unsettled_and_failed(&self, state: &ClusterState) -> (Option<String>, Option<String>) {
-        let reports = self.0.leading.reports(state);
-        let view = view::build_view(&self.0, state, &reports);
+        let reports = self.leading.reports(state);
+        let view = view::build_view(&self.planning, state, &reports);
         (settled::describe_unsettled(&state.spec, &view), settled::find_failed_group(&state.spec, &view))
     }
 }

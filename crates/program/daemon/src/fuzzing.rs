@@ -12,12 +12,6 @@ use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use model::stored::Actor;
 use model::{Endpoint, NodeName, Revision, Secret};
-use node_data::DataDir;
-use node_data::EventLog;
-use node_data::PlanRecord;
-use node_data::identity;
-use node_data::plan_record::Bounds;
-use node_runtime::Node;
 use node_runtime::config::Config;
 use node_runtime::{engine, enter};
 use peer_network::tls::{TlsError, authority, serve};
@@ -59,9 +53,9 @@ pub fn member_tls_config(
 }
 
 /// A node that runs in the caller's process and opens no sockets.
-#[derive(Debug)]
 pub struct InProcessNode {
-    node: Arc<Node>,
+    api: http::ApiState,
+    supervisor: Arc<engine::EngineSupervisor>,
     components: component_manager::Node,
 }
 
@@ -77,28 +71,25 @@ impl InProcessNode {
             endpoints: vec![Endpoint(loopback_address())],
             watchdog: None,
         };
-        let dir = DataDir::take(&config.data_dir)?;
-        let incarnations = identity::begin_incarnation(&dir)?;
-        let log = EventLog::open(&dir.events(), config.node.clone())
-            .map_err(|source| StartError::Events { path: dir.events(), source })?;
-        let plan_record =
-            PlanRecord::open(&dir.plans(), config.node.clone(), Bounds::default(), log.clone())?;
-        let node = Node::new(config, dir, incarnations, (log, plan_record))?;
-        let components = component_node(&node)?;
-        Ok(Self { node, components })
+        let all = crate::startup::open_subsystems(config)?;
+        Ok(Self {
+            components: component_node(&all)?,
+            api: http::ApiState::new(&all),
+            supervisor: all.supervisor,
+        })
     }
 
     /// Forms a single-node cluster. The Raft engine runs on the caller's runtime.
     pub async fn form_cluster(&self) -> Result<(), String> {
-        scheduling::spawn(engine::run(self.node.clone()));
-        let actor = Actor::Local { node: self.node.name().clone(), uid: 0 };
+        scheduling::spawn(engine::run(self.supervisor.clone()));
+        let actor = Actor::Local { node: self.api.node.name().clone(), uid: 0 };
         let name = "c".parse().expect("the constant is a valid cluster name");
-        enter::form(&self.node, actor, name).await.map(drop).map_err(|problem| problem.to_string())
+        enter::form(&self.api.bootstrap, actor, name).await.map(drop).map_err(|problem| problem.to_string())
     }
 
     /// Returns the current revision of the cluster database.
     pub fn revision(&self) -> Revision {
-        self.node.state().revision
+        self.api.node.state().revision
     }
 
     /// Returns the routes as seen by a TLS client without a certificate.
@@ -112,7 +103,7 @@ impl InProcessNode {
     }
 
     fn routes(&self, connection: Connection) -> Routes {
-        Routes(http::router(self.node.clone(), self.components.clone()).layer(Extension(connection)))
+        Routes(http::router(self.api.clone(), self.components.clone()).layer(Extension(connection)))
     }
 }
 

@@ -11,23 +11,25 @@ mod origin;
 mod peer_endpoints;
 pub mod routes;
 mod session;
+mod state;
 mod unread_body;
 mod watcher;
 
 use api_server::problem;
 use axum::{Extension, Router};
-use node_runtime::Node;
 use std::sync::Arc;
 
+pub use state::ApiState;
+
 /// Builds the router with all routes and their shared state.
-pub fn router(node: Arc<Node>, components: component_manager::Node) -> Router {
-    routes::all_routes(&node)
+pub fn router(api: ApiState, components: component_manager::Node) -> Router {
+    routes::all_routes(&api)
         .fallback(problem::no_such_path)
         .method_not_allowed_fallback(problem::method_not_allowed)
-        .layer(Extension(Arc::new(watcher::Watcher::new(node.clone(), components.clone()))))
+        .layer(Extension(Arc::new(watcher::Watcher::new(api.clone(), components.clone()))))
         .layer(Extension(components))
         .layer(Extension(Arc::new(session::SignInCodes::default())))
-        .layer(axum::middleware::from_fn_with_state(node.clone(), origin::check_origin))
+        .layer(axum::middleware::from_fn_with_state(api.node.clone(), origin::check_origin))
         .layer(axum::middleware::from_fn(unread_body::discard_unread_body))
-        .with_state(node)
+        .with_state(api)
 }

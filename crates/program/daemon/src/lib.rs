@@ -13,7 +13,7 @@
 //!
 //! The daemon makes no decision that a pure crate could make, and loads no third-party plug-ins.
 //!
-//! Read next: `node_runtime` (the state that the tasks share), `http::caller` (authentication and authorization).
+//! Read next: `node_runtime` (the subsystems), `http::caller` (authentication and authorization).
 
 mod component_host;
 pub mod fuzzing;
@@ -23,16 +23,15 @@ mod golden;
 pub mod http;
 mod limits;
 mod logs;
+mod startup;
 
-use component_manager::{components, guard, rollouts};
-use model::stored::SoftwareVersion;
-use node_data::plan_record::Bounds;
-use node_data::{DataDir, EventLog, PlanRecord, data_dir, identity};
+use node_data::{data_dir, identity};
 use node_runtime::config::{self, Config};
-use node_runtime::{Node, lifecycle, tasks};
+use node_runtime::lifecycle;
+use node_runtime::shutdown_progress::ShutdownProgress;
+use node_runtime::subsystems::Subsystems;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// A startup failure. All of these are detected before any request is served.
@@ -130,52 +129,26 @@ async fn serve(config: Config, is_real_time: std::io::Result<()>) -> Result<&'st
     // Install the handlers before any slow step, so that an early signal is not lost.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let dir = DataDir::take(&config.data_dir)?;
-    let incarnations = identity::begin_incarnation(&dir)?;
-    let log = EventLog::open(&dir.events(), config.node.clone())
-        .map_err(|source| StartError::Events { path: dir.events(), source })?;
-    let plan_record = PlanRecord::open(&dir.plans(), config.node.clone(), Bounds::default(), log.clone())?;
-    let node = Node::new(config, dir, incarnations, (log, plan_record))?;
-    let components = component_host::component_node(&node)?;
-    node.log.raise(events::DaemonStarted {
-        software: SoftwareVersion::current(),
-        incarnation: node.incarnation(),
-    });
-    if let Err(error) = is_real_time {
-        node.log.raise(events::RealTimeRefused { reason: error.to_string() });
-    }
-    lifecycle::load_identity(&node);
-    let socket = api_server::local::bind(&node.config.socket)
-        .map_err(|source| StartError::Socket { path: node.config.socket.clone(), source })?;
-    let router = http::router(node.clone(), components.clone());
-    let limiter = http::connection_limit::ConnectionLimiter::default();
-    scheduling::spawn(api_server::local::run(socket, router.clone()));
-    for index in 0..node.config.endpoints.len() {
-        let (router, limiter) = (router.clone(), limiter.clone());
-        tasks::keep_running(&node, "API listener", move |node| {
-            http::listen::run(node, router.clone(), limiter.clone(), index)
-        });
-    }
-    lifecycle::start_tasks(&node);
-    start_component_tasks(&node, &components);
+    let subsystems = startup::open_subsystems(config)?;
+    startup::start(&subsystems, is_real_time)?;
     // Without systemd, there is no receiver for the notification.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
     let reason = tokio::select! {
         _ = terminate.recv() => "SIGTERM",
         _ = interrupt.recv() => "SIGINT",
-        () = node.restart_requested.notified() => UPGRADE_RESTART,
+        () = subsystems.shutdown.restart_requested.notified() => UPGRADE_RESTART,
     };
-    shut_down_gracefully(&node, reason).await;
+    shut_down_gracefully(&subsystems, reason).await;
     Ok(reason)
 }
 
-async fn shut_down_gracefully(node: &std::sync::Arc<Node>, reason: &str) {
+async fn shut_down_gracefully(subsystems: &Subsystems, reason: &str) {
     if reason != UPGRADE_RESTART {
         let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
     }
     tokio::select! {
-        () = lifecycle::stop(node, reason) => {}
-        () = extend_stop_timeout(node) => tracing::error!(
+        () = lifecycle::stop(subsystems, reason) => {}
+        () = extend_stop_timeout(&subsystems.shutdown) => tracing::error!(
             "graceful shutdown made no progress for {}; exiting anyway, without loss of data",
             model::HumanDuration(SHUTDOWN_TIMEOUT)
         ),
@@ -183,35 +156,12 @@ async fn shut_down_gracefully(node: &std::sync::Arc<Node>, reason: &str) {
 }
 
 /// Extends systemd's stop timeout while the shutdown makes progress. Returns once it has stalled.
-async fn extend_stop_timeout(node: &Node) {
+async fn extend_stop_timeout(shutdown: &ShutdownProgress) {
     loop {
         let _ = sd_notify::notify(&[sd_notify::NotifyState::ExtendTimeoutUsec(SYSTEMD_EXTENSION_US)]);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        if tokio::time::timeout(SHUTDOWN_TIMEOUT, node.shutdown.is_alive.notified()).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, shutdown.is_alive.notified()).await.is_err() {
             return;
         }
     }
-}
-
-/// Starts the component management tasks.
-fn start_component_tasks(node: &Arc<Node>, components: &component_manager::Node) {
-    supervise(node, components, "component watch", components::follow_state);
-    supervise(node, components, "component checks", components::check_components);
-    supervise(node, components, "component reports", components::report_changes);
-    supervise(node, components, "package guard", guard::sync_guard);
-    supervise(node, components, "validated files", rollouts::retain_files);
-    supervise(node, components, "bundle packages", rollouts::fetch_bundles);
-    supervise(node, components, "rollout order", rollouts::lead);
-    supervise(node, components, "rollout stages", rollouts::take_turns);
-}
-
-/// Starts a component management task, and restarts it if it fails.
-fn supervise<F: Future<Output = ()> + Send + 'static>(
-    node: &Arc<Node>,
-    components: &component_manager::Node,
-    name: &'static str,
-    task: impl Fn(component_manager::Node) -> F + Send + 'static,
-) {
-    let components = components.clone();
-    tasks::keep_running(node, name, move |_| task(components.clone()));
 }

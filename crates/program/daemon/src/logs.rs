@@ -9,13 +9,12 @@ mod file;
 pub(crate) mod journal;
 pub(crate) mod masking;
 
-use crate::http::compute;
+use crate::http::{ApiState, compute};
 use api::{LogLine, Problem};
 use masking::Masker;
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
 use model::{GroupName, NodeName, ResourceName, Timestamp};
-use node_runtime::Node;
 use resource_api::ResourceId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -100,8 +99,8 @@ impl Excerpt {
 }
 
 /// Reads the selected logs of this node.
-pub(crate) async fn read_local_logs(node: &Node, request: LogRequest) -> Result<NodeLogs, Problem> {
-    let (state, until) = (node.state(), Instant::now() + READ_TIMEOUT);
+pub(crate) async fn read_local_logs(api: &ApiState, request: LogRequest) -> Result<NodeLogs, Problem> {
+    let (state, until) = (api.node.state(), Instant::now() + READ_TIMEOUT);
     let (sources, names) = (select_sources(&state, &request), state.runtime_names.clone());
     let limits = Limits {
         lines: request.lines.min(api::LogQuery::LINES_MAX) as usize,
@@ -114,8 +113,7 @@ pub(crate) async fn read_local_logs(node: &Node, request: LogRequest) -> Result<
         let excerpt = match unit {
             Some(unit) => journal::read_unit(&unit, after, limits, until).await,
             None => {
-                let (path, masker) =
-                    (id.to_runtime(&names).log_file(node.monitors.run_dir()), masker.clone());
+                let (path, masker) = (id.to_runtime(&names).log_file(api.monitors.run_dir()), masker.clone());
                 let excerpt =
                     compute::run_short(move || file::read_log(&path, after.as_ref(), limits, &masker));
                 excerpt.await?.map_err(|error| error.to_string())
@@ -123,7 +121,7 @@ pub(crate) async fn read_local_logs(node: &Node, request: LogRequest) -> Result<
         };
         excerpts.push((id, excerpt));
     }
-    let name = node.name().clone();
+    let name = api.node.name().clone();
     compute::run_short(move || assemble_logs(&name, &masker, request.after, excerpts)).await
 }
 

@@ -8,8 +8,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// Waits for one period. All periodic tasks use this function, so that their CPU wake-ups coincide.
 pub use store::engine::next_tick;
 
-pub use crate::idle::next_poll;
-
 /// Reads `CLOCK_BOOTTIME`, which is monotonic and, unlike `CLOCK_MONOTONIC`, advances during suspend.
 pub fn moment() -> Moment {
     let now = clock_gettime(ClockId::Boottime);

@@ -4,40 +4,42 @@
 //! database, of the leader or of a member's state ends that within two heartbeat intervals, usually immediately.
 
 use crate::clock::next_tick;
-use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::sync::watch;
 
 /// The interval of periodic checks while the cluster is idle.
 pub const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Process-wide, like the ticks: a daemon is a member of one cluster.
-static IS_IDLE: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
+/// Whether the cluster is idle, as one node sees it. Clones share the state.
+#[derive(Debug, Clone, Default)]
+pub struct Idle(watch::Sender<bool>);
 
-/// Records whether the cluster is idle. If it is not, all slowed checks run immediately. Returns whether this is a change.
-pub fn set_idle(is_idle: bool) -> bool {
-    IS_IDLE.send_if_modified(|known| std::mem::replace(known, is_idle) != is_idle)
-}
+impl Idle {
+    /// Records whether the cluster is idle. If it is not, all slowed checks run immediately. Returns whether this is a change.
+    pub fn set_idle(&self, is_idle: bool) -> bool {
+        self.0.send_if_modified(|known| std::mem::replace(known, is_idle) != is_idle)
+    }
 
-/// Whether the cluster is idle.
-pub fn is_idle() -> bool {
-    *IS_IDLE.borrow()
-}
+    /// Whether the cluster is idle.
+    pub fn is_idle(&self) -> bool {
+        *self.0.borrow()
+    }
 
-/// Waits for the next tick of `interval`, or of [`IDLE_POLL_INTERVAL`] while the cluster is idle.
-pub async fn next_poll(interval: Duration) {
-    next_poll_or(interval, IDLE_POLL_INTERVAL.max(interval)).await;
-}
+    /// Waits for the next tick of `interval`, or of [`IDLE_POLL_INTERVAL`] while the cluster is idle.
+    pub async fn next_poll(&self, interval: Duration) {
+        self.next_poll_or(interval, IDLE_POLL_INTERVAL.max(interval)).await;
+    }
 
-/// Waits for the next tick of `interval`. If the cluster is idle, waits for that of `idle_interval`, or until it is no
-/// longer idle.
-pub async fn next_poll_or(interval: Duration, idle_interval: Duration) {
-    let mut changes = IS_IDLE.subscribe();
-    let is_idle = *changes.borrow_and_update();
-    if is_idle {
-        tokio::select! { biased; () = next_tick(idle_interval) => {}, _ = changes.changed() => {} }
-    } else {
-        next_tick(interval).await;
+    /// Waits for the next tick of `interval`. If the cluster is idle, waits for that of `idle_interval`, or until it is no
+    /// longer idle.
+    pub async fn next_poll_or(&self, interval: Duration, idle_interval: Duration) {
+        let mut changes = self.0.subscribe();
+        let is_idle = *changes.borrow_and_update();
+        if is_idle {
+            tokio::select! { biased; () = next_tick(idle_interval) => {}, _ = changes.changed() => {} }
+        } else {
+            next_tick(interval).await;
+        }
     }
 }
 
@@ -50,12 +52,13 @@ mod tests {
     #[tokio::test]
     async fn slowed_check_runs_as_soon_as_cluster_is_not_idle() {
         let (year, mut context) = (Duration::from_secs(365 * 86_400), Context::from_waker(Waker::noop()));
-        assert!(set_idle(true) && !set_idle(true));
-        let mut poll = pin!(next_poll_or(Duration::from_micros(1), year));
+        let idle = Idle::default();
+        assert!(idle.set_idle(true) && !idle.set_idle(true));
+        let mut poll = pin!(idle.next_poll_or(Duration::from_micros(1), year));
         assert!(poll.as_mut().poll(&mut context).is_pending());
         tokio::time::sleep(Duration::from_millis(5)).await;
         assert!(poll.as_mut().poll(&mut context).is_pending());
-        set_idle(false);
+        idle.set_idle(false);
         assert!(poll.as_mut().poll(&mut context).is_ready());
     }
 }

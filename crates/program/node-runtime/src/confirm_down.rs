@@ -1,7 +1,7 @@
 //! `steadfast node confirm-down`: releases the groups of a current or evicted member that is known to be powered off.
 
 use crate::liveness;
-use crate::node::Node;
+use crate::member::LocalMember;
 use crate::problems::rejected;
 use api::{Changed, Problem, ProblemKind};
 use execution::former_members::{self, ConfirmDownError, DownMember};
@@ -12,7 +12,7 @@ use model::{NodeId, NodeName};
 
 /// Resolves `name` to a member, and returns the member with its display name.
 fn resolve_member(
-    node: &Node,
+    node: &LocalMember,
     state: &ClusterState,
     name: &NodeName,
 ) -> Result<(DownMember, NodeName), Problem> {
@@ -48,7 +48,7 @@ fn resolve_member(
 ///
 /// # Errors
 /// [`Problem`]: the name is unknown or ambiguous, or the member is up.
-pub fn resolve_target(node: &Node, name: &NodeName) -> Result<NodeName, Problem> {
+pub fn resolve_target(node: &LocalMember, name: &NodeName) -> Result<NodeName, Problem> {
     Ok(resolve_member(node, &node.state(), name)?.1)
 }
 
@@ -56,13 +56,17 @@ pub fn resolve_target(node: &Node, name: &NodeName) -> Result<NodeName, Problem>
 ///
 /// # Errors
 /// [`Problem`]: as for [`resolve_target`], or another member receives heartbeats from the node.
-pub async fn check_target(node: &Node, name: &NodeName) -> Result<(), Problem> {
+pub async fn check_target(node: &LocalMember, name: &NodeName) -> Result<(), Problem> {
     let state = node.state();
     require_silence(node, &state, &resolve_member(node, &state, name)?.0).await
 }
 
 /// Fails if any reachable member receives heartbeats from `member`. Only its link to this node may have failed.
-async fn require_silence(node: &Node, state: &ClusterState, member: &DownMember) -> Result<(), Problem> {
+async fn require_silence(
+    node: &LocalMember,
+    state: &ClusterState,
+    member: &DownMember,
+) -> Result<(), Problem> {
     let id = match member {
         DownMember::Current(name) => state.node_named(name).map(|(id, _)| id),
         DownMember::Former(id) => Some(*id),
@@ -77,7 +81,7 @@ async fn require_silence(node: &Node, state: &ClusterState, member: &DownMember)
 ///
 /// # Errors
 /// [`Problem`]: as for [`check_target`], or the change was not written.
-pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<Changed, Problem> {
+pub async fn confirm_down(node: &LocalMember, actor: Actor, name: &NodeName) -> Result<Changed, Problem> {
     let state = node.state();
     let (member, display_name) = resolve_member(node, &state, name)?;
     require_silence(node, &state, &member).await?;
@@ -108,7 +112,7 @@ pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<
 
 /// Confirms that a node of the cluster from which this one was restored is down.
 async fn confirm_old_node(
-    node: &Node,
+    node: &LocalMember,
     actor: Actor,
     id: NodeId,
     name: &NodeName,

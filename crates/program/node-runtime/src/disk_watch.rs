@@ -4,7 +4,7 @@
 //! A node whose disk is full stops its database. A leader therefore transfers leadership at the warning threshold,
 //! while it can still write the voter change. With two nodes and no tiebreaker, the only vote moves with leadership.
 
-use crate::node::Node;
+use crate::member::LocalMember;
 use crate::peer_endpoints;
 use model::NodeId;
 use node_data::clock;
@@ -25,7 +25,7 @@ const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 const SUCCESSOR_MARGIN: u64 = 16 << 20;
 
 /// Monitors the free space. Never returns.
-pub(crate) async fn watch_free_space(node: Arc<Node>) {
+pub(crate) async fn watch_free_space(node: Arc<LocalMember>) {
     let path = node.dir.path().display().to_string();
     let (mut is_low, mut is_unwritable) = (false, false);
     loop {
@@ -66,14 +66,14 @@ fn successor_candidates(free: u64, mut others: Vec<(NodeId, u64)>) -> Vec<NodeId
 }
 
 /// The free bytes of the other nodes that are up, are not shutting down, and respond.
-async fn free_space_of_others(node: &Node) -> Vec<(NodeId, u64)> {
+async fn free_space_of_others(node: &LocalMember) -> Vec<(NodeId, u64)> {
     let others = node.other_nodes().into_iter().map(|other| other.id);
-    let others = others.filter(|id| node.is_up(*id) && !node.leading.is_leaving(*id)).collect();
+    let others = others.filter(|id| node.is_up(*id) && !node.is_leaving(*id)).collect();
     let responses = node.call_all(others, peer_endpoints::FREE_SPACE, &(), QUERY_TIMEOUT).await;
     responses.into_iter().filter_map(|(id, free)| Some((id, free.ok()??))).collect()
 }
 
-async fn hand_over_if_low(node: &Node, free: u64) {
+async fn hand_over_if_low(node: &LocalMember, free: u64) {
     if free >= NEARLY_FULL_BYTES {
         return;
     }
@@ -85,7 +85,7 @@ async fn hand_over_if_low(node: &Node, free: u64) {
 
 /// Two nodes whose tiebreaker is down need each other for a majority. If the follower's disk is nearly full, the leader
 /// becomes the only voter. `membership::voters` keeps that configuration until the tiebreaker returns.
-async fn take_vote_of_low_partner(node: &Node, free: u64) {
+async fn take_vote_of_low_partner(node: &LocalMember, free: u64) {
     let (Some(engine), state) = (node.engine(), node.state()) else { return };
     let is_tiebreaker_down = !state.witnesses.is_empty() && !state.witnesses.keys().any(|id| node.is_up(*id));
     if state.nodes.len() != 2 || !is_tiebreaker_down || engine.raft_status().voters.len() == 1 {

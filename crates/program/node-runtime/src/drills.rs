@@ -14,13 +14,16 @@ pub(crate) mod evidence;
 pub mod examination;
 pub(crate) mod turns;
 
-use crate::node::Node;
-use crate::running::with_runner;
+use crate::drill_turns::{DrillTurns, Urgency};
+use crate::member::LocalMember;
+use crate::running::{LocalResources, with_runner};
+use crate::shutdown_progress::ShutdownProgress;
 use execution::drill::DRILL_PROTOCOL;
 use execution::drill::ledger::{GroupHistory, Ledger};
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, Secrets};
 use model::{GroupName, NodeId};
+use monitor_supervisor::Monitors;
 use node_data::clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -35,11 +38,34 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const POLLS_PER_SCAN: u32 = 3;
 
 /// The drills of this node.
-#[derive(Default)]
-pub(crate) struct Drills {
+pub struct Drills {
+    node: Arc<LocalMember>,
+    monitors: Arc<Monitors>,
+    shutdown: Arc<ShutdownProgress>,
+    turns: Arc<DrillTurns>,
+    running: Arc<LocalResources>,
     books: Arc<Mutex<Books>>,
-    turns: turns::Turns,
     checks: checks::Checks,
+}
+
+impl Drills {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        monitors: &Arc<Monitors>,
+        shutdown: &Arc<ShutdownProgress>,
+        turns: &Arc<DrillTurns>,
+        running: &Arc<LocalResources>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            monitors: monitors.clone(),
+            shutdown: shutdown.clone(),
+            turns: turns.clone(),
+            running: running.clone(),
+            books: Arc::default(),
+            checks: checks::Checks::default(),
+        })
+    }
 }
 
 #[derive(Default)]
@@ -52,27 +78,27 @@ struct Books {
 }
 
 /// Locks the ledger, after bringing it up to date. Call [`publish`] after changing a result.
-async fn open_books(node: &Arc<Node>) -> OwnedMutexGuard<Books> {
-    let mut books = node.running.drills.books.clone().lock_owned().await;
-    let (state, number) = (node.state(), *node.running.changes.borrow());
+async fn open_books(drills: &Arc<Drills>) -> OwnedMutexGuard<Books> {
+    let mut books = drills.books.clone().lock_owned().await;
+    let (state, number) = (drills.node.state(), *drills.running.changes.borrow());
     let is_known = |known: &(Arc<ClusterState>, u64)| known.0.revision == state.revision && known.1 == number;
     let is_needed = state.supports_protocol(DRILL_PROTOCOL) && !books.followed.as_ref().is_some_and(is_known);
-    let Some(me) = node.id().filter(|_| is_needed) else { return books };
+    let Some(me) = drills.node.id().filter(|_| is_needed) else { return books };
     // A thread of normal priority must not hold the lock of the runner.
     let (here, online) =
-        (node.clone(), with_runner(node, |runner| runner.online_groups()).unwrap_or_default());
+        (drills.clone(), with_runner(&drills.running, |runner| runner.online_groups()).unwrap_or_default());
     let books = off_thread(move || {
         let secrets = books.followed.replace((state, number)).map(|(known, _)| known.secrets.clone());
-        books.follow(&here, me, &online, secrets.as_deref());
+        books.follow(&here.node, me, &online, secrets.as_deref());
         books
     });
-    publish(node, books.await).await
+    publish(drills, books.await).await
 }
 
 impl Books {
     fn follow(
         &mut self,
-        node: &Node,
+        node: &LocalMember,
         me: NodeId,
         online: &BTreeSet<GroupName>,
         previous_secrets: Option<&Secrets>,
@@ -109,9 +135,9 @@ impl Books {
 }
 
 /// Passes the results to the runner, which reports them to the leader, and saves them.
-async fn publish(node: &Arc<Node>, mut books: OwnedMutexGuard<Books>) -> OwnedMutexGuard<Books> {
-    with_runner(node, |runner| runner.set_standby_reports(books.ledger.reports()));
-    let path = node.dir.drill_history();
+async fn publish(drills: &Arc<Drills>, mut books: OwnedMutexGuard<Books>) -> OwnedMutexGuard<Books> {
+    with_runner(&drills.running, |runner| runner.set_standby_reports(books.ledger.reports()));
+    let path = drills.node.dir.drill_history();
     off_thread(move || {
         books.save(&path);
         books
@@ -130,13 +156,13 @@ async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static
 }
 
 /// Runs the drills that are due. Never returns.
-pub(crate) async fn run_due_drills(node: Arc<Node>) {
+pub(crate) async fn run_due_drills(drills: Arc<Drills>) {
     loop {
-        let due = open_books(&node).await.ledger.next_due(clock::moment()).cloned();
-        let group = due.and_then(|name| node.runtime_state().spec.group(&name).cloned());
+        let due = open_books(&drills).await.ledger.next_due(clock::moment()).cloned();
+        let group = due.and_then(|name| drills.node.runtime_state().spec.group(&name).cloned());
         match group {
-            Some(group) if !is_being_changed(&node).await => {
-                examination::examine(&node, &group, turns::Urgency::Background).await;
+            Some(group) if !is_being_changed(&drills).await => {
+                examination::examine(&drills, &group, Urgency::Background).await;
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
             _ => clock::next_tick(POLL_INTERVAL).await,
@@ -145,27 +171,27 @@ pub(crate) async fn run_due_drills(node: Arc<Node>) {
 }
 
 /// Whether a package manager or a rollout is replacing files, or the daemon is shutting down.
-async fn is_being_changed(node: &Node) -> bool {
-    let state = node.state();
+async fn is_being_changed(drills: &Drills) -> bool {
+    let state = drills.node.state();
     let turn = state.rollout.as_ref().filter(|rollout| !rollout.has_ended()).and_then(|it| it.turn.as_ref());
     let is_replacing = |turn: &model::stored::RolloutTurn| {
-        Some(turn.node) == node.id() && turn.stage != model::stored::RolloutStage::Soaking
+        Some(turn.node) == drills.node.id() && turn.stage != model::stored::RolloutStage::Soaking
     };
     turn.is_some_and(is_replacing)
-        || node.is_leaving.load(std::sync::atomic::Ordering::Relaxed)
+        || drills.shutdown.is_leaving.load(std::sync::atomic::Ordering::Relaxed)
         || off_thread(|| packages::lock::find_holder(Path::new("/")).is_some()).await
 }
 
 /// Voids the results whose files have changed, also while a slow drill runs. Never returns.
-pub(crate) async fn watch_footprints(node: Arc<Node>) {
+pub(crate) async fn watch_footprints(drills: Arc<Drills>) {
     loop {
         clock::next_tick(POLL_INTERVAL * POLLS_PER_SCAN).await;
-        scan_footprints(&node).await;
+        scan_footprints(&drills).await;
     }
 }
 
-async fn scan_footprints(node: &Arc<Node>) {
-    let footprints = open_books(node).await.ledger.footprints();
+async fn scan_footprints(drills: &Arc<Drills>) {
+    let footprints = open_books(drills).await.ledger.footprints();
     if footprints.is_empty() {
         return;
     }
@@ -177,10 +203,10 @@ async fn scan_footprints(node: &Arc<Node>) {
     })
     .await;
     if !changed.is_empty() {
-        let mut books = open_books(node).await;
+        let mut books = open_books(drills).await;
         for (stamp, group, footprint) in &changed {
             books.ledger.observe(clock::moment(), group, footprint, *stamp);
         }
-        publish(node, books).await;
+        publish(drills, books).await;
     }
 }

@@ -6,17 +6,22 @@
 //! terminates the daemon: each is reported and retried.
 
 use crate::engine_transport::PeerTransport;
-use crate::force;
-use crate::node::obstacle::MembershipObstacle;
-use crate::node::{Node, NodeEngine};
+use crate::hello::Hellos;
+use crate::leader_state::LeaderState;
+use crate::leases::Leases;
+use crate::member::obstacle::MembershipObstacle;
+use crate::member::phase::rejoin_advice;
+use crate::member::{LocalMember, NodeEngine};
+use crate::running::LocalResources;
+use crate::shutdown_progress::ShutdownProgress;
 use events::Draft;
 use membership::timers::Timers;
-use model::stored::{Identity, Outcome, Proposal};
+use model::stored::{ClusterState, Identity, Outcome, Proposal};
 use model::{NodeId, Revision, Timestamp};
-use node_data::disk_space;
-use node_data::{AcknowledgedFile, clock};
+use node_data::{AcknowledgedFile, clock, disk_space};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,6 +35,36 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The delay before another attempt to open a database that could not be opened.
 const OPEN_RETRY_DELAY: Duration = Duration::from_secs(3);
+
+/// Starts and stops the database engine, and passes on its changes.
+pub struct EngineSupervisor {
+    node: Arc<LocalMember>,
+    leading: Arc<LeaderState>,
+    shutdown: Arc<ShutdownProgress>,
+    hellos: Arc<Hellos>,
+    running: Arc<LocalResources>,
+    leases: Arc<Leases>,
+}
+
+impl EngineSupervisor {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        leading: &Arc<LeaderState>,
+        shutdown: &Arc<ShutdownProgress>,
+        hellos: &Arc<Hellos>,
+        running: &Arc<LocalResources>,
+        leases: &Arc<Leases>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            leading: leading.clone(),
+            shutdown: shutdown.clone(),
+            hellos: hellos.clone(),
+            running: running.clone(),
+            leases: leases.clone(),
+        })
+    }
+}
 
 /// Forwards the events of applied database entries to the event log.
 struct EventLogSink(node_data::EventLog);
@@ -74,31 +109,32 @@ enum EngineStartError {
 }
 
 /// Supervises the engine. Never returns.
-pub async fn run(node: Arc<Node>) {
+pub async fn run(supervisor: Arc<EngineSupervisor>) {
+    let node = &supervisor.node;
     let (mut last_error, mut reported_losses) = (String::new(), BTreeSet::new());
-    while !node.is_exiting.load(Ordering::Relaxed) {
+    while !supervisor.shutdown.is_exiting.load(Ordering::Relaxed) {
         let identity = node.identity.borrow().clone();
         let obstacle = node.obstacle.borrow().clone();
         // An unusable database is retried; all other obstacles that block the engine keep it stopped.
         let is_blocked = obstacle.blocks_engine() && !matches!(obstacle, MembershipObstacle::Unusable { .. });
         match (identity, node.engine()) {
-            (None, Some(_)) => stop(&node).await,
-            (Some(_), Some(_)) if is_blocked => stop(&node).await,
-            (Some(identity), None) if !is_blocked => match start(&node, &identity).await {
+            (None, Some(_)) => stop(node).await,
+            (Some(_), Some(_)) if is_blocked => stop(node).await,
+            (Some(identity), None) if !is_blocked => match start(&supervisor, &identity).await {
                 Ok(engine) => {
                     last_error.clear();
-                    if let Some(timers) = changed_timers(&node, &engine) {
+                    if let Some(timers) = changed_timers(node, &engine) {
                         // The profile is known only once the database is open.
                         engine.shutdown().await;
-                        switch_timers(&node, timers, false);
+                        switch_timers(&supervisor, timers, false);
                         continue;
                     }
-                    on_started(&node, &engine, &identity).await;
+                    on_started(&supervisor, &engine, &identity).await;
                 }
                 Err(problem) => {
                     let text = problem.to_string();
                     if last_error != text {
-                        report_start_error(&node, &problem);
+                        report_start_error(node, &problem);
                         last_error = text;
                     }
                     tokio::select! { () = tokio::time::sleep(OPEN_RETRY_DELAY) => {}, () = node.engine_wakeup.notified() => {} }
@@ -106,60 +142,64 @@ pub async fn run(node: Arc<Node>) {
                 }
             },
             (Some(_), Some(engine)) => {
-                report_lost_entries(&node, &engine, &mut reported_losses);
-                check_engine(&node, &engine).await;
+                report_lost_entries(node, &engine, &mut reported_losses);
+                check_engine(&supervisor, &engine).await;
             }
             (None, None) | (Some(_), None) => {}
         }
-        tokio::select! { () = clock::next_poll(POLL_INTERVAL) => {}, () = node.engine_wakeup.notified() => {} }
+        tokio::select! { () = node.idle.next_poll(POLL_INTERVAL) => {}, () = node.engine_wakeup.notified() => {} }
     }
     // `keep_running` would report a task that returns as failed, and restart it.
     std::future::pending::<()>().await;
 }
 
 /// Stops the engine if it is running. The database file is closed when this returns.
-pub async fn stop(node: &Node) {
+pub async fn stop(node: &LocalMember) {
     if let Some(engine) = node.set_engine(None) {
         engine.shutdown().await;
     }
 }
 
-async fn start(node: &Arc<Node>, identity: &Identity) -> Result<NodeEngine, EngineStartError> {
-    let _rewrite_guard = node.confirmation.rewriting.lock().await;
-    let (path, id) = (node.dir.database(), identity.node);
+async fn start(
+    supervisor: &Arc<EngineSupervisor>,
+    identity: &Identity,
+) -> Result<NodeEngine, EngineStartError> {
+    let _rewrite_guard = supervisor.node.confirmation.rewriting.lock().await;
+    let (path, id) = (supervisor.node.dir.database(), identity.node);
     // Reading and verifying the database is blocking I/O.
     let opened = scheduling::spawn_blocking(move || open_file(&path, id, IfMissing::Refuse)).await;
     let mut store = opened.unwrap_or_else(|error| {
-        let (file, what) = (node.dir.database().display().to_string(), error.to_string());
+        let (file, what) = (supervisor.node.dir.database().display().to_string(), error.to_string());
         Err(OpenError::Damaged { file, what })
     })?;
     // The file name contains the node ID: a node that joins again has a new ID, and no acknowledgements under it.
-    let ack_path = node.monitors.run_dir().join(format!("acknowledged-{}-{id}", identity.cluster));
+    let ack_path = supervisor.node.run_dir().join(format!("acknowledged-{}-{id}", identity.cluster));
     match AcknowledgedFile::open(&ack_path) {
         Ok(file) => store = store.with_position_note(Arc::new(file)),
         Err(error) => {
             tracing::warn!(file = %ack_path.display(), %error, "cannot record acknowledged entries");
         }
     }
-    store = store.with_vote_places(node.tiebreaker.locations.clone());
-    let hold_elections = store.is_sole_voter() && !force::quorum_marker_path(node, identity).exists();
-    if hold_elections && !node.confirmation.is_given.load(Ordering::Relaxed) {
+    store = store.with_vote_places(supervisor.node.vote.locations.clone());
+    let hold_elections = store.is_sole_voter() && !quorum_marker_path(&supervisor.node, identity).exists();
+    if hold_elections && !supervisor.node.confirmation.is_given.load(Ordering::Relaxed) {
         store = store.with_elections_disabled();
-        node.confirmation.is_awaited.store(true, Ordering::Relaxed);
+        supervisor.node.confirmation.is_awaited.store(true, Ordering::Relaxed);
     }
-    let timers = node.timers();
+    let timers = supervisor.node.timers();
     let settings = EngineSettings::with_timers(timers.heartbeat, timers.election_min, timers.election_max);
     store::engine::align_engine_timers(timers.heartbeat);
-    let transport = Arc::new(PeerTransport(Arc::downgrade(node)));
-    let sink = Arc::new(EventLogSink(node.log.clone()));
-    let hooks = node.leading.leases.clone();
+    let transport = Arc::new(PeerTransport(Arc::downgrade(&supervisor.node)));
+    let sink = Arc::new(EventLogSink(supervisor.node.log.clone()));
+    let hooks = supervisor.leases.clone();
     let executor = Arc::new(RealTimeCommitter);
     let engine = Engine::start_with_leases(settings, store, executor, transport, sink, hooks).await?;
     engine.enable_keepalives(clock::random());
     Ok(engine)
 }
 
-async fn on_started(node: &Arc<Node>, engine: &NodeEngine, identity: &Identity) {
+async fn on_started(supervisor: &Arc<EngineSupervisor>, engine: &NodeEngine, identity: &Identity) {
+    let node = &supervisor.node;
     let was_stopped = matches!(*node.obstacle.borrow(), MembershipObstacle::Stopped { .. });
     node.obstacle.send_if_modified(|obstacle| {
         let is_resolved =
@@ -175,25 +215,24 @@ async fn on_started(node: &Arc<Node>, engine: &NodeEngine, identity: &Identity) 
     node.members.update_from_state(&engine.state());
     node.set_engine(Some(engine.clone()));
     if let Some(id) = node.id() {
-        crate::running::on_database_applied(node, id, &engine.state());
+        crate::leases::renewal::on_database_applied(&supervisor.leases, id, &engine.state());
     }
     node.sync_peer_table();
     // The member directory may have been empty until now, as on the node that forms the cluster.
-    node.hello_wakeup.notify_one();
-    scheduling::spawn(follow_changes(node.clone(), engine.clone()));
+    supervisor.hellos.wakeup.notify_one();
+    scheduling::spawn(follow_changes(supervisor.clone(), engine.clone()));
     scheduling::spawn(vote_once_confirmed(node.clone(), engine.clone(), identity.clone()));
     propose_formation(engine, identity).await;
 }
 
 /// Lets a sole voter stand for election once another member has confirmed that it was not replaced (see `force.rs`).
 /// Then writes the marker that records, until the next reboot, that this node has had quorum.
-async fn vote_once_confirmed(node: Arc<Node>, engine: NodeEngine, identity: Identity) {
+async fn vote_once_confirmed(node: Arc<LocalMember>, engine: NodeEngine, identity: Identity) {
     let mut is_reported = false;
     while !engine.has_stopped() && !node.quorum().has {
         let awaits = node.confirmation.is_awaited.load(Ordering::Relaxed);
         let state = engine.state();
-        if awaits && (node.confirmation.is_given.load(Ordering::Relaxed) || !force::could_be_replaced(&state))
-        {
+        if awaits && (node.confirmation.is_given.load(Ordering::Relaxed) || !could_be_replaced(&state)) {
             node.confirmation.is_awaited.store(false, Ordering::Relaxed);
             engine.enable_elections();
         } else if awaits && !std::mem::replace(&mut is_reported, true) {
@@ -204,7 +243,7 @@ async fn vote_once_confirmed(node: Arc<Node>, engine: NodeEngine, identity: Iden
         clock::next_tick(POLL_INTERVAL).await;
     }
     if node.quorum().has
-        && let Err(error) = std::fs::write(force::quorum_marker_path(&node, &identity), "")
+        && let Err(error) = std::fs::write(quorum_marker_path(&node, &identity), "")
     {
         tracing::warn!(%error, "could not write the quorum marker file");
     }
@@ -240,24 +279,25 @@ async fn propose_formation(engine: &NodeEngine, identity: &Identity) {
 }
 
 /// Propagates each database change to the member directory, the runner and the leader loop, until the engine stops.
-async fn follow_changes(node: Arc<Node>, engine: NodeEngine) {
+async fn follow_changes(supervisor: Arc<EngineSupervisor>, engine: NodeEngine) {
+    let node = &supervisor.node;
     let mut changes = engine.changes();
     while let Some(state) = changes.next().await {
-        node_data::idle::set_idle(false);
+        node.idle.set_idle(false);
         node.members.update_from_state(&state);
         node.sync_peer_table();
         if let Some(id) = node.id() {
-            crate::running::on_database_applied(&node, id, &state);
+            crate::leases::renewal::on_database_applied(&supervisor.leases, id, &state);
         }
-        node.leading.wake();
-        if changed_timers(&node, &engine).is_some() {
+        supervisor.leading.wake();
+        if changed_timers(node, &engine).is_some() {
             node.engine_wakeup.notify_one();
         }
     }
 }
 
 /// Logs an event for each database that has lost acknowledged entries: this node's and, on a leader, its followers'.
-fn report_lost_entries(node: &Node, engine: &NodeEngine, reported: &mut BTreeSet<(NodeId, u64)>) {
+fn report_lost_entries(node: &LocalMember, engine: &NodeEngine, reported: &mut BTreeSet<(NodeId, u64)>) {
     let raft_status = engine.raft_status();
     let own = raft_status.lost.map(|lost| (raft_status.node, lost));
     let followers = raft_status.peers.iter().filter_map(|(peer, status)| Some((*peer, status.lost?)));
@@ -273,7 +313,8 @@ fn report_lost_entries(node: &Node, engine: &NodeEngine, reported: &mut BTreeSet
     }
 }
 
-async fn check_engine(node: &Arc<Node>, engine: &NodeEngine) {
+async fn check_engine(supervisor: &Arc<EngineSupervisor>, engine: &NodeEngine) {
+    let node = &supervisor.node;
     if let Some(stopped) = engine.raft_status().stopped {
         on_failure(node, &stopped).await;
         return;
@@ -283,25 +324,25 @@ async fn check_engine(node: &Arc<Node>, engine: &NodeEngine) {
         tokio::time::sleep(node.timers().switch_delay(&timers)).await;
         stop(node).await;
         // Existing grants remain valid.
-        switch_timers(node, timers, true);
+        switch_timers(supervisor, timers, true);
         node.engine_wakeup.notify_one();
     }
 }
 
 /// The timers of the cluster's profile, if this node uses others.
-fn changed_timers(node: &Node, engine: &NodeEngine) -> Option<Timers> {
+fn changed_timers(node: &LocalMember, engine: &NodeEngine) -> Option<Timers> {
     let state = engine.state();
     Some(Timers::for_profile(state.spec.profile))
         .filter(|timers| state.cluster.is_some() && *timers != node.timers())
 }
 
-fn switch_timers(node: &Arc<Node>, timers: Timers, is_transition: bool) {
-    node.set_timers(timers, is_transition);
-    crate::running::set_settings(node);
+fn switch_timers(supervisor: &Arc<EngineSupervisor>, timers: Timers, is_transition: bool) {
+    supervisor.node.set_timers(timers, is_transition);
+    crate::running::set_settings(&supervisor.running);
 }
 
 /// Reports and shuts down an engine that has stopped itself. If the disk is full, waits for free space.
-async fn on_failure(node: &Arc<Node>, stopped: &EngineStopReason) {
+async fn on_failure(node: &Arc<LocalMember>, stopped: &EngineStopReason) {
     let path = node.dir.database().display().to_string();
     let problem = stopped.to_string();
     if matches!(stopped, EngineStopReason::Diverged) {
@@ -319,16 +360,7 @@ async fn on_failure(node: &Arc<Node>, stopped: &EngineStopReason) {
     }
 }
 
-/// The commands with which a node rejoins after its database has become unusable.
-pub(crate) fn rejoin_advice(node: &Node) -> String {
-    let name = node.name();
-    format!(
-        "on a healthy member: `steadfast node evict {name}` and `steadfast token create --node {name}`; \
-         then on this node: `steadfast join ADDRESS --token -` (the old files are kept)"
-    )
-}
-
-fn report_start_error(node: &Node, problem: &EngineStartError) {
+fn report_start_error(node: &LocalMember, problem: &EngineStartError) {
     let path = node.dir.database().display().to_string();
     let next = rejoin_advice(node);
     match problem {
@@ -358,4 +390,14 @@ fn report_start_error(node: &Node, problem: &EngineStartError) {
     let cause = problem.to_string();
     node.log.raise(events::NeitherJoinNorForm { cause: cause.clone(), next: next.clone() });
     node.obstacle.send_replace(MembershipObstacle::Unusable { problem: cause, next });
+}
+
+/// The path of a file that exists if this node has had quorum since the machine booted.
+pub(crate) fn quorum_marker_path(node: &LocalMember, identity: &Identity) -> PathBuf {
+    node.run_dir().join(format!("quorum-{}-{}", identity.cluster, identity.node))
+}
+
+/// Whether the cluster has other members that could have replaced a sole voter.
+pub(crate) fn could_be_replaced(state: &ClusterState) -> bool {
+    state.members().filter(|(_, member)| member.confirmed).count() > 1
 }

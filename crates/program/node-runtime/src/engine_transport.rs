@@ -1,7 +1,7 @@
 //! The network transport for the engine's Raft messages.
 
-use crate::node::Node;
-use crate::node::obstacle::MembershipObstacle;
+use crate::member::LocalMember;
+use crate::member::obstacle::MembershipObstacle;
 use crate::peer_endpoints::RAFT;
 use api::ProblemKind;
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use store::engine::{BoxFuture, Transport, TransportError};
 /// Sends the engine's messages over the peer links. The reference is weak because the node owns the engine, which owns
 /// the transport.
 #[derive(Debug, Clone)]
-pub(crate) struct PeerTransport(pub Weak<Node>);
+pub(crate) struct PeerTransport(pub Weak<LocalMember>);
 
 impl Transport for PeerTransport {
     fn send(
@@ -44,7 +44,7 @@ impl Transport for PeerTransport {
 
 /// Records that member `by` rejected a request sent with the node ID `asked_as`, because that ID was evicted. One
 /// response is sufficient: a member reports an eviction only after it has applied it.
-pub(crate) fn record_eviction(node: &Node, requester_id: NodeId, by: NodeId, reason: &str) {
+pub(crate) fn record_eviction(node: &LocalMember, requester_id: NodeId, by: NodeId, reason: &str) {
     let Some(member) = node.members.member(by) else { return };
     let reported_by = member.name;
     let found = MembershipObstacle::Evicted { reported_by: reported_by.clone() };

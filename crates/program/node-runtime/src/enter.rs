@@ -4,6 +4,7 @@
 //! order, a daemon that is killed between two steps either is still no member or resumes at its next start.
 
 mod admit;
+pub mod backup;
 mod form;
 mod join;
 mod repeat;
@@ -18,21 +19,46 @@ pub use tokens::{
     DEFAULT_TOKEN_TTL, TokenOptions as TokenWanted, create as create_token, list as list_tokens,
 };
 
-use crate::node::Node;
-use crate::node::obstacle::MembershipObstacle;
+use crate::member::LocalMember;
+use crate::member::obstacle::MembershipObstacle;
 use crate::problems::internal;
+use crate::rate_limit::SourceRateLimiter;
 use api::{Problem, ProblemKind};
 use model::stored::Identity;
-use node_data::clock;
-use node_data::identity;
+use node_data::{clock, identity};
+use peer_network::tls::authority::CertificateAndKey;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use store::engine::{IfMissing, open_file};
 
 /// The time that forming or joining may take to complete once it can no longer be rejected.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Forms and joins a cluster, and admits other nodes.
+pub struct Bootstrap {
+    node: Arc<LocalMember>,
+    /// The private key with which this node joins, and the certificate that it presents until then.
+    join_key: CertificateAndKey,
+    /// Serializes `init`, `join` and `quorum force`.
+    pub(crate) lock: tokio::sync::Mutex<()>,
+    /// Limits the events about rejected join requests, by event number.
+    event_limiters: nonpoison::Mutex<BTreeMap<u32, SourceRateLimiter>>,
+}
+
+impl Bootstrap {
+    pub(crate) fn new(node: &Arc<LocalMember>, join_key: &CertificateAndKey) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            join_key: join_key.clone(),
+            lock: tokio::sync::Mutex::default(),
+            event_limiters: nonpoison::Mutex::default(),
+        })
+    }
+}
+
 /// Checks that this node may form or join a cluster: it is not a member, or its membership is no longer usable.
-fn require_no_membership(node: &Node) -> Result<(), Problem> {
+fn require_no_membership(node: &LocalMember) -> Result<(), Problem> {
     let obstacle = node.obstacle.borrow().clone();
     if matches!(
         obstacle,
@@ -52,7 +78,7 @@ fn require_no_membership(node: &Node) -> Result<(), Problem> {
 }
 
 /// Installs a new identity. The order of the steps is safe against a crash at any point.
-async fn install_identity(node: &Node, identity: Identity) -> Result<(), Problem> {
+async fn install_identity(node: &LocalMember, identity: Identity) -> Result<(), Problem> {
     crate::engine::stop(node).await;
     let backup_dir = node
         .dir

@@ -13,19 +13,22 @@
 
 pub mod survivors;
 
-use crate::liveness::{self, Evidence, Sighting};
-use crate::node::Node;
+use crate::enter::Bootstrap;
+use crate::liveness::{self, Evidence};
+use crate::member::LocalMember;
+use crate::member::sightings::Sighting;
 use crate::peer_endpoints;
 use crate::problems::internal;
-use crate::tiebreaker::fence_vote::{is_fence, power_off_permanently};
+use crate::tiebreaker::Tiebreaker;
+use crate::tiebreaker::fence_vote::power_off_permanently;
+use crate::vote_state::is_fence;
 use api::{Problem, ProblemKind, QuorumForce};
 use membership::force::{LostNodes, SplitBrainRisk, TiebreakerEvidence, check_lost};
-use model::stored::{Actor, ClusterState, Command, Identity};
+use model::stored::{Actor, ClusterState, Command};
 use model::{NodeId, NodeName, Revision};
 use node_data::clock;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::{DedicatedThread, IfMissing, WitnessLog, force_quorum, open_file};
 use survivors::{OtherNodes, comma_separated};
@@ -42,33 +45,34 @@ const SILENT_WITNESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time that the forced node may take to become the leader.
 const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Determines whether a sole voter may elect itself.
-#[derive(Debug, Default)]
-pub struct SoleVoterConfirmation {
-    /// A member has confirmed this incarnation, or an administrator has forced quorum.
-    pub is_given: AtomicBool,
-    /// This node is the sole voter and is waiting for confirmation.
-    pub is_awaited: AtomicBool,
-    /// Held while the database is rewritten, so that the engine does not open it.
-    pub rewriting: tokio::sync::Mutex<()>,
+/// Executes `steadfast quorum force`.
+pub struct QuorumForcing {
+    node: Arc<LocalMember>,
+    bootstrap: Arc<Bootstrap>,
+    tiebreaker: Arc<Tiebreaker>,
 }
 
-/// The path of a file that exists if this node has had quorum since the machine booted.
-pub(crate) fn quorum_marker_path(node: &Node, identity: &Identity) -> PathBuf {
-    node.monitors.run_dir().join(format!("quorum-{}-{}", identity.cluster, identity.node))
-}
-
-/// Whether the cluster has other members that could have replaced a sole voter.
-pub(crate) fn could_be_replaced(state: &ClusterState) -> bool {
-    state.members().filter(|(_, member)| member.confirmed).count() > 1
+impl QuorumForcing {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        bootstrap: &Arc<Bootstrap>,
+        tiebreaker: &Arc<Tiebreaker>,
+    ) -> Arc<Self> {
+        Arc::new(Self { node: node.clone(), bootstrap: bootstrap.clone(), tiebreaker: tiebreaker.clone() })
+    }
 }
 
 /// Makes this node the only voter, and evicts the permanently lost nodes.
 ///
 /// Fails if the cluster has quorum, a named node is not lost, another survivor must be forced instead, or `--fence` or
 /// `--will-be-wiped` is required and missing.
-pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Result<Revision, Problem> {
-    let _guard = node.bootstrap_lock.lock().await;
+pub async fn force(
+    forcing: &Arc<QuorumForcing>,
+    actor: Actor,
+    request: &QuorumForce,
+) -> Result<Revision, Problem> {
+    let node = &forcing.node;
+    let _guard = forcing.bootstrap.lock.lock().await;
     node.member_id()?;
     require_no_quorum(node)?;
     let state = node.state();
@@ -83,7 +87,7 @@ pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Res
     require_no_quorum(node)?;
     others.check_survivors(node, None).await?;
     if request.fence {
-        power_off_all(node, &state, &others.lost).await?;
+        power_off_all(&forcing.tiebreaker, &state, &others.lost).await?;
     }
     let (log, is_retired) = retire_tiebreaker(node, &state).await;
     require_split_brain_protection(node, &state, &others, (&evidence, is_retired), request)?;
@@ -104,7 +108,7 @@ pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Res
     evict_lost_members(node, actor, &state, &others.lost, request.fence).await
 }
 
-fn require_no_quorum(node: &Node) -> Result<(), Problem> {
+fn require_no_quorum(node: &LocalMember) -> Result<(), Problem> {
     if !node.quorum().has {
         return Ok(());
     }
@@ -114,7 +118,7 @@ fn require_no_quorum(node: &Node) -> Result<(), Problem> {
 
 /// Evicts the witness and the lost nodes. The groups of fenced nodes are released first.
 async fn evict_lost_members(
-    node: &Node,
+    node: &LocalMember,
     actor: Actor,
     state: &ClusterState,
     lost: &[(NodeId, NodeName)],
@@ -142,12 +146,12 @@ async fn evict_lost_members(
 
 /// Powers off the lost nodes with their fence devices, and leaves them off.
 async fn power_off_all(
-    node: &Node,
+    tiebreaker: &Tiebreaker,
     state: &ClusterState,
     lost: &[(NodeId, NodeName)],
 ) -> Result<(), Problem> {
     for (id, name) in lost {
-        if power_off_permanently(node, state, name).await.is_none() {
+        if power_off_permanently(tiebreaker, state, name).await.is_none() {
             let reason = if state.has_fence_device(*id) {
                 "no fence device confirmed the power-off (event 20919)"
             } else {
@@ -162,7 +166,7 @@ async fn power_off_all(
 }
 
 /// Fetches the log of the witness and retires the tiebreaker. Returns the log, and whether the tiebreaker has retired.
-async fn retire_tiebreaker(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
+async fn retire_tiebreaker(node: &LocalMember, state: &ClusterState) -> (WitnessLog, bool) {
     let (Some((id, _)), Some(engine)) = (state.witnesses.first_key_value(), node.engine()) else {
         return (WitnessLog::default(), false);
     };
@@ -198,7 +202,7 @@ async fn retire_tiebreaker(node: &Node, state: &ClusterState) -> (WitnessLog, bo
 /// Refuses if a lost node is alive. Requires `--fence` or `--will-be-wiped`, unless the tiebreaker shows that the lost
 /// node is silent and, once retired, keeps it from gaining quorum.
 fn require_split_brain_protection(
-    node: &Node,
+    node: &LocalMember,
     state: &ClusterState,
     OtherNodes { lost, survivors }: &OtherNodes,
     (evidence, is_retired): (&Evidence, bool),
@@ -225,7 +229,7 @@ fn require_split_brain_protection(
 }
 
 fn split_brain_problem(
-    node: &Node,
+    node: &LocalMember,
     state: &ClusterState,
     lost: &[(NodeId, NodeName)],
     risk: SplitBrainRisk<&Sighting>,
@@ -268,7 +272,7 @@ fn explain_missing_evidence(state: &ClusterState, witness: &str) -> String {
 }
 
 /// Backs up the database, and rewrites it with this node as the only voter.
-async fn rewrite_database(node: &Arc<Node>, log: WitnessLog) -> Result<(), Problem> {
+async fn rewrite_database(node: &Arc<LocalMember>, log: WitnessLog) -> Result<(), Problem> {
     let failed = |error: &dyn std::fmt::Display| internal("cannot rewrite the cluster database", error);
     let own = node.member_id()?;
     // This node may lack the latest changes of the replica and reservation records.

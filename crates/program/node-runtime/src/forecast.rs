@@ -8,8 +8,11 @@
 pub mod probe;
 pub mod to_api;
 
-use crate::node::Node;
-use crate::planning::{self, view};
+use crate::fence_devices::FenceDevices;
+use crate::leader_state::LeaderState;
+use crate::member::LocalMember;
+use crate::planning::{Planning, view};
+use crate::tiebreaker::Tiebreaker;
 use crate::tiebreaker::fence_vote::{self, Interruption};
 use api::Alarm;
 use execution::forecast::alarms::{Condition, GroupAlarms, ProtectionHistory, Transition};
@@ -40,8 +43,12 @@ const DUTY_CYCLE_DIVISOR: u32 = 5;
 const GROUPS_NAMED_MAX: usize = 5;
 
 /// The forecast's state on one node.
-#[derive(Default)]
 pub struct Forecaster {
+    node: Arc<LocalMember>,
+    leading: Arc<LeaderState>,
+    fences: Arc<FenceDevices>,
+    tiebreaker: Arc<Tiebreaker>,
+    planning: Arc<Planning>,
     /// Held while a forecast is computed, so only threads below real-time priority may lock it.
     computing: Mutex<()>,
     shared: Mutex<Shared>,
@@ -65,34 +72,52 @@ struct Computed {
 }
 
 impl Forecaster {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        leading: &Arc<LeaderState>,
+        fences: &Arc<FenceDevices>,
+        tiebreaker: &Arc<Tiebreaker>,
+        planning: &Arc<Planning>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            leading: leading.clone(),
+            fences: fences.clone(),
+            tiebreaker: tiebreaker.clone(),
+            planning: planning.clone(),
+            computing: Mutex::default(),
+            shared: Mutex::default(),
+        })
+    }
+
     fn lock_shared(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock()
     }
 }
 
 /// The database, and this node's view with the conditions that a failover would meet.
-fn gather_inputs(node: &Node) -> (Arc<ClusterState>, View) {
-    let (reports, _) = node.leading.runtime_reports();
-    let state = node.state();
+fn gather_inputs(forecaster: &Forecaster) -> (Arc<ClusterState>, View) {
+    let (reports, _) = forecaster.leading.runtime_reports();
+    let state = forecaster.node.state();
     let reports = reports.with_configured_names(&state);
-    let mut view = view::build_view(node, &state, &reports);
-    let mut findings = node.forecaster.lock_shared().findings.clone();
-    findings.extend(node.id().map(|id| (id, probe::own_findings(node))));
-    let link_faults = node.leading.reachability().link_faults();
+    let mut view = view::build_view(&forecaster.planning, &state, &reports);
+    let mut findings = forecaster.lock_shared().findings.clone();
+    findings.extend(forecaster.node.id().map(|id| (id, probe::own_findings(forecaster))));
+    let link_faults = forecaster.leading.reachability().link_faults();
     view.conditions = forecast::failover_conditions(
         &state,
-        &view::current_observations(node, &state),
+        &view::current_observations(&forecaster.planning, &state),
         &link_faults,
         &findings,
     );
-    add_fence_vote(node, &state, &mut view.conditions);
+    add_fence_vote(&forecaster.tiebreaker, &state, &mut view.conditions);
     (state, view)
 }
 
 /// Where fence devices are the tiebreaker, the survivor has no quorum until it has fenced the lost node.
-fn add_fence_vote(node: &Node, state: &ClusterState, conditions: &mut FailoverConditions) {
+fn add_fence_vote(tiebreaker: &Tiebreaker, state: &ClusterState, conditions: &mut FailoverConditions) {
     for (id, lost) in &state.nodes {
-        let Some(interruption) = fence_vote::predict_interruption(node, state, *id) else { continue };
+        let Some(interruption) = fence_vote::predict_interruption(tiebreaker, state, *id) else { continue };
         conditions.fences_vote = true;
         match interruption {
             Interruption::UntilFenced { expected, at_most } => {
@@ -108,8 +133,8 @@ fn add_fence_vote(node: &Node, state: &ClusterState, conditions: &mut FailoverCo
 }
 
 /// The database state, and a view on which what-if plans give the same results as the forecast.
-pub fn inputs_for_hypotheses(node: &Node) -> (Arc<ClusterState>, View) {
-    let (state, mut view) = gather_inputs(node);
+pub fn inputs_for_hypotheses(forecaster: &Forecaster) -> (Arc<ClusterState>, View) {
+    let (state, mut view) = gather_inputs(forecaster);
     forecast::add_takeover_terms(&state, &mut view);
     (state, view)
 }
@@ -120,22 +145,22 @@ pub fn after_apply(state: &ClusterState, view: View, spec: &ClusterSpec) -> Fore
 }
 
 /// The forecast, if this node leads. Call it below real-time priority.
-pub(crate) fn current_forecast(node: &Node) -> Option<Arc<Forecast>> {
-    if !planning::is_leader(node) {
+pub(crate) fn current_forecast(forecaster: &Forecaster) -> Option<Arc<Forecast>> {
+    if !forecaster.node.is_leader() {
         return None;
     }
-    let latest = node.forecaster.lock_shared().latest.clone();
+    let latest = forecaster.lock_shared().latest.clone();
     let costly = latest.filter(|latest| latest.cost > INLINE_COST_MAX);
-    Some(costly.unwrap_or_else(|| refresh(node)).forecast.clone())
+    Some(costly.unwrap_or_else(|| refresh(forecaster)).forecast.clone())
 }
 
 /// Computes the forecast, unless its inputs are those of the latest one.
-fn refresh(node: &Node) -> Arc<Computed> {
-    let _guard = node.forecaster.computing.lock();
+fn refresh(forecaster: &Forecaster) -> Arc<Computed> {
+    let _guard = forecaster.computing.lock();
     let (at, cpu_before) = (clock::moment(), thread_cpu_time());
-    let (state, mut view) = gather_inputs(node);
+    let (state, mut view) = gather_inputs(forecaster);
     let (latest, were_protected) = {
-        let mut shared = node.forecaster.lock_shared();
+        let mut shared = forecaster.lock_shared();
         (shared.latest.clone(), shared.history.protected_groups(&state).clone())
     };
     if let Some(latest) =
@@ -151,7 +176,7 @@ fn refresh(node: &Node) -> Arc<Computed> {
     let cost = thread_cpu_time().saturating_sub(cpu_before);
     let computed =
         Arc::new(Computed { forecast: Arc::new(forecast), revision: state.revision, view, at, cost });
-    let mut shared = node.forecaster.lock_shared();
+    let mut shared = forecaster.lock_shared();
     shared.history.record(&computed.forecast);
     shared.latest = Some(computed.clone());
     computed
@@ -163,23 +188,22 @@ fn thread_cpu_time() -> Duration {
 }
 
 /// Refreshes the forecast and its alarms while this node leads. Never returns.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(forecaster: Arc<Forecaster>) {
     loop {
         clock::next_tick(REFRESH_INTERVAL).await;
-        if node.leader() != node.id() {
-            let mut shared = node.forecaster.lock_shared();
+        if forecaster.node.leader() != forecaster.node.id() {
+            let mut shared = forecaster.lock_shared();
             (shared.latest, shared.alarms) = Default::default();
         }
-        if !planning::is_leader(&node) {
+        if !forecaster.node.is_leader() {
             continue;
         }
-        let leader = node.clone();
+        let leader = forecaster.clone();
         let refreshed = scheduling::run_at_low_real_time(move || {
             let started = clock::moment();
             let computed = refresh(&leader);
-            let transitions =
-                leader.forecaster.lock_shared().alarms.update(clock::moment(), &computed.forecast);
-            transitions.into_iter().for_each(|transition| log_transition(&leader, transition));
+            let transitions = leader.lock_shared().alarms.update(clock::moment(), &computed.forecast);
+            transitions.into_iter().for_each(|transition| log_transition(&leader.node, transition));
             if computed.at >= started { computed.cost } else { Duration::ZERO }
         });
         match refreshed.await.map_err(tokio::task::JoinError::try_into_panic) {
@@ -193,7 +217,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
 }
 
-fn log_transition(node: &Node, transition: Transition) {
+fn log_transition(node: &LocalMember, transition: Transition) {
     match transition {
         Transition::Raised(group, Condition::Down, reason) => {
             node.log.raise(events::GroupDown { group, reason });
@@ -215,9 +239,9 @@ fn log_transition(node: &Node, transition: Transition) {
 
 /// The conditions of groups in the latest forecast, as event numbers, whether or not they have lasted long enough for
 /// an alarm. `None` unless this node leads.
-pub(crate) fn group_conditions(node: &Node) -> Option<Vec<(u32, GroupName)>> {
-    let latest = node.forecaster.lock_shared().latest.clone();
-    let (latest, mut conditions) = (latest.filter(|_| planning::is_leader(node))?, Vec::new());
+pub(crate) fn group_conditions(forecaster: &Forecaster) -> Option<Vec<(u32, GroupName)>> {
+    let latest = forecaster.lock_shared().latest.clone();
+    let (latest, mut conditions) = (latest.filter(|_| forecaster.node.is_leader())?, Vec::new());
     for (name, group) in &*latest.forecast {
         let current = Condition::ALL.into_iter().filter(|condition| condition.reason(group).is_some());
         conditions.extend(current.map(|condition| (event_and_adjective(condition).0, name.clone())));
@@ -237,12 +261,12 @@ fn event_and_adjective(condition: Condition) -> (u32, &'static str) {
 /// The alarms of groups. Groups with the same cause share one alarm. A group for which `has_down_alarm` holds gets no
 /// second alarm for being down.
 pub(crate) fn group_forecast_alarms(
-    node: &Node,
+    forecaster: &Forecaster,
     forecast: &Forecast,
     has_down_alarm: impl Fn(&GroupName) -> bool,
 ) -> Vec<Alarm> {
-    let (state, mut by_cause) = (node.state(), BTreeMap::<_, Vec<String>>::new());
-    for (group, condition, reason) in node.forecaster.lock_shared().alarms.active(forecast) {
+    let (state, mut by_cause) = (forecaster.node.state(), BTreeMap::<_, Vec<String>>::new());
+    for (group, condition, reason) in forecaster.lock_shared().alarms.active(forecast) {
         if condition == Condition::Down && has_down_alarm(group) {
             continue;
         }
@@ -259,7 +283,10 @@ pub(crate) fn group_forecast_alarms(
                 .keys()
                 .find_map(|id| execution::overview::node_name(&state, *id))
         };
-        let about = loss.map(|loss| loss.node.clone()).or_else(owner).unwrap_or_else(|| node.name().clone());
+        let about = loss
+            .map(|loss| loss.node.clone())
+            .or_else(owner)
+            .unwrap_or_else(|| forecaster.node.name().clone());
         let cause = (condition, about, format!("{reason}{}", remedy.unwrap_or_default()));
         by_cause.entry(cause).or_default().push(group.to_string());
     }

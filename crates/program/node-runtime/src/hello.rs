@@ -1,10 +1,13 @@
 //! The hello handshake, with which a daemon claims its node identity from its peers, and the lookup of peers whose
 //! certificates are not known yet.
 
+pub mod discovery;
+
 use crate::engine_transport::record_eviction;
-use crate::node::Node;
-use crate::node::obstacle::MembershipObstacle;
+use crate::member::LocalMember;
+use crate::member::obstacle::MembershipObstacle;
 use crate::peer_endpoints;
+use crate::rate_limit::SourceRateLimiter;
 use api::ProblemKind;
 use membership::incarnation::Claim;
 use model::stored::{ClusterState, Hello, HelloAnswer, MemberHint, PROTOCOL, ProtocolRange, SoftwareVersion};
@@ -15,9 +18,10 @@ use peer_network::links::CallError;
 use peer_network::member_directory::CertificateOwner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
+use tokio::sync::{Notify, watch};
 
 /// The timeout for a peer's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,8 +32,38 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The interval between rounds otherwise. Rounds are repeated because a peer that restarts forgets earlier hellos.
 const HELLO_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The state of the hello handshake.
+pub struct Hellos {
+    node: Arc<LocalMember>,
+    /// The latest hello from the witness.
+    pub(crate) of_witness: watch::Sender<Option<Hello>>,
+    /// Notified when a member may not have received this node's hello yet.
+    pub(crate) wakeup: Notify,
+    /// The members that did not respond to the latest round of hellos.
+    pub(crate) unanswered: watch::Sender<BTreeSet<NodeId>>,
+    /// The logged findings about the hellos of each member.
+    reported: Mutex<BTreeMap<NodeId, BTreeSet<String>>>,
+    last_lookup: Mutex<Option<Instant>>,
+    unknown_certificates: SourceRateLimiter,
+}
+
+impl Hellos {
+    pub(crate) fn new(node: &Arc<LocalMember>) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            of_witness: watch::Sender::default(),
+            wakeup: Notify::default(),
+            unanswered: watch::Sender::default(),
+            reported: Mutex::default(),
+            last_lookup: Mutex::default(),
+            unknown_certificates: SourceRateLimiter::default(),
+        })
+    }
+}
+
 /// Sends hellos to all members periodically. Never returns.
-pub async fn send_hellos(node: Arc<Node>) {
+pub async fn send_hellos(hellos: Arc<Hellos>) {
+    let node = &hellos.node;
     let mut reported_versions = BTreeMap::new();
     let mut identities = node.identity.subscribe();
     loop {
@@ -41,7 +75,7 @@ pub async fn send_hellos(node: Arc<Node>) {
         let mut welcomed = false;
         let mut unanswered = BTreeSet::new();
         for member in node.other_members() {
-            match send_hello(&node, &member, &mut reported_versions).await {
+            match send_hello(node, &member, &mut reported_versions).await {
                 HelloOutcome::Accepted => {
                     welcomed = true;
                     node.confirmation.is_given.store(true, Ordering::Relaxed);
@@ -50,7 +84,7 @@ pub async fn send_hellos(node: Arc<Node>) {
                 HelloOutcome::NoResponse => drop(unanswered.insert(member.id)),
             }
         }
-        node.unanswered_hellos.send_replace(unanswered);
+        hellos.unanswered.send_replace(unanswered);
         if welcomed && all_accepted {
             node.obstacle.send_if_modified(|obstacle| {
                 let is_resolved = matches!(
@@ -66,7 +100,7 @@ pub async fn send_hellos(node: Arc<Node>) {
         tokio::select! {
             () = tokio::time::sleep(if all_accepted { HELLO_INTERVAL } else { RETRY_DELAY }) => {}
             _ = identities.changed() => {}
-            () = node.hello_wakeup.notified() => {}
+            () = hellos.wakeup.notified() => {}
         }
     }
 }
@@ -78,7 +112,7 @@ enum HelloOutcome {
 }
 
 /// The hello with which this daemon claims to be the node `id`.
-pub(crate) fn own_hello(node: &Node, id: NodeId) -> Hello {
+pub(crate) fn own_hello(node: &LocalMember, id: NodeId) -> Hello {
     Hello {
         node: id,
         incarnation: node.incarnation(),
@@ -92,7 +126,7 @@ pub(crate) fn own_hello(node: &Node, id: NodeId) -> Hello {
 }
 
 async fn send_hello(
-    node: &Node,
+    node: &LocalMember,
     member: &MemberHint,
     reported: &mut BTreeMap<NodeId, SoftwareVersion>,
 ) -> HelloOutcome {
@@ -134,13 +168,13 @@ async fn send_hello(
     }
 }
 
-fn report_version_mismatch(node: &Node, other: &NodeName, theirs: &SoftwareVersion) {
+fn report_version_mismatch(node: &LocalMember, other: &NodeName, theirs: &SoftwareVersion) {
     let ours = SoftwareVersion::current();
     node.log.raise(events::VersionDiffers { node: other.clone(), theirs: theirs.clone(), ours });
 }
 
 fn record_duplicate_identity(
-    node: &Node,
+    node: &LocalMember,
     requester_id: NodeId,
     reported_by: &NodeName,
     first: Option<model::Incarnation>,
@@ -158,7 +192,7 @@ fn record_duplicate_identity(
 }
 
 fn record_incompatibility(
-    node: &Node,
+    node: &LocalMember,
     requester_id: NodeId,
     reported_by: &NodeName,
     theirs: ProtocolRange,
@@ -181,11 +215,12 @@ fn record_incompatibility(
 }
 
 /// Handles a peer's hello, and returns the response.
-pub fn handle_hello(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -> HelloAnswer {
+pub fn handle_hello(hellos: &Hellos, from: IpAddr, name: &NodeName, hello: &Hello) -> HelloAnswer {
+    let node = &hellos.node;
     let ours = SoftwareVersion::current();
     let protocol = node.state().advertised_protocol();
     if protocol.newest_common(hello.protocol).is_none() {
-        if is_first_report(hello.node, &format!("incompatible {}", hello.software)) {
+        if is_first_report(hellos, hello.node, &format!("incompatible {}", hello.software)) {
             node.log.raise(events::VersionIncompatible {
                 node: name.clone(),
                 software: hello.software.clone(),
@@ -196,7 +231,7 @@ pub fn handle_hello(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -
         return HelloAnswer::Incompatible { protocol, software: ours };
     }
     let state = node.state();
-    if is_older_copy(node, &state, from, name, hello) {
+    if is_older_copy(hellos, &state, from, name, hello) {
         return HelloAnswer::Stale;
     }
     if node.engine().is_none() {
@@ -206,18 +241,20 @@ pub fn handle_hello(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -
     let now = clock::moment();
     match node.incarnations(|incarnations| incarnations.claim(now, hello.node, hello.incarnation)) {
         Claim::Accepted => {
-            record_endpoints(node, hello);
-            if hello.software != ours && is_first_report(hello.node, &format!("version {}", hello.software)) {
+            record_endpoints(hellos, hello);
+            if hello.software != ours
+                && is_first_report(hellos, hello.node, &format!("version {}", hello.software))
+            {
                 report_version_mismatch(node, name, &hello.software);
             }
             if state.witnesses.contains_key(&hello.node) {
-                node.witness_hello.send_replace(Some(hello.clone()));
+                hellos.of_witness.send_replace(Some(hello.clone()));
             }
             HelloAnswer::Welcome { protocol, software: ours }
         }
         Claim::Contested { .. } => HelloAnswer::Contested,
         Claim::Duplicate { first } => {
-            if is_first_report(hello.node, &format!("duplicate {}", hello.incarnation)) {
+            if is_first_report(hellos, hello.node, &format!("duplicate {}", hello.incarnation)) {
                 let (second, from) = (hello.incarnation, from.to_string());
                 node.log.raise(events::DuplicateIdentity { node: name.clone(), first, second, from });
             }
@@ -229,35 +266,41 @@ pub fn handle_hello(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -
     }
 }
 
-fn record_endpoints(node: &Node, hello: &Hello) {
+fn record_endpoints(hellos: &Hellos, hello: &Hello) {
+    let node = &hellos.node;
     let has_moved = node.members.endpoints(hello.node) != hello.endpoints;
     node.members.set_announced_endpoints(hello.node, &hello.endpoints);
     if has_moved {
         // If this node has moved too, the peer cannot reach it until it receives a hello.
-        node.hello_wakeup.notify_one();
+        hellos.wakeup.notify_one();
     }
     node.sync_peer_table();
 }
 
 /// Whether the cluster has accepted an incarnation that is not in the peer's history, which means that the peer's data
 /// directory is an outdated copy. Logs an event if so.
-fn is_older_copy(node: &Node, state: &ClusterState, from: IpAddr, name: &NodeName, hello: &Hello) -> bool {
+fn is_older_copy(
+    hellos: &Hellos,
+    state: &ClusterState,
+    from: IpAddr,
+    name: &NodeName,
+    hello: &Hello,
+) -> bool {
     let record = state.members().find(|(id, _)| *id == hello.node).map(|(_, record)| record);
     let accepted = record.and_then(|record| record.incarnation);
     if accepted.is_none_or(|accepted| hello.history.contains(&accepted)) {
         return false;
     }
-    if is_first_report(hello.node, &format!("stale {}", hello.incarnation)) {
-        node.log.raise(events::OutdatedNodeRejected { member: name.clone(), from: from.to_string() });
+    if is_first_report(hellos, hello.node, &format!("stale {}", hello.incarnation)) {
+        hellos.node.log.raise(events::OutdatedNodeRejected { member: name.clone(), from: from.to_string() });
     }
     true
 }
 
 /// Records `what` for this node, and returns whether it is new. Suppresses duplicate events from repeated hellos.
-fn is_first_report(node: NodeId, what: &str) -> bool {
-    static REPORTED: LazyLock<Mutex<BTreeMap<NodeId, BTreeSet<String>>>> = LazyLock::new(Mutex::default);
-    let mut reported = REPORTED.lock();
-    let keys = reported.entry(node).or_default();
+fn is_first_report(hellos: &Hellos, peer: NodeId, what: &str) -> bool {
+    let mut reported = hellos.reported.lock();
+    let keys = reported.entry(peer).or_default();
     if keys.len() > 64 {
         keys.clear();
     }
@@ -266,33 +309,32 @@ fn is_first_report(node: NodeId, what: &str) -> bool {
 
 /// Queries the known members about a certificate that is not in the member directory, at most once a second. The peer
 /// that presented the certificate is rejected in the meantime, and retries.
-pub fn look_up_certificate(node: &Arc<Node>, certificate: &str, from: IpAddr) {
-    static LAST_LOOKUP: Mutex<Option<Instant>> = Mutex::new(None);
+pub fn look_up_certificate(hellos: &Arc<Hellos>, certificate: &str, from: IpAddr) {
     {
-        let mut last_lookup = LAST_LOOKUP.lock();
+        let mut last_lookup = hellos.last_lookup.lock();
         if last_lookup.is_some_and(|at| at.elapsed() < Duration::from_secs(1)) {
             return;
         }
         *last_lookup = Some(Instant::now());
     }
-    let (node, certificate) = (node.clone(), certificate.to_owned());
+    let (hellos, certificate) = (hellos.clone(), certificate.to_owned());
     scheduling::spawn(async move {
         let mut no_response = true;
-        for member in node.other_nodes() {
-            let known = node.call(member.id, peer_endpoints::MEMBERS, &(), REQUEST_TIMEOUT).await;
+        for member in hellos.node.other_nodes() {
+            let known = hellos.node.call(member.id, peer_endpoints::MEMBERS, &(), REQUEST_TIMEOUT).await;
             if let Ok(members) = known {
                 no_response = false;
-                node.members.introduce(members);
+                hellos.node.members.introduce(members);
             }
         }
-        node.sync_peer_table();
-        if node.members.certificate_owner(&certificate) == CertificateOwner::Unknown && !no_response {
-            static LIMITER: LazyLock<crate::rate_limit::SourceRateLimiter> = LazyLock::new(Default::default);
-            if LIMITER.record_occurrence(from).is_some() {
-                let reason = "it was issued by the cluster CA but belongs to no member".to_owned();
-                let (from, fingerprint) = (from.to_string(), Some(certificate));
-                node.log.raise(events::UnknownCertificateRefused { from, fingerprint, reason });
-            }
+        hellos.node.sync_peer_table();
+        if hellos.node.members.certificate_owner(&certificate) == CertificateOwner::Unknown
+            && !no_response
+            && hellos.unknown_certificates.record_occurrence(from).is_some()
+        {
+            let reason = "it was issued by the cluster CA but belongs to no member".to_owned();
+            let (from, fingerprint) = (from.to_string(), Some(certificate));
+            hellos.node.log.raise(events::UnknownCertificateRefused { from, fingerprint, reason });
         }
     });
 }

@@ -5,7 +5,10 @@
 
 pub mod renewal;
 
-use crate::node::{Node, NodeEngine};
+use crate::heartbeat_sender::{HeartbeatSender, send_keepalive};
+use crate::leader_state::LeaderState;
+use crate::member::{LocalMember, NodeEngine};
+use crate::running::LocalResources;
 use execution::leader::grants::Grantor;
 use execution::{Clock, takeover_wait};
 use lease::{PeerClocks, RoundMark, Voter, Wait};
@@ -29,6 +32,10 @@ const PROFILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// `inner` is locked before `voter` or `clocks`.
 pub struct Leases {
+    node: Arc<LocalMember>,
+    leading: Arc<LeaderState>,
+    heartbeat_sender: Arc<HeartbeatSender>,
+    running: Arc<LocalResources>,
     /// Lives as long as the process, so it survives a restart of the engine.
     voter: Mutex<Voter>,
     inner: Mutex<Inner>,
@@ -36,8 +43,6 @@ pub struct Leases {
     granted: watch::Sender<u64>,
     /// The clocks of the other members. Every node tracks them, in case it becomes the leader.
     clocks: Mutex<PeerClocks>,
-    /// The time at which the leader acknowledged this node's latest report; `None` if that report failed.
-    report_acknowledged: Mutex<Option<Moment>>,
 }
 
 #[derive(Default)]
@@ -57,19 +62,25 @@ enum Route {
     Keepalive,
 }
 
-impl Default for Leases {
-    fn default() -> Self {
-        Self {
+impl Leases {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        leading: &Arc<LeaderState>,
+        heartbeat_sender: &Arc<HeartbeatSender>,
+        running: &Arc<LocalResources>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            leading: leading.clone(),
+            heartbeat_sender: heartbeat_sender.clone(),
+            running: running.clone(),
             voter: Mutex::new(Voter::new(clock::moment())),
             inner: Mutex::default(),
-            granted: watch::Sender::new(0),
+            granted: watch::Sender::default(),
             clocks: Mutex::new(PeerClocks::new(lease::settings::DRIFT_PPM)),
-            report_acknowledged: Mutex::default(),
-        }
+        })
     }
-}
 
-impl Leases {
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock()
     }
@@ -96,15 +107,6 @@ impl Leases {
         }
     }
 
-    fn report_acknowledged(&self) -> MutexGuard<'_, Option<Moment>> {
-        self.report_acknowledged.lock()
-    }
-
-    /// Records the outcome of this node's latest report.
-    pub(crate) fn set_report_acknowledged(&self, at: Option<Moment>) {
-        *self.report_acknowledged() = at;
-    }
-
     /// Records the sender's clock from a heartbeat.
     pub fn observe_heartbeat(&self, now: Moment, beat: &Heartbeat) {
         self.lock_clocks().record_heartbeat(now, beat.node, beat.incarnation, beat.boot);
@@ -117,24 +119,17 @@ impl Leases {
     }
 
     /// Whether this node is the leader and knows the owners of all groups.
-    pub fn knows_all_owners(&self, node: &Node) -> bool {
-        let term = node.engine().map(|engine| engine.term());
+    pub fn knows_all_owners(&self) -> bool {
+        let term = self.node.engine().map(|engine| engine.term());
         term.is_some() && self.lock().grantor.known_term() == term
     }
 
     /// The earliest time at which another node may take over the group from `owner`.
-    pub fn earliest_takeover(
-        &self,
-        node: &Node,
-        state: &ClusterState,
-        group: &GroupName,
-        owner: NodeId,
-    ) -> Takeover {
+    pub fn earliest_takeover(&self, state: &ClusterState, group: &GroupName, owner: NodeId) -> Takeover {
         let Some(copy) = state.groups.get(group).and_then(|record| record.ownerships.get(&owner)) else {
             return Takeover::Now;
         };
         self.takeover_after(
-            node,
             state.runtime_names.runtime_group(group),
             owner,
             takeover_wait::compute_takeover_wait(state, group, owner, copy),
@@ -142,14 +137,8 @@ impl Leases {
     }
 
     /// As [`Self::earliest_takeover`], for a given bound. `group` is the runtime name.
-    pub(crate) fn takeover_after(
-        &self,
-        node: &Node,
-        group: &GroupName,
-        owner: NodeId,
-        wait: Wait,
-    ) -> Takeover {
-        let peers: Vec<NodeId> = node.peers(|peers| peers.up_nodes().collect());
+    pub(crate) fn takeover_after(&self, group: &GroupName, owner: NodeId, wait: Wait) -> Takeover {
+        let peers: Vec<NodeId> = self.node.peers(|peers| peers.up_nodes().collect());
         let now = Clock { boot: clock::moment(), wall: clock::wall() };
         self.lock().grantor.earliest_takeover(now, (group, owner), wait, &self.lock_clocks(), &peers)
     }
@@ -171,11 +160,11 @@ impl LeaseHooks for Leases {
 }
 
 /// Queues a request until a majority has acknowledged a later round. Returns `false` if it will not be granted.
-fn queue_request(node: &Node, engine: &NodeEngine, request: LeaseRequest, route: Route) -> bool {
-    if !node.leading.reachability().admit_lease_request(request.node) {
+fn queue_request(leases: &Leases, engine: &NodeEngine, request: LeaseRequest, route: Route) -> bool {
+    if !leases.leading.reachability().admit_lease_request(request.node) {
         return false;
     }
-    let mut inner = node.leading.leases.lock();
+    let mut inner = leases.lock();
     if !inner.grantor.queue_request(clock::moment(), RoundMark(engine.mark_now()), request) {
         return false;
     }
@@ -188,8 +177,7 @@ fn queue_request(node: &Node, engine: &NodeEngine, request: LeaseRequest, route:
 }
 
 /// Grants the requests that a majority has confirmed, and delivers the grants.
-fn issue_grants(node: &Arc<Node>, engine: &NodeEngine) {
-    let leases = &node.leading.leases;
+fn issue_grants(leases: &Arc<Leases>, engine: &NodeEngine) {
     let mut inner = leases.lock();
     let Some(term) = inner.grantor.term() else { return };
     let Some(mark) = engine.quorum_mark(term) else { return };
@@ -202,10 +190,10 @@ fn issue_grants(node: &Arc<Node>, engine: &NodeEngine) {
     drop(inner);
     for (grant, route) in routed {
         match route {
-            Some(Route::Local) => renewal::apply_grant(node, &grant),
+            Some(Route::Local) => renewal::apply_grant(&leases.running, &grant),
             Some(Route::Keepalive) => {
                 if let Some(sealed) = engine.seal_grant(term, grant) {
-                    crate::heartbeat::send_keepalive(node, grant.request.node, sealed);
+                    send_keepalive(&leases.heartbeat_sender, grant.request.node, sealed);
                 }
             }
             Some(Route::Http) | None => leases.granted.send_modify(|count| *count += 1),
@@ -214,22 +202,21 @@ fn issue_grants(node: &Arc<Node>, engine: &NodeEngine) {
 }
 
 /// Handles the acknowledgement of a keepalive round, which may complete a majority and may carry a lease request.
-pub(crate) fn handle_keepalive_ack(node: &Arc<Node>, engine: &NodeEngine, request: Option<LeaseRequest>) {
+pub(crate) fn handle_keepalive_ack(leases: &Arc<Leases>, engine: &NodeEngine, request: Option<LeaseRequest>) {
     if let Some(request) = request {
-        queue_request(node, engine, request, Route::Keepalive);
+        queue_request(leases, engine, request, Route::Keepalive);
     }
-    issue_grants(node, engine);
+    issue_grants(leases, engine);
 }
 
 /// Responds to a lease request once a majority has acknowledged a round that began after the request arrived.
-pub async fn handle_lease_request(node: &Arc<Node>, request: LeaseRequest) -> Option<LeaseGrant> {
-    let engine = node.engine()?;
-    let leases = &node.leading.leases;
+pub async fn handle_lease_request(leases: &Arc<Leases>, request: LeaseRequest) -> Option<LeaseGrant> {
+    let engine = leases.node.engine()?;
     let mut granted = leases.granted.subscribe();
-    if !queue_request(node, &engine, request, Route::Http) {
+    if !queue_request(leases, &engine, request, Route::Http) {
         return None;
     }
-    issue_grants(node, &engine);
+    issue_grants(leases, &engine);
     let wait_for_grant = async {
         loop {
             let latest = leases.lock().latest.get(&request.node).copied();
@@ -242,16 +229,16 @@ pub async fn handle_lease_request(node: &Arc<Node>, request: LeaseRequest) -> Op
             granted.changed().await.ok()?;
         }
     };
-    tokio::time::timeout(node.timers().lease, wait_for_grant).await.ok()?
+    tokio::time::timeout(leases.node.timers().lease, wait_for_grant).await.ok()?
 }
 
 /// Completes a change of profile: once all leases of the former profile have expired, the waits of the new one apply.
-pub async fn settle_profile(node: Arc<Node>) {
+pub async fn settle_profile(node: Arc<LocalMember>) {
     let mut since: Option<(Profile, Moment)> = None;
     loop {
         clock::next_tick(PROFILE_POLL_INTERVAL).await;
         let state = node.state();
-        let Some(longest) = state.longest_profile.filter(|_| crate::planning::is_leader(&node)) else {
+        let Some(longest) = state.longest_profile.filter(|_| node.is_leader()) else {
             since = None;
             continue;
         };
@@ -268,8 +255,8 @@ pub async fn settle_profile(node: Arc<Node>) {
 }
 
 /// Grants leases whenever a majority has acknowledged a round or the database has changed. Never returns.
-pub async fn run(node: Arc<Node>) {
-    let leases = &node.leading.leases;
+pub async fn run(leases: Arc<Leases>) {
+    let node = &leases.node;
     loop {
         let Some(engine) = node.engine() else {
             tokio::time::sleep(node.timers().heartbeat).await;
@@ -282,19 +269,19 @@ pub async fn run(node: Arc<Node>) {
                 leases.set_term(id, engine.leading_term());
             }
             leases.apply_database(&engine);
-            issue_grants(&node, &engine);
+            issue_grants(&leases, &engine);
             // After an election, neither the lease request nor the first plan waits for its next tick.
             let current = engine.leader();
             if std::mem::replace(&mut leader, current) != current && current.is_some() {
-                renewal::on_heartbeat(&node, false);
+                renewal::on_heartbeat(&leases, false);
             }
-            let knows = leases.knows_all_owners(&node);
+            let knows = leases.knows_all_owners();
             if !std::mem::replace(&mut knows_owners, knows) && knows {
-                node.leading.wake();
+                leases.leading.wake();
             }
             tokio::select! {
                 moved = moves.next() => if moved.is_none() { break },
-                () = clock::next_poll(node.timers().heartbeat) => {}
+                () = node.idle.next_poll(node.timers().heartbeat) => {}
             }
             if node.engine().is_none() {
                 break;

@@ -1,58 +1,64 @@
-//! The runtime of a cluster node.
+//! The runtime of a cluster node, as subsystems that form no cycle.
 //!
-//! * [`node`]: the state that all tasks share. [`lifecycle`] starts and stops the tasks, and [`tasks`] restarts them.
-//! * [`engine`]: runs the cluster database. `write` changes it from any node.
-//! * [`enter`]: forming and joining a cluster. [`hello`]: the identity handshake. [`heartbeat`]: failure detection.
-//!   [`upgrade`]: raising the protocol version. [`backup`]: backups and restores. [`discovery`]: new addresses.
-//! * [`planning`], [`leading`]: making and executing plans. [`leases`]: granting and renewing leases.
-//! * [`tiebreaker`]: tiebreakers without a process (file share, disk or cloud witness, or fence devices).
-//! * [`liveness`]: evidence from other members and the tiebreaker that an unreachable node is alive.
-//! * [`running`]: the resources of this node, its lease gate and its watchdog.
-//! * [`outages`]: records the outage history of groups, and copies it to the other nodes.
-//! * [`status`], [`types`]: status and resource type queries. [`forecast`]: whether groups survive the loss of a node.
+//! Each subsystem has a handle: a struct with its own state and, in private fields, the handles that it depends on. A
+//! task or a function receives the narrowest handle that it needs. [`subsystems`] connects the handles, [`lifecycle`]
+//! starts and stops the tasks, and [`tasks`] restarts them. From the bottom up:
+//!
+//! * [`member`]: this node's identity, the database, the other members and requests to them.
+//! * [`enter`]: forming, joining and restoring a cluster. [`hello`]: the identity handshake. [`force`]: forcing quorum.
+//! * [`fence_devices`], [`tiebreaker`]: the devices, and tiebreakers without a process.
+//! * [`liveness`], [`reachability`]: nodes that are alive but unreachable. [`reconcile`]: the voters and their records.
+//! * [`running`]: the resources of this node, its lease gate and its watchdog. [`types`]: resource types.
+//! * [`leases`]: granting and renewing leases. [`heartbeat`]: failure detection. [`engine`]: runs the database.
+//! * [`planning`]: the planner's inputs. [`forecast`], [`drills`]: whether groups survive the loss of a node.
+//! * [`outages`]: the outage history. [`status`]: the status and its alarms.
+//! * [`leading`]: executing plans and fencing. [`hooks`]: checks, group hooks and notifications.
 //!
 //! Components are managed by the crate `component-manager`. The crate `daemon` connects it to this one, and contains
 //! the API server.
 
-pub mod backup;
 pub mod config;
 pub mod confirm_down;
-pub mod discovery;
 mod disk_watch;
+mod drill_turns;
 pub mod drills;
 pub mod engine;
 mod engine_transport;
 pub mod enter;
 pub mod expected_revision;
+pub mod fence_devices;
 pub mod force;
 pub mod forecast;
 #[cfg(test)]
 #[path = "../../../core/model/tests/formats/mod.rs"]
 mod golden;
-mod hand_over;
 pub mod heartbeat;
+pub mod heartbeat_sender;
 pub mod hello;
 pub mod hooks;
+pub mod leader_state;
 pub mod leading;
 pub mod leases;
 pub mod lifecycle;
 pub mod liveness;
-pub mod node;
+pub mod manual_fence;
+pub mod member;
 pub mod outages;
 pub mod peer_endpoints;
 pub mod planning;
 pub mod problems;
 pub mod rate_limit;
-mod reconcile;
+pub mod reachability;
+pub mod reconcile;
 mod requirements;
 pub mod running;
+pub mod shutdown_progress;
 pub mod status;
+pub mod subsystems;
 pub mod tasks;
 pub mod tiebreaker;
 pub mod types;
-pub mod upgrade;
 mod used_types;
-mod write;
+pub mod vote_state;
 
-pub use node::Node;
-pub use write::{NoQuorumError, WriteError};
+pub use member::write::{NoQuorumError, WriteError};

@@ -1,73 +1,76 @@
 //! Starts and stops the background tasks of a node.
 
-use crate::node::Node;
-use crate::node::obstacle::MembershipObstacle;
-use crate::{disk_watch, engine, heartbeat, hello, leading, leases, reconcile, running, tasks, tiebreaker};
+use crate::member::LocalMember;
+use crate::member::obstacle::MembershipObstacle;
+use crate::subsystems::Subsystems;
+use crate::tasks::TaskDriver;
+use crate::{
+    disk_watch, drills, engine, fence_devices, forecast, heartbeat, hello, hooks, leading, leases, liveness,
+    outages, reachability, reconcile, requirements, running, tiebreaker, types,
+};
 use node_data::identity;
 use std::sync::Arc;
 
 /// Starts all background tasks that do not need an API socket.
-pub fn start_tasks(node: &Arc<Node>) {
-    tasks::keep_running(node, "cluster database", engine::run);
-    tasks::keep_running(node, "hello handshake", hello::send_hellos);
-    tasks::keep_running(node, "member discovery", crate::discovery::find_moved_members);
-    tasks::keep_running(node, "heartbeats", heartbeat::run);
-    tasks::keep_running(node, "cluster membership", reconcile::reconcile_members);
-    tasks::keep_running(node, "node record", reconcile::reconcile_own_record);
-    tasks::keep_running(node, "tiebreaker checks", tiebreaker::run_checks);
-    tasks::keep_running(node, "fence device tiebreaker", tiebreaker::fence_vote::run);
-    tasks::keep_running(node, "quorum watch", reconcile::watch_quorum);
-    tasks::keep_running(node, "disk space watch", disk_watch::watch_free_space);
-    tasks::keep_running(
-        node,
-        "resource monitor",
-        |node| async move { node.monitors.supervise_built_in().await },
-    );
-    tasks::keep_running(node, "resource types", reconcile::reconcile_types);
-    tasks::keep_running(node, "planning", leading::run);
-    tasks::keep_running(node, "fencing", leading::fencing::run);
-    tasks::keep_running(node, "fence devices", leading::fencing::devices::run_device_checks);
-    tasks::keep_running(node, "unreachable nodes", crate::liveness::watch_unreachable_nodes);
-    tasks::keep_running(node, "tiebreaker updates", crate::liveness::update_record);
-    tasks::keep_running(node, "fence verification", leading::fencing::records::maintain_boot_id);
-    tasks::keep_running(node, "unfencing", leading::fencing::target::maintain_unfenced);
-    tasks::keep_running(node, "forecast", crate::forecast::run);
-    tasks::keep_running(node, "write probe", |node| async move {
-        node.dir.write_probe().run(node.dir.path()).await;
+pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
+    tasks.keep_running("cluster database", &all.supervisor, engine::run);
+    tasks.keep_running("hello handshake", &all.hellos, hello::send_hellos);
+    tasks.keep_running("member discovery", &all.hellos, hello::discovery::find_moved_members);
+    tasks.keep_running("heartbeats", &all.heartbeats, heartbeat::run);
+    tasks.keep_running("cluster membership", &all.reconciler, reconcile::reconcile_members);
+    tasks.keep_running("node record", &all.node, reconcile::reconcile_own_record);
+    tasks.keep_running("tiebreaker checks", &all.tiebreaker, tiebreaker::run_checks);
+    tasks.keep_running("fence device tiebreaker", &all.tiebreaker, tiebreaker::fence_vote::run);
+    tasks.keep_running("quorum watch", &all.node, reconcile::watch_quorum);
+    tasks.keep_running("disk space watch", &all.node, disk_watch::watch_free_space);
+    tasks.keep_running("write probe", &all.node.dir, |dir| async move {
+        dir.write_probe().run(dir.path()).await;
     });
-    tasks::keep_running(node, "drills", crate::drills::run_due_drills);
-    tasks::keep_running(node, "static checks", crate::drills::checks::check_periodically);
-    tasks::keep_running(node, "drilled files", crate::drills::watch_footprints);
-    tasks::keep_running(node, "history recording", crate::outages::recording::run);
-    tasks::keep_running(node, "history file", crate::outages::saving::run);
-    tasks::keep_running(node, "history replication", crate::outages::replication::run);
-    tasks::keep_running(node, "failover probes", crate::forecast::probe::run);
-    tasks::keep_running(node, "notifications", crate::hooks::notifications::run);
-    tasks::keep_running(node, "incident notifications", crate::hooks::incidents::run);
-    tasks::keep_running(node, "node checks", crate::hooks::checks::run);
-    tasks::keep_running(node, "group hooks", crate::hooks::transitions::run);
-    tasks::keep_running(node, "lease grants", leases::run);
-    tasks::keep_running(node, "reachability", leading::reachability::run);
-    tasks::keep_running(node, "profile changes", leases::settle_profile);
-    tasks::keep_running(node, "profile requirements", crate::requirements::run);
-    start_resource_tasks(node);
+    tasks.keep_running("resource monitor", &all.monitors, |monitors| async move {
+        monitors.supervise_built_in().await;
+    });
+    tasks.keep_running("resource types", &all.type_directory, types::availability::reconcile_types);
+    tasks.keep_running("planning", &all.executor, leading::run);
+    tasks.keep_running("fencing", &all.node_fencing, leading::fencing::run);
+    tasks.keep_running("fence devices", &all.fences, fence_devices::run_device_checks);
+    tasks.keep_running("unreachable nodes", &all.node, liveness::watch_unreachable_nodes);
+    tasks.keep_running("tiebreaker updates", &all.node, liveness::update_record);
+    tasks.keep_running("fence verification", &all.fences, fence_devices::records::maintain_boot_id);
+    tasks.keep_running("forecast", &all.forecaster, forecast::run);
+    tasks.keep_running("drills", &all.drills, drills::run_due_drills);
+    tasks.keep_running("static checks", &all.drills, drills::checks::check_periodically);
+    tasks.keep_running("drilled files", &all.drills, drills::watch_footprints);
+    tasks.keep_running("history recording", &all.outages, outages::recording::run);
+    tasks.keep_running("history file", &all.outages, outages::saving::run);
+    tasks.keep_running("history replication", &all.outages, outages::replication::run);
+    tasks.keep_running("failover probes", &all.forecaster, forecast::probe::run);
+    tasks.keep_running("notifications", &all.notifier, hooks::notifications::run);
+    tasks.keep_running("incident notifications", &all.notifier, hooks::incidents::run);
+    tasks.keep_running("node checks", &all.node_checks, hooks::checks::run);
+    tasks.keep_running("group hooks", &all.group_hooks, hooks::transitions::run);
+    tasks.keep_running("lease grants", &all.leases, leases::run);
+    tasks.keep_running("reachability", &all.reachability, reachability::run);
+    tasks.keep_running("profile changes", &all.node, leases::settle_profile);
+    tasks.keep_running("profile requirements", &all.requirements, requirements::run);
+    start_resource_tasks(tasks, &all.running);
 }
 
 /// Starts the tasks that run and protect this node's resources.
-fn start_resource_tasks(node: &Arc<Node>) {
-    tasks::keep_running(node, "monitor events", running::handle_monitor_events);
-    tasks::keep_running(node, "deferred probes", running::drain_backlog);
-    tasks::keep_running(node, "status reports", running::reporting::run);
-    tasks::keep_running(node, "lease gate", running::gates::maintain_gates);
-    tasks::keep_running(node, "container images", running::images::watch_images);
-    tasks::keep_running(node, "interfaces", running::interfaces::watch_interfaces);
-    tasks::keep_running(node, "watchdog", running::watchdog::maintain_watchdog);
-    tasks::keep_running(node, "sleep prevention", running::sleep_inhibitor::inhibit_sleep);
-    tasks::keep_running(node, "address lifetimes", running::lifetimes::apply_extensions);
-    tasks::keep_running(node, "own addresses", running::own_addresses::watch_conflicts);
-    tasks::keep_running(node, "stray addresses", running::strays::watch_addresses);
-    tasks::keep_running(node, "connection tracking", running::tickle::track_connections);
-    tasks::keep_running(node, "link states", running::link_watch::watch_links);
+fn start_resource_tasks(tasks: &TaskDriver, running: &Arc<running::LocalResources>) {
+    tasks.keep_running("unfencing", running, running::unfencing::maintain_unfenced);
+    tasks.keep_running("monitor events", running, running::handle_monitor_events);
+    tasks.keep_running("deferred probes", running, running::effects::drain_backlog);
+    tasks.keep_running("status reports", running, running::reporting::run);
+    tasks.keep_running("lease gate", running, running::gates::maintain_gates);
+    tasks.keep_running("container images", running, running::images::watch_images);
+    tasks.keep_running("interfaces", running, running::interfaces::watch_interfaces);
+    tasks.keep_running("watchdog", running, running::watchdog::maintain_watchdog);
+    tasks.keep_running("sleep prevention", running, running::sleep_inhibitor::inhibit_sleep);
+    tasks.keep_running("address lifetimes", running, running::lifetimes::apply_extensions);
+    tasks.keep_running("own addresses", running, running::own_addresses::watch_conflicts);
+    tasks.keep_running("stray addresses", running, running::strays::watch_addresses);
+    tasks.keep_running("connection tracking", running, running::tickle::track_connections);
+    tasks.keep_running("link states", running, running::link_watch::watch_links);
 }
 
 /// The reason why the stored identity cannot be used.
@@ -84,7 +87,7 @@ enum UnusableIdentityError {
     Tls(#[from] peer_network::tls::TlsError),
 }
 
-fn activate_identity(node: &Arc<Node>) -> Result<(), UnusableIdentityError> {
+fn activate_identity(node: &Arc<LocalMember>) -> Result<(), UnusableIdentityError> {
     let Some(identity) = identity::load(&node.dir)? else { return Ok(()) };
     if identity.node_name != *node.name() {
         let (path, configured) = (node.dir.identity(), node.name().clone());
@@ -94,39 +97,36 @@ fn activate_identity(node: &Arc<Node>) -> Result<(), UnusableIdentityError> {
 }
 
 /// Loads and activates the stored identity, if there is one. An unusable identity becomes an obstacle.
-pub fn load_identity(node: &Arc<Node>) {
+pub fn load_identity(node: &Arc<LocalMember>) {
     if let Err(error) = activate_identity(node) {
         let cause = error.to_string();
-        let name = node.name();
-        let next = format!(
-            "on a healthy member: `steadfast node evict {name}` and `steadfast token create --node {name}`; \
-             then on this node: `steadfast join ADDRESS --token -` (the old files are kept)"
-        );
+        let next = crate::member::phase::rejoin_advice(node);
         node.log.raise(events::NeitherJoinNorForm { cause: cause.clone(), next: next.clone() });
         node.obstacle.send_replace(MembershipObstacle::Unusable { problem: cause, next });
     }
 }
 
 /// Shuts down gracefully: moves or stops the groups, transfers leadership, flushes the log and removes the socket.
-pub async fn stop(node: &Arc<Node>, reason: &str) {
-    let left = running::shutdown::evacuate_groups(node).await;
-    running::watchdog::shut_down(node).await;
-    running::tickle::flush_connections(node).await;
-    running::shutdown::peers::wait_for_evacuations(node).await;
-    crate::outages::flush_history(node).await;
-    node.is_exiting.store(true, std::sync::atomic::Ordering::Relaxed);
-    if node.quorum().leader.is_some_and(|leader| Some(leader) == node.id()) {
-        node.hand_over("its daemon is shutting down").await;
+pub async fn stop(all: &Subsystems, reason: &str) {
+    let left = running::shutdown::evacuate_groups(&all.running).await;
+    hooks::transitions::finish(&all.group_hooks).await;
+    running::watchdog::shut_down(&all.running).await;
+    running::tickle::flush_connections(&all.running).await;
+    running::shutdown::peers::wait_for_evacuations(&all.running).await;
+    outages::flush_history(&all.outages).await;
+    all.shutdown.is_exiting.store(true, std::sync::atomic::Ordering::Relaxed);
+    if all.node.quorum().leader.is_some_and(|leader| Some(leader) == all.node.id()) {
+        all.node.hand_over("its daemon is shutting down").await;
     }
-    running::shutdown::give_up_vote(node).await;
-    running::shutdown::peers::wait_until_vote_is_unneeded(node).await;
+    running::shutdown::give_up_vote(&all.node).await;
+    running::shutdown::peers::wait_until_vote_is_unneeded(&all.running).await;
     if left == running::shutdown::LeftRunning::Nothing {
-        node.monitors.stop().await;
+        all.monitors.stop().await;
     }
-    engine::stop(node).await;
+    engine::stop(&all.node).await;
     // Without a database no lease can be granted, so no gate is opened after this point.
-    running::gates::stop_keeper_if_unused(node);
-    node.log.raise(events::DaemonStopped { reason: reason.to_owned() });
-    node.log.flush().await;
-    let _ = std::fs::remove_file(&node.config.socket);
+    running::gates::stop_keeper_if_unused(&all.running);
+    all.node.log.raise(events::DaemonStopped { reason: reason.to_owned() });
+    all.node.log.flush().await;
+    let _ = std::fs::remove_file(&all.node.config.socket);
 }

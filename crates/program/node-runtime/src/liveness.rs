@@ -1,20 +1,20 @@
 //! Gathers evidence that nodes which this node cannot reach are alive, for `quorum force`, `node confirm-down` and
 //! `status`. `membership::liveness` evaluates it. Before protocol 4, other members and the tiebreaker provide none.
 
-use crate::node::Node;
-use crate::peer_endpoints;
-use crate::tiebreaker::fence_vote::is_fence;
-use crate::tiebreaker::{ACCESS_TIMEOUT, is_responsive};
-use api::{Problem, ProblemKind};
+use crate::member::LocalMember;
+use crate::member::sightings::{Sighting, unreachable_nodes};
+use crate::tiebreaker::is_responsive;
+use crate::vote_state::{ACCESS_TIMEOUT, is_fence};
+use api::endpoint::PeerEndpoint;
+use api::endpoint::caller::AnyIncarnation;
 use membership::incarnation::Incarnations;
 use membership::liveness::{HeartbeatAges, Liveness, RECORD_SILENCE, RECORD_UPDATE_INTERVAL, RecordWatch};
 use model::stored::{ClusterState, MemberHint, VotePlace};
 use model::{Moment, NodeId};
 use node_data::clock;
-use nonpoison::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for a member's response.
@@ -26,7 +26,7 @@ const QUERY_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The interval at which a node without quorum gathers evidence, and at which the tiebreaker's record is read.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The response to [`peer_endpoints::HEARTBEAT_AGES`]. Since protocol 4.
+/// The response to [`HEARTBEAT_AGES`]. Since protocol 4.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReport {
     /// How long the member has been running.
@@ -50,51 +50,6 @@ impl HeartbeatReport {
     }
 }
 
-/// Evidence that an unreachable node is alive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sighting {
-    /// `observer` receives the heartbeats of `node`.
-    Heartbeats { node: NodeId, observer: NodeId },
-    /// A leader is updating the tiebreaker's record, which does not identify it.
-    Record,
-}
-
-impl Sighting {
-    /// Whether this is evidence about this particular node.
-    pub(crate) fn is_about(self, id: NodeId) -> bool {
-        matches!(self, Self::Heartbeats { node, .. } if node == id)
-    }
-
-    /// The subject of "is alive", and the evidence as a clause.
-    pub(crate) fn describe(self, node: &Node) -> (String, String) {
-        match self {
-            Self::Heartbeats { node: alive, observer } => {
-                let name = execution::overview::node_name(&node.state(), alive);
-                let name = name.map_or_else(|| node.members.name(alive), String::from);
-                (name, format!("{} receives its heartbeats", node.members.name(observer)))
-            }
-            Self::Record => {
-                let names: Vec<_> =
-                    unreachable_nodes(node).into_iter().map(|id| node.members.name(id)).collect();
-                (names.join(" or "), "it has quorum and is updating the tiebreaker's record".to_owned())
-            }
-        }
-    }
-
-    /// The error of a command that requires the node to be off. `outcome` states what was not done.
-    pub(crate) fn to_problem(self, node: &Node, outcome: &str) -> Problem {
-        let (name, evidence) = self.describe(node);
-        let text = format!(
-            "{outcome}: {name} is alive ({evidence}), so groups could run on two nodes (split brain)"
-        );
-        let next = format!(
-            "repair the network between {} and {name}; or power off {name}, then repeat the command",
-            node.name()
-        );
-        Problem::new(ProblemKind::Conflict, text).next(next)
-    }
-}
-
 /// The evidence of all sources about a set of nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Evidence {
@@ -105,44 +60,9 @@ pub(crate) struct Evidence {
     is_undecided: bool,
 }
 
-/// The state that the tasks of this module share with `status`.
-#[derive(Debug)]
-pub(crate) struct LivenessState {
-    started: Moment,
-    /// The latest sightings. Empty while this node has quorum.
-    sightings: Mutex<Vec<Sighting>>,
-}
-
-impl Default for LivenessState {
-    fn default() -> Self {
-        Self { started: clock::moment(), sightings: Mutex::default() }
-    }
-}
-
-impl LivenessState {
-    fn lock_sightings(&self) -> MutexGuard<'_, Vec<Sighting>> {
-        self.sightings.lock()
-    }
-}
-
-/// This node's response to [`peer_endpoints::HEARTBEAT_AGES`].
-pub fn own_report(node: &Node) -> HeartbeatReport {
-    node.incarnations(|incarnations| HeartbeatReport::new(incarnations, node.heartbeats.liveness.started))
-}
-
-/// The latest evidence that nodes are alive although they are down in this node's view.
-pub(crate) fn current_sightings(node: &Node) -> Vec<Sighting> {
-    let (mut sightings, unreachable) =
-        (node.heartbeats.liveness.lock_sightings().clone(), unreachable_nodes(node));
-    sightings.retain(|sighting| match sighting {
-        Sighting::Heartbeats { node, .. } => unreachable.contains(node),
-        Sighting::Record => !unreachable.is_empty(),
-    });
-    sightings
-}
-
-fn unreachable_nodes(node: &Node) -> Vec<NodeId> {
-    node.other_nodes().into_iter().map(|other| other.id).filter(|id| !node.is_up(*id)).collect()
+/// This node's response to [`HEARTBEAT_AGES`].
+pub fn own_report(node: &LocalMember) -> HeartbeatReport {
+    node.incarnations(|incarnations| HeartbeatReport::new(incarnations, node.liveness.started))
 }
 
 /// The tiebreaker whose record a leader updates while a node is unreachable.
@@ -152,7 +72,7 @@ fn updated_record(state: &ClusterState) -> Option<(NodeId, &VotePlace)> {
 
 /// Queries this node and the selected members once. A member that does not respond shows nothing.
 async fn query_once(
-    node: &Node,
+    node: &LocalMember,
     is_selected: impl Fn(&MemberHint) -> bool,
     targets: &[NodeId],
     recent: Duration,
@@ -160,7 +80,7 @@ async fn query_once(
     let mut observers = if node.state().supports_protocol(4) { node.other_members() } else { Vec::new() };
     observers.retain(is_selected);
     let ids = observers.iter().map(|observer| observer.id).collect();
-    let responses = node.call_all(ids, peer_endpoints::HEARTBEAT_AGES, &(), QUERY_TIMEOUT).await;
+    let responses = node.call_all(ids, HEARTBEAT_AGES, &(), QUERY_TIMEOUT).await;
     let reports = responses.into_iter().filter_map(|(id, report)| Some((id, report.ok()?)));
     let own = node.id().map(|id| (id, own_report(node)));
     let (mut evidence, silence) = (Evidence::default(), node.heartbeat_timers().silence);
@@ -181,7 +101,7 @@ async fn query_once(
 
 /// Queries the reachable members until one receives a new heartbeat from one of `targets`, or all show them to be
 /// silent. This takes at most about twice the failure detection timeout.
-pub(crate) async fn query_members(node: &Node, targets: &[NodeId]) -> Evidence {
+pub(crate) async fn query_members(node: &LocalMember, targets: &[NodeId]) -> Evidence {
     // A witness with a full disk sends no heartbeats, but still receives them.
     let is_reachable = |member: &MemberHint| member.witness || node.is_up(member.id);
     let (started, timeout) = (clock::moment(), node.heartbeat_timers().silence * 2);
@@ -196,7 +116,7 @@ pub(crate) async fn query_members(node: &Node, targets: &[NodeId]) -> Evidence {
 }
 
 /// Reads the tiebreaker's record once. Returns `None` if there is no such record, or it cannot be read.
-async fn read_record(node: &Node, watch: &mut RecordWatch) -> Option<(NodeId, Liveness)> {
+async fn read_record(node: &LocalMember, watch: &mut RecordWatch) -> Option<(NodeId, Liveness)> {
     let state = node.state();
     let (tiebreaker, place) = updated_record(&state)?;
     let number = node.engine()?.read_vote_number(place, ACCESS_TIMEOUT).await.ok()?;
@@ -205,7 +125,7 @@ async fn read_record(node: &Node, watch: &mut RecordWatch) -> Option<(NodeId, Li
 
 /// Gathers the evidence of the members about `targets`, and then that of the tiebreaker's record. The record is
 /// evidence only for a node without quorum, because any leader may be updating it.
-pub(crate) async fn query_members_and_record(node: &Node, targets: &[NodeId]) -> Evidence {
+pub(crate) async fn query_members_and_record(node: &LocalMember, targets: &[NodeId]) -> Evidence {
     let mut evidence = query_members(node, targets).await;
     let (mut watch, started) = (RecordWatch::default(), clock::moment());
     while evidence.sightings.is_empty() && clock::moment().since(started) < RECORD_SILENCE * 3 {
@@ -223,7 +143,7 @@ pub(crate) async fn query_members_and_record(node: &Node, targets: &[NodeId]) ->
 }
 
 /// Keeps [`current_sightings`] up to date while this node has no quorum. Never returns.
-pub(crate) async fn watch_unreachable_nodes(node: Arc<Node>) {
+pub(crate) async fn watch_unreachable_nodes(node: Arc<LocalMember>) {
     let (mut watch, mut was_cut_off) = (RecordWatch::default(), false);
     loop {
         clock::next_tick(POLL_INTERVAL).await;
@@ -231,7 +151,7 @@ pub(crate) async fn watch_unreachable_nodes(node: Arc<Node>) {
         // The first interval is skipped, so that reading the record does not delay an election that needs its vote.
         if !std::mem::replace(&mut was_cut_off, !targets.is_empty()) || targets.is_empty() {
             watch = RecordWatch::default();
-            node.heartbeats.liveness.lock_sightings().clear();
+            node.liveness.lock_sightings().clear();
             continue;
         }
         // Querying only voters limits the number of requests in a large cluster.
@@ -243,13 +163,13 @@ pub(crate) async fn watch_unreachable_nodes(node: Arc<Node>) {
         if let Some((_, Liveness::Alive)) = read_record(&node, &mut watch).await {
             sightings.push(Sighting::Record);
         }
-        *node.heartbeats.liveness.lock_sightings() = sightings;
+        *node.liveness.lock_sightings() = sightings;
     }
 }
 
 /// On the leader, raises the sequence number of the tiebreaker's record while a node is unreachable, which shows that
 /// node that the cluster is running. Never returns.
-pub(crate) async fn update_record(node: Arc<Node>) {
+pub(crate) async fn update_record(node: Arc<LocalMember>) {
     loop {
         clock::next_tick(RECORD_UPDATE_INTERVAL).await;
         let Some(engine) = node.engine() else { continue };
@@ -272,6 +192,10 @@ pub(crate) async fn update_record(node: Arc<Node>) {
         }
     }
 }
+
+/// Returns how long ago a node or a witness last heard from each node. Since protocol 4.
+pub const HEARTBEAT_AGES: PeerEndpoint<AnyIncarnation, (), HeartbeatReport> =
+    PeerEndpoint::new("/peer/v1/heartbeat-ages");
 
 #[cfg(test)]
 crate::golden::formats!("liveness": HeartbeatReport);

@@ -11,32 +11,29 @@ pub mod replication;
 pub(crate) mod saving;
 mod traffic;
 
-use crate::node::Node;
+use crate::member::LocalMember;
+use crate::running::LocalResources;
 use continuity::NameMap;
-use execution::Runner;
-use history::{Recorder, Selection, Store, Tracker};
+use history::{Recorder, Selection, Store};
 use model::stored::ClusterState;
 use model::{ClusterId, Timestamp};
 use node_data::{HistoryFile, clock};
 use nonpoison::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
 /// The time for which a shutdown waits until the last observations are saved and sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The outage history on this node.
-#[derive(Default)]
 pub struct OutageHistory {
-    /// The tracker, and the number of the last report that it has seen. Only real-time threads take this lock.
-    tracker: Mutex<(Tracker, u64)>,
+    node: Arc<LocalMember>,
+    running: Arc<LocalResources>,
     /// The state of the recording task.
     observer: tokio::sync::Mutex<recording::Observer>,
     /// Since when this node has had no quorum, in Unix milliseconds; 0 while it has.
     no_quorum_since_ms: AtomicU64,
-    /// Whether the previous daemon left resources running.
-    left_resources: OnceLock<bool>,
     /// `None` until the history is first used.
     loaded: Mutex<Option<Loaded>>,
     /// Serializes the access to `loaded`, so that waiting callers do not occupy the threads that planning needs.
@@ -58,13 +55,18 @@ struct Loaded {
     previous_alive: Option<Timestamp>,
 }
 
-fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
-
 impl OutageHistory {
-    pub(crate) fn set_left_resources(&self, left_resources: bool) {
-        self.left_resources.get_or_init(|| left_resources);
+    pub(crate) fn new(node: &Arc<LocalMember>, running: &Arc<LocalResources>) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            running: running.clone(),
+            observer: tokio::sync::Mutex::default(),
+            no_quorum_since_ms: AtomicU64::default(),
+            loaded: Mutex::default(),
+            turn: Arc::default(),
+            save_turn: tokio::sync::Mutex::default(),
+            additions: AtomicU64::default(),
+        })
     }
 
     /// A number that changes whenever the history changes.
@@ -73,19 +75,7 @@ impl OutageHistory {
     }
 }
 
-/// Passes the changes of the runner to the tracker. Called with the runner locked.
-pub(crate) fn track_instances(node: &Node, runner: &Runner) {
-    let (tracker, seen) = &mut *lock_ignoring_poison(&node.outages.tracker);
-    let since = std::mem::replace(seen, runner.report_number());
-    if since != *seen {
-        let (now, state) = (crate::running::now(), node.runtime_state());
-        runner
-            .service_changes(now, since)
-            .for_each(|status| tracker.observe_status(now.wall, &state, status));
-    }
-}
-
-fn load_history(node: &Node, cluster: ClusterId) -> Loaded {
+fn load_history(node: &LocalMember, cluster: ClusterId) -> Loaded {
     let (file, saved) = HistoryFile::open(node.dir.outage_history(), cluster);
     let store = Store::new(node.incarnation(), clock::wall(), saved, file.is_damaged());
     let previous_alive = file.last_alive();
@@ -96,18 +86,18 @@ fn load_history(node: &Node, cluster: ClusterId) -> Loaded {
 ///
 /// `work` must not call methods of the node that take a lock.
 async fn with_history<R: Send + 'static>(
-    node: &Arc<Node>,
+    outages: &Arc<OutageHistory>,
     work: impl FnOnce(&mut Loaded) -> R + Send + 'static,
 ) -> Option<R> {
-    let cluster = node.identity.borrow().as_ref()?.cluster;
-    let (node, turn) = (node.clone(), node.outages.turn.clone().lock_owned().await);
+    let cluster = outages.node.identity.borrow().as_ref()?.cluster;
+    let (outages, turn) = (outages.clone(), outages.turn.clone().lock_owned().await);
     let result = scheduling::run_at_normal_priority(move || {
         let _turn = turn;
-        let mut loaded = lock_ignoring_poison(&node.outages.loaded);
+        let mut loaded = outages.loaded.lock();
         loaded.take_if(|loaded| loaded.cluster != cluster);
-        let loaded = loaded.get_or_insert_with(|| load_history(&node, cluster));
+        let loaded = loaded.get_or_insert_with(|| load_history(&outages.node, cluster));
         let result = work(loaded);
-        node.outages.additions.store(loaded.store.addition_count(), Ordering::Relaxed);
+        outages.additions.store(loaded.store.addition_count(), Ordering::Relaxed);
         result
     });
     match result.await.map_err(tokio::task::JoinError::try_into_panic) {
@@ -117,12 +107,12 @@ async fn with_history<R: Send + 'static>(
 }
 
 /// The history as this node knows it; `None` if this node is not a member of a cluster. It makes no remote request.
-pub async fn query_history(node: &Arc<Node>, mut selection: Selection) -> Option<api::History> {
-    let (state, names) = state_and_names(node);
+pub async fn query_history(outages: &Arc<OutageHistory>, mut selection: Selection) -> Option<api::History> {
+    let (state, names) = state_and_names(&outages.node);
     selection.group = selection.group.map(|group| names.to_inverse().map_group(&group));
-    let since_ms = node.outages.no_quorum_since_ms.load(Ordering::Relaxed);
+    let since_ms = outages.no_quorum_since_ms.load(Ordering::Relaxed);
     let no_quorum_since = (since_ms > 0).then(|| Timestamp::from_unix_ms(since_ms));
-    with_history(node, move |loaded| {
+    with_history(outages, move |loaded| {
         let mut found =
             history::build_history(&loaded.store, &state, &selection, clock::wall(), no_quorum_since);
         let groups = found.groups.iter_mut().map(|group| &mut group.name);
@@ -133,9 +123,9 @@ pub async fn query_history(node: &Arc<Node>, mut selection: Selection) -> Option
 }
 
 /// The counters of all groups since this daemon started.
-pub async fn group_counters(node: &Arc<Node>) -> Vec<api::GroupCounters> {
-    let (state, names) = state_and_names(node);
-    let counters = with_history(node, move |loaded| {
+pub async fn group_counters(outages: &Arc<OutageHistory>) -> Vec<api::GroupCounters> {
+    let (state, names) = state_and_names(&outages.node);
+    let counters = with_history(outages, move |loaded| {
         let mut all = loaded.recorder.group_counters(&mut loaded.store, &state, clock::wall());
         rename_groups(&names, all.iter_mut().map(|counters| &mut counters.group));
         all
@@ -145,10 +135,10 @@ pub async fn group_counters(node: &Arc<Node>) -> Vec<api::GroupCounters> {
 
 /// The database with runtime names, which the history uses so that it outlasts renames, and the mapping from these to
 /// the configured names.
-fn state_and_names(node: &Node) -> (Arc<ClusterState>, NameMap) {
+fn state_and_names(node: &LocalMember) -> (Arc<ClusterState>, NameMap) {
     let state = node.state();
     let names = NameMap::to_configured(&state.runtime_names);
-    (node.running.runtime_states.translate(state), names)
+    (node.runtime_states.translate(state), names)
 }
 
 fn rename_groups<'g>(names: &NameMap, groups: impl Iterator<Item = &'g mut String>) {
@@ -160,10 +150,10 @@ fn rename_groups<'g>(names: &NameMap, groups: impl Iterator<Item = &'g mut Strin
 }
 
 /// Records, saves and sends the last observations before the daemon exits.
-pub(crate) async fn flush_history(node: &Arc<Node>) {
+pub(crate) async fn flush_history(outages: &Arc<OutageHistory>) {
     let flush = async {
-        recording::record_once(node).await;
-        futures::future::join(saving::save_once(node, true), replication::send_to_all(node)).await
+        recording::record_once(outages).await;
+        futures::future::join(saving::save_once(outages, true), replication::send_to_all(outages)).await
     };
     // After a timeout, the next daemon records the end of the instances from the time at which this one last ran.
     let _ = tokio::time::timeout(FLUSH_TIMEOUT, flush).await;

@@ -11,11 +11,43 @@ pub mod moves;
 pub mod settled;
 pub mod view;
 
-use crate::node::Node;
+use crate::fence_devices::FenceDevices;
+use crate::leader_state::LeaderState;
+use crate::leases::Leases;
+use crate::member::LocalMember;
+use crate::running::LocalResources;
 use model::stored::ClusterState;
+use model::{GroupName, NodeId};
 use node_data::clock;
-use planner::{Now, Plan, View};
+use planner::{Now, Plan, Takeover, View};
 use std::sync::Arc;
+
+/// The sources of the planner's inputs.
+pub struct Planning {
+    node: Arc<LocalMember>,
+    leading: Arc<LeaderState>,
+    fences: Arc<FenceDevices>,
+    running: Arc<LocalResources>,
+    leases: Arc<Leases>,
+}
+
+impl Planning {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        leading: &Arc<LeaderState>,
+        fences: &Arc<FenceDevices>,
+        running: &Arc<LocalResources>,
+        leases: &Arc<Leases>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            leading: leading.clone(),
+            fences: fences.clone(),
+            running: running.clone(),
+            leases: leases.clone(),
+        })
+    }
+}
 
 /// Plans on a separate thread, because in a large cluster planning would delay heartbeats too long.
 pub async fn plan(state: Arc<ClusterState>, view: View) -> (View, Plan) {
@@ -37,13 +69,6 @@ pub fn plan_blocking(state: &ClusterState, view: &View) -> Plan {
     planner::plan(&state.spec, view)
 }
 
-/// Whether this node is the leader and has quorum.
-pub fn is_leader(node: &Node) -> bool {
-    let own = node.id();
-    // Called many times a second, so the more expensive quorum check runs only on the leader.
-    own.is_some() && node.leader() == own && node.quorum().leader == own
-}
-
 /// The current time in this machine's time zone, or in UTC if the time zone cannot be read.
 pub fn now() -> Now {
     let unix_ms = clock::wall().unix_ms();
@@ -51,4 +76,18 @@ pub fn now() -> Now {
     let zone = jiff::tz::TimeZone::try_system().ok();
     let ahead_s = at.zip(zone).map_or(0, |(at, zone)| zone.to_offset(at).seconds());
     Now::at(unix_ms, ahead_s)
+}
+
+/// The groups of lost nodes that cannot be taken over automatically, each with its owner and the reason.
+pub fn unsafe_takeovers(planning: &Planning, state: &ClusterState) -> Vec<(GroupName, NodeId, String)> {
+    let ownerships =
+        state.groups.iter().flat_map(|(group, record)| record.ownerships.keys().map(move |id| (group, *id)));
+    let observed = crate::planning::view::current_observations(planning, state);
+    let lost =
+        ownerships.filter(|(_, id)| !observed.is_available(*id) && !planning.fences.will_fence(state, *id));
+    lost.filter_map(|(group, id)| match planning.leases.earliest_takeover(state, group, id) {
+        Takeover::Never(reason) => Some((group.clone(), id, reason)),
+        Takeover::Now | Takeover::At(_) => None,
+    })
+    .collect()
 }

@@ -4,9 +4,30 @@
 mod members;
 mod own_record;
 mod quorum_watch;
-mod types;
+pub mod upgrade;
+
+use crate::hello::Hellos;
+use crate::leader_state::LeaderState;
+use crate::member::LocalMember;
+use std::sync::Arc;
 
 pub(crate) use members::reconcile_members;
 pub(crate) use own_record::{reconcile_own_record, update_node_command};
 pub(crate) use quorum_watch::watch_quorum;
-pub(crate) use types::reconcile_types;
+
+/// Keeps the membership and the records of the members current.
+pub struct Reconciler {
+    node: Arc<LocalMember>,
+    leading: Arc<LeaderState>,
+    hellos: Arc<Hellos>,
+}
+
+impl Reconciler {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        leading: &Arc<LeaderState>,
+        hellos: &Arc<Hellos>,
+    ) -> Arc<Self> {
+        Arc::new(Self { node: node.clone(), leading: leading.clone(), hellos: hellos.clone() })
+    }
+}

@@ -2,8 +2,9 @@
 //!
 //! `membership::requirements` has the limits and makes the decision.
 
-use crate::node::Node;
+use crate::member::LocalMember;
 use crate::peer_endpoints;
+use crate::running::LocalResources;
 use api::Alarm;
 use api::endpoint::EmptyBody;
 use membership::requirements::{Measurements, NodeProperties, Shortfall};
@@ -30,12 +31,19 @@ const ROUND_TRIP_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_FILE: &str = "fsync-probe";
 
 /// The measurements of this node, and the shortfalls that were last derived from them.
-#[derive(Debug, Default)]
-pub(crate) struct RequirementWatch(Mutex<(Measurements, Vec<Shortfall>)>);
+pub(crate) struct RequirementWatch {
+    node: Arc<LocalMember>,
+    running: Arc<LocalResources>,
+    results: Mutex<(Measurements, Vec<Shortfall>)>,
+}
 
 impl RequirementWatch {
+    pub(crate) fn new(node: &Arc<LocalMember>, running: &Arc<LocalResources>) -> Arc<Self> {
+        Arc::new(Self { node: node.clone(), running: running.clone(), results: Mutex::default() })
+    }
+
     fn lock(&self) -> MutexGuard<'_, (Measurements, Vec<Shortfall>)> {
-        self.0.lock()
+        self.results.lock()
     }
 
     /// Records that a heartbeat was sent late by `length`.
@@ -45,41 +53,42 @@ impl RequirementWatch {
 }
 
 /// The alarms for the requirements that this node does not meet.
-pub(crate) fn requirement_alarms(node: &Node) -> Vec<Alarm> {
+pub(crate) fn requirement_alarms(requirements: &RequirementWatch) -> Vec<Alarm> {
     let alarm = |shortfall: &Shortfall| Alarm {
         event: events::ProfileRequirementUnmet::ENTRY.id,
-        node: node.name().to_string(),
+        node: requirements.node.name().to_string(),
         text: format!("a requirement of the profile `dedicated` is not met: {shortfall}"),
     };
-    node.requirements.lock().1.iter().map(alarm).collect()
+    requirements.lock().1.iter().map(alarm).collect()
 }
 
 /// Takes samples, and updates the alarms. Never returns.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(requirements: Arc<RequirementWatch>) {
     let mut probe_file = None;
     loop {
         clock::next_tick(SAMPLE_INTERVAL).await;
-        if node.timers() != Timers::for_profile(Profile::Dedicated) {
+        if requirements.node.timers() != Timers::for_profile(Profile::Dedicated) {
             probe_file = None;
-            node.requirements.lock().0 = Measurements::default();
-            publish(&node, &Vec::new());
+            requirements.lock().0 = Measurements::default();
+            publish(&requirements, &Vec::new());
             continue;
         }
-        probe_file = sample_fsync(&node, probe_file).await;
-        sample_round_trips(&node).await;
+        probe_file = sample_fsync(&requirements, probe_file).await;
+        sample_round_trips(&requirements).await;
         // The gate is installed once the database is open.
-        if node.engine().is_some() {
-            let gate = node.running.capabilities().gate;
+        if requirements.node.engine().is_some() {
+            let gate = requirements.running.capabilities().gate;
             let properties = NodeProperties { is_real_time: scheduling::is_real_time(), gate };
-            let shortfalls = node.requirements.lock().0.shortfalls(clock::moment(), properties);
-            publish(&node, &shortfalls);
+            let shortfalls = requirements.lock().0.shortfalls(clock::moment(), properties);
+            publish(&requirements, &shortfalls);
         }
     }
 }
 
 /// Replaces the alarms. Logs an event for each new kind of shortfall, and one when the last has cleared.
-fn publish(node: &Node, current: &[Shortfall]) {
-    let previous = std::mem::replace(&mut node.requirements.lock().1, current.to_vec());
+fn publish(requirements: &RequirementWatch, current: &[Shortfall]) {
+    let node = &requirements.node;
+    let previous = std::mem::replace(&mut requirements.lock().1, current.to_vec());
     for shortfall in current {
         if !previous.iter().any(|known| discriminant(known) == discriminant(shortfall)) {
             node.log.raise(events::ProfileRequirementUnmet { problem: shortfall.to_string() });
@@ -91,13 +100,13 @@ fn publish(node: &Node, current: &[Shortfall]) {
 }
 
 /// Times one synchronous write. Returns the file for the next sample.
-async fn sample_fsync(node: &Node, file: Option<File>) -> Option<File> {
-    let path = node.dir.path().join(PROBE_FILE);
+async fn sample_fsync(requirements: &RequirementWatch, file: Option<File>) -> Option<File> {
+    let path = requirements.node.dir.path().join(PROBE_FILE);
     let timed = scheduling::spawn_blocking(move || time_fsync(file, &path)).await.ok()?;
     // A full or failing disk has an alarm of its own.
     let (file, latency) =
         timed.inspect_err(|error| tracing::debug!(%error, "could not time an fsync")).ok()?;
-    node.requirements.lock().0.fsync.record(latency);
+    requirements.lock().0.fsync.record(latency);
     Some(file)
 }
 
@@ -113,9 +122,10 @@ fn time_fsync(file: Option<File>, path: &Path) -> io::Result<(File, Duration)> {
 }
 
 /// Times one request to each other node that is up, in sequence so that they do not delay each other.
-async fn sample_round_trips(node: &Node) {
+async fn sample_round_trips(requirements: &RequirementWatch) {
+    let node = &requirements.node;
     let peers: Vec<_> = node.other_nodes().into_iter().filter(|peer| node.is_up(peer.id)).collect();
-    node.requirements.lock().0.round_trips.retain(|name, _| peers.iter().any(|peer| peer.name == *name));
+    requirements.lock().0.round_trips.retain(|name, _| peers.iter().any(|peer| peer.name == *name));
     for peer in peers {
         let began = clock::moment();
         if node
@@ -124,7 +134,7 @@ async fn sample_round_trips(node: &Node) {
             .is_ok()
         {
             let round_trip = clock::moment().since(began);
-            node.requirements.lock().0.round_trips.entry(peer.name).or_default().record(round_trip);
+            requirements.lock().0.round_trips.entry(peer.name).or_default().record(round_trip);
         }
     }
 }

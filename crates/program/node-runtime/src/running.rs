@@ -6,6 +6,7 @@
 //! writes) run as separate tasks, whose results are new input. The only effects that are applied later are the
 //! registrations and probes of a large edit (`execution::runner::Backlog`).
 //!
+//! * `effects`: applies the effects. `writes`: those that change the database.
 //! * `agents`: the view of the cluster that agents query. `notes`: the scores and attributes that they set.
 //! * `dampening`: delays the effect of changed attributes on placement.
 //! * `alarms`: settings that cannot protect their resources.
@@ -18,7 +19,6 @@
 //! * `reporting`: resource reports to the leader.
 //! * `reservations`: the requests of disk resources, and the tiebreaker's disk.
 //! * `restarts`: pausing a node after repeated watchdog resets.
-//! * `runtime_state`: the database with the names under which this node runs the groups.
 //! * `lifetimes`: kernel lifetimes of virtual IPs, a second protection behind the gate.
 //! * `link_watch`: network interfaces that are down.
 //! * `storage`: the storage that programs on this node can write to.
@@ -26,6 +26,7 @@
 //! * `own_addresses`: this node's own addresses, which are never treated as virtual IPs.
 //! * `strays`: virtual IPs that were added to this node manually.
 //! * `tickle`: resets the clients of a virtual IP after it has moved.
+//! * `service_log`: the input of the outage history. `unfencing`: this node as the target of its fence devices.
 //! * `shutdown`: moving and stopping groups when the daemon shuts down.
 //! * `lost_instances`: OCF notifications about the instances of lost nodes.
 //! * `notify`: OCF notifications between the instances of a clone.
@@ -36,6 +37,7 @@ pub mod agents;
 pub mod alarms;
 pub(crate) mod dampening;
 pub(crate) mod disks;
+pub(crate) mod effects;
 mod enforcement;
 mod gate_deadlines;
 pub mod gates;
@@ -54,47 +56,52 @@ mod replication;
 pub mod reporting;
 mod reservations;
 mod restarts;
-mod runtime_state;
+mod service_log;
 pub mod shutdown;
 pub mod sleep_inhibitor;
 mod start_notes;
 mod storage;
 pub mod strays;
 pub mod tickle;
+pub(crate) mod unfencing;
 mod units;
 pub mod watchdog;
+mod writes;
 
-use crate::WriteError;
-use crate::config::Config;
-use crate::leading::fencing::target::{FenceTarget, unfence};
-use crate::leases::renewal as lease;
-use crate::node::Node;
-
+use crate::drill_turns::DrillTurns;
+use crate::fence_devices::FenceDevices;
+use crate::leader_state::LeaderState;
+use crate::member::LocalMember;
+use crate::member::write::WriteError;
+use crate::shutdown_progress::ShutdownProgress;
+use effects::apply_effects;
 use execution::runner::Backlog;
-use execution::{Clock, Effect, Notice, ObservedFailure, Report, Runner};
+use execution::takeover_wait::settings_of;
+use execution::{Clock, Report, Runner};
 use gates::Gates;
+use lease::Settings;
 use lifetimes::Lifetimes;
-use model::stored::{Actor, ClusterState, Command, NodeCapabilities, Outcome, Proposal};
-use model::{ClusterId, Generation, GroupName, Moment, NodeId, RequestId, Revision};
-use monitor_supervisor::Change;
+use model::stored::{ClusterState, NodeCapabilities, Outcome, Proposal};
+use model::{ClusterId, Generation, GroupName, Moment, NodeId, Revision};
+use monitor_supervisor::{Change, Monitors};
 use node_data::clock;
 use nonpoison::Mutex;
-use resource_api::{ResourceId, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::AbortHandle;
+use unfencing::FenceTarget;
 use watchdog::Watchdog;
-
-/// The delay before a failed write about this node is retried, for example while there is no quorum.
-const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
-
-/// The pause before each batch of deferred effects, in which the monitor executes the previous one.
-const BACKLOG_BATCH_DELAY: Duration = Duration::from_millis(5);
 
 /// The resources that run here.
 pub struct LocalResources {
+    node: Arc<LocalMember>,
+    leading: Arc<LeaderState>,
+    monitors: Arc<Monitors>,
+    shutdown: Arc<ShutdownProgress>,
+    turns: Arc<DrillTurns>,
+    fences: Arc<FenceDevices>,
     inner: Mutex<Inner>,
     has_backlog: Notify,
     /// The number of the latest report.
@@ -104,10 +111,10 @@ pub struct LocalResources {
     /// The input of the task that tracks the connections of virtual IPs.
     pub tickles: tickle::TickleQueue,
     pub(crate) fence_target: FenceTarget,
-    pub(crate) drills: crate::drills::Drills,
+    pub(crate) service_log: service_log::ServiceLog,
+    /// The time at which the leader acknowledged this node's latest report; `None` if that report failed.
+    pub(crate) report_acknowledged: Mutex<Option<Moment>>,
     pub(crate) dampened: dampening::DampenedAttributes,
-    pub(crate) transitions: crate::hooks::transitions::TransitionSignals,
-    pub(crate) runtime_states: runtime_state::RuntimeStates,
     own_addresses: own_addresses::OwnAddresses,
     busy_probe_ports: probe_ports::BusyProbePorts,
     /// The storage of Podman, once a container has needed it.
@@ -138,51 +145,67 @@ struct Inner {
     notes_received: BTreeSet<NodeId>,
 }
 
+impl Inner {
+    fn new(gates: Gates) -> Self {
+        Self {
+            runner: None,
+            membership: None,
+            gates,
+            backlog: Backlog::default(),
+            calls: BTreeMap::new(),
+            attributes: BTreeMap::new(),
+            notes_received: BTreeSet::new(),
+        }
+    }
+}
+
 /// The current time on the boot clock and the wall clock.
 pub fn now() -> Clock {
     Clock { boot: clock::moment(), wall: clock::wall() }
 }
 
 impl LocalResources {
-    /// Creates the state of a node that runs no resources yet.
-    pub fn new(config: &Config) -> Self {
-        let (runner, calls) = (None, BTreeMap::new());
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        leading: &Arc<LeaderState>,
+        monitors: &Arc<Monitors>,
+        shutdown: &Arc<ShutdownProgress>,
+        turns: &Arc<DrillTurns>,
+        fences: &Arc<FenceDevices>,
+    ) -> Arc<Self> {
         let tickles = tickle::TickleQueue::default();
-        let gates = Gates::new(config.node.as_str(), &config.socket, tickles.clone());
-        let watchdog = Watchdog::new(config.watchdog.as_ref());
-        let (attributes, notes_received) = (BTreeMap::new(), BTreeSet::new());
-        let inner = Mutex::new(Inner {
-            runner,
-            membership: None,
-            gates,
-            backlog: Backlog::default(),
-            calls,
-            attributes,
-            notes_received,
-        });
-        Self {
-            inner,
-            has_backlog: Notify::new(),
-            changes: watch::Sender::new(0),
-            watchdog,
+        Arc::new(Self {
+            node: node.clone(),
+            leading: leading.clone(),
+            monitors: monitors.clone(),
+            shutdown: shutdown.clone(),
+            turns: turns.clone(),
+            fences: fences.clone(),
+            inner: Mutex::new(Inner::new(Gates::new(
+                node.name().as_str(),
+                &node.config.socket,
+                tickles.clone(),
+            ))),
+            has_backlog: Notify::default(),
+            changes: watch::Sender::default(),
+            watchdog: Watchdog::new(node.config.watchdog.as_ref()),
             tickles,
             fence_target: FenceTarget::default(),
-            drills: crate::drills::Drills::default(),
+            service_log: service_log::ServiceLog::default(),
+            report_acknowledged: Mutex::default(),
             dampened: dampening::DampenedAttributes::default(),
-            transitions: crate::hooks::transitions::TransitionSignals::default(),
-            runtime_states: runtime_state::RuntimeStates::default(),
-            own_addresses: own_addresses::OwnAddresses::new(config),
+            own_addresses: own_addresses::OwnAddresses::new(&node.config),
             busy_probe_ports: probe_ports::BusyProbePorts::default(),
             image_store: watch::Sender::default(),
             known_instances: Mutex::default(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
             pending_releases: Mutex::default(),
-        }
+        })
     }
 
-    async fn propose_with_permit(&self, node: &Node, proposal: Proposal) -> Result<Outcome, WriteError> {
+    async fn propose_with_permit(&self, proposal: Proposal) -> Result<Outcome, WriteError> {
         let _permit = self.write_permits.acquire().await;
-        node.propose(proposal).await
+        self.node.propose(proposal).await
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -228,105 +251,68 @@ impl LocalResources {
 }
 
 /// Calls `update` with the runner locked, and applies the resulting effects. Returns `None` if there is no runner yet.
-pub fn with_runner<R>(node: &Arc<Node>, update: impl FnOnce(&mut Runner) -> R) -> Option<R> {
-    let mut inner = node.running.lock();
+pub fn with_runner<R>(running: &Arc<LocalResources>, update: impl FnOnce(&mut Runner) -> R) -> Option<R> {
+    let mut inner = running.lock();
     let result = update(inner.runner.as_mut()?);
     let had_backlog = !inner.backlog.is_empty();
-    apply_effects(node, &mut inner, Vec::new());
+    apply_effects(running, &mut inner, Vec::new());
     if !had_backlog && !inner.backlog.is_empty() {
-        node.running.has_backlog.notify_one();
+        running.has_backlog.notify_one();
     }
     Some(result)
 }
 
-/// Applies the effects that a large edit has deferred. Never returns.
-pub(crate) async fn drain_backlog(node: Arc<Node>) {
-    loop {
-        while node.running.lock().backlog.is_empty() {
-            node.running.has_backlog.notified().await;
-        }
-        tokio::time::sleep(BACKLOG_BATCH_DELAY).await;
-        let mut inner = node.running.lock();
-        let batch = inner.backlog.next_batch();
-        apply_effects(&node, &mut inner, batch);
-    }
-}
-
-/// Applies `effects`, and then those of the runner.
-fn apply_effects(node: &Arc<Node>, inner: &mut Inner, mut effects: Vec<Effect>) {
-    let Some(runner) = inner.runner.as_mut() else { return };
-    let mut renewed = BTreeMap::new();
-    loop {
-        // Update the watchdog deadline first: groups that the effects open depend on it.
-        node.running.watchdog.update_deadline(|| runner.watchdog_deadline(&inner.gates.capabilities()));
-        effects.extend(inner.backlog.admit(runner.take_effects()));
-        if effects.is_empty() {
-            break;
-        }
-        for effect in effects.drain(..) {
-            apply_effect(node, runner, &mut inner.gates, &mut inner.calls, &mut renewed, effect);
-        }
-    }
-    // All groups share the node's lease, so one message renews any number of them.
-    for (until, groups) in renewed {
-        node.monitors.renew_leases(groups, until, clock::moment());
-    }
-    let number = runner.report_number();
-    crate::outages::track_instances(node, runner);
-    node.running.changes.send_if_modified(|known| std::mem::replace(known, number) != number);
-}
-
 /// Passes the current lease settings to the runner after the timers have changed.
-pub fn set_settings(node: &Arc<Node>) {
-    let settings = lease::build_lease_settings(node);
-    with_runner(node, |runner| runner.set_settings(settings));
+pub fn set_settings(running: &Arc<LocalResources>) {
+    let settings = build_lease_settings(running);
+    with_runner(running, |runner| runner.set_settings(settings));
 }
 
 /// Passes a newly applied database state to the monitors and the runner.
-pub fn on_database_applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
-    ensure_runner(node, id);
-    if let Some(cluster) = &state.cluster {
-        follow_membership(node, cluster.id, id);
-        // Update the monitors first: agents that are started below query the cluster state.
-        node.monitors.set_secrets(&state.secrets);
-        own_addresses::exempt_from_gate(node, state);
-        agents::update_monitors(node);
-        notes::follow_database(node, state);
-        lost_instances::follow_database(node, &node.runtime_state());
-        let settings = lease::build_lease_settings(node);
-        let matches_record = gates::protection_matches_record(node, id, state);
-        let owns_first_group = with_runner(node, |runner| {
-            runner.set_protection_matches_record(matches_record);
-            // `assume_pause_below` may have changed.
-            runner.set_settings(settings);
-            execution::member::apply_database(runner, now(), id, state)
-        });
-        if owns_first_group == Some(true) {
-            lease::on_heartbeat(node, false);
-        }
-    }
+///
+/// Returns whether this node has received its first group, and so needs a lease.
+pub(crate) fn follow_database(running: &Arc<LocalResources>, id: NodeId, state: &ClusterState) -> bool {
+    ensure_runner(running, id);
+    let Some(cluster) = &state.cluster else { return false };
+    follow_membership(running, cluster.id, id);
+    // Update the monitors first: agents that are started below query the cluster state.
+    running.monitors.set_secrets(&state.secrets);
+    own_addresses::exempt_from_gate(running, state);
+    agents::update_monitors(running);
+    notes::follow_database(running, state);
+    lost_instances::follow_database(running, &running.node.runtime_state());
+    let settings = build_lease_settings(running);
+    let matches_record = gates::protection_matches_record(running, id, state);
+    let owns_first_group = with_runner(running, |runner| {
+        runner.set_protection_matches_record(matches_record);
+        // `assume_pause_below` may have changed.
+        runner.set_settings(settings);
+        execution::member::apply_database(runner, now(), id, state)
+    });
+    owns_first_group == Some(true)
 }
 
 /// Creates the runner and opens the gate, unless that has been done already.
-fn ensure_runner(node: &Arc<Node>, id: NodeId) {
-    let settings = lease::build_lease_settings(node);
-    let mut inner = node.running.lock();
+fn ensure_runner(running: &Arc<LocalResources>, id: NodeId) {
+    let node = &running.node;
+    let settings = build_lease_settings(running);
+    let mut inner = running.lock();
     if inner.runner.is_none() {
-        notes::restore(node);
-        inner.gates.set_cgroup_dir(node.monitors.resources_cgroup(), node.monitors.run_dir());
+        notes::restore(running);
+        inner.gates.set_cgroup_dir(running.monitors.resources_cgroup(), node.run_dir());
         inner.gates.install();
         let mut runner = Runner::new(id, node.incarnation(), settings, clock::moment());
         let notes = start_notes::read(node);
-        node.outages.set_left_resources(!notes.is_empty());
+        running.service_log.left_resources.get_or_init(|| !notes.is_empty());
         runner.load_start_notes(notes);
         inner.runner = Some(runner);
     }
 }
 
 /// Resets the runner if this node has joined again: the leader ignores reports and lease requests with the old node ID.
-fn follow_membership(node: &Node, cluster: ClusterId, id: NodeId) {
-    let settings = lease::build_lease_settings(node);
-    let Inner { runner, membership, .. } = &mut *node.running.lock();
+fn follow_membership(running: &LocalResources, cluster: ClusterId, id: NodeId) {
+    let settings = build_lease_settings(running);
+    let Inner { runner, membership, .. } = &mut *running.lock();
     let has_changed = *membership.get_or_insert((cluster, id)) != (cluster, id);
     if let Some(runner) = runner.as_mut().filter(|runner| has_changed && runner.is_all_closed()) {
         runner.rejoin(id, settings, clock::moment());
@@ -335,185 +321,30 @@ fn follow_membership(node: &Node, cluster: ClusterId, id: NodeId) {
 }
 
 /// Passes the events of the monitors to the runner. Never returns.
-pub async fn handle_monitor_events(node: Arc<Node>) {
-    let mut changes = node.monitors.subscribe();
+pub async fn handle_monitor_events(running: Arc<LocalResources>) {
+    let mut changes = running.monitors.subscribe();
     loop {
         match changes.next_change().await {
             Change::Changed { id, outcome, .. } | Change::Adopted { id, outcome } => {
-                enforcement::deliver_outcome(&node, &id, &outcome, |runner| {
+                enforcement::deliver_outcome(&running, &id, &outcome, |runner| {
                     runner.on_monitor_event(now(), &id, &outcome);
                 });
             }
             Change::Expired(group, at) => {
-                with_runner(&node, |runner| enforcement::on_group_expired(runner, &group, at));
+                with_runner(&running, |runner| enforcement::on_group_expired(runner, &group, at));
             }
-            Change::Noted(note) => notes::broadcast_note(&node, &note),
-            Change::Replication(id, message) => replication::handle_message(&node, &id, message),
+            Change::Noted(note) => notes::broadcast_note(&running, &note),
+            Change::Replication(id, message) => replication::handle_message(&running, &id, message),
             // A duplicate address is only logged as an event.
             Change::DuplicateAddress(_) => {}
         }
     }
 }
 
-fn apply_effect(
-    node: &Arc<Node>,
-    runner: &mut Runner,
-    gates: &mut Gates,
-    calls: &mut BTreeMap<u64, AbortHandle>,
-    renewed: &mut BTreeMap<Moment, Vec<GroupName>>,
-    effect: Effect,
-) {
-    match effect {
-        Effect::RegisterResource(instance) => {
-            // The same configuration change may have registered the type, and a resource fails if no monitor serves
-            // its type. `reconcile::types` registers types too, but later.
-            node.monitors.register(&node.state().spec.types);
-            let id = instance.id.clone();
-            node.monitors.open(instance);
-            if let Some(score) = notes::promotion_score(node, &id) {
-                runner.set_promotion_score(&id, Some(score));
-            }
-        }
-        Effect::UnregisterResource(id) => node.monitors.close(&id),
-        Effect::SaveStartNote(id, spec) => start_notes::write(node, &id, spec),
-        Effect::DeleteStartNote(id) => start_notes::remove(node, &id),
-        Effect::StrayAddress(id, address) => strays::report_stray_address(node, id, address),
-        Effect::SetHealthChecks(id, on) => node.monitors.watch(&id, on),
-        Effect::Call { call, id, verb, timeout: within, arguments } => {
-            let is_stopping = matches!(verb, Verb::Offline | Verb::Terminate | Verb::Demote);
-            let cancelled = is_stopping.then(|| gates.lifetimes().cancel_extensions());
-            let node = node.clone();
-            let task = scheduling::spawn(async move {
-                if let Some(cancelled) = cancelled {
-                    cancelled.await;
-                }
-                call_monitor(&node, call, &id, verb, within, arguments).await;
-            });
-            calls.insert(call, task.abort_handle());
-        }
-        Effect::CancelCall(call) => {
-            if let Some(task) = calls.remove(&call) {
-                task.abort();
-            }
-        }
-        Effect::OpenGate { ownership, targets, until, found_running: found, stop_order: order } => {
-            node.monitors.set_lease(
-                &ownership.group,
-                until,
-                &order,
-                &runner.killed_at_deadline(&ownership.group),
-            );
-            if found && gates.has_closed_gate(&targets) {
-                runner.on_adopted_after_deadline(now(), &ownership.group);
-            }
-            let opened = gates.open_targets(&targets, until, found).map_err(|error| error.to_string());
-            runner.on_gate_opened(now(), &ownership, opened);
-        }
-        Effect::ExtendDeadline { group, targets, addresses_up: up, until } => {
-            if let Some(enforcement) = gates.renew(&targets, &up, until) {
-                runner.on_deadline_enforced(now(), &group, enforcement);
-            }
-            renewed.entry(until).or_default().push(group);
-        }
-        Effect::CloseGate(targets) => gates.close(&targets),
-        Effect::GroupClosed { group, targets } => {
-            gates.remove(&targets);
-            node.monitors.remove_lease(&group);
-        }
-        Effect::UpdateStopOrder { group, until, stop_order: stops } => {
-            node.monitors.set_lease(&group, until, &stops, &runner.killed_at_deadline(&group));
-        }
-        Effect::RemoveGates(targets) => gates.remove(&targets),
-        Effect::Release(ownership) => release_ownership(node, ownership),
-        Effect::RecordFailure(group, failure) => record_failure(node, group, failure),
-        Effect::Propose(command) => propose_once(node, command),
-        Effect::Notify(notice) => raise_notice(node, notice),
-    }
-}
-
-async fn call_monitor(
-    node: &Arc<Node>,
-    call: u64,
-    id: &ResourceId,
-    verb: Verb,
-    within: Duration,
-    arguments: BTreeMap<String, String>,
-) {
-    // The target of a live migration needs its disks before the source sends anything.
-    let is_preparation =
-        verb == Verb::Validate && arguments.contains_key(execution::runner::MIGRATION_TARGET_ARGUMENT);
-    let unfenced = if verb == Verb::Online || is_preparation { unfence(node).await } else { Ok(()) };
-    let _no_drill = crate::drills::turns::make_way(node, id, verb).await;
-    let outcome = match unfenced {
-        Ok(()) => notify::call_with_notifications(node, id, verb, within, arguments).await,
-        Err(error) => resource_api::Outcome::failed(resource_api::Failure::Generic, error.to_string()),
-    };
-    tracing::debug!(%id, %verb, %outcome, "monitor call finished");
-    node.running.lock().calls.remove(&call);
-    enforcement::deliver_outcome(node, id, &outcome, |runner| runner.on_call_finished(now(), call, &outcome));
-}
-
-fn release_ownership(node: &Arc<Node>, ownership: ::lease::GroupGeneration) {
-    let Some(id) = node.id() else { return };
-    let mut pending = node.running.pending_releases.lock();
-    pending.push((ownership.group, ownership.generation));
-    if pending.len() == 1 {
-        let (node, at) = (node.clone(), clock::wall());
-        scheduling::spawn(async move {
-            drop(node.running.write_permits.acquire().await);
-            let ownerships = std::mem::take(&mut *node.running.pending_releases.lock());
-            write_with_retry(&node, at, Command::Release { node: id, ownerships }, |_| {});
-        });
-    }
-}
-
-fn record_failure(node: &Arc<Node>, group: GroupName, failure: ObservedFailure) {
-    let Some(id) = node.id() else { return };
-    let ObservedFailure { resource, at, at_start, reason } = failure.clone();
-    let command = Command::RecordFailure { group: group.clone(), resource, node: id, at_start, reason };
-    write_with_retry(node, at, command, move |node| {
-        with_runner(node, |runner| runner.on_failure_recorded(&group, &failure));
-    });
-}
-
-fn propose_once(node: &Arc<Node>, command: Command) {
-    let node = node.clone();
-    scheduling::spawn(async move {
-        if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
-            tracing::debug!(%problem, "could not update a record of this node; the runner will retry");
-        }
-    });
-}
-
-fn raise_notice(node: &Node, notice: Notice) {
-    match notice {
-        Notice::Restarting(ResourceId { group, resource }, reason) => {
-            node.log.raise(events::ResourceRestarting { group, resource, reason });
-        }
-        Notice::LeaseExpired(group) => node.log.raise(events::GroupLeaseExpired { group }),
-        Notice::DeadlineMissed(group, by) => {
-            node.log.raise(events::GroupDeadlineMissed { group, reason: by.to_string() });
-        }
-        Notice::StoppedWithoutDaemon(ResourceId { group, resource }) => {
-            node.log.raise(events::ResourceStoppedWithoutDaemon { group, resource });
-        }
-    }
-}
-
-/// Writes a command in the background, retrying until it has an outcome, and then calls `then`.
-fn write_with_retry(
-    node: &Arc<Node>,
-    at: model::Timestamp,
-    command: Command,
-    then: impl FnOnce(&Arc<Node>) + Send + 'static,
-) {
-    let node = node.clone();
-    let (request, actor) = (RequestId(clock::random()), Actor::Node(node.name().clone()));
-    let proposal = Proposal { request, at, actor, command };
-    scheduling::spawn(async move {
-        while node.running.propose_with_permit(&node, proposal.clone()).await.is_err() {
-            tokio::time::sleep(WRITE_RETRY_DELAY).await;
-        }
-        then(&node);
-    });
+/// The lease settings of this node.
+pub fn build_lease_settings(running: &LocalResources) -> Settings {
+    let state = running.node.state();
+    // `assume_pause_below` applies only to virtual machines; on physical machines, no clock pause is expected.
+    let pause_ms = state.spec.assume_pause_below_ms.filter(|_| running.capabilities().guest);
+    settings_of(&running.node.timers(), state.spec.stall_policy, pause_ms)
 }

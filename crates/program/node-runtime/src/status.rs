@@ -3,17 +3,22 @@
 
 pub(crate) mod alarms;
 pub mod groups;
-mod membership_phase;
 mod migration;
 mod readiness;
 mod replication;
 
-pub use membership_phase::unavailable_reason;
-
-use crate::node::Node;
-use crate::node::obstacle::MembershipObstacle;
-use crate::planning::view;
-use crate::tiebreaker::fence_vote::is_fence;
+use crate::fence_devices::FenceDevices;
+use crate::forecast::Forecaster;
+use crate::heartbeat_sender::HeartbeatSender;
+use crate::leader_state::LeaderState;
+use crate::member::LocalMember;
+use crate::member::obstacle::MembershipObstacle;
+use crate::planning::{Planning, view};
+use crate::reachability::ReachabilityWatch;
+use crate::requirements::RequirementWatch;
+use crate::running::LocalResources;
+use crate::running::notes::collect_agent_attributes;
+use crate::vote_state::is_fence;
 use api::{Baseline, Database, DatabaseState, NetworkStatus, NodeState, NodeStatus, Quorum, Status, UpDown};
 use model::NodeId;
 use model::stored::{ClusterState, NodeRecord, RolloutState, SoftwareVersion};
@@ -24,16 +29,57 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use store::engine::EngineStopReason;
 
+/// The subsystems whose state `status` shows.
+pub struct StatusSources {
+    node: Arc<LocalMember>,
+    leading: Arc<LeaderState>,
+    heartbeat_sender: Arc<HeartbeatSender>,
+    fences: Arc<FenceDevices>,
+    reachability: Arc<ReachabilityWatch>,
+    running: Arc<LocalResources>,
+    requirements: Arc<RequirementWatch>,
+    planning: Arc<Planning>,
+    forecaster: Arc<Forecaster>,
+}
+
+impl StatusSources {
+    #[expect(clippy::too_many_arguments, reason = "one argument for each dependency")]
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        leading: &Arc<LeaderState>,
+        heartbeat_sender: &Arc<HeartbeatSender>,
+        fences: &Arc<FenceDevices>,
+        reachability: &Arc<ReachabilityWatch>,
+        running: &Arc<LocalResources>,
+        requirements: &Arc<RequirementWatch>,
+        planning: &Arc<Planning>,
+        forecaster: &Arc<Forecaster>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            leading: leading.clone(),
+            heartbeat_sender: heartbeat_sender.clone(),
+            fences: fences.clone(),
+            reachability: reachability.clone(),
+            running: running.clone(),
+            requirements: requirements.clone(),
+            planning: planning.clone(),
+            forecaster: forecaster.clone(),
+        })
+    }
+}
+
 /// The cluster status as seen from this node. The daemon adds the baseline generation and the alarms about it.
-pub async fn status(node: &Arc<Node>) -> Status {
-    status_with_groups(node, groups::cluster_groups(node).await)
+pub async fn status(overview: &Arc<StatusSources>) -> Status {
+    status_with_groups(overview, groups::cluster_groups(overview).await)
 }
 
 /// As [`status`], with the given groups and without a remote request.
-pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Status {
+pub fn status_with_groups(overview: &Arc<StatusSources>, known: groups::ClusterGroups) -> Status {
+    let node = &overview.node;
     let state = node.state();
     let quorum = node.quorum();
-    let mut attributes = view::collect_agent_attributes(node);
+    let mut attributes = collect_agent_attributes(&overview.running);
     let name = |id: NodeId| node.members.name(id);
     let identity = node.identity.borrow().clone();
     Status {
@@ -44,7 +90,7 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
         as_of: clock::wall().to_string(),
         profile: state.spec.profile.to_string().as_str().into(),
         version: SoftwareVersion::current().to_string(),
-        standing: membership_phase::membership_status(node, &quorum),
+        standing: crate::member::phase::membership_status(node, &quorum),
         stopped: state.stopped,
         database: database_status(node),
         baseline: Baseline { generation: None, rollout: rollout_summary(&state) },
@@ -52,10 +98,10 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
             .nodes
             .iter()
             .map(|(id, record)| {
-                node_status(node, &state, *id, record, attributes.remove(record.name.as_str()))
+                node_status(overview, &state, *id, record, attributes.remove(record.name.as_str()))
             })
             .collect(),
-        alarms: alarms::collect_alarms(node, &state, &quorum, &known),
+        alarms: alarms::collect_alarms(overview, &state, &quorum, &known),
         groups: known.groups,
         quorum: Quorum {
             has: quorum.has,
@@ -69,7 +115,7 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
 }
 
 /// A one-line summary of the tiebreaker. The CLI parses ` at ` and `: up` in it (`offline/snapshot.rs`).
-fn tiebreaker_summary(node: &Node, state: &ClusterState) -> Option<String> {
+fn tiebreaker_summary(node: &LocalMember, state: &ClusterState) -> Option<String> {
     let (id, record) = state.witnesses.first_key_value()?;
     let votes = node.raft_status().is_some_and(|raft_status| raft_status.voters.contains(id));
     if let Some(place) = &record.place {
@@ -105,7 +151,7 @@ fn rollout_summary(state: &ClusterState) -> Option<String> {
     ))
 }
 
-fn database_status(node: &Node) -> Database {
+fn database_status(node: &LocalMember) -> Database {
     let free_bytes = disk_space::free_bytes(node.dir.path());
     let (state, reason) = match &*node.obstacle.borrow() {
         MembershipObstacle::Unusable { problem, .. } => (DatabaseState::Unusable, Some(problem.clone())),
@@ -125,21 +171,22 @@ fn database_status(node: &Node) -> Database {
 }
 
 fn node_status(
-    node: &Node,
+    overview: &StatusSources,
     state: &ClusterState,
     id: NodeId,
     record: &NodeRecord,
     attributes: Option<BTreeMap<String, String>>,
 ) -> NodeStatus {
+    let node = &overview.node;
     let is_local = node.id() == Some(id);
     let raft_status = node.raft_status();
     NodeStatus {
         name: record.name.to_string(),
         id: id.0,
-        state: node_state(view::node_availability(node, state, node.quorum().has, id, record)),
+        state: node_state(view::node_availability(&overview.planning, state, node.quorum().has, id, record)),
         voter: raft_status.is_some_and(|raft_status| raft_status.voters.contains(&id)),
         lease_remaining_ms: is_local
-            .then(|| node.running.lease_remaining())
+            .then(|| overview.running.lease_remaining())
             .flatten()
             .map(|left| left.as_millis() as u64),
         last_seen_ms: node.last_seen(id).filter(|_| !is_local).map(|ago| ago.as_millis() as u64),
@@ -149,7 +196,7 @@ fn node_status(
             .enumerate()
             .map(|(network, endpoint)| NetworkStatus {
                 address: endpoint.0.ip().to_string(),
-                state: if network_up(node, is_local, id, network) { UpDown::Up } else { UpDown::Down },
+                state: if network_up(overview, is_local, id, network) { UpDown::Up } else { UpDown::Down },
             })
             .collect(),
         not_ready: readiness::not_ready(state, record),
@@ -175,11 +222,12 @@ fn node_state(availability: planner::NodeAvailability) -> NodeState {
 
 /// Whether a network of a node is up. For another node, its heartbeats must arrive on that network. For this node, the
 /// socket must be bound and, unless all other nodes are down, a heartbeat must arrive on it.
-fn network_up(node: &Node, is_local: bool, id: NodeId, network: usize) -> bool {
+fn network_up(overview: &StatusSources, is_local: bool, id: NodeId, network: usize) -> bool {
+    let node = &overview.node;
     if !is_local {
         return node.is_network_up(id, network);
     }
-    let served = node.sockets.get(network).is_some_and(|socket| socket.lock().is_some());
+    let served = overview.heartbeat_sender.sockets.get(network).is_some_and(|socket| socket.lock().is_some());
     let own_ips: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     let others = node.other_nodes();
     let any_peer_up = others.iter().any(|other| node.is_up(other.id));

@@ -1,32 +1,45 @@
 //! Supervises the daemon's background tasks.
 
-use crate::node::Node;
+use node_data::EventLog;
 use scheduling::BoxedTask;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The delay before a failed task is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Spawns a task, and restarts it whenever it panics or returns. Either is a bug, and is logged as event 1000. The
-/// other tasks keep running, because exiting the daemon would also stop everything that still works.
-pub fn keep_running<F>(node: &Arc<Node>, name: &'static str, task: impl Fn(Arc<Node>) -> F + Send + 'static)
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    supervise(node.clone(), name, Box::new(move |node| Box::pin(task(node))));
+/// Starts background tasks, and keeps them running.
+pub struct TaskDriver {
+    log: EventLog,
 }
 
-fn supervise(node: Arc<Node>, name: &'static str, task: Box<dyn Fn(Arc<Node>) -> BoxedTask<()> + Send>) {
+impl TaskDriver {
+    pub fn new(log: EventLog) -> Self {
+        Self { log }
+    }
+
+    /// Spawns a task with `handle` as its only input, and restarts it whenever it panics or returns. Either is a bug,
+    /// and is logged as event 1000. The other tasks keep running, because exiting the daemon would also stop everything
+    /// that still works.
+    pub fn keep_running<H, F>(&self, name: &'static str, handle: &H, task: impl Fn(H) -> F + Send + 'static)
+    where
+        H: Clone + Send + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let handle = handle.clone();
+        supervise(self.log.clone(), name, Box::new(move || Box::pin(task(handle.clone()))));
+    }
+}
+
+fn supervise(log: EventLog, name: &'static str, task: Box<dyn Fn() -> BoxedTask<()> + Send>) {
     scheduling::spawn(async move {
         loop {
-            let result = scheduling::spawn(task(node.clone())).await;
+            let result = scheduling::spawn(task()).await;
             let problem = match result {
                 Ok(()) => "the task exited".to_owned(),
                 Err(error) if error.is_cancelled() => return,
                 Err(error) => panic_message(error),
             };
-            node.log.raise(events::UnexpectedError { part: name.to_owned(), problem });
+            log.raise(events::UnexpectedError { part: name.to_owned(), problem });
             tokio::time::sleep(RESTART_DELAY).await;
         }
     });

@@ -3,26 +3,25 @@
 //!
 //! * `settings`: setting, showing and clearing the tiebreaker.
 //! * `fence_vote`: fence devices as the tiebreaker.
-//! * `health`: evaluates the results of the checks.
 
 pub mod fence_vote;
-mod health;
 pub mod settings;
 
-use crate::node::{Node, NodeEngine};
-use fence_vote::{SharedVote, is_fence};
-use health::Health;
+use crate::fence_devices::FenceDevices;
+use crate::member::{LocalMember, NodeEngine};
+use crate::vote_state::health::Health;
+use crate::vote_state::{ACCESS_TIMEOUT, CheckResults, is_fence};
+use api::Alarm;
 use model::NodeId;
 use model::stored::{Actor, ClusterState, Command, VotePlace};
 use node_data::clock;
-use nonpoison::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
-use store::engine::{BoxFuture, RaftStatus, Role, VotePlaceError, VotePlaces};
+use store::engine::{RaftStatus, Role, VotePlaceError};
 use tokio::time::Instant;
-use vote_storage::{Probe, ReplaceOutcome, StorageError, Version, VoteLocation, VoteStorage};
+use vote_storage::VoteStorage;
 
 /// The interval at which this node determines whether a check is due.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -33,163 +32,25 @@ const CHECK_INTERVAL_MS: u64 = 10_000;
 /// The check interval while this node, as the sole voter, waits for confirmation from the tiebreaker.
 const CONFIRMATION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The timeout for one access to the tiebreaker's storage.
-pub(crate) const ACCESS_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// The interval at which the record's sequence number is raised. A restored copy with an older number cannot vote.
 const RENUMBER_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// The limit of open locations: the active tiebreaker, and one that `quorum set` is testing.
-const OPEN_LOCATIONS_MAX: usize = 2;
-
-/// An open tiebreaker location, and the version of its record that this node has last seen.
-struct OpenLocation {
-    storage: VoteStorage,
-    version: Mutex<Option<Version>>,
+/// Checks and changes the tiebreaker.
+pub struct Tiebreaker {
+    node: Arc<LocalMember>,
+    fences: Arc<FenceDevices>,
 }
 
-/// The address of a location, and its credentials file.
-type LocationKey = (String, Option<model::AbsolutePath>);
-
-/// Provides access to the vote records of tiebreakers.
-#[derive(Default)]
-pub struct VoteLocations {
-    open: Mutex<BTreeMap<LocationKey, Arc<OpenLocation>>>,
-    fence: SharedVote,
-}
-
-impl VoteLocations {
-    fn open(&self, place: &VotePlace) -> Result<Arc<OpenLocation>, VotePlaceError> {
-        let mut open = self.open.lock();
-        let key = (place.at.clone(), place.credentials.clone());
-        if let Some(known) = open.get(&key) {
-            return Ok(Arc::clone(known));
-        }
-        let parsed = VoteLocation::parse(&place.at).map_err(VotePlaceError::storage)?;
-        let credentials = place.credentials.as_ref().map(model::AbsolutePath::as_path);
-        let storage = parsed.open(credentials).map_err(VotePlaceError::storage)?;
-        let opened = Arc::new(OpenLocation { storage, version: Mutex::default() });
-        if open.len() >= OPEN_LOCATIONS_MAX {
-            open.clear();
-        }
-        open.insert(key, Arc::clone(&opened));
-        Ok(opened)
-    }
-
-    /// Calls `reload` on a blocking thread, to make an open location reread local files.
-    async fn reload(
-        &self,
-        place: &VotePlace,
-        reload: fn(&VoteStorage) -> Result<(), StorageError>,
-    ) -> Result<(), VotePlaceError> {
-        let opened = self.open(place)?;
-        let reloaded = scheduling::spawn_blocking(move || reload(&opened.storage)).await;
-        reloaded.map_err(VotePlaceError::storage)?.map_err(VotePlaceError::storage)
-    }
-
-    /// Tests that this node can write to the location, and measures the latency.
-    async fn probe(&self, place: &VotePlace) -> Result<Probe, VotePlaceError> {
-        self.open(place)?
-            .storage
-            .probe(Instant::now() + ACCESS_TIMEOUT)
-            .await
-            .map_err(VotePlaceError::storage)
-    }
-}
-
-impl VotePlaces for VoteLocations {
-    fn read(
-        &self,
-        place: &VotePlace,
-        within: Duration,
-    ) -> BoxFuture<Result<Option<Vec<u8>>, VotePlaceError>> {
-        if is_fence(place) {
-            return Box::pin(std::future::ready(self.fence.read()));
-        }
-        let opened = self.open(place);
-        Box::pin(async move {
-            let opened = opened?;
-            let found = opened.storage.read(Instant::now() + within).await;
-            let found = found.map_err(VotePlaceError::storage)?;
-            *opened.version.lock() = Some(found.version);
-            Ok(found.record)
-        })
-    }
-
-    fn replace(
-        &self,
-        place: &VotePlace,
-        record: Vec<u8>,
-        within: Duration,
-    ) -> BoxFuture<Result<bool, VotePlaceError>> {
-        if is_fence(place) {
-            return Box::pin(std::future::ready(self.fence.replace(record)));
-        }
-        let opened = self.open(place);
-        Box::pin(async move {
-            let opened = opened?;
-            let expected = opened.version.lock().take();
-            let Some(expected) = expected else { return Ok(false) };
-            let replaced = opened.storage.replace(&expected, &record, Instant::now() + within).await;
-            let ReplaceOutcome::Replaced(version) = replaced.map_err(VotePlaceError::storage)? else {
-                return Ok(false);
-            };
-            *opened.version.lock() = Some(version);
-            Ok(true)
-        })
-    }
-}
-
-/// The results of this node's checks of one tiebreaker.
-struct CheckResults {
-    voter: NodeId,
-    health: Health,
-    /// The time of the latest check.
-    at: Instant,
-    /// The turn of the latest check: the wall clock time divided by the check interval.
-    turn: u64,
-}
-
-/// The state of the tiebreaker as known to this node.
-#[derive(Default)]
-pub struct TiebreakerState {
-    /// The engine's access to the vote record.
-    pub locations: Arc<VoteLocations>,
-    checked: Mutex<Option<CheckResults>>,
-}
-
-impl TiebreakerState {
-    fn lock_check_result(&self) -> MutexGuard<'_, Option<CheckResults>> {
-        self.checked.lock()
-    }
-
-    /// Records a request from another node. That node is evidently powered on, so the fence devices' vote is revoked.
-    pub fn record_peer_contact(&self) {
-        self.locations.fence.lock().end();
-    }
-
-    /// Whether this member is a tiebreaker whose record was readable at the latest check. One that is slow or rejected
-    /// a write still counts, so that a failover tries it; [`Self::problem`] reports whether it is reliable.
-    pub fn is_up(&self, id: NodeId) -> bool {
-        let is_missing = self.locations.fence.lock().is_missing();
-        // A confirmed fence counts even if the last check of the devices has failed.
-        let is_held = self.locations.fence.is_held();
-        !is_missing
-            && self.lock_check_result().as_ref().is_some_and(|checked| {
-                checked.voter == id && (is_held || checked.health.read_error.is_none())
-            })
-    }
-
-    /// The reason why the tiebreaker is unreliable: it cannot be read, cannot be written, or is too slow.
-    pub fn problem(&self) -> Option<String> {
-        self.lock_check_result().as_ref()?.health.problem()
+impl Tiebreaker {
+    pub(crate) fn new(node: &Arc<LocalMember>, fences: &Arc<FenceDevices>) -> Arc<Self> {
+        Arc::new(Self { node: node.clone(), fences: fences.clone() })
     }
 }
 
 /// The alarm for a disk witness on one of several partitions of a disk, which earlier releases accepted.
-pub(crate) fn shared_disk_alarms(node: &Node) -> Vec<api::Alarm> {
+pub(crate) fn shared_disk_alarms(node: &LocalMember) -> Vec<api::Alarm> {
     let shares_disk =
-        node.tiebreaker.lock_check_result().as_ref().is_some_and(|checked| checked.health.shares_disk);
+        node.vote.lock_check_result().as_ref().is_some_and(|checked| checked.health.shares_disk);
     let alarm = shares_disk.then(|| api::Alarm {
         event: events::ThirdVoteUnusable::ENTRY.id,
         node: node.name().to_string(),
@@ -201,9 +62,9 @@ pub(crate) fn shared_disk_alarms(node: &Node) -> Vec<api::Alarm> {
 }
 
 /// Updates the health of the tiebreaker `voter`, and logs an event if that makes it unreliable.
-fn update_health(node: &Node, (voter, place): (NodeId, &VotePlace), update: impl FnOnce(&mut Health)) {
+fn update_health(node: &LocalMember, (voter, place): (NodeId, &VotePlace), update: impl FnOnce(&mut Health)) {
     let new_problem = {
-        let mut checked = node.tiebreaker.lock_check_result();
+        let mut checked = node.vote.lock_check_result();
         let Some(checked) = checked.as_mut().filter(|checked| checked.voter == voter) else { return };
         let was_reliable = checked.health.problem().is_none();
         update(&mut checked.health);
@@ -215,40 +76,38 @@ fn update_health(node: &Node, (voter, place): (NodeId, &VotePlace), update: impl
 }
 
 /// Checks the tiebreaker whenever a check is due. Never returns.
-pub async fn run_checks(node: Arc<Node>) {
+pub async fn run_checks(tiebreaker: Arc<Tiebreaker>) {
+    let node = &tiebreaker.node;
     let mut renumbered_at = Instant::now();
     loop {
-        clock::next_poll(POLL_INTERVAL).await;
+        node.idle.next_poll(POLL_INTERVAL).await;
         let Some(engine) = node.engine() else { continue };
         let state = engine.state();
         let Some((voter, place)) = state.vote_place() else {
-            *node.tiebreaker.lock_check_result() = None;
+            *node.vote.lock_check_result() = None;
             continue;
         };
         let turn = clock::wall().unix_ms() / CHECK_INTERVAL_MS;
-        if !is_due(&node, &state, voter, turn) {
+        if !is_due(node, &state, voter, turn) {
             continue;
         }
-        check_once(&node, &engine, (voter, place), turn).await;
-        let has_failed = node
-            .tiebreaker
-            .lock_check_result()
-            .as_ref()
-            .is_some_and(|last| last.health.renumber_error.is_some());
+        check_once(&tiebreaker, &engine, (voter, place), turn).await;
+        let has_failed =
+            node.vote.lock_check_result().as_ref().is_some_and(|last| last.health.renumber_error.is_some());
         let is_outdated =
             renumbered_at.elapsed() > RENUMBER_INTERVAL && engine.raft_status().role == Role::Leader;
-        if (has_failed || is_outdated) && !is_fence(place) && node.tiebreaker.is_up(voter) {
+        if (has_failed || is_outdated) && !is_fence(place) && node.vote.is_up(voter) {
             renumbered_at = Instant::now();
-            raise_sequence_number(&node, &engine, (voter, place)).await;
+            raise_sequence_number(node, &engine, (voter, place)).await;
         }
     }
 }
 
 /// Whether a check is due: immediately if there is no result yet, then in this node's turn or at an early interval.
-fn is_due(node: &Node, state: &ClusterState, voter: NodeId, turn: u64) -> bool {
+fn is_due(node: &LocalMember, state: &ClusterState, voter: NodeId, turn: u64) -> bool {
     // `is_up` locks the check results, so it must be called before they are locked here.
     let up_nodes: Vec<&NodeId> = state.nodes.keys().filter(|id| node.is_up(**id)).collect();
-    let checked = node.tiebreaker.lock_check_result();
+    let checked = node.vote.lock_check_result();
     let Some(last) = checked.as_ref().filter(|last| last.voter == voter) else { return true };
     let position = up_nodes.iter().position(|id| Some(**id) == node.id()).unwrap_or(0);
     let is_own_turn = turn % (up_nodes.len().max(1) as u64) == position as u64;
@@ -258,11 +117,17 @@ fn is_due(node: &Node, state: &ClusterState, voter: NodeId, turn: u64) -> bool {
 }
 
 /// Reads the record and, if that succeeds, probes whether it could be written in time.
-async fn check_once(node: &Node, engine: &NodeEngine, (voter, place): (NodeId, &VotePlace), turn: u64) {
-    let read_error = check_readable(node, engine, place).await;
+async fn check_once(
+    tiebreaker: &Tiebreaker,
+    engine: &NodeEngine,
+    (voter, place): (NodeId, &VotePlace),
+    turn: u64,
+) {
+    let node = &tiebreaker.node;
+    let read_error = check_readable(tiebreaker, engine, place).await;
     let is_readable = read_error.is_none();
     let new_problem = {
-        let mut checked = node.tiebreaker.lock_check_result();
+        let mut checked = node.vote.lock_check_result();
         let last = checked.take().filter(|last| last.voter == voter);
         let mut health = last.map(|last| last.health).unwrap_or_default();
         let new_problem = read_error.clone().filter(|_| health.problem().is_none());
@@ -277,7 +142,7 @@ async fn check_once(node: &Node, engine: &NodeEngine, (voter, place): (NodeId, &
     if is_fence(place) {
         return;
     }
-    let places = &node.tiebreaker.locations;
+    let places = &node.vote.locations;
     if is_readable {
         // Forcing quorum replaces the record first, so a valid record confirms that this node was not replaced.
         node.confirmation.is_given.store(true, Ordering::Relaxed);
@@ -297,11 +162,11 @@ async fn check_once(node: &Node, engine: &NodeEngine, (voter, place): (NodeId, &
 }
 
 /// The reason why the record cannot be read now, or why the fence devices cannot be used.
-async fn check_readable(node: &Node, engine: &NodeEngine, place: &VotePlace) -> Option<String> {
+async fn check_readable(tiebreaker: &Tiebreaker, engine: &NodeEngine, place: &VotePlace) -> Option<String> {
     if is_fence(place) {
-        return fence_vote::problem(node, &engine.state());
+        return fence_vote::problem(&tiebreaker.fences, &engine.state());
     }
-    let reloaded = node.tiebreaker.locations.reload(place, VoteStorage::reload_credentials).await;
+    let reloaded = tiebreaker.node.vote.locations.reload(place, VoteStorage::reload_credentials).await;
     let unreadable = engine.check_vote_place(place, ACCESS_TIMEOUT).await.err()?;
     // A bad credentials file is harmless while the previous keys work, and the likely cause when they do not.
     Some(strip_location(place, &reloaded.err().unwrap_or(unreadable)))
@@ -323,12 +188,12 @@ enum RenumberError {
     #[error(transparent)]
     Record(#[from] VotePlaceError),
     #[error(transparent)]
-    Database(#[from] crate::WriteError),
+    Database(#[from] crate::member::write::WriteError),
 }
 
 /// Raises the sequence number in the record, and then in the database. Returns whether both were raised.
 async fn raise_sequence_number(
-    node: &Node,
+    node: &LocalMember,
     engine: &NodeEngine,
     (voter, place): (NodeId, &VotePlace),
 ) -> bool {
@@ -350,7 +215,7 @@ async fn raise_sequence_number(
 /// Prepares a change of the voters to `chosen`. A tiebreaker that regains its vote is renumbered first, so that an
 /// older copy of its record cannot vote. Returns whether the change may proceed.
 pub(crate) async fn prepare_voter_change(
-    node: &Node,
+    node: &LocalMember,
     engine: &NodeEngine,
     raft_status: &RaftStatus,
     state: &ClusterState,
@@ -363,7 +228,12 @@ pub(crate) async fn prepare_voter_change(
 
 /// Whether a node responds to the leader promptly enough to remain a voter. With a storage tiebreaker, each lease
 /// renewal costs a storage access while the other node is absent, so an unresponsive node is removed sooner.
-pub(crate) fn is_responsive(node: &Node, raft_status: &RaftStatus, state: &ClusterState, id: NodeId) -> bool {
+pub(crate) fn is_responsive(
+    node: &LocalMember,
+    raft_status: &RaftStatus,
+    state: &ClusterState,
+    id: NodeId,
+) -> bool {
     let costs_an_access = state.vote_place().is_some_and(|(_, place)| !is_fence(place));
     let is_counted_on = !costs_an_access || id == raft_status.node || !state.nodes.contains_key(&id);
     if is_counted_on {
@@ -371,6 +241,23 @@ pub(crate) fn is_responsive(node: &Node, raft_status: &RaftStatus, state: &Clust
     }
     let age = raft_status.peers.get(&id).and_then(|peer| peer.response_age);
     age.is_some_and(|age| age <= node.timers().election_max)
+}
+
+/// The alarm for a witness whose heartbeats arrive but whose Raft responses are too late. Only the leader knows it.
+pub(crate) fn slow_witness_alarm(node: &LocalMember) -> Option<Alarm> {
+    let (state, timers) = (node.state(), node.timers());
+    let (id, record) =
+        state.witnesses.iter().find(|(id, witness)| witness.place.is_none() && node.is_up(**id))?;
+    let age = node.raft_status()?.peers.get(id)?.response_age?;
+    (age > timers.silence * 2).then(|| Alarm {
+        event: events::ThirdVoteUnusable::ENTRY.id,
+        node: record.name.to_string(),
+        text: format!(
+            "the witness does not respond within {}, so a failover may fail; check the network and the firewall for \
+             its TCP port, or use a slower profile",
+            model::HumanDuration(timers.heartbeat)
+        ),
+    })
 }
 
 #[cfg(test)]

@@ -1,11 +1,16 @@
 //! Fetches the descriptions of resource types from any node that has them.
 
-use crate::node::Node;
+pub(crate) mod availability;
+
+use crate::member::LocalMember;
 use crate::peer_endpoints;
+use api::endpoint::PeerEndpoint;
+use api::endpoint::caller::Peer;
 use api::{ParameterInfo, ResourceTypeInfo};
 use declaration::TypeDescriptions;
 use futures::StreamExt as _;
 use model::{AbsolutePath, TypeName};
+use monitor_supervisor::Monitors;
 use resource_api::{Kind, Parameter, TypeDescription};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -23,14 +28,27 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the description of a plug-in type, whose library may have to be loaded first.
 const LIBRARY_DESCRIBE_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The resource types of this and the other nodes.
+pub struct TypeDirectory {
+    node: Arc<LocalMember>,
+    monitors: Arc<Monitors>,
+}
+
+impl TypeDirectory {
+    pub(crate) fn new(node: &Arc<LocalMember>, monitors: &Arc<Monitors>) -> Arc<Self> {
+        Arc::new(Self { node: node.clone(), monitors: monitors.clone() })
+    }
+}
+
 /// The description of a type: from this node if it has the type, else from the first of the others that does.
 pub async fn find_description(
-    node: &Arc<Node>,
+    type_directory: &Arc<TypeDirectory>,
     kind: &TypeName,
     should_query: impl Fn(&str) -> bool,
 ) -> Option<TypeDescription> {
+    let node = &type_directory.node;
     if should_query(node.name().as_str())
-        && let Ok(described) = node.monitors.describe(kind).await
+        && let Ok(described) = type_directory.monitors.describe(kind).await
     {
         return Some(described);
     }
@@ -57,14 +75,14 @@ enum DescribeError {
 
 /// The description of each type from any node, or the reason why no node has it. Plug-in types come with their library.
 pub async fn collect_descriptions(
-    node: &Arc<Node>,
+    type_directory: &Arc<TypeDirectory>,
     kinds: impl IntoIterator<Item = (&TypeName, Option<&AbsolutePath>)>,
 ) -> TypeDescriptions {
     let requests = kinds.into_iter().map(|(kind, library)| (kind.clone(), library.cloned()));
     let requests = requests.map(|(kind, library)| async move {
         let described = match library {
-            Some(library) => description_from_library(node, &kind, &library).await,
-            None => find_description(node, &kind, |_| true).await.ok_or(DescribeError::NotFound),
+            Some(library) => description_from_library(type_directory, &kind, &library).await,
+            None => find_description(type_directory, &kind, |_| true).await.ok_or(DescribeError::NotFound),
         };
         (kind, described.map_err(|error| error.to_string()))
     });
@@ -74,12 +92,13 @@ pub async fn collect_descriptions(
 
 /// The description of a plug-in type from the first node that can load the library, or the error of each node.
 async fn description_from_library(
-    node: &Arc<Node>,
+    type_directory: &Arc<TypeDirectory>,
     kind: &TypeName,
     library: &AbsolutePath,
 ) -> Result<TypeDescription, DescribeError> {
+    let node = &type_directory.node;
     let mut reasons = Vec::new();
-    match node.monitors.describe_in(kind, library).await {
+    match type_directory.monitors.describe_in(kind, library).await {
         Ok(described) => return Ok(described),
         Err(error) => reasons.push(format!("{}: {error}", node.name())),
     }
@@ -89,8 +108,7 @@ async fn description_from_library(
             reasons.push(format!("{}: the node is down", other.name));
             continue;
         }
-        let response =
-            node.call(other.id, peer_endpoints::LIBRARY_TYPE, &request, LIBRARY_DESCRIBE_TIMEOUT).await;
+        let response = node.call(other.id, LIBRARY_TYPE, &request, LIBRARY_DESCRIBE_TIMEOUT).await;
         match response {
             Ok(described) => return Ok(described),
             Err(error) => reasons.push(format!("{}: {error}", other.name)),
@@ -136,6 +154,10 @@ fn parameter_to_api(described: Parameter) -> ParameterInfo {
     };
     ParameterInfo { name, kind, required, default, unique, summary, replaced_by }
 }
+
+/// Describes a resource type in a plug-in library.
+pub const LIBRARY_TYPE: PeerEndpoint<Peer, LibraryType, TypeDescription> =
+    PeerEndpoint::new("/peer/v1/library-type");
 
 #[cfg(test)]
 crate::golden::formats!("types": LibraryType);

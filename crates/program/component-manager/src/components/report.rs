@@ -128,7 +128,7 @@ pub async fn report_changes(node: Node) {
     let mut reported = Reported::default();
     loop {
         tokio::select! {
-            () = clock::next_poll(Duration::from_millis(500)) => {}
+            () = node.idle.next_poll(Duration::from_millis(500)) => {}
             // The sender lives as long as the node.
             _ = changes.changed() => {}
         }

@@ -9,7 +9,6 @@ use crate::{Node, peer_endpoints};
 use file_store::EntryContent;
 use model::stored::{BundledPackage, PackageScheme, PackageVersion, RolloutPurpose};
 use model::{ContentHash, RolloutId};
-use node_data::clock;
 use packages::archive::{Archive, file_name};
 use packages::has_database;
 use serde::{Deserialize, Serialize};
@@ -129,7 +128,7 @@ fn save_bundled_package(node: &Node, package: &BundledPackage) -> Result<(), Str
 pub async fn fetch_bundles(node: Node) {
     let mut provided: Option<RolloutId> = None;
     loop {
-        clock::next_poll(POLL_INTERVAL).await;
+        node.idle.next_poll(POLL_INTERVAL).await;
         let state = node.state();
         let Some(rollout) = state.rollout.as_ref().filter(|rollout| !rollout.has_ended()) else { continue };
         let RolloutPurpose::Bundle { packages, .. } = &rollout.purpose else { continue };

@@ -9,7 +9,6 @@ use crate::Node;
 use file_store::Store;
 use model::stored::{Baseline, ClusterState, Content, SignedBaseline};
 use model::{AbsolutePath, ContentHash};
-use node_data::clock;
 use node_data::disk_space;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -39,7 +38,7 @@ pub async fn retain_files(node: Node) {
     let mut retained: Option<Vec<Arc<SignedBaseline>>> = None;
     let mut has_failed = false;
     loop {
-        clock::next_poll(POLL_INTERVAL).await;
+        node.idle.next_poll(POLL_INTERVAL).await;
         let sets = retained_baselines(&node.state());
         let is_same = |retained: &Vec<Arc<SignedBaseline>>| {
             retained.len() == sets.len() && retained.iter().zip(&sets).all(|(old, new)| Arc::ptr_eq(old, new))

@@ -3,6 +3,7 @@
 //! Nodes and administrators are different kinds of callers. A node certificate grants access to the peer routes only.
 //! A local user or a credential grants access to the administrative routes only.
 
+use crate::http::ApiState;
 use crate::http::peer_endpoints::{INCARNATION, OPEN_TO_WITNESSES};
 use api::endpoint::RequestParts;
 use api::{Problem, ProblemKind};
@@ -15,7 +16,7 @@ use axum::http::request::Parts;
 use model::stored::{Actor, ClusterState, CredentialKind, Role};
 use model::{CredentialName, Incarnation, NodeId, NodeName, Timestamp};
 use node_data::clock;
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use peer_network::member_directory::CertificateOwner;
 use peer_network::tls::secret_hash;
 use std::net::SocketAddr;
@@ -47,7 +48,12 @@ pub(crate) fn role_of(state: &ClusterState, now: Timestamp, actor: &Actor) -> Op
 }
 
 /// Rejects an actor whose role is lower than `needed`, and raises an event that names the request.
-pub(crate) fn require_role(node: &Node, actor: &Actor, needed: Role, request: &str) -> Result<(), Problem> {
+pub(crate) fn require_role(
+    node: &LocalMember,
+    actor: &Actor,
+    needed: Role,
+    request: &str,
+) -> Result<(), Problem> {
     let role = role_of(&node.state(), clock::wall(), actor);
     if role >= Some(needed) {
         return Ok(());
@@ -91,7 +97,7 @@ fn connection_of(parts: &Parts) -> Result<Connection, ApiError> {
     Ok(parts.extensions.get::<Connection>().cloned().ok_or_else(unidentified)?)
 }
 
-fn authorize(node: &Node, parts: &Parts, needed: Role) -> Result<Actor, ApiError> {
+fn authorize(node: &LocalMember, parts: &Parts, needed: Role) -> Result<Actor, ApiError> {
     let actor = match connection_of(parts)? {
         Connection::Local { uid } => authenticate_local(node, uid, parts)?,
         Connection::Tls { certificate, from } => {
@@ -109,10 +115,10 @@ fn authorize(node: &Node, parts: &Parts, needed: Role) -> Result<Actor, ApiError
 
 macro_rules! extract_by_role {
     ($($role:ident),*) => { $(
-        impl FromRequestParts<Arc<Node>> for $role {
+        impl FromRequestParts<ApiState> for $role {
             type Rejection = ApiError;
-            async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, ApiError> {
-                authorize(node, parts, Role::$role).map(Self)
+            async fn from_request_parts(parts: &mut Parts, api: &ApiState) -> Result<Self, ApiError> {
+                authorize(&api.node, parts, Role::$role).map(Self)
             }
         }
     )* };
@@ -120,7 +126,7 @@ macro_rules! extract_by_role {
 
 extract_by_role!(Viewer, Operator, Administrator);
 
-fn authenticate_local(node: &Node, uid: u32, parts: &Parts) -> Result<Actor, ApiError> {
+fn authenticate_local(node: &LocalMember, uid: u32, parts: &Parts) -> Result<Actor, ApiError> {
     if uid == 0 || uid == rustix::process::geteuid().as_raw() {
         return Ok(Actor::Local { node: node.name().clone(), uid });
     }
@@ -134,7 +140,7 @@ fn authenticate_local(node: &Node, uid: u32, parts: &Parts) -> Result<Actor, Api
 }
 
 fn authenticate_remote(
-    node: &Node,
+    node: &LocalMember,
     certificate: Option<&str>,
     from: SocketAddr,
     parts: &Parts,
@@ -174,7 +180,7 @@ fn authenticate_remote(
     }
 }
 
-pub(super) fn reject_unauthenticated(node: &Node, from: SocketAddr, reason: &str) -> ApiError {
+pub(super) fn reject_unauthenticated(node: &LocalMember, from: SocketAddr, reason: &str) -> ApiError {
     static EVENT_RATE_LIMITER: std::sync::LazyLock<node_runtime::rate_limit::SourceRateLimiter> =
         std::sync::LazyLock::new(Default::default);
     if let Some(count) = EVENT_RATE_LIMITER.record_occurrence(from.ip()) {
@@ -190,23 +196,23 @@ pub(super) fn reject_unauthenticated(node: &Node, from: SocketAddr, reason: &str
 }
 
 /// Rejects a request from a witness. A witness only votes; it may neither read nor change cluster data.
-fn reject_witness(node: &Node, name: &NodeName, parts: &Parts) -> ApiError {
+fn reject_witness(node: &LocalMember, name: &NodeName, parts: &Parts) -> ApiError {
     let request = format!("{} {}", parts.method, parts.uri.path());
     node.log.raise(events::CallerNotAuthorized { caller: format!("witness {name}"), request });
     Problem::new(ProblemKind::Forbidden, format!("{name} is a witness and is only permitted to vote")).into()
 }
 
-impl FromRequestParts<Arc<Node>> for AnyIncarnation {
+impl FromRequestParts<ApiState> for AnyIncarnation {
     type Rejection = ApiError;
-    async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, ApiError> {
+    async fn from_request_parts(parts: &mut Parts, api: &ApiState) -> Result<Self, ApiError> {
         let Connection::Tls { certificate: Some(certificate), from } = connection_of(parts)? else {
             let text = "this endpoint requires the certificate of a cluster member";
             return Err(Problem::new(ProblemKind::Unauthenticated, text).into());
         };
-        match node.members.certificate_owner(&certificate) {
+        match api.node.members.certificate_owner(&certificate) {
             CertificateOwner::Member(id, name) => {
-                if node.members.is_witness(id) && !OPEN_TO_WITNESSES.contains(&parts.uri.path()) {
-                    return Err(reject_witness(node, &name, parts));
+                if api.node.members.is_witness(id) && !OPEN_TO_WITNESSES.contains(&parts.uri.path()) {
+                    return Err(reject_witness(&api.node, &name, parts));
                 }
                 Ok(Self(Peer { id, name, from }))
             }
@@ -214,7 +220,7 @@ impl FromRequestParts<Arc<Node>> for AnyIncarnation {
                 static EVENT_RATE_LIMITER: std::sync::LazyLock<node_runtime::rate_limit::SourceRateLimiter> =
                     std::sync::LazyLock::new(Default::default);
                 if EVENT_RATE_LIMITER.record_occurrence(from.ip()).is_some() {
-                    node.log.raise(events::EvictedCertificateRefused {
+                    api.node.log.raise(events::EvictedCertificateRefused {
                         node: name.clone(),
                         from: from.ip().to_string(),
                     });
@@ -225,10 +231,10 @@ impl FromRequestParts<Arc<Node>> for AnyIncarnation {
                     .into())
             }
             CertificateOwner::Unknown => {
-                node_runtime::hello::look_up_certificate(node, &certificate, from.ip());
+                node_runtime::hello::look_up_certificate(&api.hellos, &certificate, from.ip());
                 let text = format!(
                     "{} does not know this certificate yet and is querying the other members",
-                    node.name()
+                    api.node.name()
                 );
                 Err(Problem::new(ProblemKind::Unauthenticated, text).into())
             }
@@ -236,18 +242,18 @@ impl FromRequestParts<Arc<Node>> for AnyIncarnation {
     }
 }
 
-impl FromRequestParts<Arc<Node>> for Peer {
+impl FromRequestParts<ApiState> for Peer {
     type Rejection = ApiError;
-    async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, ApiError> {
-        let AnyIncarnation(peer) = AnyIncarnation::from_request_parts(parts, node).await?;
+    async fn from_request_parts(parts: &mut Parts, api: &ApiState) -> Result<Self, ApiError> {
+        let AnyIncarnation(peer) = AnyIncarnation::from_request_parts(parts, api).await?;
         let incarnation = parts.headers.get(INCARNATION).and_then(|value| value.to_str().ok());
         let incarnation: Option<Incarnation> = incarnation.and_then(|text| text.parse().ok());
         let now = clock::moment();
         let is_accepted = incarnation.is_some_and(|incarnation| {
-            node.incarnations(|incarnations| incarnations.record_message(now, peer.id, incarnation))
+            api.node.incarnations(|incarnations| incarnations.record_message(now, peer.id, incarnation))
         });
         if is_accepted {
-            node.tiebreaker.record_peer_contact();
+            api.node.vote.record_peer_contact();
             return Ok(peer);
         }
         let text =

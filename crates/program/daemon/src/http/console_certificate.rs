@@ -2,7 +2,7 @@
 //! node's addresses. Members and the CLI request a different server name (SNI) and receive the node certificate.
 
 use node_data::clock;
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use peer_network::tls::{self, authority};
 use rustls::ServerConfig;
 use std::io::Write as _;
@@ -25,7 +25,7 @@ pub(crate) struct ConsoleCertificate {
 }
 
 /// Returns the console certificate, or the reason why none is available.
-pub(crate) async fn current(node: &Arc<Node>) -> Result<ConsoleCertificate, String> {
+pub(crate) async fn current(node: &Arc<LocalMember>) -> Result<ConsoleCertificate, String> {
     static LOADED: tokio::sync::Mutex<Option<(Instant, ConsoleCertificate)>> =
         tokio::sync::Mutex::const_new(None);
     let mut loaded = LOADED.lock().await;
@@ -39,7 +39,7 @@ pub(crate) async fn current(node: &Arc<Node>) -> Result<ConsoleCertificate, Stri
     Ok(certificate)
 }
 
-fn load(node: &Node) -> Result<ConsoleCertificate, String> {
+fn load(node: &LocalMember) -> Result<ConsoleCertificate, String> {
     let cluster = node.state().cluster.clone().ok_or("this node is not a member of a cluster")?;
     let parse = |pem: &str| -> Result<_, tls::TlsError> {
         let fingerprint = tls::fingerprint(&tls::parse_certificate(pem)?);

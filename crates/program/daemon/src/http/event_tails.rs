@@ -5,7 +5,7 @@ use crate::http::peer_endpoints;
 use api::EventQuery;
 use model::stored::EventRecord;
 use model::{Incarnation, NodeId};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use nonpoison::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -43,7 +43,10 @@ impl EventTails {
     }
 
     /// Refreshes stale tails, waits at most `READER_WAIT_MAX` for the responses, and returns each node's tail.
-    pub(crate) async fn current(&self, node: &Arc<Node>) -> BTreeMap<NodeId, Arc<Vec<Arc<EventRecord>>>> {
+    pub(crate) async fn current(
+        &self,
+        node: &Arc<LocalMember>,
+    ) -> BTreeMap<NodeId, Arc<Vec<Arc<EventRecord>>>> {
         let state = node.state();
         let mut fetches = Vec::new();
         for (id, record) in state.nodes.iter().filter(|(id, _)| node.is_up(**id)) {
@@ -67,7 +70,7 @@ impl EventTails {
         tails.iter().map(|(id, tail)| (*id, tail.events.clone())).collect()
     }
 
-    async fn fetch(self, node: Arc<Node>, id: NodeId, after: u64) {
+    async fn fetch(self, node: Arc<LocalMember>, id: NodeId, after: u64) {
         let query = EventQuery { after: Some(after), limit: Some(TAIL_LEN), ..EventQuery::default() };
         let fresh: Vec<EventRecord> = match node.id() == Some(id) {
             true => own_events(&node, query).unwrap_or_default(),

@@ -9,8 +9,9 @@ use axum::Router;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use model::Endpoint;
-use node_runtime::Node;
 use node_runtime::heartbeat;
+use node_runtime::heartbeat_sender::{HeartbeatSender, HeartbeatSocket, bind_socket};
+use node_runtime::member::LocalMember;
 use node_runtime::rate_limit::SourceRateLimiter;
 use peer_network::member_directory::CertificateOwner;
 use peer_network::tls;
@@ -31,8 +32,18 @@ const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay between attempts to bind an address.
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// The state that the listeners of all addresses share.
+#[derive(Clone)]
+pub(crate) struct Listener {
+    pub(crate) node: Arc<LocalMember>,
+    pub(crate) heartbeats: Arc<heartbeat::Heartbeats>,
+    pub(crate) sender: Arc<HeartbeatSender>,
+    pub(crate) router: Router,
+    pub(crate) limiter: ConnectionLimiter,
+}
+
 /// Serves the node's endpoint at `index`. Never returns.
-pub async fn run(node: Arc<Node>, router: Router, limiter: ConnectionLimiter, index: usize) {
+pub(crate) async fn run(Listener { node, heartbeats, sender, router, limiter }: Listener, index: usize) {
     let endpoint = node.config.endpoints[index];
     let mut last_reported: Option<String> = None;
     loop {
@@ -42,12 +53,12 @@ pub async fn run(node: Arc<Node>, router: Router, limiter: ConnectionLimiter, in
                     node.log.raise(events::InterfaceServed { address: endpoint });
                 }
                 let udp = Arc::new(udp);
-                *node.sockets[index].lock() = Some(udp.clone());
+                *sender.sockets[index].lock() = Some(udp.clone());
                 let problem = tokio::select! {
                     problem = accept_connections(&node, &router, &limiter, &tcp) => problem,
-                    problem = heartbeat::receive_heartbeats(node.clone(), udp) => problem,
+                    problem = heartbeat::receive_heartbeats(heartbeats.clone(), udp) => problem,
                 };
-                *node.sockets[index].lock() = None;
+                *sender.sockets[index].lock() = None;
                 problem.to_string()
             }
             Err(problem) => problem.to_string(),
@@ -60,12 +71,12 @@ pub async fn run(node: Arc<Node>, router: Router, limiter: ConnectionLimiter, in
     }
 }
 
-async fn bind(endpoint: Endpoint) -> io::Result<(TcpListener, heartbeat::HeartbeatSocket)> {
-    Ok((TcpListener::bind(endpoint.0).await?, heartbeat::bind_socket(endpoint)?))
+async fn bind(endpoint: Endpoint) -> io::Result<(TcpListener, HeartbeatSocket)> {
+    Ok((TcpListener::bind(endpoint.0).await?, bind_socket(endpoint)?))
 }
 
 async fn accept_connections(
-    node: &Arc<Node>,
+    node: &Arc<LocalMember>,
     router: &Router,
     limiter: &ConnectionLimiter,
     listener: &TcpListener,
@@ -100,7 +111,7 @@ async fn accept_connections(
     }
 }
 
-async fn handshake(node: &Arc<Node>, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+async fn handshake(node: &Arc<LocalMember>, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
     let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
     let is_browser =
         start.client_hello().server_name().is_none_or(|name| !name.ends_with(".steadfast.internal"));
@@ -111,7 +122,7 @@ async fn handshake(node: &Arc<Node>, stream: TcpStream) -> io::Result<TlsStream<
 }
 
 async fn serve_connection(
-    node: Arc<Node>,
+    node: Arc<LocalMember>,
     router: Router,
     stream: TcpStream,
     from: SocketAddr,

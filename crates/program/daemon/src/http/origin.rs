@@ -10,7 +10,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -18,7 +18,11 @@ use std::sync::Arc;
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// Middleware that rejects cross-site changes and requests for a foreign host name.
-pub(super) async fn check_origin(State(node): State<Arc<Node>>, request: Request, next: Next) -> Response {
+pub(super) async fn check_origin(
+    State(node): State<Arc<LocalMember>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let headers = request.headers();
     let host = request.uri().authority().map(axum::http::uri::Authority::as_str);
     let host = host.or_else(|| header_text(headers, &header::HOST)).unwrap_or_default();

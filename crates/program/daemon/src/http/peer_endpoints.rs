@@ -16,7 +16,17 @@ use node_runtime::drills::examination::{Examination, ExaminationRequest};
 use resource_api::message::TypeAvailability;
 
 pub(super) use component_manager::peer_endpoints::*;
+pub(super) use node_runtime::drills::controls::DRILL_CONTROL;
+pub(super) use node_runtime::hooks::incidents::DELIVER_NOTIFICATION;
+pub(super) use node_runtime::hooks::incidents::INCIDENTS;
+pub(super) use node_runtime::liveness::HEARTBEAT_AGES;
 pub(super) use node_runtime::peer_endpoints::*;
+pub(super) use node_runtime::running::notes::NOTES;
+pub(super) use node_runtime::running::notify::NOTIFY;
+pub(super) use node_runtime::running::orders::ORDERS;
+pub(super) use node_runtime::status::groups::GROUPS;
+pub(super) use node_runtime::tiebreaker::settings::TRY_VOTE_PLACE;
+pub(super) use node_runtime::types::LIBRARY_TYPE;
 
 /// Validates new parameters of resources that run on the peer. Since protocol 3.
 pub(super) const VALIDATE_CHANGE: PeerEndpoint<Peer, ValidationRequest, Vec<Validation>> =

@@ -38,12 +38,11 @@ pub mod third_vote;
 pub mod types;
 
 use super::peer_endpoints;
+use crate::http::ApiState;
 use api::endpoints;
 use api_server::Serve;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use node_runtime::Node;
-use std::sync::Arc;
 
 /// The size limit of an administrative request. The largest is a cluster configuration, encoded in JSON.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
@@ -58,16 +57,16 @@ const JOIN_REQUEST_BYTES_MAX: usize = 64 << 10;
 const PEER_MESSAGE_BYTES_MAX: usize = store::engine::MAX_MESSAGE_BYTES + (1 << 20);
 
 /// Builds all routes, each with its body size limit.
-pub(super) fn all_routes(node: &Arc<Node>) -> Router<Arc<Node>> {
-    let api = administration_routes()
+pub(super) fn all_routes(api: &ApiState) -> Router<ApiState> {
+    let public = administration_routes()
         .merge(assessment_routes())
         .merge(component_routes())
         .merge(config_routes())
         .merge(operations_routes())
         .layer(axum::middleware::from_fn(super::if_revision::serve_with_condition));
     Router::new()
-        .merge(api.layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)))
-        .merge(console::routes(node).layer(DefaultBodyLimit::max(FORM_BYTES_MAX)))
+        .merge(public.layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)))
+        .merge(console::routes(api).layer(DefaultBodyLimit::max(FORM_BYTES_MAX)))
         .merge(peer_routes().layer(DefaultBodyLimit::max(PEER_MESSAGE_BYTES_MAX)))
         .merge(
             Router::new()
@@ -76,7 +75,7 @@ pub(super) fn all_routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         )
 }
 
-fn administration_routes() -> Router<Arc<Node>> {
+fn administration_routes() -> Router<ApiState> {
     Router::new()
         .serve(endpoints::SESSIONS, sessions::list_sessions)
         .serve(endpoints::END_SESSIONS, sessions::end_sessions)
@@ -118,7 +117,7 @@ fn administration_routes() -> Router<Arc<Node>> {
         .serve(endpoints::CREDENTIAL_REVOKE, credentials::revoke)
 }
 
-fn component_routes() -> Router<Arc<Node>> {
+fn component_routes() -> Router<ApiState> {
     Router::new()
         .serve(endpoints::COMPONENTS, components::list)
         .serve(endpoints::REPORT_USED_COMPONENTS, components::used)
@@ -138,7 +137,7 @@ fn component_routes() -> Router<Arc<Node>> {
         .serve(endpoints::BUNDLE_INSTALL, bundles::install)
 }
 
-fn config_routes() -> Router<Arc<Node>> {
+fn config_routes() -> Router<ApiState> {
     Router::new()
         .serve(endpoints::CONFIG_VERSIONS, config_versions::list_versions)
         .serve(endpoints::CONFIG_TEXT, config_versions::show_version)
@@ -147,7 +146,7 @@ fn config_routes() -> Router<Arc<Node>> {
         .serve(endpoints::CONFIG_WAIT, config_wait::wait_for_change)
 }
 
-fn operations_routes() -> Router<Arc<Node>> {
+fn operations_routes() -> Router<ApiState> {
     Router::new()
         .serve(endpoints::NODE_PROGRAMS, restarts::programs)
         .serve(endpoints::UPGRADE, admin::upgrade)
@@ -167,7 +166,7 @@ fn operations_routes() -> Router<Arc<Node>> {
         .serve(endpoints::TEST_NOTIFICATION, notifications::test_notification)
 }
 
-fn assessment_routes() -> Router<Arc<Node>> {
+fn assessment_routes() -> Router<ApiState> {
     Router::new()
         .serve(endpoints::PREVIEW, preview::preview)
         .serve(endpoints::OUTAGE_HISTORY, history::outage_history)
@@ -182,7 +181,7 @@ fn assessment_routes() -> Router<Arc<Node>> {
         .serve(endpoints::OPENAPI, status::openapi)
 }
 
-fn drill_peer_routes() -> Router<Arc<Node>> {
+fn drill_peer_routes() -> Router<ApiState> {
     Router::new()
         .serve(peer_endpoints::DRILL, drills::handle_drill)
         .serve(peer_endpoints::DRILL_CONTROL, drills::handle_control)
@@ -190,7 +189,7 @@ fn drill_peer_routes() -> Router<Arc<Node>> {
         .serve(peer_endpoints::DRILL_EDITS, apply::drills::handle_edits)
 }
 
-fn peer_routes() -> Router<Arc<Node>> {
+fn peer_routes() -> Router<ApiState> {
     drill_peer_routes()
         .serve(peer_endpoints::RAFT, peers::handle_raft_message)
         .serve(peer_endpoints::LEASE, execution::handle_lease_request)

@@ -7,11 +7,12 @@ mod snapshot;
 
 use super::event_tails::EventTails;
 use super::routes::status::with_baseline;
+use crate::http::ApiState;
 use api::{GroupState, NodeState, Problem, Status};
 use axum::response::sse::{Event, Sse};
 use console::Snapshot;
 use futures::Stream;
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use node_runtime::status::groups::{cluster_groups, local_groups};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The shared view of the cluster.
 pub struct Watcher {
-    node: Arc<Node>,
+    api: ApiState,
     components: component_manager::Node,
     pub(crate) tails: EventTails,
     /// The time at which the latest change was detected.
@@ -42,16 +43,16 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    pub(crate) fn new(node: Arc<Node>, components: component_manager::Node) -> Self {
+    pub(crate) fn new(api: ApiState, components: component_manager::Node) -> Self {
         let (tails, changed) = (EventTails::default(), watch::Sender::new(Instant::now()));
-        Self { node, components, tails, changed, poll_lock: Mutex::default(), latest: Mutex::default() }
+        Self { api, components, tails, changed, poll_lock: Mutex::default(), latest: Mutex::default() }
     }
 
     /// Returns a snapshot that is not older than the latest change.
     pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, Problem> {
         let not_before =
             if self.changed.receiver_count() > 0 { *self.changed.borrow() } else { Instant::now() };
-        let requested = self.node.state().requested.0;
+        let requested = self.api.node.state().requested.0;
         let mut latest = self.latest.lock().await;
         if let Some((started_at, snapshot)) = &*latest
             && *started_at >= not_before
@@ -94,9 +95,9 @@ impl Watcher {
         let mut before = None;
         while self.changed.receiver_count() > 0 {
             let started_at = Instant::now();
-            let (status, tails) = tokio::join!(self.status(), self.tails.current(&self.node));
+            let (status, tails) = tokio::join!(self.status(), self.tails.current(&self.api.node));
             let newest: Vec<_> = tails.values().map(|tail| tail.last().map(|event| event.seq)).collect();
-            let now = Some((without_volatile_fields(status), newest, self.node.outages.change_count()));
+            let now = Some((without_volatile_fields(status), newest, self.api.outages.change_count()));
             if now != before {
                 before = now;
                 self.changed.send_replace(Instant::now());
@@ -110,17 +111,17 @@ impl Watcher {
     }
 
     async fn status(&self) -> Status {
-        let groups = match unless_leader_is_silent(&self.node, cluster_groups(&self.node)).await {
+        let groups = match unless_leader_is_silent(&self.api.node, cluster_groups(&self.api.overview)).await {
             Some(groups) => groups,
-            None => local_groups(&self.node).await,
+            None => local_groups(&self.api.overview).await,
         };
-        with_baseline(node_runtime::status::status_with_groups(&self.node, groups), &self.components)
+        with_baseline(node_runtime::status::status_with_groups(&self.api.overview, groups), &self.components)
     }
 }
 
 /// Awaits a request to the leader. Returns `None` as soon as the leader misses its heartbeats, so that a page does not
 /// wait for a lost leader.
-async fn unless_leader_is_silent<T>(node: &Node, request: impl Future<Output = T>) -> Option<T> {
+async fn unless_leader_is_silent<T>(node: &LocalMember, request: impl Future<Output = T>) -> Option<T> {
     let timers = node.timers();
     let silence = async {
         while node

@@ -1,9 +1,8 @@
 //! Drills that guard a change. The control is the previous definition, or the previous files, on the same node.
 
 use super::examination::{describe_failure, local_plan, run_confirmed, run_uninterrupted};
-use super::turns::Urgency;
-use super::{open_books, publish, scan_footprints};
-use crate::node::Node;
+use super::{Drills, open_books, publish, scan_footprints};
+use crate::drill_turns::Urgency;
 use execution::drill::DRILL_PROTOCOL;
 use execution::drill::ledger::is_possible_owner;
 use execution::drill::verdict::Progress;
@@ -45,10 +44,10 @@ pub enum EditVerdict {
 }
 
 /// Drills the new definitions. The results are in the order of the request.
-pub async fn drill_edits(node: &Arc<Node>, groups: &[EditedGroup]) -> Vec<EditVerdict> {
+pub async fn drill_edits(drills: &Arc<Drills>, groups: &[EditedGroup]) -> Vec<EditVerdict> {
     let (deadline, mut verdicts) = (Instant::now() + EDIT_TIMEOUT, Vec::new());
     for group in groups {
-        verdicts.push(match timeout_at(deadline, find_rejection(node, group)).await {
+        verdicts.push(match timeout_at(deadline, find_rejection(drills, group)).await {
             Ok(rejection) => rejection.unwrap_or(EditVerdict::Accepted),
             Err(_) => EditVerdict::Unfinished,
         });
@@ -71,55 +70,57 @@ fn up_to(mut plan: DrillPlan, resources: &[ResourceName]) -> Option<DrillPlan> {
     Some(plan)
 }
 
-async fn find_rejection(node: &Arc<Node>, group: &EditedGroup) -> Option<EditVerdict> {
-    let state = node.state();
-    let new_plan = up_to(local_plan(node, &state, &group.after).ok()?, &group.restarted)?;
-    let new = run_confirmed(node, &new_plan, Urgency::Requested).await.ok()?;
+async fn find_rejection(drills: &Arc<Drills>, group: &EditedGroup) -> Option<EditVerdict> {
+    let state = drills.node.state();
+    let new_plan = up_to(local_plan(drills, &state, &group.after).ok()?, &group.restarted)?;
+    let new = run_confirmed(drills, &new_plan, Urgency::Requested).await.ok()?;
     // A command does not depend on the definition, so its failure is not one of the edit.
     let failed = resource_of(new_plan.steps.get(new.failure.as_ref()?.step)?)?;
-    let old_plan = up_to(local_plan(node, &state, &group.before).ok()?, std::slice::from_ref(failed))?;
-    let old = run_uninterrupted(node, &old_plan, Urgency::Requested).await.ok()?;
+    let old_plan = up_to(local_plan(drills, &state, &group.before).ok()?, std::slice::from_ref(failed))?;
+    let old = run_uninterrupted(drills, &old_plan, Urgency::Requested).await.ok()?;
     let is_regression = old.failure.is_none() && (old.has_refusals || !new.has_refusals);
     is_regression.then(|| EditVerdict::Rejected(failed.clone(), describe_failure(None, &new_plan, &new)))
 }
 
 /// The groups that this node may own and can drill now, with their runtime names.
-fn local_plans(node: &Node) -> Vec<(GroupSpec, DrillPlan)> {
-    let state = node.runtime_state();
-    let Some(me) = node.id().filter(|_| state.supports_protocol(DRILL_PROTOCOL)) else { return Vec::new() };
+fn local_plans(drills: &Drills) -> Vec<(GroupSpec, DrillPlan)> {
+    let state = drills.node.runtime_state();
+    let Some(me) = drills.node.id().filter(|_| state.supports_protocol(DRILL_PROTOCOL)) else {
+        return Vec::new();
+    };
     let groups = state.spec.groups.iter().filter(|group| is_possible_owner(&state, group, me));
-    groups.filter_map(|group| Some((group.clone(), local_plan(node, &state, group).ok()?))).collect()
+    groups.filter_map(|group| Some((group.clone(), local_plan(drills, &state, group).ok()?))).collect()
 }
 
 /// Records how far each group comes on this node, before a rollout changes its files.
-pub async fn drill_before_change(node: &Arc<Node>) {
-    let (deadline, here) = (Instant::now() + ROLLOUT_TIMEOUT, node.clone());
-    scan_footprints(node).await;
+pub async fn drill_before_change(drills: &Arc<Drills>) {
+    let (deadline, here) = (Instant::now() + ROLLOUT_TIMEOUT, drills.clone());
+    scan_footprints(drills).await;
     for (group, plan) in super::off_thread(move || local_plans(&here)).await {
-        let known = open_books(node).await.ledger.current(&group).map(|current| current.progress);
+        let known = open_books(drills).await.ledger.current(&group).map(|current| current.progress);
         let drilled = async {
-            let result = run_uninterrupted(node, &plan, Urgency::Requested).await.ok()?;
+            let result = run_uninterrupted(drills, &plan, Urgency::Requested).await.ok()?;
             Some(Progress::of(&plan, &result))
         };
         let progress = match known {
             None if Instant::now() < deadline => timeout_at(deadline, drilled).await.ok().flatten(),
             known => known,
         };
-        if let Some(history) = open_books(node).await.ledger.history_of(&group) {
+        if let Some(history) = open_books(drills).await.ledger.history_of(&group) {
             history.before_change = progress;
             history.best = history.best.or(progress);
         }
     }
-    publish(node, open_books(node).await).await;
+    publish(drills, open_books(drills).await).await;
 }
 
 /// Describes a group that started in [`drill_before_change`], and no longer does.
-pub async fn find_regression(node: &Arc<Node>) -> Option<String> {
-    let (deadline, here) = (Instant::now() + ROLLOUT_TIMEOUT, node.clone());
-    scan_footprints(node).await;
+pub async fn find_regression(drills: &Arc<Drills>) -> Option<String> {
+    let (deadline, here) = (Instant::now() + ROLLOUT_TIMEOUT, drills.clone());
+    scan_footprints(drills).await;
     for (group, mut plan) in super::off_thread(move || local_plans(&here)).await {
         let (before, current) = {
-            let ledger = &mut open_books(node).await.ledger;
+            let ledger = &mut open_books(drills).await.ledger;
             (ledger.history_of(&group).and_then(|history| history.before_change), ledger.current(&group))
         };
         let is_unchanged = |before: &Progress| current.as_ref().is_some_and(|it| it.progress == *before);
@@ -127,12 +128,12 @@ pub async fn find_regression(node: &Arc<Node>) -> Option<String> {
             continue;
         };
         plan.steps.truncate(before.steps);
-        let Ok(result) = timeout_at(deadline, run_confirmed(node, &plan, Urgency::Requested)).await.ok()?
+        let Ok(result) = timeout_at(deadline, run_confirmed(drills, &plan, Urgency::Requested)).await.ok()?
         else {
             continue;
         };
         if Progress::of(&plan, &result).is_regression_from(before) {
-            let names = node.state().runtime_names.clone();
+            let names = drills.node.state().runtime_names.clone();
             let (group, error) =
                 (names.configured_group(&group.name), describe_failure(Some(&names), &plan, &result));
             return Some(format!(

@@ -1,7 +1,7 @@
 //! Runs the static checks of the groups that this node may own, and records their faults.
 
-use super::{is_being_changed, off_thread, open_books, publish};
-use crate::node::Node;
+use super::{Drills, is_being_changed, off_thread, open_books, publish};
+use crate::member::LocalMember;
 use crate::peer_endpoints;
 use baselines::last_ready::ComponentChecks;
 use execution::drill::DRILL_PROTOCOL;
@@ -60,34 +60,34 @@ struct Round {
 }
 
 /// Receives the findings of the component manager.
-pub fn set_component_checks(node: &Node, checks: ComponentResults) {
-    node.running.drills.checks.components.send_replace(checks);
+pub fn set_component_checks(drills: &Drills, checks: ComponentResults) {
+    drills.checks.components.send_replace(checks);
 }
 
 /// The faults that are accepted for every group that has them.
-pub async fn accepted_faults(node: &Arc<Node>) -> BTreeSet<String> {
-    open_books(node).await.ledger.accepted_faults()
+pub async fn accepted_faults(drills: &Arc<Drills>) -> BTreeSet<String> {
+    open_books(drills).await.ledger.accepted_faults()
 }
 
 /// Never returns.
-pub(crate) async fn check_periodically(node: Arc<Node>) {
+pub(crate) async fn check_periodically(drills: Arc<Drills>) {
     loop {
         clock::next_tick(CHECK_INTERVAL).await;
-        if !node.state().spec.groups.is_empty() && !is_being_changed(&node).await {
-            check_groups(&node).await;
+        if !drills.node.state().spec.groups.is_empty() && !is_being_changed(&drills).await {
+            check_groups(&drills).await;
         }
     }
 }
 
 /// Checks all groups now.
-pub(super) async fn check_groups(node: &Arc<Node>) {
-    let state = node.state();
-    let Some(me) = node.id().filter(|_| state.supports_protocol(DRILL_PROTOCOL)) else { return };
-    let mut cache = node.running.drills.checks.cache.lock().await;
+pub(super) async fn check_groups(drills: &Arc<Drills>) {
+    let state = drills.node.state();
+    let Some(me) = drills.node.id().filter(|_| state.supports_protocol(DRILL_PROTOCOL)) else { return };
+    let mut cache = drills.checks.cache.lock().await;
     let plan = cache.plan(&state, me).await;
-    let (books, here, of_state) = (open_books(node).await, node.clone(), state.clone());
+    let (books, here, of_state) = (open_books(drills).await, drills.clone(), state.clone());
     let mut rounds = off_thread(move || {
-        let components = here.running.drills.checks.components.borrow().clone();
+        let components = here.checks.components.borrow().clone();
         let round = |(group, checks, has_command): &(GroupName, GroupChecks, bool)| {
             let is_standby = books.ledger.is_standby(of_state.runtime_names.runtime_group(group));
             let owner =
@@ -106,19 +106,19 @@ pub(super) async fn check_groups(node: &Arc<Node>) {
         rounds
     })
     .await;
-    cache.check_users(node, &mut rounds).await;
-    let (mut books, mut has_changed) = (open_books(node).await, false);
+    cache.check_users(&drills.node, &mut rounds).await;
+    let (mut books, mut has_changed) = (open_books(drills).await, false);
     for Round { group, is_standby, faults, .. } in rounds {
         let runtime_name = state.runtime_names.runtime_group(&group);
         let previous = books.ledger.fault(runtime_name);
         has_changed |= previous.is_some() || !faults.is_empty();
         books.ledger.record_faults(clock::moment(), runtime_name, faults, is_standby);
         if let Some(reason) = books.ledger.fault(runtime_name).filter(|_| previous.is_none()) {
-            node.log.raise(events::StandbyCheckFailed { group, reason });
+            drills.node.log.raise(events::StandbyCheckFailed { group, reason });
         }
     }
     if has_changed {
-        publish(node, books).await;
+        publish(drills, books).await;
     }
 }
 
@@ -189,7 +189,7 @@ impl Cache {
         plan
     }
 
-    async fn check_users(&mut self, node: &Node, rounds: &mut [Round]) {
+    async fn check_users(&mut self, node: &LocalMember, rounds: &mut [Round]) {
         let mut own_ids = BTreeMap::new();
         for round in rounds {
             for (requirement, fault) in &round.requirements {
@@ -215,7 +215,7 @@ impl Cache {
     }
 
     /// Keeps the last known ID while the owner does not respond.
-    async fn owner_user_id(&mut self, node: &Node, owner: NodeId, user: &str) -> Option<u32> {
+    async fn owner_user_id(&mut self, node: &LocalMember, owner: NodeId, user: &str) -> Option<u32> {
         let (expires, id) = self.owner_users.entry((owner, user.to_owned())).or_default();
         if *expires <= clock::moment() && node.is_up(owner) {
             *id = node

@@ -1,9 +1,11 @@
 //! Controls: other nodes repeat a drill that has failed on one.
 
+use super::Drills;
 use super::examination::{is_owner, local_plan, run_uninterrupted};
-use super::turns::Urgency;
-use crate::node::Node;
-use crate::peer_endpoints;
+use crate::drill_turns::Urgency;
+use crate::member::LocalMember;
+use api::endpoint::PeerEndpoint;
+use api::endpoint::caller::Peer;
 use execution::drill::ledger::is_possible_owner;
 use execution::drill::plan::{definition_hash, with_timeout_limit};
 use execution::drill::verdict::{Control, Progress};
@@ -34,7 +36,7 @@ pub struct ControlRequest {
 
 /// Asks other standbys and then an owner, until one passes the step that failed here.
 pub(super) async fn find_control(
-    node: &Node,
+    node: &LocalMember,
     group: &GroupSpec,
     request: &ControlRequest,
 ) -> Option<Control> {
@@ -45,7 +47,7 @@ pub(super) async fn find_control(
         state.nodes.keys().copied().filter(is_candidate).partition(|id| is_owner(&state, &group.name, *id));
     let mut latest = None;
     for id in standbys.into_iter().take(STANDBY_CONTROLS_MAX).chain(owners.into_iter().take(1)) {
-        let response = node.call(id, peer_endpoints::DRILL_CONTROL, request, CONTROL_TIMEOUT).await;
+        let response = node.call(id, DRILL_CONTROL, request, CONTROL_TIMEOUT).await;
         latest = response.ok().flatten().or(latest);
         if latest.as_ref().is_some_and(|control| control.steps >= request.steps) {
             break;
@@ -55,21 +57,25 @@ pub(super) async fn find_control(
 }
 
 /// Runs a control for another node. Returns `None` if it has no result.
-pub async fn run_control(node: &Arc<Node>, request: &ControlRequest) -> Option<Control> {
-    let state = node.runtime_state();
+pub async fn run_control(drills: &Arc<Drills>, request: &ControlRequest) -> Option<Control> {
+    let state = drills.node.runtime_state();
     let group =
         state.spec.group(&request.group).filter(|group| definition_hash(group) == request.definition)?;
-    let plan = with_timeout_limit(local_plan(node, &state, group).ok()?, request.timeout_ms);
+    let plan = with_timeout_limit(local_plan(drills, &state, group).ok()?, request.timeout_ms);
     let mut plan = DrillPlan { is_control: true, ..plan };
     plan.steps.truncate(request.steps);
     let urgency = if request.is_requested { Urgency::Requested } else { Urgency::Background };
-    let result = run_uninterrupted(node, &plan, urgency).await.ok()?;
+    let result = run_uninterrupted(drills, &plan, urgency).await.ok()?;
     Some(Control {
-        node: node.name().to_string(),
+        node: drills.node.name().to_string(),
         steps: Progress::of(&plan, &result).steps,
         digests: result.digests,
     })
 }
+
+/// Repeats a failed drill on the peer. Since protocol 4.
+pub const DRILL_CONTROL: PeerEndpoint<Peer, ControlRequest, Option<Control>> =
+    PeerEndpoint::new("/peer/v1/drill-control");
 
 #[cfg(test)]
 crate::golden::formats!("drill-controls": ControlRequest);

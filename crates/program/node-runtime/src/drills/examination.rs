@@ -1,9 +1,10 @@
 //! Drills a group on this node, obtains the controls for a failure, and records the verdict.
 
 use super::controls::{ControlRequest, find_control};
-use super::turns::{Urgency, run_drill};
-use super::{off_thread, open_books, publish};
-use crate::node::Node;
+use super::turns::run_drill;
+use super::{Drills, off_thread, open_books, publish};
+use crate::drill_turns::Urgency;
+use crate::member::LocalMember;
 use drill::DrillError;
 use execution::drill::ledger::Completed;
 use execution::drill::plan::{Undrillable, definition_hash, plan_drill, with_timeout_limit};
@@ -59,10 +60,14 @@ pub(super) enum Refusal {
 }
 
 /// The plan of a drill on this node. `state` uses the same names as `group`.
-pub(super) fn local_plan(node: &Node, state: &ClusterState, group: &GroupSpec) -> Result<DrillPlan, Refusal> {
-    let is_owner = node.id().is_some_and(|me| is_owner(state, &group.name, me));
+pub(super) fn local_plan(
+    drills: &Drills,
+    state: &ClusterState,
+    group: &GroupSpec,
+) -> Result<DrillPlan, Refusal> {
+    let is_owner = drills.node.id().is_some_and(|me| is_owner(state, &group.name, me));
     let has_container = group.resources.iter().any(model::desired::ResourceSpec::is_container);
-    let image_store = node.running.image_store.borrow().clone().filter(|_| has_container);
+    let image_store = drills.running.image_store.borrow().clone().filter(|_| has_container);
     let plan = DrillPlan { is_owner, image_store, ..plan_drill(&state.spec, group)? };
     if is_owner && group.local_database().is_some() { Err(Refusal::DataInUse) } else { Ok(plan) }
 }
@@ -73,29 +78,29 @@ pub(super) fn is_owner(state: &ClusterState, group: &GroupName, node: NodeId) ->
 
 /// Runs a drill, again after an interruption, and once more after a failure that may be accidental.
 pub(super) async fn run_confirmed(
-    node: &Arc<Node>,
+    drills: &Arc<Drills>,
     plan: &DrillPlan,
     urgency: Urgency,
 ) -> Result<DrillResult, DrillError> {
-    let first = run_uninterrupted(node, plan, urgency).await?;
+    let first = run_uninterrupted(drills, plan, urgency).await?;
     match first.failure.as_ref().filter(|failure| !failure.is_timeout) {
-        Some(_) => run_uninterrupted(node, plan, urgency).await,
+        Some(_) => run_uninterrupted(drills, plan, urgency).await,
         None => Ok(first),
     }
 }
 
 pub(super) async fn run_uninterrupted(
-    node: &Arc<Node>,
+    drills: &Arc<Drills>,
     plan: &DrillPlan,
     urgency: Urgency,
 ) -> Result<DrillResult, DrillError> {
     for _ in 1..ATTEMPTS_MAX {
-        match run_drill(node, plan.clone(), urgency).await {
+        match run_drill(drills, plan.clone(), urgency).await {
             Err(DrillError::Interrupted) => tokio::time::sleep(Duration::from_secs(1)).await,
             result => return result,
         }
     }
-    run_drill(node, plan.clone(), urgency).await
+    run_drill(drills, plan.clone(), urgency).await
 }
 
 /// The failed step and the program's own error. The plan has runtime names if `names` is given.
@@ -116,14 +121,15 @@ pub(super) fn describe_failure(
 }
 
 /// Runs the static checks and the drill of a group for an administrator. Returns `None` if the group is unknown.
-pub async fn examine_now(node: &Arc<Node>, request: ExaminationRequest) -> Option<Examination> {
+pub async fn examine_now(drills: &Arc<Drills>, request: ExaminationRequest) -> Option<Examination> {
+    let node = &drills.node;
     let group = node.runtime_state().spec.group(&request.group)?.clone();
-    super::checks::check_groups(node).await;
-    let mut examination = examine(node, &group, Urgency::Requested).await;
-    let mut books = open_books(node).await;
+    super::checks::check_groups(drills).await;
+    let mut examination = examine(drills, &group, Urgency::Requested).await;
+    let mut books = open_books(drills).await;
     let (was_reported, name) = (books.ledger.fault(&group.name).is_some(), &group.name);
     let fault = books.ledger.settle_faults(name, request.accepted_by.is_some());
-    publish(node, books).await;
+    publish(drills, books).await;
     let (group, finding) =
         (node.state().runtime_names.configured_group(name).clone(), &mut examination.finding);
     match (fault, request.accepted_by) {
@@ -149,7 +155,7 @@ pub async fn examine_now(node: &Arc<Node>, request: ExaminationRequest) -> Optio
 }
 
 /// A drill may pass with an image that the node must not run.
-fn find_wrong_image(node: &Node, group: &GroupName) -> Option<String> {
+fn find_wrong_image(node: &LocalMember, group: &GroupName) -> Option<String> {
     let state = node.state();
     let prefix = format!("{}/", state.runtime_names.configured_group(group));
     let mut images = execution::images::image_verdicts(&state, state.nodes.get(&node.id()?)?).into_iter();
@@ -157,15 +163,15 @@ fn find_wrong_image(node: &Node, group: &GroupName) -> Option<String> {
 }
 
 /// Drills a group, which has its runtime names, and records the verdict.
-pub(super) async fn examine(node: &Arc<Node>, group: &GroupSpec, urgency: Urgency) -> Examination {
-    let plan = match local_plan(node, &node.runtime_state(), group) {
+pub(super) async fn examine(drills: &Arc<Drills>, group: &GroupSpec, urgency: Urgency) -> Examination {
+    let plan = match local_plan(drills, &drills.node.runtime_state(), group) {
         Ok(plan) => plan,
         Err(refusal) => return Examination::new(Verdict::Inconclusive, refusal.to_string(), String::new()),
     };
-    let is_slow = open_books(node).await.ledger.history_of(group).is_some_and(|history| history.is_slow);
+    let is_slow = open_books(drills).await.ledger.history_of(group).is_some_and(|history| history.is_slow);
     let short = with_timeout_limit(plan.clone(), if is_slow { u64::MAX } else { FIRST_ATTEMPT_MS });
     let (drill, first) =
-        (Drill { node, group, plan: &plan, urgency }, run_confirmed(node, &short, urgency).await);
+        (Drill { drills, group, plan: &plan, urgency }, run_confirmed(drills, &short, urgency).await);
     let failure = first.as_ref().ok().and_then(|result| result.failure.as_ref());
     let cut_short = failure.filter(|it| it.is_timeout && short.steps.get(it.step) != plan.steps.get(it.step));
     let Some(step) = cut_short.map(|failure| failure.step) else {
@@ -177,10 +183,10 @@ pub(super) async fn examine(node: &Arc<Node>, group: &GroupSpec, urgency: Urgenc
         true => Some(drill.record(early).await),
         false => None,
     };
-    let is_final = urgency == Urgency::Requested || open_books(node).await.ledger.is_hung(group);
+    let is_final = urgency == Urgency::Requested || open_books(drills).await.ledger.is_hung(group);
     let repaired = async {
         let Some(early) = early else { return std::future::pending().await };
-        while !is_final && open_books(node).await.ledger.current(group).is_some() {
+        while !is_final && open_books(drills).await.ledger.current(group).is_some() {
             clock::next_tick(super::POLL_INTERVAL).await;
         }
         early
@@ -188,10 +194,10 @@ pub(super) async fn examine(node: &Arc<Node>, group: &GroupSpec, urgency: Urgenc
     let full = tokio::select! {
         biased;
         early = repaired => return early,
-        full = run_uninterrupted(node, &plan, urgency) => full,
+        full = run_uninterrupted(drills, &plan, urgency) => full,
     };
     if let Ok(result) = &full {
-        open_books(node).await.ledger.record_long_start(group, Progress::of(&plan, result).steps > step);
+        open_books(drills).await.ledger.record_long_start(group, Progress::of(&plan, result).steps > step);
     }
     drill.record(drill.judge(full, u64::MAX).await).await
 }
@@ -205,7 +211,7 @@ impl Examination {
 /// The drill of a group on this node.
 #[derive(Clone, Copy)]
 struct Drill<'a> {
-    node: &'a Arc<Node>,
+    drills: &'a Arc<Drills>,
     group: &'a GroupSpec,
     plan: &'a DrillPlan,
     urgency: Urgency,
@@ -233,7 +239,8 @@ impl Drill<'_> {
             (None, None) => (Verdict::Passed, String::new()),
             (None, Some(_)) => {
                 let comparison = self.compare(progress, &result, control_ms).await;
-                let error = describe_failure(Some(&self.node.state().runtime_names), self.plan, &result);
+                let error =
+                    describe_failure(Some(&self.drills.node.state().runtime_names), self.plan, &result);
                 (comparison.verdict, format!("{error} ({})", comparison.clause))
             }
         };
@@ -242,12 +249,12 @@ impl Drill<'_> {
     }
 
     async fn record(self, judged: Judged) -> Examination {
-        let Self { node, group, plan, .. } = self;
+        let Self { drills, group, plan, .. } = self;
         // An update that began during the drill may have caused its failure.
         let has_failed = judged.as_ref().is_some_and(|(it, _)| it.finding.verdict == Verdict::Failed);
         let is_void =
-            has_failed && self.urgency == Urgency::Background && super::is_being_changed(node).await;
-        let mut books = open_books(node).await;
+            has_failed && self.urgency == Urgency::Background && super::is_being_changed(drills).await;
+        let mut books = open_books(drills).await;
         let Some((examination, completed)) = judged.filter(|_| !is_void) else {
             books.ledger.postpone(clock::moment(), &group.name);
             return Examination::new(
@@ -259,16 +266,16 @@ impl Drill<'_> {
         if !plan.is_owner {
             let previous =
                 books.ledger.record(clock::moment(), group, examination.finding.clone(), completed);
-            publish(node, books).await;
-            log_transition(node, &group.name, previous, &examination.finding);
+            publish(drills, books).await;
+            log_transition(&drills.node, &group.name, previous, &examination.finding);
         }
         examination
     }
 
     async fn compare(self, progress: Progress, result: &DrillResult, control_ms: u64) -> Comparison {
-        let Self { node, group, urgency, .. } = self;
+        let Self { drills, group, urgency, .. } = self;
         let (recent, best) = {
-            let ledger = &mut open_books(node).await.ledger;
+            let ledger = &mut open_books(drills).await.ledger;
             (
                 ledger.recent_comparison(clock::moment(), group, progress),
                 // An earlier drill may have had more time than a first attempt.
@@ -285,13 +292,18 @@ impl Drill<'_> {
             is_requested: urgency == Urgency::Requested,
             timeout_ms: control_ms,
         };
-        let (control, digests) = (find_control(node, group, &request).await, result.digests.clone());
+        let (control, digests) = (find_control(&drills.node, group, &request).await, result.digests.clone());
         let comparison = off_thread(move || {
             FailedDrill { progress, digests: &digests, control: control.as_ref(), best }
                 .judge(std::path::Path::exists)
         })
         .await;
-        open_books(node).await.ledger.record_comparison(clock::moment(), group, progress, comparison.clone());
+        open_books(drills).await.ledger.record_comparison(
+            clock::moment(),
+            group,
+            progress,
+            comparison.clone(),
+        );
         comparison
     }
 }
@@ -305,7 +317,7 @@ fn without_middle(reason: &str) -> String {
     }
 }
 
-fn log_transition(node: &Node, group: &GroupName, previous: Option<Verdict>, finding: &Finding) {
+fn log_transition(node: &LocalMember, group: &GroupName, previous: Option<Verdict>, finding: &Finding) {
     let group = node.state().runtime_names.configured_group(group).clone();
     match (previous == Some(Verdict::Failed), finding.verdict) {
         (false, Verdict::Failed) => {

@@ -4,9 +4,8 @@
 //! cluster database. The token is checked first, so that a client without a valid token learns nothing and cannot make
 //! this node connect to arbitrary addresses.
 
-use crate::node::Node;
+use super::Bootstrap;
 use crate::problems::internal;
-use crate::rate_limit::SourceRateLimiter;
 use api::{Problem, ProblemKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -18,11 +17,11 @@ use model::{Endpoint, RequestId, Timestamp};
 use node_data::clock;
 use peer_network::links::source_address_for;
 use peer_network::member_directory::members_of;
-use peer_network::tls::authority::{CertificateAndKey, SigningRequest};
+use peer_network::tls::authority::{self, CertificateAndKey, SigningRequest};
 use peer_network::tls::verify::{self, Pin};
-use peer_network::tls::{self, authority, connect, secret_hash};
+use peer_network::tls::{self, connect, secret_hash};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for connecting back to one address of the joining node.
@@ -37,18 +36,23 @@ const ENDPOINTS_MAX: usize = 8;
 /// Admits a node or a witness to the cluster.
 ///
 /// Fails if the request is rejected. Invalid tokens, requests and addresses are also logged as events.
-pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> Result<JoinAnswer, Problem> {
+pub async fn admit(
+    bootstrap: &Arc<Bootstrap>,
+    from: SocketAddr,
+    request: JoinRequest,
+) -> Result<JoinAnswer, Problem> {
+    let node = &bootstrap.node;
     let hash = secret_hash(&URL_SAFE_NO_PAD.decode(request.secret.expose_secret()).unwrap_or_default());
-    require_valid_token(node, from, &request, &hash).await?;
+    require_valid_token(bootstrap, from, &request, &hash).await?;
     let csr = SigningRequest::parse(&request.certificate_request)
-        .map_err(|error| reject_malformed(node, from, &error.to_string()))?;
+        .map_err(|error| reject_malformed(bootstrap, from, &error.to_string()))?;
     if request.endpoints.is_empty() || request.endpoints.len() > ENDPOINTS_MAX {
-        return Err(reject_malformed(node, from, "the address list is empty or too long"));
+        return Err(reject_malformed(bootstrap, from, "the address list is empty or too long"));
     }
-    let mut warnings = check_reachability(node, from, &request, &csr).await?;
+    let mut warnings = check_reachability(bootstrap, from, &request, &csr).await?;
     let state = node.state();
     let Some(cluster) = &state.cluster else {
-        return Err(Problem::new(ProblemKind::NoCluster, crate::status::unavailable_reason(node).0));
+        return Err(Problem::new(ProblemKind::NoCluster, node.unavailable_reason().0));
     };
     if request.witness && !state.supports_protocol(2) {
         let text = "a witness cannot join until all nodes of the cluster are upgraded";
@@ -78,7 +82,7 @@ pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> 
             members: members_of(&state),
             warnings,
         }),
-        Outcome::Refused(rejection) => Err(reject_join(node, from, &request, &rejection)),
+        Outcome::Refused(rejection) => Err(reject_join(bootstrap, from, &request, &rejection)),
         other => Err(internal("the admission had an unexpected outcome", &other)),
     }
 }
@@ -113,19 +117,19 @@ fn admit_command(request: &JoinRequest, secret_hash: String, certificate: String
 
 /// Validates the token. Must run before any other work is done for the unauthenticated client.
 async fn require_valid_token(
-    node: &Node,
+    bootstrap: &Bootstrap,
     from: SocketAddr,
     request: &JoinRequest,
     hash: &str,
 ) -> Result<(), Problem> {
     let deadline = tokio::time::Instant::now() + TOKEN_REPLICATION_TIMEOUT;
     loop {
-        match check_token(&node.state(), request, hash, clock::wall()) {
+        match check_token(&bootstrap.node.state(), request, hash, clock::wall()) {
             Ok(()) => return Ok(()),
             Err(Rejection::UnknownToken) if tokio::time::Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
-            Err(rejection) => return Err(reject_join(node, from, request, &rejection)),
+            Err(rejection) => return Err(reject_join(bootstrap, from, request, &rejection)),
         }
     }
 }
@@ -151,12 +155,12 @@ fn check_token(
 /// Connects back to each address of the joining node, which must prove that it has the key of its certificate request.
 /// At least one address must respond; the others are returned as warnings.
 async fn check_reachability(
-    node: &Node,
+    bootstrap: &Bootstrap,
     from: SocketAddr,
     request: &JoinRequest,
     csr: &SigningRequest,
 ) -> Result<Vec<String>, Problem> {
-    let own: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
+    let own: Vec<IpAddr> = bootstrap.node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     let attempts = request.endpoints.iter().map(|endpoint| call_back(&own, *endpoint, csr.public_key()));
     let results = futures::future::join_all(attempts).await;
     let failures: Vec<String> =
@@ -167,7 +171,7 @@ async fn check_reachability(
     }
     let tried = failures.join("; ");
     raise_rate_limited(
-        node,
+        bootstrap,
         from,
         events::JoinUnreachable { node: request.node.clone(), tried: tried.clone() },
     );
@@ -195,16 +199,21 @@ async fn call_back(own: &[IpAddr], endpoint: Endpoint, public_key: Vec<u8>) -> R
         .map_err(|source| CallBackError::Connect { endpoint, source })
 }
 
-fn reject_malformed(node: &Node, from: SocketAddr, problem: &str) -> Problem {
+fn reject_malformed(bootstrap: &Bootstrap, from: SocketAddr, problem: &str) -> Problem {
     raise_rate_limited(
-        node,
+        bootstrap,
         from,
         events::JoinMalformed { from: from.to_string(), problem: problem.to_owned() },
     );
     Problem::new(ProblemKind::BadRequest, format!("invalid join request: {problem}"))
 }
 
-fn reject_join(node: &Node, from: SocketAddr, request: &JoinRequest, rejection: &Rejection) -> Problem {
+fn reject_join(
+    bootstrap: &Bootstrap,
+    from: SocketAddr,
+    request: &JoinRequest,
+    rejection: &Rejection,
+) -> Problem {
     let (name, token) = (request.node.clone(), request.token);
     let event: Option<Draft> = match rejection.clone() {
         Rejection::UnknownToken => Some(events::JoinTokenUnknown { node: name, token }.into()),
@@ -223,26 +232,24 @@ fn reject_join(node: &Node, from: SocketAddr, request: &JoinRequest, rejection: 
                 node: name,
                 software: request.software.clone(),
                 theirs: theirs.to_string(),
-                ours: node.state().advertised_protocol().to_string(),
+                ours: bootstrap.node.state().advertised_protocol().to_string(),
             }
             .into(),
         ),
         _ => None,
     };
     if let Some(event) = event {
-        raise_rate_limited(node, from, event);
+        raise_rate_limited(bootstrap, from, event);
     }
     crate::problems::rejected(rejection)
 }
 
 /// Logs an event at most once a minute per source and event ID, because unauthenticated clients can cause a flood.
-fn raise_rate_limited(node: &Node, from: SocketAddr, event: impl Into<Draft>) {
-    static LIMITERS: LazyLock<nonpoison::Mutex<std::collections::BTreeMap<u32, SourceRateLimiter>>> =
-        LazyLock::new(nonpoison::Mutex::default);
+fn raise_rate_limited(bootstrap: &Bootstrap, from: SocketAddr, event: impl Into<Draft>) {
     let event = event.into();
-    let mut limiters = LIMITERS.lock();
+    let mut limiters = bootstrap.event_limiters.lock();
     if limiters.entry(event.entry.id).or_default().record_occurrence(from.ip()).is_some() {
         drop(limiters);
-        node.log.raise(event);
+        bootstrap.node.log.raise(event);
     }
 }

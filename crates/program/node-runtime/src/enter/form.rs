@@ -1,7 +1,7 @@
 //! Forming a cluster of one node.
 
-use super::{COMPLETION_TIMEOUT, install_identity, require_no_membership, tokens, wait_until};
-use crate::node::Node;
+use super::{Bootstrap, COMPLETION_TIMEOUT, install_identity, require_no_membership, tokens, wait_until};
+use crate::member::LocalMember;
 use crate::problems::internal;
 use api::{InitResponse, Problem, ProblemKind};
 use base64::Engine as _;
@@ -16,20 +16,25 @@ use peer_network::tls::{self, authority};
 use std::sync::Arc;
 
 /// Forms a new cluster with this node as its only member, and creates a first join token.
-pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<InitResponse, Problem> {
-    form_from(node, actor, name, None).await
+pub async fn form(
+    bootstrap: &Arc<Bootstrap>,
+    actor: Actor,
+    name: ClusterName,
+) -> Result<InitResponse, Problem> {
+    form_from(bootstrap, actor, name, None).await
 }
 
 /// As [`form`]. With a backup, the cluster starts with the state of that backup.
 pub(crate) async fn form_from(
-    node: &Arc<Node>,
+    bootstrap: &Arc<Bootstrap>,
     actor: Actor,
     name: ClusterName,
     backup: Option<Box<Backup>>,
 ) -> Result<InitResponse, Problem> {
-    let _guard = node.bootstrap_lock.lock().await;
+    let node = &bootstrap.node;
+    let _guard = bootstrap.lock.lock().await;
     require_no_membership(node)?;
-    let identity = create_first_identity(node, actor.clone(), &name, backup).map_err(|error| {
+    let identity = create_first_identity(bootstrap, actor.clone(), &name, backup).map_err(|error| {
         let problem = error.to_string();
         node.log.raise(events::FormFailed { cluster: name.clone(), problem });
         internal("cannot create the cluster's certificates", &error)
@@ -43,7 +48,7 @@ pub(crate) async fn form_from(
         node.state().cluster.is_some() && has_timers && node.quorum().has
     };
     if !wait_until(is_formed, COMPLETION_TIMEOUT).await {
-        let (text, _) = crate::status::unavailable_reason(node);
+        let (text, _) = node.unavailable_reason();
         let problem =
             Problem::new(ProblemKind::Unavailable, format!("the cluster is not formed yet: {text}"));
         return Err(problem.next("steadfast status"));
@@ -61,7 +66,7 @@ pub(crate) async fn form_from(
 }
 
 /// Removes the copy of a restored backup from the identity file, which is read at every start.
-fn discard_founding_backup(node: &Node) {
+fn discard_founding_backup(node: &LocalMember) {
     let Some(own) = node.identity.borrow().clone().filter(|_| node.state().restore.is_some()) else { return };
     if let Err(error) = node_data::identity::store(&node.dir, &Identity { founding: None, ..(*own).clone() })
     {
@@ -71,7 +76,7 @@ fn discard_founding_backup(node: &Node) {
 
 /// The first command of a cluster whose first member is `node`, with the given certificate fingerprint.
 fn founding_command(
-    node: &Node,
+    node: &LocalMember,
     certificate: String,
     cluster: ClusterRecord,
     backup: Option<Box<Backup>>,
@@ -91,13 +96,14 @@ fn founding_command(
 }
 
 fn create_first_identity(
-    node: &Node,
+    bootstrap: &Bootstrap,
     actor: Actor,
     name: &ClusterName,
     backup: Option<Box<Backup>>,
 ) -> Result<Identity, tls::TlsError> {
+    let node = &bootstrap.node;
     let authority = authority::create_ca(name)?;
-    let key = node.join_key.key.clone();
+    let key = bootstrap.join_key.key.clone();
     let request = authority::SigningRequest::parse(&authority::create_signing_request(&key, node.name())?)?;
     let certificate = authority::issue_node(&authority, node.name(), &request, None)?;
     let fingerprint = tls::fingerprint(&tls::parse_certificate(&certificate)?);

@@ -1,7 +1,7 @@
 //! The joining node's side of a join.
 
-use super::{COMPLETION_TIMEOUT, install_identity, require_no_membership, wait_until};
-use crate::node::Node;
+use super::{Bootstrap, COMPLETION_TIMEOUT, install_identity, require_no_membership, wait_until};
+use crate::member::LocalMember;
 use crate::problems::internal;
 use api::{JoinResponse, Problem, ProblemKind};
 use base64::Engine as _;
@@ -15,8 +15,13 @@ use std::sync::Arc;
 /// Joins the cluster of the member at `address`.
 ///
 /// Fails if the join is rejected or times out. Nothing changes on this node until the member has admitted it.
-pub async fn join(node: &Arc<Node>, address: Endpoint, token: &str) -> Result<JoinResponse, Problem> {
-    let _guard = node.bootstrap_lock.lock().await;
+pub async fn join(
+    bootstrap: &Arc<Bootstrap>,
+    address: Endpoint,
+    token: &str,
+) -> Result<JoinResponse, Problem> {
+    let node = &bootstrap.node;
+    let _guard = bootstrap.lock.lock().await;
     require_no_membership(node)?;
     let failed = |problem: Problem| {
         node.log.raise(events::JoinFailed { address, problem: problem.message.clone() });
@@ -27,17 +32,17 @@ pub async fn join(node: &Arc<Node>, address: Endpoint, token: &str) -> Result<Jo
         Problem::new(ProblemKind::BadRequest, error.to_string()).next("on a member: steadfast token create")
     })?;
     let response = {
-        let _join_key = JoinKeyGuard::install(node)?;
-        send_request(node, address, &token).await?
+        let _join_key = JoinKeyGuard::install(bootstrap)?;
+        send_request(bootstrap, address, &token).await?
     };
-    let identity = admission::build_identity(node.name(), &node.join_key.key, &token, &response)
+    let identity = admission::build_identity(node.name(), &bootstrap.join_key.key, &token, &response)
         .map_err(|error| failed(admission_problem(error, address)))?;
     install_identity(node, identity).await.map_err(failed)?;
     let is_member = || node.state().nodes.get(&response.node).is_some_and(|record| record.confirmed);
     if !wait_until(|| is_member() || node.obstacle.borrow().blocks_engine(), COMPLETION_TIMEOUT).await
         || !is_member()
     {
-        let (text, _) = crate::status::unavailable_reason(node);
+        let (text, _) = node.unavailable_reason();
         let text = format!("this node was admitted but is not a full member yet ({text}); still retrying");
         return Err(failed(Problem::new(ProblemKind::Unavailable, text).next("steadfast status")));
     }
@@ -53,15 +58,16 @@ pub async fn join(node: &Arc<Node>, address: Endpoint, token: &str) -> Result<Jo
 /// Makes the listener present the join key while a join request is pending, because the member connects back and
 /// requires proof of that key. Dropping the guard restores the previous certificate.
 struct JoinKeyGuard<'n> {
-    node: &'n Node,
+    node: &'n LocalMember,
     previous: Arc<rustls::ServerConfig>,
 }
 
 impl<'n> JoinKeyGuard<'n> {
-    fn install(node: &'n Node) -> Result<Self, Problem> {
-        let join_config = tls::serve::non_member_config(&node.join_key.certificate, &node.join_key.key)
-            .map_err(|error| internal("the join key is not usable", &error))?;
-        Ok(Self { node, previous: node.listener.send_replace(join_config) })
+    fn install(bootstrap: &'n Bootstrap) -> Result<Self, Problem> {
+        let join_config =
+            tls::serve::non_member_config(&bootstrap.join_key.certificate, &bootstrap.join_key.key)
+                .map_err(|error| internal("the join key is not usable", &error))?;
+        Ok(Self { node: &bootstrap.node, previous: bootstrap.node.listener.send_replace(join_config) })
     }
 }
 
@@ -72,13 +78,18 @@ impl Drop for JoinKeyGuard<'_> {
 }
 
 /// Sends the join request to a member.
-async fn send_request(node: &Node, address: Endpoint, token: &JoinToken) -> Result<JoinAnswer, Problem> {
+async fn send_request(
+    bootstrap: &Bootstrap,
+    address: Endpoint,
+    token: &JoinToken,
+) -> Result<JoinAnswer, Problem> {
+    let node = &bootstrap.node;
     let request = JoinRequest {
         token: token.id,
         secret: Secret::new(URL_SAFE_NO_PAD.encode(token.secret)),
         node: node.name().clone(),
         endpoints: node.config.endpoints.clone(),
-        certificate_request: authority::create_signing_request(&node.join_key.key, node.name())
+        certificate_request: authority::create_signing_request(&bootstrap.join_key.key, node.name())
             .map_err(|error| internal("cannot create the certificate request", &error))?,
         protocol: PROTOCOL,
         software: SoftwareVersion::current(),

@@ -2,9 +2,9 @@
 //!
 //! Each function returns `None` if the operation still has to be performed. Neither needs quorum.
 
-use super::{COMPLETION_TIMEOUT, require_no_membership, wait_until};
-use crate::node::Node;
-use crate::node::obstacle::MembershipObstacle;
+use super::{Bootstrap, COMPLETION_TIMEOUT, require_no_membership, wait_until};
+use crate::member::LocalMember;
+use crate::member::obstacle::MembershipObstacle;
 use api::{InitResponse, JoinResponse, Problem, ProblemKind};
 use model::ClusterName;
 use model::stored::{Identity, JoinToken};
@@ -14,8 +14,12 @@ use peer_network::tls;
 ///
 /// Fails if this node belongs to another cluster, or has a membership that it cannot use. A plain `init` replaces such a
 /// membership. In a script, that would create a second cluster next to the one that the other nodes still run.
-pub async fn confirm_formed(node: &Node, name: &ClusterName) -> Result<Option<InitResponse>, Problem> {
-    let _guard = node.bootstrap_lock.lock().await;
+pub async fn confirm_formed(
+    bootstrap: &Bootstrap,
+    name: &ClusterName,
+) -> Result<Option<InitResponse>, Problem> {
+    let node = &bootstrap.node;
+    let _guard = bootstrap.lock.lock().await;
     let Some(identity) = node.identity.borrow().clone() else {
         let is_new = *node.obstacle.borrow() == MembershipObstacle::None;
         return if is_new { Ok(None) } else { Err(unusable_membership(node)) };
@@ -38,10 +42,13 @@ pub async fn confirm_formed(node: &Node, name: &ClusterName) -> Result<Option<In
 /// Returns the response to a repeated `join`, if this node is a member of the cluster that issued `token`.
 ///
 /// Fails if this node is a member, and the token is damaged or belongs to another cluster.
-pub async fn confirm_joined(node: &Node, token: &str) -> Result<Option<JoinResponse>, Problem> {
-    let _guard = node.bootstrap_lock.lock().await;
+pub async fn confirm_joined(bootstrap: &Bootstrap, token: &str) -> Result<Option<JoinResponse>, Problem> {
+    let node = &bootstrap.node;
+    let _guard = bootstrap.lock.lock().await;
     let identity = node.identity.borrow().clone();
-    let Some(identity) = identity.filter(|_| require_no_membership(node).is_err()) else { return Ok(None) };
+    let Some(identity) = identity.filter(|_| require_no_membership(node).is_err()) else {
+        return Ok(None);
+    };
     let token: JoinToken = token.parse().map_err(|error: model::stored::TokenError| {
         Problem::new(ProblemKind::BadRequest, error.to_string()).next("on a member: steadfast token create")
     })?;
@@ -68,15 +75,15 @@ pub fn is_issued_by_cluster_of(token: &JoinToken, identity: &Identity) -> bool {
 
 /// Waits until the cluster database lists this node. The daemon may have just started, or the first attempt may still be
 /// in progress.
-async fn wait_for_full_membership(node: &Node, identity: &Identity) -> Result<(), Problem> {
+async fn wait_for_full_membership(node: &LocalMember, identity: &Identity) -> Result<(), Problem> {
     let is_member = || node.state().nodes.get(&identity.node).is_some_and(|record| record.confirmed);
     let is_blocked = || node.obstacle.borrow().blocks_engine();
     wait_until(|| is_member() || is_blocked(), COMPLETION_TIMEOUT).await;
     if is_member() && !is_blocked() { Ok(()) } else { Err(unusable_membership(node)) }
 }
 
-fn unusable_membership(node: &Node) -> Problem {
-    let (reason, _) = crate::status::unavailable_reason(node);
+fn unusable_membership(node: &LocalMember) -> Problem {
+    let (reason, _) = node.unavailable_reason();
     let text = format!("this node has joined a cluster before, but is not a full member now: {reason}");
     Problem::new(ProblemKind::Conflict, text).next("steadfast status")
 }

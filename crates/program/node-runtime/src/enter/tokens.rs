@@ -1,6 +1,6 @@
 //! Join tokens.
 
-use crate::node::Node;
+use crate::member::LocalMember;
 use crate::problems::internal;
 use api::{Problem, ProblemKind, TokenInfo, TokenResponse, TokenState};
 use model::stored::{Actor, Command, JoinToken};
@@ -33,7 +33,11 @@ impl Default for TokenOptions {
 }
 
 /// Creates a token. Only the response contains the secret; the database stores its hash.
-pub async fn create(node: &Node, actor: Actor, options: TokenOptions) -> Result<TokenResponse, Problem> {
+pub async fn create(
+    node: &LocalMember,
+    actor: Actor,
+    options: TokenOptions,
+) -> Result<TokenResponse, Problem> {
     let TokenOptions { node: for_node, ttl, witness } = options;
     if ttl < Duration::from_secs(1) || ttl > TOKEN_TTL_MAX {
         let text = "the token lifetime must be between 1 second and 7 days";
@@ -41,7 +45,7 @@ pub async fn create(node: &Node, actor: Actor, options: TokenOptions) -> Result<
     }
     let state = node.state();
     let Some(cluster) = &state.cluster else {
-        let (text, next) = crate::status::unavailable_reason(node);
+        let (text, next) = node.unavailable_reason();
         let problem = Problem::new(ProblemKind::NoCluster, text);
         return Err(next.map_or_else(|| problem.clone(), |next| problem.clone().next(next)));
     };
@@ -66,7 +70,7 @@ pub async fn create(node: &Node, actor: Actor, options: TokenOptions) -> Result<
 }
 
 /// Lists the tokens in the cluster database.
-pub fn list(node: &Node) -> Vec<TokenInfo> {
+pub fn list(node: &LocalMember) -> Vec<TokenInfo> {
     let now = clock::wall();
     let state = node.state();
     let to_api = |(id, token): (&TokenId, &model::stored::TokenRecord)| TokenInfo {

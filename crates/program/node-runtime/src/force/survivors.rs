@@ -2,7 +2,8 @@
 //!
 //! `membership::force` has the rules.
 
-use crate::node::Node;
+use super::QuorumForcing;
+use crate::member::LocalMember;
 use crate::peer_endpoints;
 use api::{Problem, ProblemKind};
 use membership::force::{self, ForceQuorumError, Survivor};
@@ -62,9 +63,13 @@ impl OtherNodes {
         Ok(Self { lost, survivors })
     }
 
-    /// Checks that quorum may be forced on this node. The caller holds `Node::bootstrap_lock` until the database is
+    /// Checks that quorum may be forced on this node. The caller holds `Bootstrap::lock` until the database is
     /// rewritten. `witness` is a tiebreaker that may still vote.
-    pub(super) async fn check_survivors(&self, node: &Node, witness: Option<NodeId>) -> Result<(), Problem> {
+    pub(super) async fn check_survivors(
+        &self,
+        node: &LocalMember,
+        witness: Option<NodeId>,
+    ) -> Result<(), Problem> {
         let lost: Vec<NodeId> = self.lost.iter().map(|(id, _)| *id).collect();
         let mut others = Vec::new();
         for (id, name) in &self.survivors {
@@ -100,17 +105,18 @@ fn survivor(id: NodeId, LogSummary { last_entry, voters }: LogSummary) -> Surviv
     Survivor { id, last_entry, voters }
 }
 
-fn own_summary(node: &Node) -> Result<LogSummary, Problem> {
-    let no_engine = || Problem::new(ProblemKind::Unavailable, crate::status::unavailable_reason(node).0);
+fn own_summary(node: &LocalMember) -> Result<LogSummary, Problem> {
+    let no_engine = || Problem::new(ProblemKind::Unavailable, node.unavailable_reason().0);
     Ok(node.engine().ok_or_else(no_engine)?.log_summary())
 }
 
 /// Returns this node's log summary to a node that is about to force quorum without `lost`.
 ///
 /// Fails if this node is being forced itself, has quorum, receives heartbeats from one of `lost`, or has no database.
-pub fn log_summary(node: &Node, lost: &[NodeId]) -> Result<LogSummary, Problem> {
+pub fn log_summary(forcing: &QuorumForcing, lost: &[NodeId]) -> Result<LogSummary, Problem> {
+    let node = &forcing.node;
     let name = node.name();
-    let Ok(_not_being_forced) = node.bootstrap_lock.try_lock() else {
+    let Ok(_not_being_forced) = forcing.bootstrap.lock.try_lock() else {
         return Err(conflict_problem(format!(
             "`steadfast quorum force` or `steadfast join` is running on {name}"
         )));

@@ -3,11 +3,14 @@
 //! A node receives no group while a check of the group's rules has no result there. A result is valid only as long as
 //! the daemon that published it: it is not saved, and other nodes discard it when the node goes down.
 
+use super::transitions::GroupHooks;
 use super::{build_job_as, builtin_checks, run_to_success};
-use crate::node::Node;
-use crate::running::notes;
+use crate::leader_state::LeaderState;
+use crate::member::LocalMember;
+use crate::running::{LocalResources, notes};
 use model::desired::CheckSpec;
 use model::{NodeId, NodeName};
+use monitor_supervisor::Monitors;
 use resource_api::notes::{Dampening, Note};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,46 +27,56 @@ const FIRST_RESULT_DELAY_MS: u64 = 1_500;
 /// earlier request would bypass [`FIRST_RESULT_DELAY_MS`].
 const POLLS_BEFORE_REQUEST: u32 = 3;
 
-/// Runs the configured checks. Never returns.
-pub(crate) async fn run(node: Arc<Node>) {
-    let (mut running, mut tasks) = (Vec::<CheckSpec>::new(), JoinSet::new());
-    let mut incomplete_polls = 0_u32;
-    loop {
-        node_data::clock::next_tick(POLL_INTERVAL).await;
-        let state = node.state();
-        let incomplete = nodes_with_missing_results(&node);
-        incomplete_polls = if incomplete.is_empty() { 0 } else { incomplete_polls.saturating_add(1) };
-        if incomplete_polls > POLLS_BEFORE_REQUEST {
-            incomplete.into_iter().for_each(|peer| notes::exchange_notes(&node, peer));
-        }
-        let wanted = || state.spec.checks.iter().filter(|check| check.runs_on(node.name()));
-        if state.cluster.is_none() || wanted().eq(&running) {
-            continue;
-        }
-        tasks.shutdown().await;
-        for removed in running.iter().filter(|old| wanted().all(|new| new.name != old.name)) {
-            publish_result(&node, removed, None);
-        }
-        running = wanted().cloned().collect();
-        for check in &running {
-            tasks.spawn(run_check_loop(node.clone(), check.clone()));
-        }
+/// Runs the checks of this node.
+pub(crate) struct NodeChecks {
+    node: Arc<LocalMember>,
+    leading: Arc<LeaderState>,
+    monitors: Arc<Monitors>,
+    running: Arc<LocalResources>,
+    group_hooks: Arc<GroupHooks>,
+}
+
+impl NodeChecks {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        leading: &Arc<LeaderState>,
+        monitors: &Arc<Monitors>,
+        running: &Arc<LocalResources>,
+        group_hooks: &Arc<GroupHooks>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            leading: leading.clone(),
+            monitors: monitors.clone(),
+            running: running.clone(),
+            group_hooks: group_hooks.clone(),
+        })
     }
 }
 
-/// Whether the note is the result of a configured check.
-pub(crate) fn is_result(checks: &[CheckSpec], note: &Note) -> bool {
-    matches!(note, Note::Attribute { name, lasting: false, .. }
-        if checks.iter().any(|check| check.name.as_str() == name))
-}
-
-/// Discards the results of a node that went down. They may be wrong by the time it returns.
-pub(crate) fn discard_results(node: &Node, peer: NodeId) {
-    let state = node.state();
-    let Some(record) = state.nodes.get(&peer) else { return };
-    for note in node.monitors.notes() {
-        if note.node() == Some(record.name.as_str()) && is_result(&state.spec.checks, &note) {
-            node.monitors.apply_note(&note.into_deletion());
+/// Runs the configured checks. Never returns.
+pub(crate) async fn run(node_checks: Arc<NodeChecks>) {
+    let (mut active, mut tasks) = (Vec::<CheckSpec>::new(), JoinSet::new());
+    let mut incomplete_polls = 0_u32;
+    loop {
+        node_data::clock::next_tick(POLL_INTERVAL).await;
+        let state = node_checks.node.state();
+        let incomplete = nodes_with_missing_results(&node_checks);
+        incomplete_polls = if incomplete.is_empty() { 0 } else { incomplete_polls.saturating_add(1) };
+        if incomplete_polls > POLLS_BEFORE_REQUEST {
+            incomplete.into_iter().for_each(|peer| notes::exchange_notes(&node_checks.running, peer));
+        }
+        let wanted = || state.spec.checks.iter().filter(|check| check.runs_on(node_checks.node.name()));
+        if state.cluster.is_none() || wanted().eq(&active) {
+            continue;
+        }
+        tasks.shutdown().await;
+        for removed in active.iter().filter(|old| wanted().all(|new| new.name != old.name)) {
+            publish_result(&node_checks, removed, None);
+        }
+        active = wanted().cloned().collect();
+        for check in &active {
+            tasks.spawn(run_check_loop(node_checks.clone(), check.clone()));
         }
     }
 }
@@ -76,12 +89,13 @@ fn has_result(known: &[Note], of: &NodeName, check: &CheckSpec) -> bool {
 }
 
 /// The other nodes that are up and have a check whose result is not known here.
-fn nodes_with_missing_results(node: &Node) -> Vec<NodeId> {
+fn nodes_with_missing_results(node_checks: &NodeChecks) -> Vec<NodeId> {
+    let node = &node_checks.node;
     let state = node.state();
     if state.spec.checks.is_empty() {
         return Vec::new();
     }
-    let known = node.monitors.notes();
+    let known = node_checks.monitors.notes();
     let lacks_result = |name: &NodeName| {
         state.spec.checks.iter().any(|check| check.runs_on(name) && !has_result(&known, name, check))
     };
@@ -108,19 +122,28 @@ impl CheckState {
     }
 }
 
-async fn run_check_loop(node: Arc<Node>, check: CheckSpec) {
+async fn run_check_loop(node_checks: Arc<NodeChecks>, check: CheckSpec) {
     let mut verdict = CheckState::default();
     loop {
         let problem = find_problem(&check).await;
         let (is_first, is_good) = (verdict.is_good.is_none(), problem.is_none());
         if verdict.record(is_good, if is_good { check.rise } else { check.fall }) {
-            publish_result(&node, &check, Some(if is_good { CheckSpec::OK } else { CheckSpec::FAILED }));
+            publish_result(
+                &node_checks,
+                &check,
+                Some(if is_good { CheckSpec::OK } else { CheckSpec::FAILED }),
+            );
             match problem {
                 Some(problem) => {
-                    node.log.raise(events::NodeCheckFailed { check: check.name.to_string(), problem });
+                    node_checks
+                        .node
+                        .log
+                        .raise(events::NodeCheckFailed { check: check.name.to_string(), problem });
                 }
                 None if is_first => {}
-                None => node.log.raise(events::NodeCheckRecovered { check: check.name.to_string() }),
+                None => {
+                    node_checks.node.log.raise(events::NodeCheckRecovered { check: check.name.to_string() });
+                }
             }
         }
         tokio::time::sleep(Duration::from_millis(check.interval_ms)).await;
@@ -144,7 +167,7 @@ async fn find_problem(check: &CheckSpec) -> Option<String> {
 }
 
 /// Whether a rule of a group without an owner tests the check.
-fn decides_unplaced_group(node: &Node, check: &CheckSpec) -> bool {
+fn decides_unplaced_group(node: &LocalMember, check: &CheckSpec) -> bool {
     let state = node.state();
     state.spec.groups.iter().any(|group| {
         group.policy.rules.iter().any(|rule| rule.node.contains_key(check.name.as_str()))
@@ -152,7 +175,8 @@ fn decides_unplaced_group(node: &Node, check: &CheckSpec) -> bool {
     })
 }
 
-fn publish_result(node: &Arc<Node>, check: &CheckSpec, value: Option<&str>) {
+fn publish_result(node_checks: &Arc<NodeChecks>, check: &CheckSpec, value: Option<&str>) {
+    let node = &node_checks.node;
     let note = |dampening| Note::Attribute {
         node: node.name().to_string(),
         name: check.name.to_string(),
@@ -160,14 +184,14 @@ fn publish_result(node: &Arc<Node>, check: &CheckSpec, value: Option<&str>) {
         lasting: false,
         dampening,
     };
-    let is_first = !has_result(&node.monitors.notes(), node.name(), check);
+    let is_first = !has_result(&node_checks.monitors.notes(), node.name(), check);
     let dampening = (is_first && decides_unplaced_group(node, check))
         .then_some(Dampening { delay_ms: FIRST_RESULT_DELAY_MS, previous: None });
-    notes::broadcast_note(node, &note(dampening));
+    notes::broadcast_note(&node_checks.running, &note(dampening));
     // The stored note is repeated in later exchanges, which must not delay it again.
-    node.monitors.apply_note(&note(None));
-    node.leading.request_replan();
-    node.running.transitions.wake();
+    node_checks.monitors.apply_note(&note(None));
+    node_checks.leading.request_replan();
+    node_checks.group_hooks.wake();
 }
 
 #[cfg(test)]

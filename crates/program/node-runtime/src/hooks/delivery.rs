@@ -1,7 +1,8 @@
 //! Delivers one event by command, email or webhook. Email uses `sendmail`, so the site's relays apply.
 
-use super::{HookError, build_job, incidents, run_to_success, webhook};
-use crate::node::Node;
+use super::incidents::{self, Notifier};
+use super::{HookError, build_job, run_to_success, webhook};
+use crate::member::LocalMember;
 use model::desired::{Channel, NotifySpec, WebhookFormat, WebhookSpec};
 use model::stored::{Actor, EventRecord};
 use std::time::Duration;
@@ -10,31 +11,31 @@ use std::time::Duration;
 pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Delivers a test event once.
-pub async fn deliver_test(node: &Node, channel: &Channel, by: &Actor) -> Result<(), HookError> {
+pub async fn deliver_test(notifier: &Notifier, channel: &Channel, by: &Actor) -> Result<(), HookError> {
     let draft = events::Draft::from(events::NotificationTest { by: by.to_string() });
-    let event = draft.into_record(0, node.name().clone(), node_data::clock::wall());
+    let event = draft.into_record(0, notifier.node.name().clone(), node_data::clock::wall());
     match channel {
         Channel::ExtendedWebhook(spec) if spec.format != WebhookFormat::Event => {
-            incidents::post_test(node, spec, &event).await
+            incidents::post_test(notifier, spec, &event).await
         }
-        _ => deliver_event(node, channel, &event).await,
+        _ => deliver_event(notifier, channel, &event).await,
     }
 }
 
-pub(super) fn cluster_name(node: &Node) -> String {
+pub(super) fn cluster_name(node: &LocalMember) -> String {
     node.identity.borrow().as_ref().map(|identity| identity.cluster_name.to_string()).unwrap_or_default()
 }
 
-pub(super) fn report_failure(node: &Node, recipient: &NotifySpec, problem: String) {
+pub(super) fn report_failure(node: &LocalMember, recipient: &NotifySpec, problem: String) {
     node.log.raise(events::NotificationFailed { recipient: recipient.name.to_string(), problem });
 }
 
 pub(super) async fn deliver_event(
-    node: &Node,
+    notifier: &Notifier,
     channel: &Channel,
     event: &EventRecord,
 ) -> Result<(), HookError> {
-    let (cluster, secrets) = (cluster_name(node), node.notifier.current_settings(node).secrets);
+    let (cluster, secrets) = (cluster_name(&notifier.node), notifier.current_settings().secrets);
     let about = event.fields.get("node").and_then(|name| name.as_str()).unwrap_or(event.node.as_str());
     let payload = serde_json::json!({
         "cluster": cluster, "event": event.id, "name": event.name, "level": event.level, "time": event.time.to_string(),

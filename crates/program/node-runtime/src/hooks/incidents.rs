@@ -22,8 +22,13 @@ pub(super) use occurrence::{Occurrence, Severity};
 pub use sending::deliver_message;
 pub(super) use sending::post_test;
 
-use crate::node::Node;
-use crate::peer_endpoints;
+use crate::forecast::Forecaster;
+use crate::member::LocalMember;
+use crate::reachability::ReachabilityWatch;
+use crate::running::LocalResources;
+use crate::status::StatusSources;
+use api::endpoint::PeerEndpoint;
+use api::endpoint::caller::Peer;
 use conditions::Conditions;
 use ledger::Ledger;
 use model::desired::{Channel, ClusterSpec, NotifySpec, WebhookFormat};
@@ -64,8 +69,14 @@ const GROUPS_NAMED_MAX: usize = 4;
 type Ledgers = BTreeMap<HookName, Ledger>;
 
 /// The notification state of one node.
-#[derive(Default)]
-pub struct Notifier(Mutex<Shared>);
+pub struct Notifier {
+    pub(super) node: Arc<LocalMember>,
+    reachability: Arc<ReachabilityWatch>,
+    running: Arc<LocalResources>,
+    forecaster: Arc<Forecaster>,
+    overview: Arc<StatusSources>,
+    shared: Mutex<Shared>,
+}
 
 #[derive(Default)]
 struct Shared {
@@ -127,12 +138,29 @@ pub struct ExchangeResponse {
 }
 
 impl Notifier {
-    fn lock_shared(&self) -> MutexGuard<'_, Shared> {
-        self.0.lock()
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        reachability: &Arc<ReachabilityWatch>,
+        running: &Arc<LocalResources>,
+        forecaster: &Arc<Forecaster>,
+        overview: &Arc<StatusSources>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            reachability: reachability.clone(),
+            running: running.clone(),
+            forecaster: forecaster.clone(),
+            overview: overview.clone(),
+            shared: Mutex::default(),
+        })
     }
 
-    pub(super) fn current_settings(&self, node: &Node) -> Settings {
-        let (state, mut shared) = (node.engine().map(|engine| engine.state()), self.lock_shared());
+    fn lock_shared(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock()
+    }
+
+    pub(super) fn current_settings(&self) -> Settings {
+        let (state, mut shared) = (self.node.engine().map(|engine| engine.state()), self.lock_shared());
         if let Some(state) = state {
             let supports_incidents = state.supports_protocol(3);
             shared.settings =
@@ -197,30 +225,31 @@ fn describe_affected_groups(spec: &ClusterSpec, recipient: &NotifySpec) -> Strin
 }
 
 /// Handles the request of a node that considers this node the sender.
-pub fn handle_exchange(node: &Node, request: ExchangeRequest) -> ExchangeResponse {
-    node.notifier.current_settings(node);
-    let mut shared = node.notifier.lock_shared();
+pub fn handle_exchange(notifier: &Notifier, request: ExchangeRequest) -> ExchangeResponse {
+    notifier.current_settings();
+    let mut shared = notifier.lock_shared();
     shared.merge_ledgers(request.ledgers);
-    shared.record_events(&request.events, node.name().as_str());
+    shared.record_events(&request.events, notifier.node.name().as_str());
     shared.reports.insert(request.from, (Instant::now(), request.conditions));
     ExchangeResponse { ledgers: shared.ledgers.clone() }
 }
 
 /// Takes part in the exchange, and sends the messages while this node is the sender. Never returns.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(notifier: Arc<Notifier>) {
+    let node = &notifier.node;
     let mut file = file::LedgerFile::load_from(node.dir.path()).await;
-    node.notifier.lock_shared().merge_ledgers(file.saved.clone());
+    notifier.lock_shared().merge_ledgers(file.saved.clone());
     let (mut failing_since, mut sender_since) = (BTreeMap::new(), None);
     let mut outbound = BTreeMap::<HookName, sending::Outbound>::new();
     loop {
         clock::next_tick(EXCHANGE_INTERVAL).await;
-        let settings = node.notifier.current_settings(&node);
+        let settings = notifier.current_settings();
         let Some(own) = node.id().filter(|_| settings.supports_incidents) else { continue };
         let is_configured = |name: &HookName| settings.incident_recipients().any(|to| to.name == *name);
         outbound.retain(|name, _| is_configured(name));
         let has_quorum = node.quorum().has;
         {
-            let mut shared = node.notifier.lock_shared();
+            let mut shared = notifier.lock_shared();
             shared.ledgers.retain(|name, _| is_configured(name));
             shared.without_quorum_at = (!has_quorum).then(Instant::now).or(shared.without_quorum_at);
             file.save_if_changed(&shared.ledgers);
@@ -228,24 +257,24 @@ pub(crate) async fn run(node: Arc<Node>) {
         if settings.incident_recipients().next().is_none() {
             continue;
         }
-        let conditions = observe_if_needed(&node).await;
-        if report_to_sender(&node, own, &conditions, &mut failing_since).await {
+        let conditions = observe_if_needed(&notifier).await;
+        if report_to_sender(&notifier, own, &conditions, &mut failing_since).await {
             sender_since = None;
-        } else if is_ready_to_send(&node, own, *sender_since.get_or_insert_with(Instant::now)) {
-            advance_incidents(&node, &settings, conditions);
+        } else if is_ready_to_send(&notifier, own, *sender_since.get_or_insert_with(Instant::now)) {
+            advance_incidents(&notifier, &settings, conditions);
             for recipient in settings.incident_recipients() {
-                outbound.entry(recipient.name.clone()).or_default().send_due(&node, recipient);
+                outbound.entry(recipient.name.clone()).or_default().send_due(&notifier, recipient);
             }
         }
     }
 }
 
 /// This node's conditions, if there is an incident that they could keep open.
-async fn observe_if_needed(node: &Arc<Node>) -> Conditions {
-    if node.notifier.lock_shared().ledgers.values().all(|ledger| ledger.open.is_empty()) {
+async fn observe_if_needed(notifier: &Arc<Notifier>) -> Conditions {
+    if notifier.lock_shared().ledgers.values().all(|ledger| ledger.open.is_empty()) {
         return Conditions::default();
     }
-    let observer = node.clone();
+    let observer = notifier.clone();
     let observed = scheduling::run_at_low_real_time(move || Conditions::observe(&observer));
     // The observation reads the free space of the data directory, whose disk may have stalled.
     let observed = tokio::time::timeout(SILENCE_MAX, observed).await;
@@ -254,25 +283,26 @@ async fn observe_if_needed(node: &Arc<Node>) -> Conditions {
 
 /// Contacts the oldest node that is up. Returns `false` if this node is the sender.
 async fn report_to_sender(
-    node: &Node,
+    notifier: &Notifier,
     own: NodeId,
     conditions: &Conditions,
     failing_since: &mut BTreeMap<NodeId, Instant>,
 ) -> bool {
+    let node = &notifier.node;
     let mut older: Vec<_> = node.other_nodes().iter().map(|other| other.id).collect();
     older.retain(|id| *id < own && node.is_up(*id));
     older.sort_unstable();
     failing_since.retain(|id, _| older.contains(id));
     for sender in older {
         let request = {
-            let shared = node.notifier.lock_shared();
+            let shared = notifier.lock_shared();
             let (events, ledgers) = (shared.next_batch(), shared.ledgers.clone());
             ExchangeRequest { from: own, events, conditions: conditions.clone(), ledgers }
         };
-        let response = node.call(sender, peer_endpoints::INCIDENTS, &request, EXCHANGE_TIMEOUT).await;
+        let response = node.call(sender, INCIDENTS, &request, EXCHANGE_TIMEOUT).await;
         if let Ok(response) = response {
             failing_since.remove(&sender);
-            let mut shared = node.notifier.lock_shared();
+            let mut shared = notifier.lock_shared();
             shared.outbox.drain(..request.events.len());
             shared.merge_ledgers(response.ledgers);
             return true;
@@ -285,16 +315,16 @@ async fn report_to_sender(
 }
 
 /// Whether this node, which became the sender at `since`, knows what its predecessor has sent.
-fn is_ready_to_send(node: &Node, own: NodeId, since: Instant) -> bool {
-    let mut younger = node.other_nodes();
-    younger.retain(|other| other.id > own && node.is_up(other.id));
-    let shared = node.notifier.lock_shared();
+fn is_ready_to_send(notifier: &Notifier, own: NodeId, since: Instant) -> bool {
+    let mut younger = notifier.node.other_nodes();
+    younger.retain(|other| other.id > own && notifier.node.is_up(other.id));
+    let shared = notifier.lock_shared();
     let has_all_copies = younger.iter().all(|other| shared.recent_report(other.id).is_some());
     since.elapsed() >= if has_all_copies { TAKEOVER_DELAY } else { SILENCE_MAX }
 }
 
-fn advance_incidents(node: &Node, settings: &Settings, mut conditions: Conditions) {
-    let (origin, mut shared) = (node.name().as_str(), node.notifier.lock_shared());
+fn advance_incidents(notifier: &Notifier, settings: &Settings, mut conditions: Conditions) {
+    let (origin, mut shared) = (notifier.node.name().as_str(), notifier.lock_shared());
     let events = shared.next_batch();
     shared.outbox.drain(..events.len());
     shared.record_events(&events, origin);
@@ -307,6 +337,14 @@ fn advance_incidents(node: &Node, settings: &Settings, mut conditions: Condition
         }
     }
 }
+
+/// Passes events to the node that sends notifications. Since protocol 3.
+pub const INCIDENTS: PeerEndpoint<Peer, ExchangeRequest, ExchangeResponse> =
+    PeerEndpoint::new("/peer/v1/incidents");
+
+/// Makes the peer deliver a message to the named recipient. Since protocol 3.
+pub const DELIVER_NOTIFICATION: PeerEndpoint<Peer, (String, Message), ()> =
+    PeerEndpoint::new("/peer/v1/deliver-notification");
 
 #[cfg(test)]
 crate::golden::formats!("incidents": ExchangeRequest, ExchangeResponse);

@@ -5,9 +5,8 @@
 //! An event may therefore be delivered twice, and delivery does not require quorum.
 
 use super::delivery::{deliver_event, report_failure};
-use super::incidents::Severity;
+use super::incidents::{Notifier, Severity};
 use super::{selects_event, selects_group};
-use crate::node::Node;
 use model::HookName;
 use model::desired::NotifySpec;
 use model::stored::EventRecord;
@@ -33,7 +32,8 @@ struct Queue {
 }
 
 /// Dispatches events to their recipients until the event log is closed.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(notifier: Arc<Notifier>) {
+    let node = &notifier.node;
     let (mut events, started) = (node.log.subscribe(), node_data::clock::wall());
     let (mut queues, mut held) = (BTreeMap::new(), VecDeque::<(Instant, EventRecord)>::new());
     loop {
@@ -43,8 +43,8 @@ pub(crate) async fn run(node: Arc<Node>) {
                 Ok(event) => (event, false),
                 Err(RecvError::Lagged(count)) => {
                     let problem = format!("{count} events were dropped because they arrived too fast");
-                    let spec = node.notifier.current_settings(&node).spec;
-                    spec.notify.iter().for_each(|to| report_failure(&node, to, problem.clone()));
+                    let spec = notifier.current_settings().spec;
+                    spec.notify.iter().for_each(|to| report_failure(node, to, problem.clone()));
                     continue;
                 }
                 Err(RecvError::Closed) => return,
@@ -54,7 +54,7 @@ pub(crate) async fn run(node: Arc<Node>) {
                 None => continue,
             },
         };
-        let settings = node.notifier.current_settings(&node);
+        let settings = notifier.current_settings();
         let spec = &settings.spec;
         queues.retain(|_, queue: &mut Queue| spec.notify.contains(&queue.spec));
         // A node that is catching up logs old changes, which must not be sent.
@@ -62,7 +62,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             continue;
         }
         if !was_held {
-            node.notifier.submit_event(&settings, &event);
+            notifier.submit_event(&settings, &event);
         }
         let recipients: Vec<_> = spec
             .notify
@@ -74,7 +74,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         if !is_shared
             || !node.other_nodes().iter().any(|other| Some(other.id) < node.id() && node.is_up(other.id))
         {
-            recipients.into_iter().for_each(|recipient| enqueue(&node, &mut queues, recipient, &event));
+            recipients.into_iter().for_each(|recipient| enqueue(&notifier, &mut queues, recipient, &event));
         } else if !was_held && !recipients.is_empty() {
             held.push_back((Instant::now() + node.timers().silence * 2, event));
         }
@@ -87,38 +87,42 @@ fn matches_filter(recipient: &NotifySpec, event: &EventRecord) -> bool {
 }
 
 fn enqueue(
-    node: &Arc<Node>,
+    notifier: &Arc<Notifier>,
     queues: &mut BTreeMap<HookName, Queue>,
     recipient: &NotifySpec,
     event: &EventRecord,
 ) {
     let queue = queues.entry(recipient.name.clone()).or_insert_with(|| {
         let ((events, waiting), mut task) = (mpsc::channel(QUEUE_MAX), tokio::task::JoinSet::new());
-        task.spawn(deliver_in_order(node.clone(), recipient.clone(), waiting));
+        task.spawn(deliver_in_order(notifier.clone(), recipient.clone(), waiting));
         Queue { spec: recipient.clone(), events, is_full: false, _task: task }
     });
     let is_full = queue.events.try_send(event.clone()).is_err();
     if !std::mem::replace(&mut queue.is_full, is_full) && is_full {
         report_failure(
-            node,
+            &notifier.node,
             recipient,
             format!("the queue is full ({QUEUE_MAX} events), and further events are dropped"),
         );
     }
 }
 
-async fn deliver_in_order(node: Arc<Node>, recipient: NotifySpec, mut waiting: mpsc::Receiver<EventRecord>) {
+async fn deliver_in_order(
+    notifier: Arc<Notifier>,
+    recipient: NotifySpec,
+    mut waiting: mpsc::Receiver<EventRecord>,
+) {
     while let Some(event) = waiting.recv().await {
         for (attempt, delay_s) in (1..).zip(ATTEMPT_DELAYS_S) {
             sleep(Duration::from_secs(delay_s)).await;
-            match deliver_event(&node, &recipient.channel, &event).await {
+            match deliver_event(&notifier, &recipient.channel, &event).await {
                 Ok(()) => break,
                 Err(problem) if attempt == 1 => {
-                    report_failure(&node, &recipient, format!("{problem}; retrying"));
+                    report_failure(&notifier.node, &recipient, format!("{problem}; retrying"));
                 }
                 Err(problem) if attempt == ATTEMPT_DELAYS_S.len() => {
                     report_failure(
-                        &node,
+                        &notifier.node,
                         &recipient,
                         format!("{problem}; giving up on event {} of {}", event.id, event.time),
                     );

@@ -5,10 +5,12 @@
 //! The last state of each group is kept until the next boot, so that a restarted daemon does not repeat its commands.
 
 use super::{HookError, build_job_as, run_to_success};
-use crate::node::Node;
-use crate::running::with_runner;
+use crate::member::LocalMember;
+use crate::running::{LocalResources, with_runner};
+use crate::shutdown_progress::ShutdownProgress;
 use model::GroupName;
 use model::desired::{GroupHook, GroupSpec, HookState};
+use monitor_supervisor::Monitors;
 use resource_api::Note;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,14 +30,33 @@ const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The signals between the task that runs the hooks and the rest of the daemon.
-#[derive(Debug, Default)]
-pub(crate) struct TransitionSignals {
+pub(crate) struct GroupHooks {
+    node: Arc<LocalMember>,
+    monitors: Arc<Monitors>,
+    shutdown: Arc<ShutdownProgress>,
+    running: Arc<LocalResources>,
     changed: Notify,
     /// The hooks for the current states have finished, and the daemon is shutting down.
     is_finished: AtomicBool,
 }
 
-impl TransitionSignals {
+impl GroupHooks {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        monitors: &Arc<Monitors>,
+        shutdown: &Arc<ShutdownProgress>,
+        running: &Arc<LocalResources>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            monitors: monitors.clone(),
+            shutdown: shutdown.clone(),
+            running: running.clone(),
+            changed: Notify::default(),
+            is_finished: AtomicBool::default(),
+        })
+    }
+
     /// Makes the task evaluate the states again.
     pub(crate) fn wake(&self) {
         self.changed.notify_one();
@@ -43,26 +64,28 @@ impl TransitionSignals {
 }
 
 /// Runs the hooks. Never returns.
-pub(crate) async fn run(node: Arc<Node>) {
-    let mut changes = node.running.changes.subscribe();
-    let mut entered = read_states(&node);
-    let mut running: BTreeMap<GroupName, JoinHandle<()>> = BTreeMap::new();
+pub(crate) async fn run(group_hooks: Arc<GroupHooks>) {
+    let node = &group_hooks.node;
+    let mut changes = group_hooks.running.changes.subscribe();
+    let mut entered = read_states(node);
+    let mut commands: BTreeMap<GroupName, JoinHandle<()>> = BTreeMap::new();
     // The groups that are active here, for their hooks after a removal from the configuration.
     let mut active: BTreeMap<GroupName, GroupSpec> = BTreeMap::new();
     loop {
-        let (state, is_leaving) = (node.runtime_state(), node.is_leaving.load(Ordering::Relaxed));
+        let (state, is_leaving) =
+            (node.runtime_state(), group_hooks.shutdown.is_leaving.load(Ordering::Relaxed));
         let groups: Vec<_> =
             state.spec.groups.iter().filter(|group| !group.policy.hooks.is_empty()).collect();
         let before = entered.clone();
-        running.retain(|_, task| !task.is_finished());
+        commands.retain(|_, task| !task.is_finished());
         entered.retain(|name, _| state.cluster.is_none() || groups.iter().any(|group| group.name == *name));
         for group in &groups {
-            if !running.contains_key(&group.name)
-                && let Some(current) = current_state(&node, group, is_leaving)
+            if !commands.contains_key(&group.name)
+                && let Some(current) = current_state(&group_hooks, group, is_leaving)
                 && entered.insert(group.name.clone(), current) != Some(current)
             {
                 let task = run_hooks(node.clone(), (*group).clone(), current);
-                running.insert(group.name.clone(), scheduling::spawn(task));
+                commands.insert(group.name.clone(), scheduling::spawn(task));
             }
         }
         let is_configured = |name: &GroupName| state.cluster.is_none() || state.spec.group(name).is_some();
@@ -71,37 +94,37 @@ pub(crate) async fn run(node: Arc<Node>) {
         active.extend(groups.iter().filter(is_active).map(|group| (group.name.clone(), (*group).clone())));
         let has_ended = |name: &GroupName, _: &mut GroupSpec| {
             !is_configured(name)
-                && !running.contains_key(name)
-                && with_runner(&node, |runner| runner.is_stopped(name)) == Some(true)
+                && !commands.contains_key(name)
+                && with_runner(&group_hooks.running, |runner| runner.is_stopped(name)) == Some(true)
         };
         for (name, group) in active.extract_if(.., has_ended).collect::<Vec<_>>() {
-            running.insert(name, scheduling::spawn(run_hooks(node.clone(), group, HookState::Standby)));
+            commands.insert(name, scheduling::spawn(run_hooks(node.clone(), group, HookState::Standby)));
         }
         if entered != before {
-            write_states(&node, &entered);
+            write_states(node, &entered);
         }
-        node.running.transitions.is_finished.store(is_leaving && running.is_empty(), Ordering::Relaxed);
+        group_hooks.is_finished.store(is_leaving && commands.is_empty(), Ordering::Relaxed);
         let has_hooks = !groups.is_empty();
-        let interval = if running.is_empty() { POLL_INTERVAL } else { BUSY_POLL_INTERVAL };
+        let interval = if commands.is_empty() { POLL_INTERVAL } else { BUSY_POLL_INTERVAL };
         tokio::select! {
             _ = changes.changed(), if has_hooks => {}
-            () = node.running.transitions.changed.notified() => {}
+            () = group_hooks.changed.notified() => {}
             () = node_data::clock::next_tick(interval) => {}
         }
     }
 }
 
 /// Waits for the hooks of a shutdown. Call it after the groups have stopped.
-pub(crate) async fn finish(node: &Node) {
-    if node.state().spec.groups.iter().all(|group| group.policy.hooks.is_empty()) {
+pub(crate) async fn finish(group_hooks: &GroupHooks) {
+    if group_hooks.node.state().spec.groups.iter().all(|group| group.policy.hooks.is_empty()) {
         return;
     }
-    let signals = &node.running.transitions;
+    let signals = &group_hooks;
     signals.is_finished.store(false, Ordering::Relaxed);
     signals.wake();
     let finished = async {
         while !signals.is_finished.load(Ordering::Relaxed) {
-            node.shutdown.is_alive.notify_one();
+            group_hooks.shutdown.is_alive.notify_one();
             tokio::time::sleep(BUSY_POLL_INTERVAL).await;
         }
     };
@@ -111,8 +134,9 @@ pub(crate) async fn finish(node: &Node) {
 }
 
 /// The state of this node; `None` while it is changing or unknown.
-fn current_state(node: &Arc<Node>, group: &GroupSpec, is_leaving: bool) -> Option<HookState> {
-    if with_runner(node, |runner| runner.is_active(&group.name))?? {
+fn current_state(group_hooks: &Arc<GroupHooks>, group: &GroupSpec, is_leaving: bool) -> Option<HookState> {
+    let node = &group_hooks.node;
+    if with_runner(&group_hooks.running, |runner| runner.is_active(&group.name))?? {
         return Some(HookState::Active);
     }
     if is_leaving {
@@ -122,11 +146,11 @@ fn current_state(node: &Arc<Node>, group: &GroupSpec, is_leaving: bool) -> Optio
         Note::Attribute { node: of, name, value, .. } if of == node.name().as_str() => Some((name, value?)),
         _ => None,
     };
-    let attributes = node.monitors.notes().into_iter().filter_map(own).collect();
+    let attributes = group_hooks.monitors.notes().into_iter().filter_map(own).collect();
     execution::runner::inactive_state(&node.runtime_state().spec, group, node.name(), &attributes)
 }
 
-async fn run_hooks(node: Arc<Node>, group: GroupSpec, state: HookState) {
+async fn run_hooks(node: Arc<LocalMember>, group: GroupSpec, state: HookState) {
     let name = node.state().runtime_names.configured_group(&group.name).clone();
     for hook in &group.policy.hooks {
         if hook.applies(node.name(), state)
@@ -139,7 +163,7 @@ async fn run_hooks(node: Arc<Node>, group: GroupSpec, state: HookState) {
 }
 
 async fn run_hook(
-    node: &Node,
+    node: &LocalMember,
     group: &GroupName,
     hook: &GroupHook,
     state: HookState,
@@ -152,17 +176,17 @@ async fn run_hook(
     run_to_success(&job, Duration::from_millis(hook.timeout_ms)).await
 }
 
-fn states_path(node: &Node) -> PathBuf {
-    node.monitors.run_dir().join("hook-states.json")
+fn states_path(node: &LocalMember) -> PathBuf {
+    node.run_dir().join("hook-states.json")
 }
 
 /// The states that an earlier daemon has saved. Without a valid file, the hooks for the current states run again.
-fn read_states(node: &Node) -> BTreeMap<GroupName, HookState> {
+fn read_states(node: &LocalMember) -> BTreeMap<GroupName, HookState> {
     let content = std::fs::read(states_path(node)).unwrap_or_default();
     serde_json::from_slice(&content).unwrap_or_default()
 }
 
-fn write_states(node: &Node, states: &BTreeMap<GroupName, HookState>) {
+fn write_states(node: &LocalMember, states: &BTreeMap<GroupName, HookState>) {
     let content = serde_json::to_vec(states).map_err(std::io::Error::from);
     if let Err(error) = content.and_then(|content| std::fs::write(states_path(node), content)) {
         tracing::warn!(%error, "could not save the states for the hooks of groups");

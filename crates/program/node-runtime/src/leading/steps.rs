@@ -1,9 +1,8 @@
 //! Executes the steps of a plan, as writes to the database and orders to the nodes.
 
-use super::queue_step_results;
-use crate::node::Node;
+use super::{PlanExecution, queue_step_results};
 use crate::peer_endpoints;
-use crate::running::orders::{OrderResult, execute_orders};
+use crate::running::orders::{ORDERS, OrderResult, execute_orders};
 use execution::executor::Request;
 use execution::leader::{ORDER_TIMEOUT, StepResult};
 use execution::{Dispatch, Order, RequestKey};
@@ -18,7 +17,7 @@ use tokio::runtime::Handle;
 
 /// Runs steps on the daemon's runtime, concurrently with the planning thread.
 pub(super) struct StepDispatcher {
-    pub(super) node: Arc<Node>,
+    pub(super) executor: Arc<PlanExecution>,
     pub(super) runtime: Handle,
 }
 
@@ -46,53 +45,53 @@ impl StepDispatcher {
             }
         }
         for batch in owners.chunks(if batching { OWNER_BATCH_MAX } else { 1 }) {
-            self.runtime.spawn(assign_groups(self.node.clone(), batch.to_vec()));
+            self.runtime.spawn(assign_groups(self.executor.clone(), batch.to_vec()));
         }
         for (target, orders) in orders {
-            self.node.leading.reachability().record_order_sent(target);
+            self.executor.leading.reachability().record_order_sent(target);
             for batch in orders.chunks(if batching { ORDER_BATCH_MAX } else { 1 }) {
-                self.runtime.spawn(dispatch_orders(self.node.clone(), target, batch.to_vec()));
+                self.runtime.spawn(dispatch_orders(self.executor.clone(), target, batch.to_vec()));
             }
         }
     }
 
     fn write(&self, key: RequestKey, command: Command) {
-        let node = self.node.clone();
+        let executor = self.executor.clone();
         self.runtime.spawn(async move {
-            let result = write(&node, command).await;
-            queue_step_results(&node, vec![(key, result)]);
+            let result = write(&executor, command).await;
+            queue_step_results(&executor.leading, vec![(key, result)]);
         });
     }
 
     /// Clears the failures of a group. If the write fails, the leader requests it again.
     pub(super) fn clear_failures(&self, group: GroupName) {
-        let node = self.node.clone();
+        let executor = self.executor.clone();
         self.runtime.spawn(async move {
-            write(&node, Command::ClearFailures { group, resource: None, node: None }).await;
-            node.leading.wake();
+            write(&executor, Command::ClearFailures { group, resource: None, node: None }).await;
+            executor.leading.wake();
         });
     }
 }
 
 /// Assigns groups to nodes. The assignments of a clone's instances expect the same generation, so only one can succeed.
 /// The others are not proposed, and the next plan repeats them.
-async fn assign_groups(node: Arc<Node>, owners: Vec<(RequestKey, NewOwner)>) {
+async fn assign_groups(executor: Arc<PlanExecution>, owners: Vec<(RequestKey, NewOwner)>) {
     let mut seen = BTreeSet::new();
     let (first, others): (Vec<_>, Vec<_>) =
         owners.into_iter().partition(|(_, owner)| seen.insert((owner.group.clone(), owner.if_generation)));
-    let mut results = write_assignments(&node, first).await;
+    let mut results = write_assignments(&executor, first).await;
     results.extend(others.into_iter().map(|(key, _)| (key, StepResult::Refused)));
-    queue_step_results(&node, results);
+    queue_step_results(&executor.leading, results);
 }
 
 /// Writes the assignments as one batch. If that is rejected, each assignment is retried individually.
 async fn write_assignments(
-    node: &Arc<Node>,
+    executor: &Arc<PlanExecution>,
     owners: Vec<(RequestKey, NewOwner)>,
 ) -> Vec<(RequestKey, StepResult)> {
     if owners.len() > 1 {
         let all = owners.iter().map(|(_, owner)| owner.clone()).collect();
-        let result = write(node, Command::OwnAll { owners: all }).await;
+        let result = write(executor, Command::OwnAll { owners: all }).await;
         if !matches!(result, StepResult::Refused) {
             return owners.into_iter().map(|(key, _)| (key, result)).collect();
         }
@@ -100,18 +99,18 @@ async fn write_assignments(
     let each = owners.into_iter().map(|(key, owner)| {
         let NewOwner { group, node: owner_id, if_generation, failover } = owner;
         let command = Command::Own { group, node: owner_id, if_generation, failover };
-        async { (key, write(node, command).await) }
+        async { (key, write(executor, command).await) }
     });
     futures::future::join_all(each).await
 }
 
-async fn dispatch_orders(node: Arc<Node>, whom: NodeId, orders: Vec<(RequestKey, Order)>) {
+async fn dispatch_orders(executor: Arc<PlanExecution>, whom: NodeId, orders: Vec<(RequestKey, Order)>) {
     let refused = |order: &Order, why: &dyn std::fmt::Display| {
-        let (whom, why) = (node.members.name(whom), why.to_string());
+        let (whom, why) = (executor.node.members.name(whom), why.to_string());
         tracing::info!(%whom, action = %order.action, group = %order.group, why, "order rejected");
         StepResult::Refused
     };
-    let results = match send_orders(&node, whom, &orders).await {
+    let results = match send_orders(&executor, whom, &orders).await {
         Ok(responses) => {
             let results = orders.into_iter().zip(responses).map(|((key, order), response)| match response {
                 Ok((incarnation, number)) => (key, StepResult::Ordered(incarnation, number)),
@@ -121,7 +120,7 @@ async fn dispatch_orders(node: Arc<Node>, whom: NodeId, orders: Vec<(RequestKey,
         }
         Err(error) => orders.into_iter().map(|(key, order)| (key, refused(&order, &error))).collect(),
     };
-    queue_step_results(&node, results);
+    queue_step_results(&executor.leading, results);
 }
 
 /// A failure that affects all orders of one request.
@@ -135,25 +134,26 @@ enum SendOrdersError {
 
 /// Sends orders to a node, and returns its response to each.
 async fn send_orders(
-    node: &Arc<Node>,
+    executor: &Arc<PlanExecution>,
     target: NodeId,
     orders: &[(RequestKey, Order)],
 ) -> Result<Vec<OrderResult>, SendOrdersError> {
-    let permits = node.leading.order_semaphore(target);
+    let node = &executor.node;
+    let permits = executor.order_semaphore(target);
     let _permit = permits.acquire().await;
     let all: Vec<&Order> = orders.iter().map(|(_, order)| order).collect();
     if Some(target) == node.id() {
-        if all.iter().any(|order| !node.running.has_applied(order.revision)) {
-            crate::running::on_database_applied(node, target, &node.state());
+        if all.iter().any(|order| !executor.running.has_applied(order.revision)) {
+            crate::leases::renewal::on_database_applied(&executor.leases, target, &node.state());
         }
-        return Ok(execute_orders(node, &all).await);
+        return Ok(execute_orders(&executor.running, &all).await);
     }
     let responses = match orders {
         [(_, order)] => {
             let response = node.call(target, peer_endpoints::ORDER, order, ORDER_TIMEOUT).await;
             response.map(|response| vec![Ok(response)])
         }
-        _ => node.call(target, peer_endpoints::ORDERS, &all, ORDER_TIMEOUT).await,
+        _ => node.call(target, ORDERS, &all, ORDER_TIMEOUT).await,
     }?;
     if responses.len() != orders.len() {
         return Err(SendOrdersError::ResponseCount { responses: responses.len(), orders: orders.len() });
@@ -162,12 +162,13 @@ async fn send_orders(
 }
 
 /// Proposes a command locally. It is never forwarded, because another leader would have its own plan.
-async fn write(node: &Arc<Node>, command: Command) -> StepResult {
+async fn write(executor: &Arc<PlanExecution>, command: Command) -> StepResult {
+    let node = &executor.node;
     let Some(engine) = node.engine() else { return StepResult::NotWritten };
     let (request, actor) = (RequestId(clock::random()), Actor::Node(node.name().clone()));
     let what = command.verb();
     let proposal = Proposal { request, at: clock::wall(), actor, command };
-    let writes = &node.leading.writes_in_flight;
+    let writes = &executor.writes_in_flight;
     writes.fetch_add(1, Ordering::Relaxed);
     let outcome = node.propose_locally(&engine, proposal).await;
     let is_last = writes.fetch_sub(1, Ordering::Relaxed) == 1;

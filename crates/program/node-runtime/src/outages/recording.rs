@@ -1,7 +1,7 @@
 //! Observes the other nodes and the quorum, and runs the recorder when something has changed.
 
-use super::{lock_ignoring_poison, traffic, with_history};
-use crate::node::Node;
+use super::{OutageHistory, traffic, with_history};
+use crate::member::LocalMember;
 use history::{PreviousDaemon, Recorder, Silence, Situation};
 use model::{Moment, NodeId, NodeName, Revision, Timestamp};
 use node_data::clock;
@@ -51,34 +51,39 @@ pub(super) struct Observer {
 }
 
 /// Records until the daemon exits.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(outages: Arc<OutageHistory>) {
     loop {
-        record_once(&node).await;
-        clock::next_poll(POLL_INTERVAL).await;
+        record_once(&outages).await;
+        outages.node.idle.next_poll(POLL_INTERVAL).await;
     }
 }
 
-pub(super) async fn record_once(node: &Arc<Node>) {
-    let mut observer = node.outages.observer.lock().await;
+pub(super) async fn record_once(outages: &Arc<OutageHistory>) {
+    let mut observer = outages.observer.lock().await;
     observer.started.get_or_insert((clock::moment(), clock::wall()));
-    observer.observe_quorum(node).await;
-    observer.observe_peers(node).await;
-    observer.run_recorder(node).await;
+    observer.observe_quorum(outages).await;
+    observer.observe_peers(&outages.node).await;
+    observer.run_recorder(outages).await;
 }
 
 impl Observer {
-    async fn observe_quorum(&mut self, node: &Arc<Node>) {
-        let (now, quorum, last) = (clock::wall(), node.quorum(), self.last_quorum);
+    async fn observe_quorum(&mut self, outages: &Arc<OutageHistory>) {
+        let (now, quorum, last) = (clock::wall(), outages.node.quorum(), self.last_quorum);
         let started = self.started.map_or(now, |(_, started)| started);
         let since_ms = if quorum.has { 0 } else { last.unwrap_or(started).unix_ms() };
-        node.outages.no_quorum_since_ms.store(since_ms, Ordering::Relaxed);
+        outages.no_quorum_since_ms.store(since_ms, Ordering::Relaxed);
         let is_restored = !std::mem::replace(&mut self.had_quorum, quorum.has) && quorum.has;
         self.last_quorum = quorum.has.then_some(now).or(last);
         // An election is not a loss of quorum.
-        let was_lost = self.lacked_votes || last.is_none_or(|last| now.since(last) > node.timers().silence);
+        let was_lost =
+            self.lacked_votes || last.is_none_or(|last| now.since(last) > outages.node.timers().silence);
         self.lacked_votes = !quorum.has && (self.lacked_votes || !quorum.is_reachable());
-        if is_restored && was_lost && quorum.leader == node.id() && node.state().supports_protocol(3) {
-            with_history(node, move |loaded| {
+        if is_restored
+            && was_lost
+            && quorum.leader == outages.node.id()
+            && outages.node.state().supports_protocol(3)
+        {
+            with_history(outages, move |loaded| {
                 let lost = last.or(loaded.previous_alive).unwrap_or(started);
                 Recorder::record_quorum(&mut loaded.store, lost, now);
             })
@@ -86,7 +91,7 @@ impl Observer {
         }
     }
 
-    async fn observe_peers(&mut self, node: &Node) {
+    async fn observe_peers(&mut self, node: &LocalMember) {
         let now = clock::wall();
         let last_heartbeat = |id| {
             let age_ms = u64::try_from(node.last_seen(id)?.as_millis()).ok()?;
@@ -110,40 +115,46 @@ impl Observer {
         self.silent.extend(futures::future::join_all(silences).await);
     }
 
-    async fn update_packet_sample(&mut self, node: &Arc<Node>, has_lease: bool, is_renewing: bool) {
+    async fn update_packet_sample(
+        &mut self,
+        outages: &Arc<OutageHistory>,
+        has_lease: bool,
+        is_renewing: bool,
+    ) {
         if is_renewing {
             self.packets = None;
-        } else if has_lease && self.packets.is_none() && !node.running.is_empty() {
-            self.packets = sample_packets(node).await;
+        } else if has_lease && self.packets.is_none() && !outages.running.is_empty() {
+            self.packets = sample_packets(outages).await;
         }
     }
 
-    async fn run_recorder(&mut self, node: &Arc<Node>) {
+    async fn run_recorder(&mut self, outages: &Arc<OutageHistory>) {
         let (now, state, timers, quorum) =
-            (clock::wall(), node.runtime_state(), node.timers(), node.quorum());
+            (clock::wall(), outages.node.runtime_state(), outages.node.timers(), outages.node.quorum());
         // A leader that is cut off may see the other nodes go down before it steps down.
         let (leader, has_quorum) = (quorum.leader, quorum.leader.is_some() && quorum.is_reachable());
-        let (Some(left_resources), Some(_)) = (node.outages.left_resources.get().copied(), &state.cluster)
+        let (Some(left_resources), Some(_)) =
+            (outages.running.service_log.left_resources.get().copied(), &state.cluster)
         else {
             return;
         };
-        let remaining = node.running.lease_remaining().unwrap_or_default();
+        let remaining = outages.running.lease_remaining().unwrap_or_default();
         let is_renewing = remaining + timers.heartbeat * MISSED_RENEWALS_MIN > timers.lease;
         let has_lease = !remaining.is_zero();
-        let transitions = lock_ignoring_poison(&node.outages.tracker).0.take_transitions();
-        let (up, history_changes) = (self.up.keys().cloned().collect(), node.outages.change_count());
+        let transitions = outages.running.service_log.tracker.lock().0.take_transitions();
+        let (up, history_changes) = (self.up.keys().cloned().collect(), outages.change_count());
         let trigger =
             Trigger { revision: state.revision, history_changes, up, leader, has_quorum, has_lease };
         let packets = self.packets.clone();
-        self.update_packet_sample(node, has_lease, is_renewing).await;
+        self.update_packet_sample(outages, has_lease, is_renewing).await;
         if transitions.is_empty() && self.trigger.as_ref() == Some(&trigger) {
             return;
         }
-        let is_first = self.up.values().all(|(id, _)| Some(*id) > node.id());
-        let records_losses = if leader.is_some() { leader == node.id() } else { is_first };
+        let is_first = self.up.values().all(|(id, _)| Some(*id) > outages.node.id());
+        let records_losses = if leader.is_some() { leader == outages.node.id() } else { is_first };
         let uptime = self.started.map_or(Duration::ZERO, |(started, _)| clock::moment().since(started));
-        let (me, up, silent) = (node.name().clone(), trigger.up.clone(), self.silent.clone());
-        let is_waiting = with_history(node, move |loaded| {
+        let (me, up, silent) = (outages.node.name().clone(), trigger.up.clone(), self.silent.clone());
+        let is_waiting = with_history(outages, move |loaded| {
             let here = Situation {
                 now,
                 uptime,
@@ -165,9 +176,9 @@ impl Observer {
     }
 }
 
-async fn sample_packets(node: &Arc<Node>) -> Option<(Vec<IpAddr>, u64)> {
-    let state = node.runtime_state();
-    with_history(node, move |loaded| {
+async fn sample_packets(outages: &Arc<OutageHistory>) -> Option<(Vec<IpAddr>, u64)> {
+    let state = outages.node.runtime_state();
+    with_history(outages, move |loaded| {
         let addresses = loaded.recorder.served_addresses(&state);
         let count = traffic::received_packets(&addresses);
         (addresses, count)
@@ -176,7 +187,7 @@ async fn sample_packets(node: &Arc<Node>) -> Option<(Vec<IpAddr>, u64)> {
 }
 
 /// Whether the kernel of a node accepts or refuses a connection to the daemon's port.
-async fn machine_responds(node: &Node, id: NodeId) -> bool {
+async fn machine_responds(node: &LocalMember, id: NodeId) -> bool {
     let attempts = node.members.endpoints(id).into_iter().map(|endpoint| async move {
         match tokio::time::timeout(MACHINE_PROBE_TIMEOUT, tokio::net::TcpStream::connect(endpoint.0)).await {
             Ok(Ok(_)) => true,

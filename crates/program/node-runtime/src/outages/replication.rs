@@ -3,8 +3,8 @@
 //! A follower sends to the leader, and the leader to all nodes, over the connections that exist anyway. Without a
 //! leader, every node sends to all nodes that are up.
 
-use super::with_history;
-use crate::node::Node;
+use super::{OutageHistory, with_history};
+use crate::member::LocalMember;
 use crate::peer_endpoints;
 use api::{Problem, ProblemKind};
 use bytes::Bytes;
@@ -35,30 +35,30 @@ struct PeerCursor {
 }
 
 /// Sends until the daemon exits.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(outages: Arc<OutageHistory>) {
     let mut cursors: BTreeMap<NodeId, Arc<Mutex<PeerCursor>>> = BTreeMap::new();
     loop {
-        clock::next_poll(SEND_INTERVAL).await;
-        let targets = select_targets(&node);
+        outages.node.idle.next_poll(SEND_INTERVAL).await;
+        let targets = select_targets(&outages.node);
         cursors.retain(|id, _| targets.contains(id));
         for id in targets {
             // The cursor is locked while a request is in flight.
             let Ok(mut cursor) = cursors.entry(id).or_default().clone().try_lock_owned() else { continue };
-            let incarnation = node.incarnations(|table| table.current(id));
+            let incarnation = outages.node.incarnations(|table| table.current(id));
             let has_restarted =
                 cursor.ack.as_ref().is_some_and(|(ack, ..)| incarnation != Some(ack.incarnation));
             if has_restarted {
                 *cursor = PeerCursor::default();
             }
-            if cursor.complete_at != Some(node.outages.change_count()) {
-                let node = node.clone();
-                scheduling::spawn(async move { send_next_batch(&node, id, &mut cursor).await });
+            if cursor.complete_at != Some(outages.change_count()) {
+                let outages = outages.clone();
+                scheduling::spawn(async move { send_next_batch(&outages, id, &mut cursor).await });
             }
         }
     }
 }
 
-fn select_targets(node: &Node) -> Vec<NodeId> {
+fn select_targets(node: &LocalMember) -> Vec<NodeId> {
     if !node.state().supports_protocol(3) {
         return Vec::new();
     }
@@ -68,33 +68,38 @@ fn select_targets(node: &Node) -> Vec<NodeId> {
 }
 
 /// Sends one batch to each target.
-pub(super) async fn send_to_all(node: &Arc<Node>) {
-    let sends = select_targets(node)
+pub(super) async fn send_to_all(outages: &Arc<OutageHistory>) {
+    let sends = select_targets(&outages.node)
         .into_iter()
-        .map(|id| async move { send_next_batch(node, id, &mut PeerCursor::default()).await });
+        .map(|id| async move { send_next_batch(outages, id, &mut PeerCursor::default()).await });
     futures::future::join_all(sends).await;
 }
 
 /// Sends the next batch that a node lacks. Returns `None` if a request failed.
-async fn send_next_batch(node: &Arc<Node>, id: NodeId, cursor: &mut PeerCursor) -> Option<()> {
+async fn send_next_batch(outages: &Arc<OutageHistory>, id: NodeId, cursor: &mut PeerCursor) -> Option<()> {
     if cursor.ack.as_ref().is_none_or(|(_, received, _)| clock::moment().since(*received) > ACK_AGE_MAX) {
-        exchange_batch(node, id, cursor, serde_json::to_vec(&Batch::default()).ok()?).await?;
+        exchange_batch(&outages.node, id, cursor, serde_json::to_vec(&Batch::default()).ok()?).await?;
     }
     let (ack, _, offset_ms) = cursor.ack.clone()?;
-    let (changes, count, body) = with_history(node, move |loaded| {
+    let (changes, count, body) = with_history(outages, move |loaded| {
         let observations = loaded.store.missing_from(&ack.versions, offset_ms);
         let batch = Batch { receiver: Some(ack.incarnation), observations };
         (loaded.store.addition_count(), batch.observations.len(), serde_json::to_vec(&batch))
     })
     .await?;
     if count > 0 {
-        return exchange_batch(node, id, cursor, body.ok()?).await;
+        return exchange_batch(&outages.node, id, cursor, body.ok()?).await;
     }
     cursor.complete_at = Some(changes);
     Some(())
 }
 
-async fn exchange_batch(node: &Node, id: NodeId, cursor: &mut PeerCursor, body: Vec<u8>) -> Option<()> {
+async fn exchange_batch(
+    node: &LocalMember,
+    id: NodeId,
+    cursor: &mut PeerCursor,
+    body: Vec<u8>,
+) -> Option<()> {
     let sent = clock::wall();
     let response = node.call(id, peer_endpoints::HISTORY, &Bytes::from(body), REQUEST_TIMEOUT).await;
     let ack = response.inspect_err(|error| tracing::debug!(%error, "could not send the history")).ok()?;
@@ -104,9 +109,9 @@ async fn exchange_batch(node: &Node, id: NodeId, cursor: &mut PeerCursor, body: 
 }
 
 /// Adds the observations in the body of a request from another node.
-pub async fn receive_batch(node: &Arc<Node>, body: Bytes) -> Result<BatchAck, Problem> {
-    let incarnation = node.incarnation();
-    let merged = with_history(node, move |loaded| {
+pub async fn receive_batch(outages: &Arc<OutageHistory>, body: Bytes) -> Result<BatchAck, Problem> {
+    let incarnation = outages.node.incarnation();
+    let merged = with_history(outages, move |loaded| {
         let batch: Batch = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
         if batch.observations.len() > BATCH_LEN_MAX {
             return Err(format!("it has more than {BATCH_LEN_MAX} observations"));

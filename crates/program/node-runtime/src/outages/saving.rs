@@ -1,8 +1,6 @@
 //! Writes new observations to the history file, and records that the daemon is running.
 
-use super::{lock_ignoring_poison, with_history};
-use crate::node::Node;
-use node_data::idle;
+use super::{OutageHistory, with_history};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,19 +18,21 @@ const QUIET_INTERVALS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Saves until the daemon exits.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(outages: Arc<OutageHistory>) {
+    let node = &outages.node;
     let (mut saved_changes, mut quiet_intervals) = (0, 0_u32);
     loop {
         let is_synchronized = quiet_intervals >= QUIET_INTERVALS;
-        idle::next_poll_or(SAVE_INTERVAL, if is_synchronized { QUIET_SAVE_INTERVAL } else { SAVE_INTERVAL })
+        node.idle
+            .next_poll_or(SAVE_INTERVAL, if is_synchronized { QUIET_SAVE_INTERVAL } else { SAVE_INTERVAL })
             .await;
-        let changes = node.outages.change_count();
+        let changes = outages.change_count();
         let is_quiet = std::mem::replace(&mut saved_changes, changes) == changes;
         quiet_intervals = if is_quiet { quiet_intervals.saturating_add(1) } else { 0 };
         if quiet_intervals > QUIET_INTERVALS && node.state().spec.groups.is_empty() {
             continue;
         }
-        if let Some(Err(error)) = save_once(&node, quiet_intervals == QUIET_INTERVALS).await {
+        if let Some(Err(error)) = save_once(&outages, quiet_intervals == QUIET_INTERVALS).await {
             let file = node.dir.outage_history();
             tracing::warn!(file = %file.display(), %error, "could not write the outage history; retrying");
             tokio::time::sleep(RETRY_DELAY).await;
@@ -41,20 +41,20 @@ pub(crate) async fn run(node: Arc<Node>) {
 }
 
 /// Writes the new observations, and synchronizes the file if `sync` is set. `None` if this node is not a member.
-pub(super) async fn save_once(node: &Arc<Node>, sync: bool) -> Option<io::Result<()>> {
+pub(super) async fn save_once(outages: &Arc<OutageHistory>, sync: bool) -> Option<io::Result<()>> {
     // Lines must be appended in the order in which they are taken from the store.
-    let _turn = node.outages.save_turn.lock().await;
-    let (file, observations, is_rewrite) = with_history(node, |loaded| {
+    let _turn = outages.save_turn.lock().await;
+    let (file, observations, is_rewrite) = with_history(outages, |loaded| {
         let unsaved = loaded.store.take_unsaved();
         // The file's lock is free, because this is the only writer.
-        let is_rewrite = lock_ignoring_poison(&loaded.file).needs_rewrite();
+        let is_rewrite = loaded.file.lock().needs_rewrite();
         let observations =
             if is_rewrite { loaded.store.all_observations().cloned().collect() } else { unsaved };
         (loaded.file.clone(), observations, is_rewrite)
     })
     .await?;
     let written = scheduling::run_at_normal_priority(move || {
-        let mut file = lock_ignoring_poison(&file);
+        let mut file = file.lock();
         let marked = file.mark_alive();
         if is_rewrite {
             file.rewrite_all(&observations)?;

@@ -1,11 +1,12 @@
 //! On the leader: reconciles the Raft membership with the members in the database, and chooses the voters.
 
-use crate::node::{Node, NodeEngine};
+use super::Reconciler;
+use crate::member::{LocalMember, NodeEngine};
 use crate::tiebreaker;
+use crate::vote_state::is_fence;
 use membership::voters::{self, Member, Tiebreaker};
 use model::stored::{Actor, ClusterState, Command, ProtocolRange, SoftwareVersion};
 use model::{NodeId, NodeName};
-use node_data::clock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,21 +19,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reconciles the membership while this node is the leader. Never returns.
-pub(crate) async fn reconcile_members(node: Arc<Node>) {
+pub(crate) async fn reconcile_members(reconciler: Arc<Reconciler>) {
+    let node = &reconciler.node;
     loop {
-        clock::next_poll(POLL_INTERVAL).await;
+        node.idle.next_poll(POLL_INTERVAL).await;
         let Some(engine) = node.engine() else { continue };
         let raft_status = engine.raft_status();
         let leads =
             raft_status.role == Role::Leader && raft_status.has_quorum_within(node.timers().election_max * 2);
         if leads && engine.state().cluster.is_some() {
             let _guard = node.membership_lock.lock().await;
-            reconcile_once(&node, &engine, &engine.raft_status(), &engine.state()).await;
+            reconcile_once(&reconciler, &engine, &engine.raft_status(), &engine.state()).await;
         }
     }
 }
 
-async fn reconcile_once(node: &Node, engine: &NodeEngine, raft_status: &RaftStatus, state: &ClusterState) {
+async fn reconcile_once(
+    reconciler: &Reconciler,
+    engine: &NodeEngine,
+    raft_status: &RaftStatus,
+    state: &ClusterState,
+) {
+    let node = &reconciler.node;
     let desired: BTreeSet<NodeId> = state.members().map(|(id, _)| id).collect();
     let present: BTreeSet<NodeId> = raft_status.voters.union(&raft_status.learners).copied().collect();
     if let Some(removed) = present.difference(&desired).next() {
@@ -43,7 +51,7 @@ async fn reconcile_once(node: &Node, engine: &NodeEngine, raft_status: &RaftStat
         log_failure("add a learner", engine.add_learner(*missing, CHANGE_TIMEOUT).await);
         return;
     }
-    let chosen = choose_voters(node, raft_status, state);
+    let chosen = choose_voters(reconciler, raft_status, state);
     if chosen != raft_status.voters || raft_status.changing {
         if !tiebreaker::prepare_voter_change(node, engine, raft_status, state, &chosen).await {
             return;
@@ -65,12 +73,12 @@ async fn reconcile_once(node: &Node, engine: &NodeEngine, raft_status: &RaftStat
             }
         }
     }
-    record_witness(node, state).await;
+    record_witness(reconciler, state).await;
 }
 
 /// Updates the record of the witness, which does not write to the database itself.
-async fn record_witness(node: &Node, state: &ClusterState) {
-    let Some(hello) = node.witness_hello.borrow().clone() else { return };
+async fn record_witness(reconciler: &Reconciler, state: &ClusterState) {
+    let Some(hello) = reconciler.hellos.of_witness.borrow().clone() else { return };
     let Some(record) = state.witnesses.get(&hello.node) else { return };
     let protocol = ProtocolRange { max: hello.protocol.max, ..record.protocol };
     let same = record.endpoints == hello.endpoints
@@ -85,22 +93,26 @@ async fn record_witness(node: &Node, state: &ClusterState) {
             software: hello.software,
             incarnation: hello.incarnation,
         };
-        write_or_log(node, &record.name, command).await;
+        write_or_log(&reconciler.node, &record.name, command).await;
     }
 }
 
-async fn write_or_log(node: &Node, about: &NodeName, command: Command) {
+async fn write_or_log(node: &LocalMember, about: &NodeName, command: Command) {
     let verb = command.verb();
     if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
         tracing::info!(%problem, node = %about, "could not {verb}; retrying");
     }
 }
 
-fn choose_voters(node: &Node, raft_status: &RaftStatus, state: &ClusterState) -> BTreeSet<NodeId> {
+fn choose_voters(
+    reconciler: &Reconciler,
+    raft_status: &RaftStatus,
+    state: &ClusterState,
+) -> BTreeSet<NodeId> {
     let is_available = |id: NodeId| {
-        node.is_up(id)
-            && !node.leading.is_unreachable(id)
-            && tiebreaker::is_responsive(node, raft_status, state, id)
+        reconciler.node.is_up(id)
+            && !reconciler.leading.is_unreachable(id)
+            && tiebreaker::is_responsive(&reconciler.node, raft_status, state, id)
     };
     let members: Vec<Member> = state
         .members()
@@ -118,28 +130,28 @@ fn choose_voters(node: &Node, raft_status: &RaftStatus, state: &ClusterState) ->
             // A tiebreaker without a process has no log to catch up on.
             ready: is_available(id) && (record.place.is_some() || raft_status.is_caught_up(id)),
             // A node that is shutting down gives up its vote first.
-            up: is_available(id) && !node.leading.is_leaving(id),
+            up: is_available(id) && !reconciler.leading.is_leaving(id),
             witness: state.witnesses.contains_key(&id),
         })
         .collect();
     if state.supports_protocol(2) {
-        voters::choose(&members, raft_status.node, tiebreaker(state))
+        voters::choose(&members, raft_status.node, tiebreaker_kind(state))
     } else {
         voters::choose_for_first_protocol(&members)
     }
 }
 
-fn tiebreaker(state: &ClusterState) -> Tiebreaker {
+fn tiebreaker_kind(state: &ClusterState) -> Tiebreaker {
     match state.vote_place() {
         // A protocol 2 leader would remove the vote again, even while the majority depends on it.
         _ if !state.supports_protocol(3) => Tiebreaker::PairOnly,
-        Some((_, place)) if tiebreaker::fence_vote::is_fence(place) => Tiebreaker::PairOnly,
+        Some((_, place)) if is_fence(place) => Tiebreaker::PairOnly,
         Some(_) => Tiebreaker::Storage,
         None => Tiebreaker::Witness,
     }
 }
 
-fn raise_changes(node: &Node, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId>) {
+fn raise_changes(node: &LocalMember, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId>) {
     let voters = after.len() as u64;
     for id in after.difference(before) {
         if let Some(member) = node.members.member(*id) {

@@ -1,10 +1,9 @@
 //! On every node: keeps its endpoints, software version and incarnation current in the database.
 
-use crate::node::Node;
-use crate::node::obstacle::MembershipObstacle;
+use crate::member::LocalMember;
+use crate::member::obstacle::MembershipObstacle;
 use model::NodeId;
 use model::stored::{Actor, Command, ProtocolRange, SoftwareVersion};
-use node_data::clock;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,9 +14,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Reconciles this node's record. Never returns.
-pub(crate) async fn reconcile_own_record(node: Arc<Node>) {
+pub(crate) async fn reconcile_own_record(node: Arc<LocalMember>) {
     loop {
-        clock::next_poll(POLL_INTERVAL).await;
+        node.idle.next_poll(POLL_INTERVAL).await;
         let Some(id) = node.id() else { continue };
         let state = node.state();
         let Some(record) = state.nodes.get(&id) else { continue };
@@ -37,7 +36,7 @@ pub(crate) async fn reconcile_own_record(node: Arc<Node>) {
 }
 
 /// The command that updates this node's record, with `protocol` as its supported versions.
-pub(crate) fn update_node_command(node: &Node, id: NodeId, protocol: ProtocolRange) -> Command {
+pub(crate) fn update_node_command(node: &LocalMember, id: NodeId, protocol: ProtocolRange) -> Command {
     Command::UpdateNode {
         node: id,
         endpoints: node.config.endpoints.clone(),

@@ -1,7 +1,7 @@
 //! Logs events when quorum is lost or regained, when this node becomes the leader, and when it starts without quorum.
 
-use crate::node::{Node, quorum::Quorum};
-use crate::status;
+use crate::member::LocalMember;
+use crate::member::quorum::Quorum;
 use membership::Moment;
 use node_data::clock;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ struct Reported {
 }
 
 /// Monitors the quorum. Never returns.
-pub(crate) async fn watch_quorum(node: Arc<Node>) {
+pub(crate) async fn watch_quorum(node: Arc<LocalMember>) {
     let mut reported = Reported::default();
     loop {
-        clock::next_poll(POLL_INTERVAL).await;
+        node.idle.next_poll(POLL_INTERVAL).await;
         if node.id().is_none() {
             reported = Reported::default();
             continue;
@@ -45,7 +45,7 @@ pub(crate) async fn watch_quorum(node: Arc<Node>) {
     }
 }
 
-fn report_no_quorum(node: &Node, quorum: &Quorum, reported: &mut Reported) {
+fn report_no_quorum(node: &LocalMember, quorum: &Quorum, reported: &mut Reported) {
     let now = clock::moment();
     let since = *reported.without_since.get_or_insert(now);
     let timers = node.timers();
@@ -66,7 +66,7 @@ fn report_no_quorum(node: &Node, quorum: &Quorum, reported: &mut Reported) {
         // There has been no quorum since the daemon started.
         None if now.since(since) > timers.silence + timers.leader_wait => {
             reported.has_quorum = Some(false);
-            let (cause, next) = status::unavailable_reason(node);
+            let (cause, next) = node.unavailable_reason();
             let next = next.unwrap_or_else(|| "steadfast status".to_owned());
             // An unusable database was reported with its own cause.
             if node.engine().is_some() {
@@ -77,7 +77,7 @@ fn report_no_quorum(node: &Node, quorum: &Quorum, reported: &mut Reported) {
     }
 }
 
-fn report_leadership(node: &Node, quorum: &Quorum, reported: &mut Reported) {
+fn report_leadership(node: &LocalMember, quorum: &Quorum, reported: &mut Reported) {
     let leads = quorum.leader.is_some() && quorum.leader == node.id();
     let term = node.engine().map(|engine| engine.term()).filter(|_| leads);
     if term.is_some() && reported.leader_term != term {

@@ -3,7 +3,8 @@
 //! A promotable agent queries which nodes exist, and which instance runs where in which role. Disk reservation keys are
 //! derived from the cluster ID and the node ID. The view is built from the database and the heartbeat state.
 
-use crate::node::Node;
+use super::LocalResources;
+use crate::member::LocalMember;
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
 use model::{GroupName, NodeId};
@@ -12,7 +13,8 @@ use resource_api::{Cluster, ResourceId, Role};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sends the current view to the monitors. Called when the database changes, or a node comes up or goes down.
-pub fn update_monitors(node: &Node) {
+pub fn update_monitors(running: &LocalResources) {
+    let node = &running.node;
     let (names, state) = (node.state().runtime_names.clone(), node.runtime_state());
     let mut nodes: Vec<ClusterNode> = state
         .nodes
@@ -30,7 +32,7 @@ pub fn update_monitors(node: &Node) {
     let reserves_disks =
         state.cluster.as_ref().map(|cluster| cluster.id).filter(|_| state.supports_protocol(2));
     let (quorate, unclean) = (node.quorum().has, collect_unclean_nodes(node, &state));
-    node.monitors.set_cluster(Cluster {
+    running.monitors.set_cluster(Cluster {
         nodes,
         unclean,
         quorate,
@@ -40,7 +42,7 @@ pub fn update_monitors(node: &Node) {
         reserves_disks,
         disk_users: super::disks::collect_disk_users(&state),
         reservations: node.id().and_then(|me| execution::reservations::build_view(&state, me)),
-        reserved_addresses: super::own_addresses::reserved_addresses(node, &state),
+        reserved_addresses: super::own_addresses::reserved_addresses(running, &state),
         replication: super::replication::collect_views(node, &state),
         names,
     });
@@ -59,7 +61,7 @@ pub(super) fn clone_instances(state: &ClusterState) -> BTreeSet<(GroupName, Node
 }
 
 /// The lost nodes whose instances of clones have not been released yet, and so may still be running.
-fn collect_unclean_nodes(node: &Node, state: &ClusterState) -> Vec<String> {
+fn collect_unclean_nodes(node: &LocalMember, state: &ClusterState) -> Vec<String> {
     let owners: BTreeSet<NodeId> = clone_instances(state).into_iter().map(|(_, id)| id).collect();
     let lost = state.nodes.iter().filter(|(id, _)| owners.contains(id) && !node.is_up(**id));
     lost.map(|(_, member)| member.name.to_string()).collect()
@@ -79,7 +81,7 @@ fn collect_clone_limits(state: &ClusterState) -> BTreeMap<GroupName, CloneLimits
 }
 
 /// The instances of the groups that have agents.
-fn collect_instances(node: &Node, state: &ClusterState) -> Vec<ClusterInstance> {
+fn collect_instances(node: &LocalMember, state: &ClusterState) -> Vec<ClusterInstance> {
     let mut all = Vec::new();
     for spec in state.spec.groups.iter().filter(has_agents) {
         let ownerships = state.groups.get(&spec.name).into_iter().flat_map(|record| &record.ownerships);

@@ -1,6 +1,6 @@
 //! Shared disks: tells the monitors which devices are in use, and raises an alarm for a disk that could be reserved.
 
-use crate::node::Node;
+use crate::member::LocalMember;
 use api::{Alarm, GroupStatus, ResourceState};
 use model::desired::ExclusiveClaim;
 use model::stored::ClusterState;
@@ -21,7 +21,7 @@ pub(super) fn collect_disk_users(state: &ClusterState) -> Option<Vec<DiskUser>> 
 }
 
 /// Logs a start that has mounted a disk without a reservation because of the configuration.
-pub(super) fn log_unreserved_start(node: &Node, id: &ResourceId, verb: Verb, outcome: &Outcome) {
+pub(super) fn log_unreserved_start(node: &LocalMember, id: &ResourceId, verb: Verb, outcome: &Outcome) {
     if verb == Verb::Online
         && outcome.is_success()
         && let Some((_, problem)) = outcome.text.split_once(RESERVATION_PREVENTED)

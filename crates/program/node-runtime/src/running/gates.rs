@@ -3,13 +3,13 @@
 //! Without a gate, all gate operations are no-ops, and the groups fall back to the takeover bound of their processes.
 //! The database records this ([`Gates::capabilities`]), and a successor derives its takeover delay from that record.
 
+use super::LocalResources;
 use super::gate_deadlines::GateDeadlines;
 use super::keeper::KeeperState;
 use super::lifetimes::Lifetimes;
 use super::storage::{StorageScanner, with_lost_disks};
 use super::tickle::TickleQueue;
 use super::units::Units;
-use crate::node::Node;
 use execution::Target;
 use execution::runner::{Enforcement, Enforcer};
 use lease_gate::{BackendChoice, BackendKind, Gate, GateError, InterfaceScan, InterfaceScanner};
@@ -376,57 +376,58 @@ const REPORT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Attaches the gate to new interfaces, compares the runner's view with the actual state, and keeps this node's
 /// capabilities current in the database. Never returns.
-pub async fn maintain_gates(node: Arc<Node>) {
+pub async fn maintain_gates(running: Arc<LocalResources>) {
+    let node = &running.node;
     let mut reported = Vec::new();
     let mut scanner = None;
     let mut storage = StorageWatch::default();
-    let lifetimes = node.running.lifetimes();
-    if node.running.capabilities().guest {
+    let lifetimes = running.lifetimes();
+    if running.capabilities().guest {
         let limit = node.timers().in_flight;
         let limit_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
         let limit_ms = node.state().spec.assume_pause_below_ms.unwrap_or(limit_ms);
         node.log.raise(events::GuestPausesNotCovered { limit_ms });
     }
     loop {
-        super::keeper::ensure_running(&node).await;
-        let problems = cover_interfaces(&node, &mut scanner).await;
+        super::keeper::ensure_running(&running).await;
+        let problems = cover_interfaces(&running, &mut scanner).await;
         if problems != reported {
             for problem in &problems {
                 tracing::warn!(problem, "the lease gate's coverage is incomplete");
             }
             reported = problems;
         }
-        storage.rescan(&node).await;
+        storage.rescan(&running).await;
         let offset_ms = node.leader().map_or(0, |leader| node.peers(|peers| peers.clock_offset_ms(leader)));
-        let services = super::with_runner(&node, |runner| {
+        let services = super::with_runner(&running, |runner| {
             runner.set_leader_clock_offset(offset_ms);
-            super::enforcement::compare_with_actual_state(&node, runner, &lifetimes);
+            super::enforcement::compare_with_actual_state(&running.monitors, runner, &lifetimes);
             runner.services_online()
         });
         let spec = node.runtime_state().spec.clone();
-        if let Some(units) = &mut node.running.lock().gates.units {
+        if let Some(units) = &mut running.lock().gates.units {
             units.scan(services.unwrap_or_default());
             units.scan_agents(&spec);
         }
-        let interval = if report_capabilities(&node).await { POLL_INTERVAL } else { REPORT_RETRY_DELAY };
+        let interval = if report_capabilities(&running).await { POLL_INTERVAL } else { REPORT_RETRY_DELAY };
         tokio::select! {
             () = clock::next_tick(interval) => {}
-            () = super::keeper::wait_for_exit(&node) => {}
+            () = super::keeper::wait_for_exit(&running) => {}
         }
     }
 }
 
 /// Attaches the gate to the interfaces that lack it. Returns the remaining problems.
-async fn cover_interfaces(node: &Node, cached: &mut Option<InterfaceScanner>) -> Vec<String> {
-    let scanner = cached.take().or_else(|| node.running.lock().gates.scanner());
+async fn cover_interfaces(running: &LocalResources, cached: &mut Option<InterfaceScanner>) -> Vec<String> {
+    let scanner = cached.take().or_else(|| running.lock().gates.scanner());
     if let Some(mut scanner) = scanner
         // The scan blocks on a kernel lock.
         && let Ok((scan, scanner)) = scheduling::spawn_blocking(move || (scanner.scan(), scanner)).await
     {
         *cached = Some(scanner);
-        return node.running.lock().gates.apply_scan(scan);
+        return running.lock().gates.apply_scan(scan);
     }
-    node.running.lock().gates.problems()
+    running.lock().gates.problems()
 }
 
 /// The storage of this node, as last scanned and reported.
@@ -442,17 +443,17 @@ struct StorageWatch {
 
 impl StorageWatch {
     /// Rescans the storage, and logs an event if storage shared with other machines is newly detected.
-    async fn rescan(&mut self, node: &Node) {
+    async fn rescan(&mut self, running: &LocalResources) {
         let mut storage = std::mem::take(&mut self.storage);
-        let (mut tiebreaker, state) = (std::mem::take(&mut self.tiebreaker), node.state());
+        let (mut tiebreaker, state) = (std::mem::take(&mut self.tiebreaker), running.node.state());
         let scan = scheduling::run_at_normal_priority(move || {
             storage.scan();
             tiebreaker.update(&state);
             (storage, tiebreaker)
         });
         let Ok((storage, tiebreaker)) = scan.await else { return };
-        let state = node.state();
-        let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id());
+        let state = running.node.state();
+        let others = state.nodes.iter().filter(|(id, _)| Some(**id) != running.node.id());
         let others: Vec<&StorageReach> =
             others.filter_map(|(_, other)| other.capabilities.storage.as_ref()).collect();
         let is_elsewhere =
@@ -463,25 +464,25 @@ impl StorageWatch {
             reach.unused.retain(|disk| !tiebreaker.identities().contains(disk));
         }
         self.tiebreaker = tiebreaker;
-        node.running.lock().gates.storage = reach;
+        running.lock().gates.storage = reach;
         self.storage = storage;
-        let reported = node.running.capabilities().storage;
-        let member = node.id().and_then(|id| Some((id, state.nodes.get(&id)?)));
+        let reported = running.capabilities().storage;
+        let member = running.node.id().and_then(|id| Some((id, state.nodes.get(&id)?)));
         let Some((id, _)) = member.filter(|(_, member)| member.capabilities.storage == reported) else {
             return;
         };
         let has_all = state.nodes.values().all(|member| member.capabilities.storage.is_some());
         let shared = state.shared_storage(id).filter(|_| has_all);
         if let Some(storage) = shared.clone().filter(|_| shared != self.reported) {
-            node.log.raise(events::StorageShared { storage });
+            running.node.log.raise(events::StorageShared { storage });
         }
         self.reported = shared;
     }
 }
 
 /// Stops the keeper during a graceful shutdown, unless gates remain that must be held for the next daemon.
-pub fn stop_keeper_if_unused(node: &Node) {
-    let gates = &mut node.running.lock().gates;
+pub fn stop_keeper_if_unused(running: &LocalResources) {
+    let gates = &mut running.lock().gates;
     let is_unused = gates
         .gate
         .as_mut()
@@ -492,8 +493,9 @@ pub fn stop_keeper_if_unused(node: &Node) {
 }
 
 /// Writes this node's capabilities to the database if they differ. Returns whether the database already matched.
-pub(super) async fn report_capabilities(node: &Arc<Node>) -> bool {
-    let (Some(id), state, mut capabilities) = (node.id(), node.state(), node.running.capabilities()) else {
+pub(super) async fn report_capabilities(running: &Arc<LocalResources>) -> bool {
+    let node = &running.node;
+    let (Some(id), state, mut capabilities) = (node.id(), node.state(), running.capabilities()) else {
         return false;
     };
     if !state.supports_protocol(2) {
@@ -503,17 +505,17 @@ pub(super) async fn report_capabilities(node: &Arc<Node>) -> bool {
         capabilities.socket_units.clear();
     }
     let Some(member) = state.nodes.get(&id) else { return false };
-    if node.running.lock().gates.images.is_none() {
+    if running.lock().gates.images.is_none() {
         capabilities.images.clone_from(&member.capabilities.images);
         capabilities.started_images.clone_from(&member.capabilities.started_images);
     }
     if !state.supports_protocol(4) {
         capabilities.started_images.clear();
     }
-    if node.running.lock().gates.interfaces.is_none() || !state.supports_protocol(3) {
+    if running.lock().gates.interfaces.is_none() || !state.supports_protocol(3) {
         capabilities.interfaces.clone_from(&member.capabilities.interfaces);
     }
-    super::with_runner(node, |runner| {
+    super::with_runner(running, |runner| {
         runner.set_protection_matches_record(!member.capabilities.overstates(&capabilities));
     });
     if member.capabilities == capabilities {
@@ -526,8 +528,8 @@ pub(super) async fn report_capabilities(node: &Arc<Node>) -> bool {
 }
 
 /// Whether this node has at least the protection that the database records for it.
-pub(super) fn protection_matches_record(node: &Node, id: NodeId, state: &ClusterState) -> bool {
-    let capabilities = node.running.capabilities();
+pub(super) fn protection_matches_record(running: &LocalResources, id: NodeId, state: &ClusterState) -> bool {
+    let capabilities = running.capabilities();
     state.nodes.get(&id).is_none_or(|member| !member.capabilities.overstates(&capabilities))
 }
 

@@ -2,7 +2,8 @@
 //!
 //! The results reach the database with the node's capabilities (`gates`). `execution::images` compares them.
 
-use crate::node::Node;
+use super::LocalResources;
+use crate::member::LocalMember;
 use crate::used_types::UsedTypes;
 use api::Alarm;
 use execution::images::{containers_of_node, image_verdicts, reference_containers, replaced_images};
@@ -39,7 +40,8 @@ const POLLS_BEFORE_EVENT: u32 = 5;
 const ERROR_CHARS_MAX: usize = 200;
 
 /// Keeps the images in this node's capabilities current. Never returns.
-pub async fn watch_images(node: Arc<Node>) {
+pub async fn watch_images(running: Arc<LocalResources>) {
+    let node = &running.node;
     let (mut problems, mut started) = (BTreeMap::new(), BTreeMap::new());
     let (mut cache, mut types) = (ImageCache::default(), UsedTypes::default());
     loop {
@@ -49,7 +51,7 @@ pub async fn watch_images(node: Arc<Node>) {
             && !types.get(&state.spec).any(|kind| kind.has(model::catalogue::Feature::Container))
         {
             (cache, problems, started) = Default::default();
-            node.running.lock().gates.set_images(BTreeMap::new(), BTreeMap::new());
+            running.lock().gates.set_images(BTreeMap::new(), BTreeMap::new());
         } else if let Some(member) = member {
             let containers = containers_of_node(&state, member);
             let names = containers.filter_map(|(_, resource)| resource.container_image()).map(str::to_owned);
@@ -59,9 +61,9 @@ pub async fn watch_images(node: Arc<Node>) {
             let own = reference_containers(&state, member);
             started.extend(cache.containers.iter().cloned());
             started.retain(|container, _| own.contains(container));
-            node.running.image_store.send_replace(cache.store.clone());
-            node.running.lock().gates.set_images(cache.images.clone(), started.clone());
-            problems = log_new_problems(&node, &problems);
+            running.image_store.send_replace(cache.store.clone());
+            running.lock().gates.set_images(cache.images.clone(), started.clone());
+            problems = log_new_problems(node, &problems);
         }
         clock::next_tick(POLL_INTERVAL).await;
     }
@@ -177,7 +179,7 @@ fn parse_lookup(termination: Termination, output: &str, errors: &str) -> ImageRe
 type ProblemAges = BTreeMap<(String, String), u32>;
 
 /// Logs an event for each problem of this node that has now lasted long enough. Returns the current problems.
-fn log_new_problems(node: &Node, previous: &ProblemAges) -> ProblemAges {
+fn log_new_problems(node: &LocalMember, previous: &ProblemAges) -> ProblemAges {
     let state = node.state();
     let member = node.id().and_then(|id| state.nodes.get(&id));
     let with_age = |key: (String, String)| {

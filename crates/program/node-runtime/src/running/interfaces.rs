@@ -3,7 +3,7 @@
 //! The result reaches the database with the node's capabilities (`gates`). With it, `check` and `plan --if` know which
 //! interface checks and virtual IPs the loss of a network affects.
 
-use crate::node::Node;
+use super::LocalResources;
 use model::catalogue::Feature;
 use model::desired::{BuiltinCheck, ClusterSpec, ResourceSpec};
 use netlink::route::{Address, dump_addresses, list_links};
@@ -18,13 +18,14 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Keeps the interfaces in this node's capabilities current while the configuration names an interface. Never returns.
-pub async fn watch_interfaces(node: Arc<Node>) {
+pub async fn watch_interfaces(running: Arc<LocalResources>) {
     loop {
-        let state = node.state();
+        let state = running.node.state();
         if state.supports_protocol(3) && names_interface(&state.spec) {
-            let own: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
+            let own: Vec<IpAddr> =
+                running.node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
             if let Ok(Ok(found)) = scheduling::run_at_normal_priority(move || find_interfaces(&own)).await {
-                node.running.lock().gates.set_interfaces(found);
+                running.lock().gates.set_interfaces(found);
             }
         }
         clock::next_tick(POLL_INTERVAL).await;

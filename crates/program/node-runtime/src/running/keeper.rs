@@ -13,7 +13,7 @@
 //! Not covered: both the keeper and the daemon exit before that write. A flush then opens the gates that have not timed
 //! out, and the address of a stalled node may be active on two nodes until its kernel lifetime expires.
 
-use crate::node::Node;
+use super::LocalResources;
 use lease_gate::{Gate, GateError, Keeper};
 use std::io;
 use std::os::fd::OwnedFd;
@@ -102,10 +102,10 @@ impl KeeperState {
 }
 
 /// Starts a keeper if one is needed and none is running.
-pub(super) async fn ensure_running(node: &Arc<Node>) {
+pub(super) async fn ensure_running(running: &Arc<LocalResources>) {
     let (path, needed_fd) = {
-        let mut running = node.running.lock();
-        let (gate, state) = running.gates.gate_and_keeper();
+        let mut inner = running.lock();
+        let (gate, state) = inner.gates.gate_and_keeper();
         let Some(gate) = gate else { return };
         (state.path.clone(), state.fd_for_new_keeper(gate))
     };
@@ -116,8 +116,8 @@ pub(super) async fn ensure_running(node: &Arc<Node>) {
             .unwrap_or_else(|error| Err(io::Error::other(error))),
         Err(error) => Err(io::Error::other(error)),
     };
-    let mut running = node.running.lock();
-    let (_, state) = running.gates.gate_and_keeper();
+    let mut inner = running.lock();
+    let (_, state) = inner.gates.gate_and_keeper();
     state.record_start(started);
     if state.is_shut_down {
         state.stop();
@@ -136,10 +136,10 @@ fn spawn_keeper(path: &Path, socket: OwnedFd) -> io::Result<Keeper> {
 }
 
 /// Waits until the keeper exits. Never returns if there is no keeper.
-pub(super) async fn wait_for_exit(node: &Arc<Node>) {
+pub(super) async fn wait_for_exit(running: &Arc<LocalResources>) {
     let notice = {
-        let mut running = node.running.lock();
-        let (_, state) = running.gates.gate_and_keeper();
+        let mut inner = running.lock();
+        let (_, state) = inner.gates.gate_and_keeper();
         state.keeper.as_ref().and_then(|keeper| keeper.exit_notifier().and_then(into_async_stream).ok())
     };
     match notice {

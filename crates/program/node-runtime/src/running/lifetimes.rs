@@ -6,7 +6,7 @@
 //!
 //! Each update also shows whether the address still exists, and so whether the kernel has removed it on its own.
 
-use crate::node::Node;
+use super::LocalResources;
 use model::Moment;
 use node_data::clock;
 use nonpoison::Mutex;
@@ -169,9 +169,8 @@ impl Lifetimes {
 }
 
 /// Writes queued extensions to the kernel. Never returns.
-pub async fn apply_extensions(node: Arc<Node>) {
-    let lifetimes = node.running.lifetimes();
-    drop(node);
+pub async fn apply_extensions(running: Arc<LocalResources>) {
+    let lifetimes = running.lifetimes();
     loop {
         lifetimes.0.wakeup.notified().await;
         let pass = lifetimes.clone();

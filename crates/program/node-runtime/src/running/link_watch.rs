@@ -1,7 +1,6 @@
 //! Reports down network interfaces to the runner, so that a standby detects a virtual IP that it could not start.
 
-use super::with_runner;
-use crate::node::Node;
+use super::{LocalResources, with_runner};
 use node_data::clock;
 use std::fs;
 use std::sync::Arc;
@@ -10,14 +9,14 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Polls the state of the interfaces. Never returns.
-pub async fn watch_links(node: Arc<Node>) {
+pub async fn watch_links(running: Arc<LocalResources>) {
     loop {
         clock::next_tick(POLL_INTERVAL).await;
         // A leader before protocol 2 does not understand obstacles.
-        if node.state().supports_protocol(2)
+        if running.node.state().supports_protocol(2)
             && let Ok(links_down) = scheduling::run_at_low_real_time(links_down).await
         {
-            with_runner(&node, |runner| runner.check_standby_addresses(&links_down));
+            with_runner(&running, |runner| runner.check_standby_addresses(&links_down));
         }
     }
 }

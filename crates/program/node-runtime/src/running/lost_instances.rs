@@ -6,9 +6,8 @@
 //! A lost primary causes no `demote` notification. It could arrive after the promotion of the successor, and `mysql`
 //! would then disconnect from the new primary.
 
-use super::agents;
 use super::notify::{self, CloneNotification, NOTIFY_TIMEOUT, POLL_INTERVAL};
-use crate::node::Node;
+use super::{LocalResources, agents};
 use model::stored::ClusterState;
 use model::{GroupName, NodeId, NodeName};
 use node_data::clock;
@@ -54,28 +53,28 @@ impl KnownInstances {
     }
 }
 
-pub(super) fn lock_known(node: &Node) -> MutexGuard<'_, KnownInstances> {
-    node.running.known_instances.lock()
+pub(super) fn lock_known(running: &LocalResources) -> MutexGuard<'_, KnownInstances> {
+    running.known_instances.lock()
 }
 
 /// Starts the notifications for the instances that `state` has released.
-pub(super) fn follow_database(node: &Arc<Node>, state: &ClusterState) {
-    let mut known = lock_known(node);
+pub(super) fn follow_database(running: &Arc<LocalResources>, state: &ClusterState) {
+    let mut known = lock_known(running);
     known.stopped.retain(|(id, _)| state.groups.contains_key(&id.group));
     for (group, owner) in known.replace_owned(agents::clone_instances(state)) {
         let Some(name) = execution::overview::node_name(state, owner) else { continue };
         for resource in state.spec.group(&group).into_iter().flat_map(|spec| &spec.resources) {
             let id = ResourceId { group: group.clone(), resource: resource.name.clone() };
             let notice = CloneNotification::new(id, name.clone(), Verb::Offline, state.revision);
-            scheduling::spawn(notify_unless_announced(node.clone(), notice.into_post(), owner));
+            scheduling::spawn(notify_unless_announced(running.clone(), notice.into_post(), owner));
         }
     }
 }
 
-async fn notify_unless_announced(node: Arc<Node>, notice: CloneNotification, owner: NodeId) {
+async fn notify_unless_announced(running: Arc<LocalResources>, notice: CloneNotification, owner: NodeId) {
     let deadline = Instant::now() + ANNOUNCEMENT_TIMEOUT;
-    while node.is_up(owner) {
-        if lock_known(&node).is_redundant(&notice, owner) {
+    while running.node.is_up(owner) {
+        if lock_known(&running).is_redundant(&notice, owner) {
             return;
         }
         if Instant::now() >= deadline {
@@ -84,8 +83,8 @@ async fn notify_unless_announced(node: Arc<Node>, notice: CloneNotification, own
         clock::next_tick(POLL_INTERVAL).await;
     }
     // An instance that is starting was told that the released one is active.
-    notify::wait_while_starting(&node, &notice.id, NOTIFY_TIMEOUT).await;
-    notify::notify_here(&node, &notice, NOTIFY_TIMEOUT).await;
+    notify::wait_while_starting(&running, &notice.id, NOTIFY_TIMEOUT).await;
+    notify::notify_here(&running, &notice, NOTIFY_TIMEOUT).await;
 }
 
 #[cfg(test)]

@@ -13,19 +13,22 @@
 //! A ban (`crm_resource --ban`, used by database agents when a node's data must not be started) is recorded as a failed
 //! start on that node. All rules for failures apply to it, and an administrator removes it with `resource clear`.
 
-use super::{with_runner, write_with_retry};
-use crate::node::Node;
+use super::writes::write_with_retry;
+use super::{LocalResources, with_runner};
+use crate::member::LocalMember;
 use crate::peer_endpoints;
+use api::endpoint::PeerEndpoint;
+use api::endpoint::caller::Peer;
+use model::desired::CheckSpec;
 use model::stored::{Actor, ClusterState, Command};
 use model::{NodeId, NodeName};
 use node_data::clock;
 use resource_api::{Note, ResourceId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 /// The timeout for sending notes to another node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,51 +56,52 @@ pub struct OwnNotes {
 pub(super) type StoredAttributes = BTreeMap<(Option<NodeName>, String), String>;
 
 /// Handles a note from a local agent, and sends it to all other nodes.
-pub(crate) fn broadcast_note(node: &Arc<Node>, note: &Note) {
+pub(crate) fn broadcast_note(running: &Arc<LocalResources>, note: &Note) {
+    let node = &running.node;
     match note {
         Note::ClusterAttribute { name, value } => return write_cluster_attribute(node, name, value),
         Note::Attribute { node: target, name, value, lasting: true, .. } => {
-            write_node_attribute(node, target, name, value);
+            write_node_attribute(running, target, name, value);
         }
-        Note::Ban { id, node: target, on } => record_ban(node, id, target, *on),
+        Note::Ban { id, node: target, on } => record_ban(running, id, target, *on),
         Note::Score { .. } | Note::Attribute { .. } => {}
     }
-    apply_note(node, note);
+    apply_note(running, note);
     for other in node.other_nodes() {
         send_note(node, other.id, note.clone());
     }
 }
 
 /// Handles a note from an agent on another node.
-pub fn receive_note(node: &Arc<Node>, note: &Note) {
-    node.monitors.apply_note(note);
-    apply_note(node, note);
+pub fn receive_note(running: &Arc<LocalResources>, note: &Note) {
+    running.monitors.apply_note(note);
+    apply_note(running, note);
 }
 
 /// Applies the local effects of a note.
-fn apply_note(node: &Arc<Node>, note: &Note) {
-    if note.node() == Some(node.name().as_str()) {
+fn apply_note(running: &Arc<LocalResources>, note: &Note) {
+    if note.node() == Some(running.node.name().as_str()) {
         if let Note::Score { id, score, .. } = note {
-            with_runner(node, |runner| runner.set_promotion_score(id, *score));
+            with_runner(running, |runner| runner.set_promotion_score(id, *score));
         }
-        save(node);
+        save(running);
     }
     // Placement rules can depend on attributes.
     if let Note::Attribute { node: subject, name, dampening, .. } = note {
-        let due = node.running.dampened.record_change(Instant::now(), subject, name, dampening.as_ref());
+        let due = running.dampened.record_change(Instant::now(), subject, name, dampening.as_ref());
         if let Some(due) = due {
-            let node = node.clone();
+            let running = running.clone();
             scheduling::spawn(async move {
                 tokio::time::sleep_until(due.into()).await;
-                node.leading.request_replan();
+                running.leading.request_replan();
             });
         }
-        node.leading.request_replan();
+        running.leading.request_replan();
     }
 }
 
 /// Writes a cluster attribute. The write is abandoned after a timeout.
-fn write_cluster_attribute(node: &Arc<Node>, name: &str, value: &Option<String>) {
+fn write_cluster_attribute(node: &Arc<LocalMember>, name: &str, value: &Option<String>) {
     let command = Command::SetAttribute { node: None, name: name.to_owned(), value: value.clone() };
     let (node, name) = (node.clone(), name.to_owned());
     scheduling::spawn(async move {
@@ -113,24 +117,24 @@ fn write_cluster_attribute(node: &Arc<Node>, name: &str, value: &Option<String>)
 }
 
 /// Writes a permanent node attribute, retrying until there is quorum.
-fn write_node_attribute(node: &Arc<Node>, target: &str, name: &str, value: &Option<String>) {
-    let state = node.state();
+fn write_node_attribute(running: &Arc<LocalResources>, target: &str, name: &str, value: &Option<String>) {
+    let state = running.node.state();
     let member = state.nodes.iter().find(|(_, member)| member.name.as_str() == target);
     if let Some((id, _)) = member.filter(|_| state.supports_protocol(2)) {
         let command = Command::SetAttribute { node: Some(*id), name: name.to_owned(), value: value.clone() };
-        write_with_retry(node, clock::wall(), command, |_| {});
+        write_with_retry(running, clock::wall(), command, |_| {});
     }
 }
 
 /// Sends the database attributes that have changed to the local monitors.
-pub(super) fn follow_database(node: &Node, state: &ClusterState) {
+pub(super) fn follow_database(running: &LocalResources, state: &ClusterState) {
     let of_cluster = state.attributes.iter().map(|(name, value)| ((None, name.clone()), value.clone()));
     let of_nodes = state.nodes.values().flat_map(|member| {
         let all = member.attributes.iter();
         all.map(|(name, value)| ((Some(member.name.clone()), name.clone()), value.clone()))
     });
     let now: StoredAttributes = of_cluster.chain(of_nodes).collect();
-    let mut inner = node.running.lock();
+    let mut inner = running.lock();
     if inner.attributes == now {
         return;
     }
@@ -138,7 +142,7 @@ pub(super) fn follow_database(node: &Node, state: &ClusterState) {
     let changed = now.iter().filter(|(key, value)| inner.attributes.get(key) != Some(value));
     for ((target, name), value) in gone.chain(changed.map(|(key, value)| (key, Some(value.clone())))) {
         let name = name.clone();
-        node.monitors.apply_note(&match target {
+        running.monitors.apply_note(&match target {
             None => Note::ClusterAttribute { name, value },
             Some(target) => {
                 Note::Attribute { node: target.to_string(), name, value, lasting: true, dampening: None }
@@ -149,8 +153,8 @@ pub(super) fn follow_database(node: &Node, state: &ClusterState) {
 }
 
 /// Records or clears a ban of a resource on a node.
-fn record_ban(node: &Arc<Node>, id: &ResourceId, target: &str, on: bool) {
-    let state = node.state();
+fn record_ban(running: &Arc<LocalResources>, id: &ResourceId, target: &str, on: bool) {
+    let state = running.node.state();
     let Some(target) = state.nodes.iter().find(|(_, member)| member.name.as_str() == target) else { return };
     let (ResourceId { group, resource }, target) = (id.to_configured(&state.runtime_names), *target.0);
     let command = match on {
@@ -163,63 +167,65 @@ fn record_ban(node: &Arc<Node>, id: &ResourceId, target: &str, on: bool) {
         },
         false => Command::ClearFailures { group, resource: Some(resource), node: Some(target) },
     };
-    write_with_retry(node, clock::wall(), command, |_| {});
+    write_with_retry(running, clock::wall(), command, |_| {});
 }
 
 /// The notes about this node, except those that are replicated through the database.
-pub fn own_notes(node: &Node) -> OwnNotes {
-    let here = node.name();
-    let in_database = node.state().supports_protocol(2);
+pub fn own_notes(running: &LocalResources) -> OwnNotes {
+    let here = running.node.name();
+    let in_database = running.node.state().supports_protocol(2);
     let is_shared = |note: &Note| {
         let is_stored = in_database && matches!(note, Note::Attribute { lasting: true, .. });
         note.node() == Some(here.as_str()) && !is_stored
     };
-    OwnNotes { node: here.clone(), notes: node.monitors.notes().into_iter().filter(is_shared).collect() }
+    OwnNotes { node: here.clone(), notes: running.monitors.notes().into_iter().filter(is_shared).collect() }
 }
 
 /// Replaces the notes about another node with those that it has reported.
-pub fn replace_peer_notes(node: &Arc<Node>, id: NodeId, reported: &OwnNotes) {
+pub fn replace_peer_notes(running: &Arc<LocalResources>, id: NodeId, reported: &OwnNotes) {
     let subjects: Vec<_> = reported.notes.iter().map(Note::key).collect();
-    let outdated = node.monitors.notes().into_iter().filter(|note| {
+    let outdated = running.monitors.notes().into_iter().filter(|note| {
         note.is_transient() && note.node() == Some(reported.node.as_str()) && !subjects.contains(&note.key())
     });
-    outdated.for_each(|note| receive_note(node, &note.into_deletion()));
-    reported.notes.iter().for_each(|note| receive_note(node, note));
-    node.running.lock().notes_received.insert(id);
+    outdated.for_each(|note| receive_note(running, &note.into_deletion()));
+    reported.notes.iter().for_each(|note| receive_note(running, note));
+    running.lock().notes_received.insert(id);
 }
 
 /// Exchanges notes in the background with a node that has come up.
-pub fn exchange_notes(node: &Arc<Node>, peer: NodeId) {
-    let node = node.clone();
-    scheduling::spawn(async move { exchange_now(&node, peer).await });
+pub fn exchange_notes(running: &Arc<LocalResources>, peer: NodeId) {
+    let running = running.clone();
+    scheduling::spawn(async move { exchange_now(&running, peer).await });
 }
 
 /// Marks the notes of a node that went down as outdated, because it may restart before it returns.
-pub fn on_node_down(node: &Node, peer: NodeId) {
-    node.running.lock().notes_received.remove(&peer);
-    crate::hooks::checks::discard_results(node, peer);
+pub fn on_node_down(running: &LocalResources, peer: NodeId) {
+    running.lock().notes_received.remove(&peer);
+    discard_check_results(running, peer);
 }
 
-async fn exchange_now(node: &Arc<Node>, peer: NodeId) {
+async fn exchange_now(running: &Arc<LocalResources>, peer: NodeId) {
     for _ in 0..SEND_ATTEMPTS {
-        if let Ok(reported) = node.call(peer, peer_endpoints::NOTES, &own_notes(node), REQUEST_TIMEOUT).await
-        {
-            return replace_peer_notes(node, peer, &reported);
+        if let Ok(reported) = running.node.call(peer, NOTES, &own_notes(running), REQUEST_TIMEOUT).await {
+            return replace_peer_notes(running, peer, &reported);
         }
     }
     // A node of version 0.1.0 accepts only single notes, and sends its own unprompted.
-    own_notes(node).notes.into_iter().for_each(|note| send_note(node, peer, note));
+    own_notes(running).notes.into_iter().for_each(|note| send_note(&running.node, peer, note));
 }
 
 /// Exchanges notes with all nodes that are up and whose notes have not been received yet.
-pub(super) async fn fetch_missing_notes(node: &Arc<Node>) {
-    let received = node.running.lock().notes_received.clone();
-    let missing =
-        node.other_nodes().into_iter().filter(|other| node.is_up(other.id) && !received.contains(&other.id));
-    futures::future::join_all(missing.map(|other| exchange_now(node, other.id))).await;
+pub(super) async fn fetch_missing_notes(running: &Arc<LocalResources>) {
+    let received = running.lock().notes_received.clone();
+    let missing = running
+        .node
+        .other_nodes()
+        .into_iter()
+        .filter(|other| running.node.is_up(other.id) && !received.contains(&other.id));
+    futures::future::join_all(missing.map(|other| exchange_now(running, other.id))).await;
 }
 
-fn send_note(node: &Arc<Node>, peer: NodeId, note: Note) {
+fn send_note(node: &Arc<LocalMember>, peer: NodeId, note: Note) {
     let node = node.clone();
     scheduling::spawn(async move {
         for _ in 0..SEND_ATTEMPTS {
@@ -230,38 +236,70 @@ fn send_note(node: &Arc<Node>, peer: NodeId, note: Note) {
     });
 }
 
-fn notes_path(node: &Node) -> std::path::PathBuf {
-    node.monitors.run_dir().join("notes.json")
+fn notes_path(node: &LocalMember) -> std::path::PathBuf {
+    node.run_dir().join("notes.json")
 }
 
 /// Saves the transient notes about this node for the next incarnation of the daemon.
-fn save(node: &Node) {
-    let state = node.state();
-    let is_saved =
-        |note: &Note| note.is_transient() && !crate::hooks::checks::is_result(&state.spec.checks, note);
-    let notes: Vec<Note> = own_notes(node).notes.into_iter().filter(is_saved).collect();
-    let written =
-        || -> io::Result<()> { file_store::write_unsynced(&notes_path(node), serde_json::to_vec(&notes)?) };
+fn save(running: &LocalResources) {
+    let state = running.node.state();
+    let is_saved = |note: &Note| note.is_transient() && !is_check_result(&state.spec.checks, note);
+    let notes: Vec<Note> = own_notes(running).notes.into_iter().filter(is_saved).collect();
+    let written = || -> io::Result<()> {
+        file_store::write_unsynced(&notes_path(&running.node), serde_json::to_vec(&notes)?)
+    };
     if let Err(error) = written() {
         tracing::warn!(%error, "could not save the scores and attributes of agents");
     }
 }
 
 /// Restores the notes that earlier incarnations have saved since the machine booted.
-pub(super) fn restore(node: &Node) {
-    let Ok(content) = fs::read(notes_path(node)) else { return };
+pub(super) fn restore(running: &LocalResources) {
+    let Ok(content) = fs::read(notes_path(&running.node)) else { return };
     match serde_json::from_slice::<Vec<Note>>(&content) {
-        Ok(notes) => notes.iter().for_each(|note| node.monitors.apply_note(note)),
+        Ok(notes) => notes.iter().for_each(|note| running.monitors.apply_note(note)),
         Err(error) => tracing::warn!(%error, "could not parse the saved scores and attributes of agents"),
     }
 }
 
 /// The promotion score of a resource on this node, which may have been restored from an earlier incarnation.
-pub(super) fn promotion_score(node: &Node, id: &ResourceId) -> Option<i64> {
-    own_notes(node).notes.into_iter().find_map(|note| match note {
+pub(super) fn promotion_score(running: &LocalResources, id: &ResourceId) -> Option<i64> {
+    own_notes(running).notes.into_iter().find_map(|note| match note {
         Note::Score { id: of, score, .. } if of == *id => score,
         _ => None,
     })
+}
+
+/// Whether the note is the result of a configured check.
+fn is_check_result(checks: &[CheckSpec], note: &Note) -> bool {
+    matches!(note, Note::Attribute { name, lasting: false, .. }
+        if checks.iter().any(|check| check.name.as_str() == name))
+}
+
+/// Discards the results of a node that went down. They may be wrong by the time it returns.
+fn discard_check_results(running: &LocalResources, peer: NodeId) {
+    let state = running.node.state();
+    let Some(record) = state.nodes.get(&peer) else { return };
+    for note in running.monitors.notes() {
+        if note.node() == Some(record.name.as_str()) && is_check_result(&state.spec.checks, &note) {
+            running.monitors.apply_note(&note.into_deletion());
+        }
+    }
+}
+
+/// Exchanges the agent notes about the two nodes. Since protocol 2.
+pub const NOTES: PeerEndpoint<Peer, OwnNotes, OwnNotes> = PeerEndpoint::new("/peer/v1/notes");
+
+/// The attributes that agents set, by node.
+pub fn collect_agent_attributes(running: &LocalResources) -> BTreeMap<String, BTreeMap<String, String>> {
+    let mut all: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
+    for note in running.monitors.notes() {
+        if let Note::Attribute { node, name, value: Some(value), .. } = note {
+            all.entry(node).or_default().insert(name, value);
+        }
+    }
+    running.dampened.restore_previous_values(std::time::Instant::now(), &mut all);
+    all
 }
 
 #[cfg(test)]

@@ -13,9 +13,10 @@
 //! The result of a notification is ignored. Each action also receives the state of the other instances, in Pacemaker's
 //! variables and with a space for an empty list. That state comes from the database and the heartbeats.
 
-use super::{lost_instances, notes};
-use crate::node::Node;
-use crate::peer_endpoints;
+use super::{LocalResources, lost_instances, notes};
+use crate::member::LocalMember;
+use api::endpoint::PeerEndpoint;
+use api::endpoint::caller::Peer;
 use execution::order::RECOVERY_ARGUMENT;
 use model::stored::ClusterState;
 use model::{NodeId, NodeName, Revision, TypeName};
@@ -77,20 +78,21 @@ impl CloneNotification {
 
 /// Calls a monitor. For the agent of a clone, also notifies the instances before and after the action.
 pub(super) async fn call_with_notifications(
-    node: &Arc<Node>,
+    running: &Arc<LocalResources>,
     id: &ResourceId,
     verb: Verb,
     mut within: Duration,
     mut arguments: BTreeMap<String, String>,
 ) -> Outcome {
+    let node = &running.node;
     let recovery = arguments.remove(RECOVERY_ARGUMENT).is_some();
     // To the other instances, a forced stop is a stop.
     let announced = if verb == Verb::Terminate { Verb::Offline } else { verb };
     if clone_agent_type(&node.runtime_state(), id).is_none() || ocf_action(announced).is_none() {
-        let outcome = node.monitors.call(id, verb, within, arguments).await;
+        let outcome = running.monitors.call(id, verb, within, arguments).await;
         super::disks::log_unreserved_start(node, id, verb, &outcome);
         if verb == Verb::Validate {
-            super::probe_ports::log_validation(node, id, &outcome);
+            super::probe_ports::log_validation(running, id, &outcome);
         }
         return outcome;
     }
@@ -99,13 +101,16 @@ pub(super) async fn call_with_notifications(
         CloneNotification::new(id.clone(), node.name().clone(), announced, node.runtime_state().revision);
     notice.recovery = recovery;
     match verb {
-        Verb::Online => notes::fetch_missing_notes(node).await,
-        Verb::Offline if recovery => drop(notify_here(node, &notice, within).await),
+        Verb::Online => notes::fetch_missing_notes(running).await,
+        Verb::Offline if recovery => drop(notify_here(running, &notice, within).await),
         Verb::Demote if recovery => {
-            tokio::join!(notify_others(node, &notice, NOTIFY_TIMEOUT), notify_here(node, &notice, within));
+            tokio::join!(
+                notify_others(running, &notice, NOTIFY_TIMEOUT),
+                notify_here(running, &notice, within)
+            );
         }
-        Verb::Demote => notify_all(node, &notice, within.min(NOTIFY_TIMEOUT)).await,
-        Verb::Promote => notify_before_promotion(node, &mut notice, within.min(NOTIFY_TIMEOUT)).await,
+        Verb::Demote => notify_all(running, &notice, within.min(NOTIFY_TIMEOUT)).await,
+        Verb::Promote => notify_before_promotion(running, &mut notice, within.min(NOTIFY_TIMEOUT)).await,
         _ => {}
     }
     // The notification of a recovery may run a database's crash recovery, so it has a timeout of its own.
@@ -113,41 +118,50 @@ pub(super) async fn call_with_notifications(
         within = within.saturating_sub(began.elapsed());
     }
     arguments.extend(notify_arguments(node, &node.runtime_state(), &notice));
-    let outcome = node.monitors.call(id, verb, within, arguments).await;
+    let outcome = running.monitors.call(id, verb, within, arguments).await;
     if outcome.is_success() {
         let notice = CloneNotification { done: true, revision: node.runtime_state().revision, ..notice };
-        let node = node.clone();
-        scheduling::spawn(async move { notify_all(&node, &notice, NOTIFY_TIMEOUT).await });
+        let running = running.clone();
+        scheduling::spawn(async move { notify_all(&running, &notice, NOTIFY_TIMEOUT).await });
     }
     outcome
 }
 
 /// Notifies the instances on all nodes that are up, including this one, and waits for all responses.
-async fn notify_all(node: &Arc<Node>, notice: &CloneNotification, timeout: Duration) {
-    tokio::join!(notify_others(node, notice, timeout), notify_here(node, notice, timeout));
+async fn notify_all(running: &Arc<LocalResources>, notice: &CloneNotification, timeout: Duration) {
+    tokio::join!(notify_others(running, notice, timeout), notify_here(running, notice, timeout));
 }
 
 /// Notifies all instances before this one is promoted. If a node that is listed as active responds that its instance is
 /// not running, this instance is notified again without it: `pgsqlms` waits for an attribute of every listed node.
-async fn notify_before_promotion(node: &Arc<Node>, notice: &mut CloneNotification, timeout: Duration) {
+async fn notify_before_promotion(
+    running: &Arc<LocalResources>,
+    notice: &mut CloneNotification,
+    timeout: Duration,
+) {
+    let node = &running.node;
     let listed = nodes_by_role(node, &node.runtime_state(), notice);
     (notice.inactive, _) =
-        tokio::join!(notify_others(node, notice, timeout), notify_here(node, notice, timeout));
+        tokio::join!(notify_others(running, notice, timeout), notify_here(running, notice, timeout));
     if nodes_by_role(node, &node.runtime_state(), notice) != listed {
-        notify_here(node, notice, timeout).await;
+        notify_here(running, notice, timeout).await;
     }
 }
 
 /// Notifies the instances on the other nodes that are up. Returns the nodes that respond that theirs is not running.
-async fn notify_others(node: &Arc<Node>, notice: &CloneNotification, timeout: Duration) -> Vec<NodeName> {
-    let Some(kind) = clone_agent_type(&node.runtime_state(), &notice.id) else { return Vec::new() };
-    let description = node.monitors.describe(&kind).await;
+async fn notify_others(
+    running: &Arc<LocalResources>,
+    notice: &CloneNotification,
+    timeout: Duration,
+) -> Vec<NodeName> {
+    let Some(kind) = clone_agent_type(&running.node.runtime_state(), &notice.id) else { return Vec::new() };
+    let description = running.monitors.describe(&kind).await;
     if !description.is_ok_and(|description| description.verbs.contains_key(&Verb::Notify)) {
         return Vec::new();
     }
-    let up = node.other_nodes().into_iter().filter(|other| node.is_up(other.id));
+    let up = running.node.other_nodes().into_iter().filter(|other| running.node.is_up(other.id));
     let responses = up.map(|other| async move {
-        (notify_node(node, other.id, notice, timeout).await == Some(false)).then_some(other.name)
+        (notify_node(&running.node, other.id, notice, timeout).await == Some(false)).then_some(other.name)
     });
     futures::future::join_all(responses).await.into_iter().flatten().collect()
 }
@@ -155,7 +169,7 @@ async fn notify_others(node: &Arc<Node>, notice: &CloneNotification, timeout: Du
 /// Notifies the instance on another node, and returns whether it is running. `None` if the node goes down or does not
 /// respond, or runs version 0.2.0 or older.
 async fn notify_node(
-    node: &Node,
+    node: &LocalMember,
     peer: NodeId,
     notice: &CloneNotification,
     timeout: Duration,
@@ -166,7 +180,7 @@ async fn notify_node(
         }
     };
     tokio::select! {
-        response = node.call(peer, peer_endpoints::NOTIFY, notice, timeout) => {
+        response = node.call(peer, NOTIFY, notice, timeout) => {
             response.inspect_err(|why| tracing::debug!(?notice, %why, "notification not delivered")).ok()?
         }
         () = is_gone => {
@@ -177,39 +191,44 @@ async fn notify_node(
 }
 
 /// Notifies the instance on this node if it is running or being recovered. Returns whether it is.
-pub async fn notify_here(node: &Arc<Node>, notice: &CloneNotification, timeout: Duration) -> bool {
+pub async fn notify_here(
+    running: &Arc<LocalResources>,
+    notice: &CloneNotification,
+    timeout: Duration,
+) -> bool {
+    let node = &running.node;
     let id = &notice.id;
     let state = node.runtime_state();
     let Some(kind) = clone_agent_type(&state, id) else { return false };
-    lost_instances::lock_known(node).record(notice);
+    lost_instances::lock_known(running).record(notice);
     // A starting instance is notified of a promotion once it runs, because agents wait for all instances' attributes.
     if notice.verb == Verb::Promote && !notice.done {
-        wait_while_starting(node, id, timeout.min(STARTING_INSTANCE_TIMEOUT)).await;
+        wait_while_starting(running, id, timeout.min(STARTING_INSTANCE_TIMEOUT)).await;
     }
     let is_recovered_here = notice.recovery && !notice.done && notice.node == *node.name();
-    if !is_recovered_here && !state_here(node, id).is_some_and(State::is_serving) {
+    if !is_recovered_here && !state_here(running, id).is_some_and(State::is_serving) {
         return false;
     }
-    let Ok(description) = node.monitors.describe(&kind).await else { return true };
+    let Ok(description) = running.monitors.describe(&kind).await else { return true };
     let Some(agent_timeout) = description.verbs.get(&Verb::Notify) else { return true };
     let within = agent_timeout.map_or(timeout, |ms| Duration::from_millis(ms).min(timeout));
     let arguments = notify_arguments(node, &state, notice);
-    let outcome = node.monitors.call(id, Verb::Notify, within, arguments).await;
+    let outcome = running.monitors.call(id, Verb::Notify, within, arguments).await;
     tracing::debug!(?notice, %outcome, "notification delivered");
     true
 }
 
 /// Waits for at most `timeout` while the instance on this node is starting.
-pub(super) async fn wait_while_starting(node: &Node, id: &ResourceId, timeout: Duration) {
+pub(super) async fn wait_while_starting(running: &LocalResources, id: &ResourceId, timeout: Duration) {
     let deadline = Instant::now() + timeout;
-    while state_here(node, id) == Some(State::Starting) && Instant::now() < deadline {
+    while state_here(running, id) == Some(State::Starting) && Instant::now() < deadline {
         clock::next_tick(POLL_INTERVAL).await;
     }
 }
 
 /// The state of the instance on this node.
-fn state_here(node: &Node, id: &ResourceId) -> Option<State> {
-    let report = node.running.report(0)?;
+fn state_here(running: &LocalResources, id: &ResourceId) -> Option<State> {
+    let report = running.report(0)?;
     Some(report.groups.get(&id.group)?.resources.get(&id.resource)?.state)
 }
 
@@ -233,7 +252,7 @@ fn ocf_action(verb: Verb) -> Option<&'static str> {
 
 /// The `notify_*` variables that describe all instances to an agent.
 fn notify_arguments(
-    node: &Node,
+    node: &LocalMember,
     state: &ClusterState,
     notice: &CloneNotification,
 ) -> BTreeMap<String, String> {
@@ -246,7 +265,7 @@ fn notify_arguments(
 
 /// The nodes with a primary and the nodes with a replica, before the action or the recovery.
 fn nodes_by_role(
-    node: &Node,
+    node: &LocalMember,
     state: &ClusterState,
     notice: &CloneNotification,
 ) -> (Vec<String>, Vec<String>) {
@@ -307,6 +326,10 @@ fn notify_variables(
     put("operation", ocf_action(notice.verb).unwrap_or_default().to_owned());
     all
 }
+
+/// Announces a change to an instance of a promotable clone. The peer responds after its own instance has been notified,
+/// with whether that instance is running. Versions up to 0.2.0 respond with `null`.
+pub const NOTIFY: PeerEndpoint<Peer, CloneNotification, Option<bool>> = PeerEndpoint::new("/peer/v1/notify");
 
 #[cfg(test)]
 crate::golden::formats!("notify": CloneNotification);

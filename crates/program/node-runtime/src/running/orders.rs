@@ -1,7 +1,8 @@
 //! Executes the orders of the leader on this node.
 
-use super::{now, with_runner};
-use crate::node::Node;
+use super::{LocalResources, now, with_runner};
+use api::endpoint::PeerEndpoint;
+use api::endpoint::caller::Peer;
 use execution::Order;
 use execution::runner::OrderError;
 use model::{Incarnation, TypeName};
@@ -49,21 +50,21 @@ impl<'de> Deserialize<'de> for RejectedOrderError {
 }
 
 /// Executes an order of the leader.
-pub fn execute_order(node: &Arc<Node>, order: &Order) -> OrderResult {
-    if let Some(error) = unusable_type_error(node, order) {
+pub fn execute_order(running: &Arc<LocalResources>, order: &Order) -> OrderResult {
+    if let Some(error) = unusable_type_error(running, order) {
         return Err(error);
     }
-    let done = with_runner(node, |runner| runner.execute_order(now(), order));
+    let done = with_runner(running, |runner| runner.execute_order(now(), order));
     tracing::debug!(?order, ?done, "order received");
     let number = done.ok_or(RejectedOrderError::NotMember)??;
-    Ok((node.incarnation(), number))
+    Ok((running.node.incarnation(), number))
 }
 
 /// As [`execute_order`], for several orders. Yields to other tasks after each.
-pub async fn execute_orders(node: &Arc<Node>, orders: &[&Order]) -> Vec<OrderResult> {
+pub async fn execute_orders(running: &Arc<LocalResources>, orders: &[&Order]) -> Vec<OrderResult> {
     let mut results = Vec::new();
     for next_order in orders {
-        results.push(execute_order(node, next_order));
+        results.push(execute_order(running, next_order));
         tokio::task::yield_now().await;
         // The monitor has the same real-time priority, and would wait for a whole time slice.
         std::thread::yield_now();
@@ -73,13 +74,13 @@ pub async fn execute_orders(node: &Arc<Node>, orders: &[&Order]) -> Vec<OrderRes
 
 /// The reason why a start order must be rejected because its plug-in is unusable on this node. The status in the
 /// database may be outdated, and a start that cannot be attempted leaves a resource that can neither start nor stop.
-fn unusable_type_error(node: &Node, order: &Order) -> Option<RejectedOrderError> {
+fn unusable_type_error(running: &LocalResources, order: &Order) -> Option<RejectedOrderError> {
     let resource = order.resource.as_ref().filter(|_| order.action == planner::Action::Start)?;
-    let state = node.runtime_state();
+    let state = running.node.runtime_state();
     let group = state.spec.group(&order.group)?;
     let kind = &group.resources.iter().find(|spec| spec.name == *resource)?.kind;
     state.spec.library(kind)?;
-    match node.monitors.type_availability().remove(kind) {
+    match running.monitors.type_availability().remove(kind) {
         Some(Ok(())) => None,
         Some(Err(problem)) => {
             Some(RejectedOrderError::UnusableType { kind: kind.clone(), reason: problem.reason })
@@ -87,6 +88,9 @@ fn unusable_type_error(node: &Node, order: &Order) -> Option<RejectedOrderError>
         None => Some(RejectedOrderError::TypeLoading(kind.clone())),
     }
 }
+
+/// Sends a batch of orders, with one result for each. Since protocol 2.
+pub const ORDERS: PeerEndpoint<Peer, Vec<Order>, Vec<OrderResult>> = PeerEndpoint::new("/peer/v1/orders");
 
 #[cfg(test)]
 crate::golden::formats!("orders": OrderResult, RejectedOrderError);

@@ -6,8 +6,8 @@
 
 mod static_files;
 
+use super::LocalResources;
 use crate::config::Config;
-use crate::node::Node;
 use execution::runner::VirtualIpState;
 use model::stored::ClusterState;
 use netlink::route::{Address, INFINITY_LIFE_TIME, Link, dump_addresses, list_links};
@@ -62,7 +62,11 @@ impl OwnAddresses {
 }
 
 /// The addresses that no resource may start on this node: its own, and those of the other members.
-pub(super) fn reserved_addresses(node: &Node, state: &ClusterState) -> BTreeMap<IpAddr, ReservedAddress> {
+pub(super) fn reserved_addresses(
+    running: &LocalResources,
+    state: &ClusterState,
+) -> BTreeMap<IpAddr, ReservedAddress> {
+    let node = &running.node;
     let mut reserved = BTreeMap::new();
     for (_, member) in state.members().filter(|(id, _)| Some(*id) != node.id()) {
         let of_member = ReservedAddress {
@@ -73,7 +77,7 @@ pub(super) fn reserved_addresses(node: &Node, state: &ClusterState) -> BTreeMap<
             member.endpoints.iter().map(|endpoint| (endpoint.0.ip().to_canonical(), of_member.clone())),
         );
     }
-    let own = &node.running.own_addresses;
+    let own = &running.own_addresses;
     for (address, source) in own.lock_configured().iter() {
         let reason = format!("a static address of {} ({})", node.name(), source.file.display());
         let location = if source.is_loopback { AddressLocation::Loopback } else { AddressLocation::Local };
@@ -89,7 +93,7 @@ pub(super) fn reserved_addresses(node: &Node, state: &ClusterState) -> BTreeMap<
 
 /// Exempts this node's own addresses from the gate. An earlier release may have treated one of them as a virtual IP,
 /// so the gate and the kernel lifetime that it left are removed.
-pub(super) fn exempt_from_gate(node: &Node, state: &ClusterState) {
+pub(super) fn exempt_from_gate(running: &LocalResources, state: &ClusterState) {
     let is_own = |(address, reserved): &(IpAddr, ReservedAddress)| match reserved.location {
         AddressLocation::Remote => false,
         AddressLocation::Local => true,
@@ -97,14 +101,14 @@ pub(super) fn exempt_from_gate(node: &Node, state: &ClusterState) {
             .any(|(_, resource, used)| used == *address && !ignores_loopback(&resource.parameters)),
     };
     let own =
-        reserved_addresses(node, state).into_iter().filter(is_own).map(|(address, _)| address).collect();
-    let added = node.running.lock().gates.set_exempt(own);
+        reserved_addresses(running, state).into_iter().filter(is_own).map(|(address, _)| address).collect();
+    let added = running.lock().gates.set_exempt(own);
     if added.is_empty() {
         return;
     }
     for (.., address) in declaration::virtual_ips(&state.spec).filter(|(.., address)| added.contains(address))
     {
-        let cancelled = node.running.lifetimes().cancel_extensions();
+        let cancelled = running.lifetimes().cancel_extensions();
         scheduling::spawn(async move {
             cancelled.await;
             if let Ok(Err(error)) = scheduling::spawn_blocking(move || remove_lifetime(address)).await {
@@ -124,45 +128,45 @@ fn remove_lifetime(address: IpAddr) -> io::Result<()> {
 }
 
 /// Rereads the network configuration, and passes a change to the gate and the monitors.
-pub(super) async fn reload_files(node: &Node) {
+pub(super) async fn reload_files(running: &LocalResources) {
     let Ok(mut configured) = scheduling::run_at_normal_priority(|| static_files::read(Path::new("/"))).await
     else {
         return;
     };
     // An address that the cluster has started here remains a virtual IP until it is stopped, even if it is added to a
     // file meanwhile. Otherwise it would stay on this node when its group moves.
-    let started = node.running.lock().runner.as_ref().map(execution::Runner::virtual_ips).unwrap_or_default();
-    let known = node.running.own_addresses.lock_configured().clone();
+    let started = running.lock().runner.as_ref().map(execution::Runner::virtual_ips).unwrap_or_default();
+    let known = running.own_addresses.lock_configured().clone();
     configured.retain(|address, _| {
         known.contains_key(address)
             || started.get(address).is_none_or(|state| *state == VirtualIpState::Offline)
     });
-    let previous = std::mem::replace(&mut *node.running.own_addresses.lock_configured(), configured.clone());
-    let state = node.state();
+    let previous = std::mem::replace(&mut *running.own_addresses.lock_configured(), configured.clone());
+    let state = running.node.state();
     if previous != configured && state.cluster.is_some() {
-        exempt_from_gate(node, &state);
-        super::agents::update_monitors(node);
+        exempt_from_gate(running, &state);
+        super::agents::update_monitors(running);
     }
 }
 
 /// Notices when a virtual IP is removed from the network configuration. Additions are noticed when the address is
 /// assigned (`strays`). Never returns.
-pub async fn watch_conflicts(node: Arc<Node>) {
+pub async fn watch_conflicts(running: Arc<LocalResources>) {
     loop {
         clock::next_tick(CONFLICT_POLL_INTERVAL).await;
-        let configured = node.running.own_addresses.lock_configured().clone();
+        let configured = running.own_addresses.lock_configured().clone();
         if !configured.is_empty()
-            && declaration::virtual_ips(&node.state().spec)
+            && declaration::virtual_ips(&running.node.state().spec)
                 .any(|(.., address)| configured.contains_key(&address))
         {
-            reload_files(&node).await;
+            reload_files(&running).await;
         }
     }
 }
 
 /// How this node uses each address that is assigned to it or configured for it.
-pub async fn find_uses(node: &Node) -> io::Result<BTreeMap<IpAddr, AddressUse>> {
-    reload_files(node).await;
+pub async fn find_uses(running: &LocalResources) -> io::Result<BTreeMap<IpAddr, AddressUse>> {
+    reload_files(running).await;
     let list = || {
         let mut socket = Socket::open(Protocol::Route)?;
         let (links, replies) = (list_links(&mut socket)?, dump_addresses(&mut socket, None)?);
@@ -170,7 +174,7 @@ pub async fn find_uses(node: &Node) -> io::Result<BTreeMap<IpAddr, AddressUse>> 
         io::Result::Ok(classify_assigned(&links, &addresses))
     };
     let mut uses = scheduling::run_at_normal_priority(list).await.map_err(io::Error::other)??;
-    for (address, source) in node.running.own_addresses.lock_configured().iter() {
+    for (address, source) in running.own_addresses.lock_configured().iter() {
         let file = source.file.display().to_string();
         uses.insert(
             *address,

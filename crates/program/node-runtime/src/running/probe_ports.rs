@@ -3,7 +3,7 @@
 //! Unlike other obstacles of a standby, this one does harm before any failover: a load balancer that probes with TCP
 //! sends clients to that node.
 
-use crate::node::Node;
+use super::LocalResources;
 use api::Alarm;
 use execution::Report;
 use model::stored::ClusterState;
@@ -16,18 +16,21 @@ use std::collections::BTreeSet;
 pub(super) struct BusyProbePorts(Mutex<BTreeSet<ResourceId>>);
 
 /// Logs an event when the validation of a probe begins to fail.
-pub(super) fn log_validation(node: &Node, id: &ResourceId, outcome: &Outcome) {
-    let state = node.state();
+pub(super) fn log_validation(running: &LocalResources, id: &ResourceId, outcome: &Outcome) {
+    let state = running.node.state();
     let id = &id.to_configured(&state.runtime_names);
     let mut resources = state.spec.group(&id.group).into_iter().flat_map(|group| &group.resources);
     if !resources.any(|resource| resource.name == id.resource && resource.is_load_balancer_probe()) {
         return;
     }
-    let mut busy = node.running.busy_probe_ports.0.lock();
+    let mut busy = running.busy_probe_ports.0.lock();
     if outcome.is_success() {
         busy.remove(id);
     } else if outcome.verdict == (Verdict::Failed { failure: Failure::Generic }) && busy.insert(id.clone()) {
-        node.log.raise(events::ProbePortInUse { resource: id.to_string(), problem: outcome.text.clone() });
+        running
+            .node
+            .log
+            .raise(events::ProbePortInUse { resource: id.to_string(), problem: outcome.text.clone() });
     }
 }
 

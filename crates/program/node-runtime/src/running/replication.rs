@@ -1,7 +1,7 @@
 //! Connects the instances of replicated groups to the replica record: builds their view, and handles their messages.
 
-use super::with_runner;
-use crate::node::Node;
+use super::{LocalResources, with_runner};
+use crate::member::LocalMember;
 use model::desired::GroupSpec;
 use model::stored::{
     Actor, ClusterState, Command, NodeIntent, OwnershipRecord, OwnershipStage, ReplicaRequest,
@@ -16,13 +16,16 @@ use std::sync::Arc;
 const PASSWORD_CONTEXT: &str = "steadfast 2026-12 replication password";
 
 /// The view of each group whose replicas the cluster tracks.
-pub(super) fn collect_views(node: &Node, state: &ClusterState) -> BTreeMap<GroupName, ReplicationView> {
+pub(super) fn collect_views(
+    node: &LocalMember,
+    state: &ClusterState,
+) -> BTreeMap<GroupName, ReplicationView> {
     let tracked = state.spec.groups.iter().filter(|spec| spec.replicated_resource().is_some());
     let views = tracked.filter_map(|spec| Some((spec.name.clone(), build_view(node, state, spec)?)));
     views.collect()
 }
 
-fn build_view(node: &Node, state: &ClusterState, spec: &GroupSpec) -> Option<ReplicationView> {
+fn build_view(node: &LocalMember, state: &ClusterState, spec: &GroupSpec) -> Option<ReplicationView> {
     let (me, cluster) = node.id().zip(state.cluster.as_ref()).filter(|_| state.supports_protocol(3))?;
     let known = state.groups.get(&spec.name);
     let held =
@@ -62,17 +65,18 @@ fn build_view(node: &Node, state: &ClusterState, spec: &GroupSpec) -> Option<Rep
 }
 
 /// Handles a message from the instance on this node.
-pub(super) fn handle_message(node: &Arc<Node>, id: &ResourceId, message: ReplicationMessage) {
+pub(super) fn handle_message(running: &Arc<LocalResources>, id: &ResourceId, message: ReplicationMessage) {
+    let node = &running.node;
     match message {
         ReplicationMessage::Report(report) => {
-            with_runner(node, |runner| runner.set_replication_report(id, report));
+            with_runner(running, |runner| runner.set_replication_report(id, report));
         }
         ReplicationMessage::Request(request) => {
-            if with_runner(node, |runner| runner.has_configured_data(id)) == Some(true) {
+            if with_runner(running, |runner| runner.has_configured_data(id)) == Some(true) {
                 propose_request(node, &id.group, request);
             }
         }
-        ReplicationMessage::Reservation(change) => super::reservations::propose_change(node, id, change),
+        ReplicationMessage::Reservation(change) => super::reservations::propose_change(running, id, change),
         ReplicationMessage::DataKept { path, reason } => {
             let group = node.state().runtime_names.configured_group(&id.group).clone();
             node.log.raise(events::ReplicaDataKept { group, path, reason });
@@ -81,7 +85,7 @@ pub(super) fn handle_message(node: &Arc<Node>, id: &ResourceId, message: Replica
 }
 
 /// The instance repeats a request that has no effect, so a failure needs no handling.
-fn propose_request(node: &Arc<Node>, group: &GroupName, request: ReplicaRequest) {
+fn propose_request(node: &Arc<LocalMember>, group: &GroupName, request: ReplicaRequest) {
     let Some(id) = node.id() else { return };
     let state = node.state();
     let group = state.runtime_names.configured_group(group).clone();

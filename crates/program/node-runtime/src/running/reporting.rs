@@ -1,6 +1,7 @@
 //! Sends this node's reports to the leader, as `execution::member::Reporter` schedules them.
 
-use crate::node::Node;
+use super::LocalResources;
+use crate::member::LocalMember;
 use crate::peer_endpoints;
 use execution::member::{OutgoingReport, REPORT_TIMEOUT, Reporter};
 use execution::{Report, ReportAck};
@@ -9,38 +10,40 @@ use node_data::clock;
 use std::sync::Arc;
 
 /// Reports until the daemon exits.
-pub async fn run(node: Arc<Node>) {
-    let mut changes = node.running.changes.subscribe();
+pub async fn run(running: Arc<LocalResources>) {
+    let node = &running.node;
+    let mut changes = running.changes.subscribe();
     let mut reporter = Reporter::default();
     loop {
         let (leader, number) = (node.leader(), *changes.borrow_and_update());
-        match reporter.poll(clock::moment(), leader, number, |since| node.running.report(since)) {
+        match reporter.poll(clock::moment(), leader, number, |since| running.report(since)) {
             Some(OutgoingReport { attempt, leader, report }) => {
                 let response = tokio::select! {
-                    response = send_report(&node, leader, report) => response,
-                    () = leader_changed(&node, Some(leader)) => None,
+                    response = send_report(&running, leader, report) => response,
+                    () = leader_changed(node, Some(leader)) => None,
                 };
-                node.leading.leases.set_report_acknowledged(response.is_some().then(clock::moment));
+                *running.report_acknowledged.lock() = response.is_some().then(clock::moment);
                 reporter.record_response(clock::moment(), attempt, response);
             }
             None => tokio::select! {
                 _ = changes.changed() => {}
-                () = leader_changed(&node, leader) => {}
+                () = leader_changed(node, leader) => {}
                 () = tokio::time::sleep(reporter.poll_delay(clock::moment())) => {}
             },
         }
     }
 }
 
-async fn leader_changed(node: &Node, leader: Option<NodeId>) {
+async fn leader_changed(node: &LocalMember, leader: Option<NodeId>) {
     while node.leader() == leader {
-        clock::next_poll(node.timers().heartbeat).await;
+        node.idle.next_poll(node.timers().heartbeat).await;
     }
 }
 
-async fn send_report(node: &Node, leader: NodeId, report: Report) -> Option<ReportAck> {
+async fn send_report(running: &LocalResources, leader: NodeId, report: Report) -> Option<ReportAck> {
+    let node = &running.node;
     if Some(leader) == node.id() {
-        return Some(node.leading.receive_report(node.raft_term(), report));
+        return Some(running.leading.receive_report(node.raft_term(), report));
     }
     let response = node.call(leader, peer_endpoints::REPORT, &report, REPORT_TIMEOUT).await;
     response.inspect_err(|error| tracing::debug!(%error, "could not send a report to the leader")).ok()

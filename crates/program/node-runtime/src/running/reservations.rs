@@ -1,7 +1,6 @@
 //! Proposes a disk resource's changes of its reservation record, and identifies the tiebreaker's disk.
 
-use super::with_runner;
-use crate::node::Node;
+use super::{LocalResources, with_runner};
 use model::stored::{Actor, ClusterState, ReservationChange};
 use resource_api::ResourceId;
 use resource_api::reservation::{disk_identities, sysfs_dir};
@@ -10,16 +9,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The resource repeats a request that has no effect, so a failure needs no handling.
-pub(super) fn propose_change(node: &Arc<Node>, id: &ResourceId, change: ReservationChange) {
-    let state = node.state();
-    let Some(command) = with_runner(node, |runner| runner.reservation_command(&state, id, change)).flatten()
+pub(super) fn propose_change(running: &Arc<LocalResources>, id: &ResourceId, change: ReservationChange) {
+    let state = running.node.state();
+    let Some(command) =
+        with_runner(running, |runner| runner.reservation_command(&state, id, change)).flatten()
     else {
         return;
     };
-    let node = node.clone();
+    let running = running.clone();
     scheduling::spawn(async move {
-        match node.write(Actor::Node(node.name().clone()), command).await {
-            Ok(written) => node.catch_up(written.revision).await,
+        match running.node.write(Actor::Node(running.node.name().clone()), command).await {
+            Ok(written) => running.node.catch_up(written.revision).await,
             Err(error) => tracing::debug!(%error, "could not change the reservation record"),
         }
     });

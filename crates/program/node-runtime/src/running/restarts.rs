@@ -1,6 +1,6 @@
 //! Pauses a node after repeated watchdog resets, so that it is not given another group that it cannot stop.
 
-use crate::node::Node;
+use crate::member::LocalMember;
 use events::{DaemonStopped, NodePausedAfterRestarts, UncleanStop, WatchdogUnfed};
 use model::stored::{Actor, Command, EventRecord, NodeIntent};
 use node_data::clock;
@@ -22,7 +22,7 @@ const MARKER_FILE: &str = "restarts-counted";
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// At the first start after a boot, pauses this node if the watchdog has reset it repeatedly within the last hour.
-pub(super) async fn pause_after_restarts(node: &Node) {
+pub(super) async fn pause_after_restarts(node: &LocalMember) {
     let marker = node.config.socket.with_file_name(MARKER_FILE);
     if marker.exists() || std::fs::write(&marker, "").is_err() {
         return;

@@ -12,18 +12,17 @@
 
 pub mod peers;
 
-use super::{now, watchdog, with_runner};
-use crate::WriteError;
-use crate::node::Node;
+use super::{LocalResources, now, watchdog, with_runner};
+use crate::member::LocalMember;
+use crate::member::write::WriteError;
 use model::stored::{Actor, Command, RestartGrace};
 use model::{Generation, GroupName};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::RaftStatus;
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 /// How long the daemon waits for the leader to stop the next resource, before it stops the remaining groups itself.
@@ -51,14 +50,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 type Ownerships = BTreeMap<GroupName, Generation>;
 
-/// The progress of a graceful shutdown.
-#[derive(Debug, Default)]
-pub struct ShutdownProgress {
-    /// Notified several times a second while the shutdown is in a wait that is certain to end.
-    pub is_alive: Notify,
-    is_evacuated: AtomicBool,
-}
-
 /// The groups that the daemon leaves behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeftRunning {
@@ -85,32 +76,32 @@ enum RestartGraceError {
 }
 
 /// Moves or stops the groups of this node, except those in maintenance mode.
-pub async fn evacuate_groups(node: &Arc<Node>) -> LeftRunning {
-    node.is_leaving.store(true, Ordering::Relaxed);
-    with_runner(node, |runner| runner.begin_shutdown());
-    let left = move_or_stop_groups(node).await;
-    node.shutdown.is_evacuated.store(true, Ordering::Relaxed);
-    crate::hooks::transitions::finish(node).await;
+pub async fn evacuate_groups(running: &Arc<LocalResources>) -> LeftRunning {
+    running.shutdown.is_leaving.store(true, Ordering::Relaxed);
+    with_runner(running, |runner| runner.begin_shutdown());
+    let left = move_or_stop_groups(running).await;
+    running.shutdown.is_evacuated.store(true, Ordering::Relaxed);
     left
 }
 
-async fn move_or_stop_groups(node: &Arc<Node>) -> LeftRunning {
-    let in_maintenance = || with_runner(node, |runner| runner.open_in_maintenance()).unwrap_or_default();
-    let have_moved = || is_empty_except(node, &in_maintenance()) || !node.quorum().is_reachable();
+async fn move_or_stop_groups(running: &Arc<LocalResources>) -> LeftRunning {
+    let node = &running.node;
+    let in_maintenance = || with_runner(running, |runner| runner.open_in_maintenance()).unwrap_or_default();
+    let have_moved = || is_empty_except(running, &in_maintenance()) || !node.quorum().is_reachable();
     let can_move = || node.quorum().has && !no_other_node_is_up(node);
     let limit = || if can_move() { DRAIN_TIMEOUT } else { UNASSISTED_DRAIN_TIMEOUT };
     // A group here stops only after its dependents on other nodes.
-    while !wait_for_stops(node, limit, have_moved).await && peers::is_any_stopping(node).await {}
+    while !wait_for_stops(running, limit, have_moved).await && peers::is_any_stopping(node).await {}
     let exempt = in_maintenance();
-    stop_all_except(node, &exempt).await;
+    stop_all_except(running, &exempt).await;
     if exempt.is_empty() {
         return LeftRunning::Nothing;
     }
-    match leave_running(node, &exempt).await {
-        Ok(running) => {
+    match leave_running(running, &exempt).await {
+        Ok(left) => {
             let grace_s = RestartGrace::PERIOD.as_secs();
             node.log.raise(events::GroupsLeftRunning {
-                groups: join_names(&with_configured_names(node, &running)),
+                groups: join_names(&with_configured_names(node, &left)),
                 grace_s,
             });
             LeftRunning::GroupsInMaintenance
@@ -121,42 +112,46 @@ async fn move_or_stop_groups(node: &Arc<Node>) -> LeftRunning {
                 groups: join_names(&with_configured_names(node, &exempt)),
                 reason,
             });
-            stop_all_except(node, &Ownerships::new()).await;
+            stop_all_except(running, &Ownerships::new()).await;
             LeftRunning::Nothing
         }
     }
 }
 
 /// Gives these groups a restart grace period, and returns those that received it. An error means that none did.
-async fn leave_running(node: &Arc<Node>, ownerships: &Ownerships) -> Result<Ownerships, RestartGraceError> {
+async fn leave_running(
+    running: &Arc<LocalResources>,
+    ownerships: &Ownerships,
+) -> Result<Ownerships, RestartGraceError> {
     if is_system_stopping().await {
         return Err(RestartGraceError::SystemStopping);
     }
     let requested = now().boot;
-    let recorded = timeout(GRACE_REQUEST_TIMEOUT, record_grace(node, ownerships)).await;
+    let recorded = timeout(GRACE_REQUEST_TIMEOUT, record_grace(running, ownerships)).await;
     recorded.map_err(|_| RestartGraceError::Timeout)??;
-    let running = with_runner(node, |runner| runner.extend_for_restart(now(), requested)).unwrap_or_default();
-    if running.is_empty() {
+    let left = with_runner(running, |runner| runner.extend_for_restart(now(), requested)).unwrap_or_default();
+    if left.is_empty() {
         return Err(RestartGraceError::LeaseExpired);
     }
-    node.monitors.detach().await.map_err(RestartGraceError::Detach)?;
+    running.monitors.detach().await.map_err(RestartGraceError::Detach)?;
     // If the lifetimes are not set in time, the addresses expire early, which is safe.
-    let _ = timeout(GRACE_REQUEST_TIMEOUT, node.running.lifetimes().flush()).await;
+    let _ = timeout(GRACE_REQUEST_TIMEOUT, running.lifetimes().flush()).await;
     // A group that could not be stopped still needs the watchdog.
-    if is_empty_except(node, &running) {
-        watchdog::withdraw_for_restart(node).await;
+    if is_empty_except(running, &left) {
+        watchdog::withdraw_for_restart(running).await;
     }
-    Ok(running)
+    Ok(left)
 }
 
-fn with_configured_names(node: &Node, ownerships: &Ownerships) -> Ownerships {
+fn with_configured_names(node: &LocalMember, ownerships: &Ownerships) -> Ownerships {
     let mut renamed = ownerships.clone();
     continuity::NameMap::to_configured(&node.state().runtime_names).rename_groups(&mut renamed);
     renamed
 }
 
 /// Writes the grace period, and waits until the runner has applied it.
-async fn record_grace(node: &Arc<Node>, ownerships: &Ownerships) -> Result<(), WriteError> {
+async fn record_grace(running: &Arc<LocalResources>, ownerships: &Ownerships) -> Result<(), WriteError> {
+    let node = &running.node;
     let (id, incarnation) = (node.member_id()?, node.incarnation());
     // The database accepts the command only from the recorded incarnation, and this daemon may have just started.
     while node.state().supports_protocol(3)
@@ -168,7 +163,7 @@ async fn record_grace(node: &Arc<Node>, ownerships: &Ownerships) -> Result<(), W
     let command = Command::BeginRestartGrace { node: id, incarnation, ownerships };
     let written = node.write(Actor::Node(node.name().clone()), command).await;
     let revision = written?.revision;
-    wait_until(node, GRACE_REQUEST_TIMEOUT, || node.running.has_applied(revision)).await;
+    wait_until(running, GRACE_REQUEST_TIMEOUT, || running.has_applied(revision)).await;
     Ok(())
 }
 
@@ -182,43 +177,48 @@ async fn is_system_stopping() -> bool {
     process::run(&job, SYSTEMCTL_TIMEOUT).await.is_ok_and(|ended| ended.output.trim() == "stopping")
 }
 
-async fn stop_all_except(node: &Arc<Node>, exempt: &Ownerships) {
-    with_runner(node, |runner| runner.close_all_except(now(), exempt));
-    wait_for_stops(node, || STOP_TIMEOUT, || is_empty_except(node, exempt)).await;
+async fn stop_all_except(running: &Arc<LocalResources>, exempt: &Ownerships) {
+    let node = &running.node;
+    with_runner(running, |runner| runner.close_all_except(now(), exempt));
+    wait_for_stops(running, || STOP_TIMEOUT, || is_empty_except(running, exempt)).await;
     // A group that is still recorded here could not start elsewhere without a takeover.
     let is_released = || {
         let held = node.id().map(|id| node.runtime_state().held_instances(id)).unwrap_or_default();
         held.keys().all(|group| exempt.contains_key(group)) || !node.quorum().is_reachable()
     };
-    wait_until(node, RELEASE_TIMEOUT, is_released).await;
+    wait_until(running, RELEASE_TIMEOUT, is_released).await;
 }
 
-fn is_stopping(node: &Node) -> bool {
-    node.running.lock().runner.as_ref().is_some_and(execution::Runner::is_stopping)
+fn is_stopping(running: &LocalResources) -> bool {
+    running.lock().runner.as_ref().is_some_and(execution::Runner::is_stopping)
 }
 
 /// Waits until a condition holds, or no resource here has been stopping for `limit`. Returns whether it holds.
-async fn wait_for_stops(node: &Node, limit: impl Fn() -> Duration, holds: impl Fn() -> bool) -> bool {
-    let (mut changes, mut idle_since) = (node.running.changes.subscribe(), Instant::now());
+async fn wait_for_stops(
+    running: &LocalResources,
+    limit: impl Fn() -> Duration,
+    holds: impl Fn() -> bool,
+) -> bool {
+    let (mut changes, mut idle_since) = (running.changes.subscribe(), Instant::now());
     while !holds() {
-        if is_stopping(node) {
+        if is_stopping(running) {
             idle_since = Instant::now();
         } else if idle_since.elapsed() >= limit() {
             return false;
         }
-        node.shutdown.is_alive.notify_one();
+        running.shutdown.is_alive.notify_one();
         let _ = timeout(POLL_INTERVAL, changes.changed()).await;
     }
     true
 }
 
-fn is_empty_except(node: &Node, exempt: &Ownerships) -> bool {
-    node.running.lock().runner.as_ref().is_none_or(|runner| runner.is_all_closed_except(exempt))
+fn is_empty_except(running: &LocalResources, exempt: &Ownerships) -> bool {
+    running.lock().runner.as_ref().is_none_or(|runner| runner.is_all_closed_except(exempt))
 }
 
 /// Waits until a condition holds or the timeout expires.
-async fn wait_until(node: &Node, limit: Duration, holds: impl Fn() -> bool) {
-    let (mut changes, deadline) = (node.running.changes.subscribe(), Instant::now() + limit);
+async fn wait_until(running: &LocalResources, limit: Duration, holds: impl Fn() -> bool) {
+    let (mut changes, deadline) = (running.changes.subscribe(), Instant::now() + limit);
     while !holds() && Instant::now() < deadline {
         let _ = timeout(POLL_INTERVAL, changes.changed()).await;
     }
@@ -230,7 +230,7 @@ fn join_names(ownerships: &Ownerships) -> String {
 
 /// In a two-node cluster, waits until the removal of this node's vote is committed. The other node then has quorum on
 /// its own, even without a tiebreaker. After a timeout, the shutdown continues anyway.
-pub async fn give_up_vote(node: &Node) {
+pub async fn give_up_vote(node: &LocalMember) {
     let shares_vote =
         |raft: RaftStatus| raft.changing || (raft.voters.len() > 1 && raft.voters.contains(&raft.node));
     let votes = || node.raft_status().is_some_and(shares_vote);
@@ -246,6 +246,6 @@ pub async fn give_up_vote(node: &Node) {
 }
 
 /// Whether no other node is up.
-fn no_other_node_is_up(node: &Node) -> bool {
+fn no_other_node_is_up(node: &LocalMember) -> bool {
     !node.other_nodes().iter().any(|other| node.is_up(other.id))
 }

@@ -7,7 +7,7 @@
 //!
 //! Without logind, sleep is not inhibited and no alarm is raised.
 
-use crate::node::Node;
+use super::LocalResources;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,10 +25,10 @@ const ARGUMENTS: [&str; 5] = [
 ];
 
 /// Holds the inhibitor lock while any group is open. Never returns.
-pub async fn inhibit_sleep(node: Arc<Node>) {
-    let mut changes = node.running.changes.subscribe();
+pub async fn inhibit_sleep(running: Arc<LocalResources>) {
+    let mut changes = running.changes.subscribe();
     loop {
-        while node.running.is_empty() {
+        while running.is_empty() {
             let _ = changes.changed().await;
         }
         let inhibitor = match spawn_inhibitor().await {
@@ -39,7 +39,7 @@ pub async fn inhibit_sleep(node: Arc<Node>) {
             }
         };
         let exited_early = hold_until(inhibitor, async {
-            while !node.running.is_empty() {
+            while !running.is_empty() {
                 let _ = changes.changed().await;
             }
         });

@@ -3,14 +3,13 @@
 //! A failed write is harmless while this daemon runs. The next daemon then probes the resource with the parameters of
 //! the current cluster configuration, as if it had been started with those.
 
-use crate::node::Node;
+use crate::member::LocalMember;
 use model::desired::ResourceSpec;
 use resource_api::ResourceId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::PathBuf;
+use std::{fs, io};
 
 /// The saved parameters of one start.
 #[derive(Debug, Serialize, Deserialize)]
@@ -19,12 +18,12 @@ struct StartNote {
     started_as: ResourceSpec,
 }
 
-fn notes_dir(node: &Node) -> PathBuf {
-    node.monitors.run_dir().join("started")
+fn notes_dir(node: &LocalMember) -> PathBuf {
+    node.run_dir().join("started")
 }
 
 /// The resources that earlier incarnations have started and not stopped since the machine booted.
-pub(super) fn read(node: &Node) -> BTreeMap<ResourceId, ResourceSpec> {
+pub(super) fn read(node: &LocalMember) -> BTreeMap<ResourceId, ResourceSpec> {
     let files = fs::read_dir(notes_dir(node)).into_iter().flatten().flatten();
     let finished =
         files.filter(|file| !file.file_name().to_string_lossy().ends_with(file_store::TEMP_SUFFIX));
@@ -39,7 +38,7 @@ pub(super) fn read(node: &Node) -> BTreeMap<ResourceId, ResourceSpec> {
 }
 
 /// Saves the parameters of a resource. Called before the resource is started.
-pub(super) fn write(node: &Node, id: &ResourceId, spec: ResourceSpec) {
+pub(super) fn write(node: &LocalMember, id: &ResourceId, spec: ResourceSpec) {
     let path = notes_dir(node).join(id.file_name());
     let written = || -> io::Result<()> {
         fs::create_dir_all(notes_dir(node))?;
@@ -54,7 +53,7 @@ pub(super) fn write(node: &Node, id: &ResourceId, spec: ResourceSpec) {
 }
 
 /// Removes the file of a resource that is known to be stopped.
-pub(super) fn remove(node: &Node, id: &ResourceId) {
+pub(super) fn remove(node: &LocalMember, id: &ResourceId) {
     // The file may not exist.
     let _ = fs::remove_file(notes_dir(node).join(id.file_name()));
 }

@@ -4,8 +4,8 @@
 //! running, the resource is probed and the result is reported, so that the leader orders the address removed. The
 //! owner keeps announcing the address.
 
-use super::with_runner;
-use crate::node::Node;
+use super::{LocalResources, with_runner};
+use crate::member::LocalMember;
 use lease_gate::NetlinkWatch;
 use resource_api::ResourceId;
 use rustix::io::Errno;
@@ -23,16 +23,16 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Checks for stray addresses whenever an address changes. Never returns.
-pub async fn watch_addresses(node: Arc<Node>) {
+pub async fn watch_addresses(running: Arc<LocalResources>) {
     loop {
-        if let Err(error) = follow_address_changes(&node).await {
+        if let Err(error) = follow_address_changes(&running).await {
             tracing::warn!(%error, "cannot detect virtual IPs that are added to this node manually");
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-async fn follow_address_changes(node: &Arc<Node>) -> io::Result<()> {
+async fn follow_address_changes(running: &Arc<LocalResources>) -> io::Result<()> {
     let changes = Receiver::from_owned_fd_unchecked(NetlinkWatch::open_for_addresses()?.into())?;
     let mut previous = BTreeSet::new();
     loop {
@@ -41,11 +41,11 @@ async fn follow_address_changes(node: &Arc<Node>) -> io::Result<()> {
             .map_err(io::Error::other)??;
         // A new address may be a static one, which must not be removed. Most changes only renew a lifetime.
         if std::mem::replace(&mut previous, here.clone()) != here {
-            super::own_addresses::reload_files(node).await;
+            super::own_addresses::reload_files(running).await;
         }
         // In protocol 1, a group that is found on two nodes would be stopped on both.
-        if node.state().supports_protocol(2) {
-            with_runner(node, |runner| runner.probe_stray_addresses(&here));
+        if running.node.state().supports_protocol(2) {
+            with_runner(running, |runner| runner.probe_stray_addresses(&here));
         }
         changes.readable().await?;
         tokio::time::sleep(DEBOUNCE_DELAY).await;
@@ -66,7 +66,7 @@ fn drain_notifications(changes: &Receiver) -> io::Result<()> {
 }
 
 /// Logs the event for a stray address.
-pub(super) fn report_stray_address(node: &Node, id: ResourceId, address: IpAddr) {
+pub(super) fn report_stray_address(node: &LocalMember, id: ResourceId, address: IpAddr) {
     node.log.raise(events::StrayAddress {
         node: node.name().clone(),
         address: address.to_string(),

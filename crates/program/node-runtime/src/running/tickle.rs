@@ -22,7 +22,8 @@ mod tests;
 mod tracker;
 mod worker;
 
-use crate::node::Node;
+use super::LocalResources;
+use crate::member::LocalMember;
 use crate::peer_endpoints;
 use bytes::Bytes;
 use execution::runner::VirtualIpState;
@@ -117,45 +118,45 @@ impl TickleQueue {
 }
 
 /// Shares the connections of this node's virtual IPs, and sends tickle ACKs. Never returns.
-pub async fn track_connections(node: Arc<Node>) {
-    tokio::join!(watch_virtual_ips(&node), drive_worker(&node));
+pub async fn track_connections(running: Arc<LocalResources>) {
+    tokio::join!(watch_virtual_ips(&running), drive_worker(&running));
 }
 
 /// Waits, with a timeout, until the other nodes have the connections of the addresses that were just removed.
-pub(crate) async fn flush_connections(node: &Node) {
+pub(crate) async fn flush_connections(running: &LocalResources) {
     let (done, flushed) = oneshot::channel();
     let flush = async {
-        node.running.tickles.send_input(Input::Addresses(read_virtual_ips(node))).await;
-        node.running.tickles.send_input(Input::Flush(done)).await;
+        running.tickles.send_input(Input::Addresses(read_virtual_ips(running))).await;
+        running.tickles.send_input(Input::Flush(done)).await;
         flushed.await
     };
     let _ = tokio::time::timeout(FLUSH_TIMEOUT, flush).await;
 }
 
-fn read_virtual_ips(node: &Node) -> BTreeMap<IpAddr, VirtualIpState> {
-    node.running.lock().runner.as_ref().map(execution::Runner::virtual_ips).unwrap_or_default()
+fn read_virtual_ips(running: &LocalResources) -> BTreeMap<IpAddr, VirtualIpState> {
+    running.lock().runner.as_ref().map(execution::Runner::virtual_ips).unwrap_or_default()
 }
 
-async fn watch_virtual_ips(node: &Node) {
-    let mut changes = node.running.changes.subscribe();
+async fn watch_virtual_ips(running: &LocalResources) {
+    let mut changes = running.changes.subscribe();
     let mut reported = BTreeMap::new();
     loop {
         let began = std::time::Instant::now();
-        let addresses = read_virtual_ips(node);
+        let addresses = read_virtual_ips(running);
         // With thousands of addresses, this must leave most of the time to the starts.
         let delay = ADDRESS_POLL_INTERVAL_MIN.max(began.elapsed() * 10);
         if addresses != reported {
             reported.clone_from(&addresses);
-            node.running.tickles.send_input(Input::Addresses(addresses)).await;
+            running.tickles.send_input(Input::Addresses(addresses)).await;
         }
         tokio::time::sleep(delay).await;
-        // This cannot fail, because `node` owns the sender.
+        // This cannot fail, because `running` owns the sender.
         let _ = changes.changed().await;
     }
 }
 
-async fn drive_worker(node: &Arc<Node>) {
-    let mut receiver = node.running.tickles.receiver.lock().await;
+async fn drive_worker(running: &Arc<LocalResources>) {
+    let mut receiver = running.tickles.receiver.lock().await;
     let (mut worker, mut delay) = (Worker::default(), None);
     loop {
         let mut inputs = Vec::new();
@@ -163,7 +164,7 @@ async fn drive_worker(node: &Arc<Node>) {
             _ = receiver.recv_many(&mut inputs, QUEUE_LEN_MAX) => {}
             () = tokio::time::sleep(delay.unwrap_or_default()), if delay.is_some() => {}
         }
-        let peers = list_peers(node);
+        let peers = list_peers(&running.node);
         let step = scheduling::run_at_normal_priority(move || (worker.run_step(&peers, inputs), worker));
         let output;
         (output, worker) = match step.await.map_err(tokio::task::JoinError::try_into_panic) {
@@ -174,7 +175,7 @@ async fn drive_worker(node: &Arc<Node>) {
         };
         delay = output.delay;
         for (peer, body) in output.requests {
-            scheduling::spawn(send_request(node.clone(), peer, body));
+            scheduling::spawn(send_request(running.clone(), peer, body));
         }
         for done in output.flushed {
             let _ = done.send(());
@@ -184,7 +185,7 @@ async fn drive_worker(node: &Arc<Node>) {
 
 /// The other nodes whose daemons track connections. An older daemon would close the connection without reading the
 /// request, which makes the link suspect for all other requests.
-fn list_peers(node: &Node) -> Vec<PeerStatus> {
+fn list_peers(node: &LocalMember) -> Vec<PeerStatus> {
     let (state, own) = (node.state(), node.id());
     let peers =
         state.nodes.iter().filter(|(id, peer)| Some(**id) != own && peer.protocol.max >= FIRST_PROTOCOL);
@@ -195,10 +196,11 @@ fn list_peers(node: &Node) -> Vec<PeerStatus> {
     peers.map(|(id, _)| status(*id)).collect()
 }
 
-async fn send_request(node: Arc<Node>, peer: NodeId, body: Vec<u8>) {
-    let response = node.call(peer, peer_endpoints::CONNECTIONS, &Bytes::from(body), REQUEST_TIMEOUT).await;
+async fn send_request(running: Arc<LocalResources>, peer: NodeId, body: Vec<u8>) {
+    let response =
+        running.node.call(peer, peer_endpoints::CONNECTIONS, &Bytes::from(body), REQUEST_TIMEOUT).await;
     if let Err(error) = &response {
         tracing::debug!(%peer, %error, "could not share the connections of virtual IPs");
     }
-    node.running.tickles.send_input(Input::Response { peer, is_delivered: response.is_ok() }).await;
+    running.tickles.send_input(Input::Response { peer, is_delivered: response.is_ok() }).await;
 }

@@ -15,9 +15,9 @@
 //! including those of plug-ins, has stopped, and a daemon that is absent for longer than the timeout is exactly the
 //! case that the watchdog is for.
 
-use super::{gates, lease, with_runner};
+use super::{LocalResources, build_lease_settings, gates, with_runner};
 use crate::config;
-use crate::node::Node;
+use crate::member::LocalMember;
 use execution::WatchdogDeadline;
 use membership::timers::Timers;
 use model::stored::WatchdogRecord;
@@ -92,12 +92,11 @@ fn matches_promise(desired: WatchdogRecord, promised: Option<WatchdogRecord>) ->
 }
 
 /// The alarm for an armed watchdog that may not reset this machine.
-pub(crate) fn watchdog_alarms(node: &Node) -> Vec<api::Alarm> {
-    let is_emulated_tco =
-        node.running.watchdog.state().armed.as_ref().is_some_and(|armed| armed.is_emulated_tco);
+pub(crate) fn watchdog_alarms(running: &LocalResources) -> Vec<api::Alarm> {
+    let is_emulated_tco = running.watchdog.state().armed.as_ref().is_some_and(|armed| armed.is_emulated_tco);
     let alarm = is_emulated_tco.then(|| api::Alarm {
         event: events::WatchdogUnreliable::ENTRY.id,
-        node: node.name().to_string(),
+        node: running.node.name().to_string(),
         text: "the watchdog is an emulated iTCO_wdt, which may never reset this virtual machine; set \
                `watchdog = \"auto\"` in steadfast.toml"
             .to_owned(),
@@ -163,10 +162,13 @@ impl Watchdog {
 struct WatchdogTimeoutError(#[from] ::lease::LeaseConfigError);
 
 /// The configured or default timeout, validated against the lease settings.
-fn desired_record(node: &Node, config: &config::Watchdog) -> Result<WatchdogRecord, WatchdogTimeoutError> {
-    let timeout = config.timeout.unwrap_or_else(|| default_timeout(&node.timers()));
+fn desired_record(
+    running: &LocalResources,
+    config: &config::Watchdog,
+) -> Result<WatchdogRecord, WatchdogTimeoutError> {
+    let timeout = config.timeout.unwrap_or_else(|| default_timeout(&running.node.timers()));
     let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-    lease::build_lease_settings(node).validate_watchdog(timeout, GRANULARITY)?;
+    build_lease_settings(running).validate_watchdog(timeout, GRANULARITY)?;
     Ok(WatchdogRecord { timeout_ms: ms(timeout), granularity_ms: ms(GRANULARITY) })
 }
 
@@ -177,48 +179,49 @@ fn default_timeout(timers: &Timers) -> Duration {
 }
 
 /// Arms the watchdog, monitors it, and re-arms it when its timeout must change. Never returns.
-pub async fn maintain_watchdog(node: Arc<Node>) {
+pub async fn maintain_watchdog(running: Arc<LocalResources>) {
+    let node = &running.node;
     let Some(config) = node.config.watchdog.clone() else { return std::future::pending().await };
-    super::restarts::pause_after_restarts(&node).await;
+    super::restarts::pause_after_restarts(node).await;
     let started = clock::moment();
     loop {
-        let armed = node.running.watchdog.state().armed.as_ref().map(|armed| armed.record);
-        let desired = desired_record(&node, &config);
+        let armed = running.watchdog.state().armed.as_ref().map(|armed| armed.record);
+        let desired = desired_record(&running, &config);
         let delay = match (armed, desired) {
             // Other nodes rely on the recorded timeout, so wait until a different recorded timeout has been withdrawn.
-            (None, Ok(record)) if !matches_promise(record, recorded_timeout(&node)) => POLL_INTERVAL,
-            (None, Ok(record)) if node.running.watchdog.may_be_fed() => arm(&node, &config, record).await,
+            (None, Ok(record)) if !matches_promise(record, recorded_timeout(node)) => POLL_INTERVAL,
+            (None, Ok(record)) if running.watchdog.may_be_fed() => arm(&running, &config, record).await,
             (None, Ok(_)) => {
                 if clock::moment().since(started) > UNARMED_REPORT_DELAY {
-                    report_problem(&node, &config, leftover_group_reason(&node));
+                    report_problem(&running, &config, leftover_group_reason(&running));
                 }
                 POLL_INTERVAL
             }
             (None, Err(error)) => {
-                report_problem(&node, &config, Some(error.to_string()));
+                report_problem(&running, &config, Some(error.to_string()));
                 ARM_RETRY_DELAY
             }
             (Some(record), Ok(desired)) if record == desired => {
-                check_feeding(&node, &config);
+                check_feeding(&running, &config);
                 POLL_INTERVAL
             }
             (Some(_), _) => {
-                withdraw_outdated(&node, &config).await;
+                withdraw_outdated(&running, &config).await;
                 POLL_INTERVAL
             }
         };
-        clock::next_poll(delay).await;
+        node.idle.next_poll(delay).await;
     }
 }
 
 /// Tries to arm the watchdog. Returns the delay until the next check.
-async fn arm(node: &Arc<Node>, config: &config::Watchdog, record: WatchdogRecord) -> Duration {
-    let watchdog = &node.running.watchdog;
+async fn arm(running: &Arc<LocalResources>, config: &config::Watchdog, record: WatchdogRecord) -> Duration {
+    let watchdog = &running.watchdog;
     if watchdog.state().is_shut_down {
         return ARM_RETRY_DELAY;
     }
     let timeout = Duration::from_millis(record.timeout_ms);
-    let feed_interval = node.timers().heartbeat.max(timeout / 10);
+    let feed_interval = running.node.timers().heartbeat.max(timeout / 10);
     let (device, until) = (config.device.clone(), watchdog.until_ns.clone());
     // The driver may block.
     let armed = scheduling::spawn_blocking(move || match device {
@@ -233,28 +236,28 @@ async fn arm(node: &Arc<Node>, config: &config::Watchdog, record: WatchdogRecord
         Ok(Ok((device, armed))) => {
             let (identity, is_emulated_tco) = (armed.identity().to_owned(), armed.is_emulated_tco());
             watchdog.state().armed = Some(Armed { device: armed, record, is_emulated_tco });
-            report_problem(node, config, None);
+            report_problem(running, config, None);
             let (device, timeout_s) = (device.display().to_string(), timeout.as_secs());
-            node.log.raise(events::WatchdogArmed { device: device.clone(), identity, timeout_s });
+            running.node.log.raise(events::WatchdogArmed { device: device.clone(), identity, timeout_s });
             if is_emulated_tco {
-                node.log.raise(events::WatchdogUnreliable { device });
+                running.node.log.raise(events::WatchdogUnreliable { device });
             }
             if watchdog.state().is_shut_down {
-                release_device(node, config).await;
+                release_device(running, config).await;
             }
             return POLL_INTERVAL;
         }
         Ok(Err(error)) => error.to_string(),
         Err(error) => error.to_string(),
     };
-    report_problem(node, config, Some(problem));
+    report_problem(running, config, Some(problem));
     if config.device.is_some() { ARM_RETRY_DELAY } else { DETECT_RETRY_DELAY }
 }
 
 /// The reason why the watchdog is still not armed after startup, if a group is the cause.
-fn leftover_group_reason(node: &Node) -> Option<String> {
-    let group = node.running.watchdog.state().feeding.group.clone();
-    let group = group.filter(|_| node.quorum().has)?;
+fn leftover_group_reason(running: &LocalResources) -> Option<String> {
+    let group = running.watchdog.state().feeding.group.clone();
+    let group = group.filter(|_| running.node.quorum().has)?;
     Some(format!(
         "group {group} may still be running from before this daemon started; run `steadfast explain {group}` to see \
          why it has not been stopped"
@@ -262,9 +265,9 @@ fn leftover_group_reason(node: &Node) -> Option<String> {
 }
 
 /// Reports feeding errors of an armed watchdog, and logs an event when feeding has stopped.
-fn check_feeding(node: &Node, config: &config::Watchdog) {
+fn check_feeding(running: &LocalResources, config: &config::Watchdog) {
     let (feed_error, unfed) = {
-        let mut state = node.running.watchdog.state();
+        let mut state = running.watchdog.state();
         let Some(armed) = &state.armed else { return };
         let (feed_error, record) = (armed.device.last_feed_error(), armed.record);
         let overdue = clock::moment().since(state.feeding.until);
@@ -274,98 +277,98 @@ fn check_feeding(node: &Node, config: &config::Watchdog) {
         let group = state.feeding.group.clone().filter(|_| is_unfed && !was_reported);
         (feed_error, group.map(|group| (group, record)))
     };
-    report_problem(node, config, feed_error);
+    report_problem(running, config, feed_error);
     if let Some((group, record)) = unfed {
         let within_s = (record.timeout_ms + record.granularity_ms).div_ceil(1_000);
-        node.log.raise(events::WatchdogUnfed { group, within_s });
+        running.node.log.raise(events::WatchdogUnfed { group, within_s });
     }
 }
 
 /// Withdraws a watchdog whose timeout is outdated, and disarms it once the database no longer records it, so that it
 /// can be re-armed.
-async fn withdraw_outdated(node: &Arc<Node>, config: &config::Watchdog) {
-    stop_advertising(node);
-    if recorded_timeout(node).is_none() {
-        disarm(node, config).await;
-        node.running.watchdog.state().withdrawn = false;
+async fn withdraw_outdated(running: &Arc<LocalResources>, config: &config::Watchdog) {
+    stop_advertising(running);
+    if recorded_timeout(&running.node).is_none() {
+        disarm(running, config).await;
+        running.watchdog.state().withdrawn = false;
     }
 }
 
 /// The timeout that the database promises to other nodes.
-fn recorded_timeout(node: &Node) -> Option<WatchdogRecord> {
+fn recorded_timeout(node: &LocalMember) -> Option<WatchdogRecord> {
     node.state().nodes.get(&node.id()?)?.capabilities.watchdog
 }
 
 /// Stops advertising the watchdog. No group is opened on this node while the database still records it.
-fn stop_advertising(node: &Arc<Node>) {
-    node.running.watchdog.state().withdrawn = true;
-    if let Some(id) = node.id() {
-        let matches_record = gates::protection_matches_record(node, id, &node.state());
-        with_runner(node, |runner| runner.set_protection_matches_record(matches_record));
+fn stop_advertising(running: &Arc<LocalResources>) {
+    running.watchdog.state().withdrawn = true;
+    if let Some(id) = running.node.id() {
+        let matches_record = gates::protection_matches_record(running, id, &running.node.state());
+        with_runner(running, |runner| runner.set_protection_matches_record(matches_record));
     }
 }
 
-async fn disarm(node: &Arc<Node>, config: &config::Watchdog) {
-    let Some(armed) = node.running.watchdog.state().armed.take() else { return };
+async fn disarm(running: &Arc<LocalResources>, config: &config::Watchdog) {
+    let Some(armed) = running.watchdog.state().armed.take() else { return };
     let disarmed = scheduling::spawn_blocking(move || armed.device.disarm()).await;
     if let Ok(Err(error)) = disarmed {
-        report_problem(node, config, Some(error.to_string()));
+        report_problem(running, config, Some(error.to_string()));
     }
 }
 
 /// Stores the watchdog's problem for `status`, and logs it if it is new.
-fn report_problem(node: &Node, config: &config::Watchdog, problem: Option<String>) {
-    let before = std::mem::replace(&mut node.running.watchdog.state().problem, problem.clone());
+fn report_problem(running: &LocalResources, config: &config::Watchdog, problem: Option<String>) {
+    let before = std::mem::replace(&mut running.watchdog.state().problem, problem.clone());
     let Some(problem) = problem.filter(|problem| before.as_ref() != Some(problem)) else { return };
-    if node.running.watchdog.problem().is_none() {
+    if running.watchdog.problem().is_none() {
         // `apply` warns about the groups that need a watchdog.
         tracing::info!(problem, "no watchdog is armed");
     } else {
         let device = config.device_label().display().to_string();
-        node.log.raise(events::WatchdogNotArmed { device, problem });
+        running.node.log.raise(events::WatchdogNotArmed { device, problem });
     }
 }
 
 /// Called at shutdown, after the groups were stopped. Disarms the watchdog if no group depends on it any more.
 /// Otherwise the watchdog stays armed and resets the machine.
-pub async fn shut_down(node: &Arc<Node>) {
-    let Some(config) = &node.config.watchdog else { return };
-    node.running.watchdog.state().is_shut_down = true;
-    stop_advertising(node);
-    release_device(node, config).await;
+pub async fn shut_down(running: &Arc<LocalResources>) {
+    let Some(config) = &running.node.config.watchdog else { return };
+    running.watchdog.state().is_shut_down = true;
+    stop_advertising(running);
+    release_device(running, config).await;
 }
 
 /// Called when the daemon exits and leaves groups running. If they depend on the watchdog, it is withdrawn from the
 /// database and then disarmed, because it would otherwise reset the machine during the restart grace period.
-pub(super) async fn withdraw_for_restart(node: &Arc<Node>) {
-    let Some(config) = &node.config.watchdog else { return };
+pub(super) async fn withdraw_for_restart(running: &Arc<LocalResources>) {
+    let Some(config) = &running.node.config.watchdog else { return };
     let is_needed = {
-        let mut state = node.running.watchdog.state();
+        let mut state = running.watchdog.state();
         state.is_shut_down = true;
         state.armed.is_some() && state.feeding != WatchdogDeadline::UNLIMITED
     };
     if !is_needed {
         return;
     }
-    stop_advertising(node);
+    stop_advertising(running);
     // The first report writes the withdrawal, and a later one finds it in the database.
     let withdrawn = async {
-        while !gates::report_capabilities(node).await {
+        while !gates::report_capabilities(running).await {
             clock::next_tick(POLL_INTERVAL).await;
         }
     };
     if tokio::time::timeout(WITHDRAWAL_TIMEOUT, withdrawn).await.is_ok() {
-        disarm(node, config).await;
+        disarm(running, config).await;
     }
 }
 
-async fn release_device(node: &Arc<Node>, config: &config::Watchdog) {
+async fn release_device(running: &Arc<LocalResources>, config: &config::Watchdog) {
     let (feeding, is_armed) = {
-        let state = node.running.watchdog.state();
+        let state = running.watchdog.state();
         (state.feeding.clone(), state.armed.is_some())
     };
     if feeding == WatchdogDeadline::UNLIMITED {
-        disarm(node, config).await;
+        disarm(running, config).await;
     } else if is_armed {
         let group = feeding.group.map_or_else(|| "a group".to_owned(), |group| group.to_string());
         tracing::error!(
@@ -396,8 +399,10 @@ mod tests {
     fn default_timeout_is_valid_for_every_profile() {
         for profile in Profile::ALL {
             let timers = Timers::for_profile(profile);
-            let (timeout, settings) =
-                (default_timeout(&timers), lease::settings_of(&timers, StallPolicy::Strict, None));
+            let (timeout, settings) = (
+                default_timeout(&timers),
+                execution::takeover_wait::settings_of(&timers, StallPolicy::Strict, None),
+            );
             assert!(settings.validate_watchdog(timeout, GRANULARITY).is_ok(), "{profile}: {timeout:?}");
             // A daemon that restarts within its lease must not cause a reset.
             assert!(timeout > timers.lease && timeout.subsec_nanos() == 0, "{profile}: {timeout:?}");

@@ -1,10 +1,12 @@
 //! Alarms: current conditions that need an administrator's attention. Events, in contrast, record the past.
 
+use super::StatusSources;
 use super::groups::ClusterGroups;
-use crate::leading::concerns;
-use crate::liveness::current_sightings;
-use crate::node::obstacle::MembershipObstacle;
-use crate::node::{Node, quorum::Quorum};
+use crate::member::LocalMember;
+use crate::member::obstacle::MembershipObstacle;
+use crate::member::quorum::Quorum;
+use crate::member::sightings::current_sightings;
+use crate::planning::unsafe_takeovers;
 use api::{Alarm, GroupStatus, ResourceState};
 use model::stored::{ClusterState, NodeRecord, RolloutState};
 use model::{GroupName, NodeId};
@@ -19,19 +21,20 @@ const LOST_CHANGES_TEXT: &str = "the database on this node lacks changes that th
 
 /// All alarms, the most severe first.
 pub(crate) fn collect_alarms(
-    node: &Node,
+    overview: &StatusSources,
     state: &ClusterState,
     quorum: &Quorum,
     known: &ClusterGroups,
 ) -> Vec<Alarm> {
-    let mut alarms = local_alarms(node, quorum);
+    let node = &overview.node;
+    let mut alarms = local_alarms(overview, quorum);
     alarms.extend(old_node_alarms(state));
-    alarms.extend(member_alarms(node));
-    alarms.extend(crate::requirements::requirement_alarms(node));
-    alarms.extend(crate::running::watchdog::watchdog_alarms(node));
+    alarms.extend(member_alarms(overview));
+    alarms.extend(crate::requirements::requirement_alarms(&overview.requirements));
+    alarms.extend(crate::running::watchdog::watchdog_alarms(&overview.running));
     alarms.extend(crate::tiebreaker::shared_disk_alarms(node));
     alarms.extend(known.groups.iter().flat_map(crate::running::disks::unreserved_disk_alarms));
-    crate::leading::reachability::merge_alarms(&mut alarms, &known.alarms);
+    crate::reachability::merge_alarms(&mut alarms, &known.alarms);
     for group in known.groups.iter().filter(|group| group.state.is_failed_or_partial()) {
         alarms.push(failed_group_alarm(node, state, group, known.failed_on.get(&group.name)));
     }
@@ -41,14 +44,14 @@ pub(crate) fn collect_alarms(
         alarms.extend(crate::running::images::image_alarms(state, record));
     }
     alarms.extend(rollout_alarm(state));
-    alarms.extend(crate::leading::fencing::records::fence_device_alarms(node, state));
+    alarms.extend(crate::fence_devices::records::fence_device_alarms(&overview.fences, state));
     alarms.extend(crate::running::alarms::unsafe_gates(state, node.name().as_str()));
     alarms
 }
 
 /// The alarm for a group that has failed or is only partly online. `failed_on` reports a failed resource.
 fn failed_group_alarm(
-    node: &Node,
+    node: &LocalMember,
     state: &ClusterState,
     group: &GroupStatus,
     failed_on: Option<&String>,
@@ -75,7 +78,8 @@ fn failed_group_alarm(
 }
 
 /// The alarms about this node.
-fn local_alarms(node: &Node, quorum: &Quorum) -> Vec<Alarm> {
+fn local_alarms(overview: &StatusSources, quorum: &Quorum) -> Vec<Alarm> {
+    let node = &overview.node;
     let mut alarms = Vec::new();
     let mut alarm =
         |event: u32, text: String| alarms.push(Alarm { event, node: node.name().to_string(), text });
@@ -91,7 +95,7 @@ fn local_alarms(node: &Node, quorum: &Quorum) -> Vec<Alarm> {
         let text = format!("only {} MiB of disk space is free for {}", free >> 20, node.dir.path().display());
         alarm(events::DiskNearlyFull::ENTRY.id, text);
     }
-    if let Some(problem) = node.running.watchdog.problem() {
+    if let Some(problem) = overview.running.watchdog.problem() {
         alarm(events::WatchdogNotArmed::ENTRY.id, problem);
     }
     if node.id().is_some() && quorum.votes > 0 && !quorum.has {
@@ -101,7 +105,7 @@ fn local_alarms(node: &Node, quorum: &Quorum) -> Vec<Alarm> {
             quorum.obstacle().map_or_else(|| counts.clone(), |obstacle| format!("{counts}. {obstacle}"));
         alarm(events::QuorumLost::ENTRY.id, text);
     }
-    if let Some(problem) = node.tiebreaker.problem() {
+    if let Some(problem) = node.vote.problem() {
         let text = format!("the tiebreaker is unreliable: {problem}");
         alarm(events::ThirdVoteUnusable::ENTRY.id, text);
     }
@@ -134,10 +138,11 @@ fn obstacle_alarm(obstacle: &MembershipObstacle) -> Option<(u32, String)> {
 }
 
 /// The alarms about the fence devices, heartbeats and clocks of members.
-fn member_alarms(node: &Node) -> Vec<Alarm> {
+fn member_alarms(overview: &StatusSources) -> Vec<Alarm> {
+    let node = &overview.node;
     let mut alarms = Vec::new();
     let mut alarm = |event: u32, about: String, text: String| alarms.push(Alarm { event, node: about, text });
-    for (of, problem) in node.leading.fences.unusable_devices() {
+    for (of, problem) in overview.fences.unusable_devices() {
         let text = format!("the fence device check failed: {problem}");
         alarm(events::FenceDeviceUnusable::ENTRY.id, of.to_string(), text);
     }
@@ -222,7 +227,8 @@ fn component_alarm(record: &NodeRecord) -> Option<Alarm> {
 }
 
 /// The alarms for groups of lost nodes that wait for `confirm-down`. Only the leader knows them.
-pub(super) fn unsafe_takeover_alarms(node: &Node) -> Vec<Alarm> {
+pub(super) fn unsafe_takeover_alarms(overview: &StatusSources) -> Vec<Alarm> {
+    let node = &overview.node;
     let alarm = |(group, owner, reason): (GroupName, NodeId, String)| Alarm {
         event: events::TakeoverNotSafe::ENTRY.id,
         node: execution::overview::node_name(&node.state(), owner)
@@ -231,7 +237,7 @@ pub(super) fn unsafe_takeover_alarms(node: &Node) -> Vec<Alarm> {
             "group {group} stays down until an administrator confirms that this node is down: {reason}"
         ),
     };
-    concerns::unsafe_takeovers(node, &node.state()).into_iter().map(alarm).collect()
+    unsafe_takeovers(&overview.planning, &node.state()).into_iter().map(alarm).collect()
 }
 
 /// The alarms for resources that have left the configuration, but that a node cannot stop. No group shows them.
@@ -256,23 +262,6 @@ pub(super) fn unstopped_resource_alarms(state: &ClusterState, report: &execution
         }
     }
     alarms
-}
-
-/// The alarm for a witness whose heartbeats arrive but whose Raft responses are too late. Only the leader knows it.
-pub(crate) fn slow_witness_alarm(node: &Node) -> Option<Alarm> {
-    let (state, timers) = (node.state(), node.timers());
-    let (id, record) =
-        state.witnesses.iter().find(|(id, witness)| witness.place.is_none() && node.is_up(**id))?;
-    let age = node.raft_status()?.peers.get(id)?.response_age?;
-    (age > timers.silence * 2).then(|| Alarm {
-        event: events::ThirdVoteUnusable::ENTRY.id,
-        node: record.name.to_string(),
-        text: format!(
-            "the witness does not respond within {}, so a failover may fail; check the network and the firewall for \
-             its TCP port, or use a slower profile",
-            model::HumanDuration(timers.heartbeat)
-        ),
-    })
 }
 
 /// The alarms for resource types that cannot be loaded on a node. Types with the same reason share one alarm.

@@ -3,12 +3,14 @@
 //! Ownership is in the database, on every node, but resource states are reported only to the leader. A follower
 //! therefore queries the leader, and falls back to its local knowledge if no leader responds.
 
+use super::StatusSources;
 use crate::drills::evidence;
 use crate::forecast::{self, to_api};
-use crate::leading::concerns;
-use crate::node::Node;
-use crate::peer_endpoints;
-use crate::planning::view;
+use crate::member::LocalMember;
+use crate::planning::{Planning, unsafe_takeovers, view};
+use crate::tiebreaker::slow_witness_alarm;
+use api::endpoint::PeerEndpoint;
+use api::endpoint::caller::Peer;
 use api::{Alarm, GroupState, GroupStatus, ResourceState, ResourceStatus};
 use execution::forecast::{Forecast, GroupForecast};
 use execution::{CopyReport, Report, Reports, ResourceReport, protection, takeover_wait};
@@ -47,31 +49,31 @@ pub struct ClusterGroups {
 }
 
 /// The groups as the leader knows them, or as this node does if no leader responds.
-pub async fn cluster_groups(node: &Arc<Node>) -> ClusterGroups {
-    let groups = u32::try_from(node.state().spec.groups.len()).unwrap_or(u32::MAX);
+pub async fn cluster_groups(overview: &Arc<StatusSources>) -> ClusterGroups {
+    let groups = u32::try_from(overview.node.state().spec.groups.len()).unwrap_or(u32::MAX);
     let timeout = LEADER_QUERY_TIMEOUT.max(LEADER_QUERY_TIME_PER_GROUP * groups);
-    if let Some(Ok(body)) = node.call_leader(peer_endpoints::GROUPS.undecoded(), &(), timeout).await
+    if let Some(Ok(body)) = overview.node.call_leader(GROUPS.undecoded(), &(), timeout).await
         && let Ok(Ok(known)) = scheduling::run_at_low_real_time(move || serde_json::from_slice(&body)).await
     {
         return known;
     }
-    local_groups(node).await
+    local_groups(overview).await
 }
 
 /// The groups and alarms as this node knows them. Computed on another thread, because a thousand groups would delay
 /// heartbeats too long.
-pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
-    let here = node.clone();
+pub async fn local_groups(overview: &Arc<StatusSources>) -> ClusterGroups {
+    let here = overview.clone();
     let result = scheduling::run_at_low_real_time(move || {
-        let leads = crate::planning::is_leader(&here);
+        let leads = here.node.is_leader();
         let mut alarms = if leads { super::alarms::unsafe_takeover_alarms(&here) } else { Vec::new() };
-        alarms.extend(super::alarms::slow_witness_alarm(&here));
-        alarms.extend(forecast::probe::write_failure_alarms(&here));
-        alarms.extend(crate::leading::reachability::reachability_alarms(&here));
-        let forecast = forecast::current_forecast(&here).unwrap_or_default();
-        let state = here.state();
+        alarms.extend(slow_witness_alarm(&here.node));
+        alarms.extend(forecast::probe::write_failure_alarms(&here.forecaster));
+        alarms.extend(crate::reachability::reachability_alarms(&here.reachability));
+        let forecast = forecast::current_forecast(&here.forecaster).unwrap_or_default();
+        let state = here.node.state();
         let reports = current_reports(&here, &state);
-        for report in live_reports(&here, &state, &reports) {
+        for report in live_reports(&here.planning, &state, &reports) {
             alarms.extend(crate::running::probe_ports::busy_port_alarms(&state, report));
             alarms.extend(super::alarms::unstopped_resource_alarms(&state, report));
             alarms.extend(evidence::drill_alarms(&state, report));
@@ -95,7 +97,7 @@ pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
 
 /// The inputs for the status of groups, indexed because a cluster may have a thousand groups.
 struct GroupInputs<'k> {
-    node: &'k Node,
+    node: &'k LocalMember,
     state: &'k ClusterState,
     plan: Option<&'k Plan>,
     /// The reports of the nodes that are not down.
@@ -107,18 +109,18 @@ struct GroupInputs<'k> {
 
 /// Calls `show` for each configured group, and collects the results.
 fn map_groups<R>(
-    node: &Node,
+    overview: &StatusSources,
     state: &ClusterState,
     reports: &Reports,
     show: impl Fn(&GroupInputs<'_>, &GroupSpec, &GroupRecord) -> R,
 ) -> Vec<R> {
-    let plan = node.leading.plan();
+    let plan = overview.leading.plan();
     let steps = plan.iter().flat_map(|plan| &plan.steps);
     let known = GroupInputs {
-        node,
+        node: &overview.node,
         state,
         plan: plan.as_deref(),
-        reports: live_reports(node, state, reports),
+        reports: live_reports(&overview.planning, state, reports),
         planned: plan
             .iter()
             .flat_map(|plan| &plan.report.groups)
@@ -132,19 +134,23 @@ fn map_groups<R>(
 }
 
 /// The reports that this node has received as the leader, and its own.
-fn current_reports(node: &Node, state: &ClusterState) -> Reports {
-    let (mut reports, _) = node.leading.runtime_reports();
+fn current_reports(overview: &StatusSources, state: &ClusterState) -> Reports {
+    let (mut reports, _) = overview.leading.runtime_reports();
     // A full report of many groups would hold the lock of the runner for a long time.
-    let own = node.id().and_then(|id| reports.latest(id)).filter(|own| own.incarnation == node.incarnation());
-    if let Some(report) = node.running.report(own.map_or(0, |own| own.number)) {
+    let own = overview
+        .node
+        .id()
+        .and_then(|id| reports.latest(id))
+        .filter(|own| own.incarnation == overview.node.incarnation());
+    if let Some(report) = overview.running.report(own.map_or(0, |own| own.number)) {
         reports.merge(report);
     }
     reports.with_configured_names(state)
 }
 
 /// The reports of the members that are not down.
-fn live_reports<'r>(node: &Node, state: &ClusterState, reports: &'r Reports) -> Vec<&'r Report> {
-    let down = view::node_availabilities(node, state)
+fn live_reports<'r>(planning: &Planning, state: &ClusterState, reports: &'r Reports) -> Vec<&'r Report> {
+    let down = view::node_availabilities(planning, state)
         .filter(|(.., availability)| *availability == NodeAvailability::Down);
     let down: BTreeSet<NodeId> = down.map(|(id, ..)| id).collect();
     let is_live = |report: &&Report| state.nodes.contains_key(&report.node) && !down.contains(&report.node);
@@ -152,22 +158,24 @@ fn live_reports<'r>(node: &Node, state: &ClusterState, reports: &'r Reports) -> 
 }
 
 /// The alarms from the forecast. A group that has failed, or waits for a confirmation, has a more specific one already.
-fn forecast_alarms(node: &Node, forecast: &Forecast, groups: &[GroupStatus]) -> Vec<Alarm> {
-    let waiting = concerns::unsafe_takeovers(node, &node.state());
+fn forecast_alarms(overview: &StatusSources, forecast: &Forecast, groups: &[GroupStatus]) -> Vec<Alarm> {
+    let waiting = unsafe_takeovers(&overview.planning, &overview.node.state());
     let failed = groups.iter().filter(|group| group.state.is_failed_or_partial());
     let with_alarm: BTreeSet<&str> =
         failed.map(|group| group.name.as_str()).chain(waiting.iter().map(|entry| entry.0.as_str())).collect();
-    forecast::group_forecast_alarms(node, forecast, |group| with_alarm.contains(group.as_str()))
+    forecast::group_forecast_alarms(&overview.forecaster, forecast, |group| {
+        with_alarm.contains(group.as_str())
+    })
 }
 
 /// The state of each group, and the planner's reason for its placement. `state` and `reports` must be the inputs of the
 /// current plan: with newer ones, the reason would describe an earlier state.
 pub fn group_states(
-    node: &Node,
+    overview: &StatusSources,
     state: &ClusterState,
     reports: &Reports,
 ) -> Vec<(GroupName, GroupState, String)> {
-    map_groups(node, state, reports, |known, spec, record| {
+    map_groups(overview, state, reports, |known, spec, record| {
         let resources = known.resource_statuses(spec, record);
         (spec.name.clone(), known.group_state(spec, record, &resources), known.reason(spec))
     })
@@ -393,6 +401,9 @@ fn protected_by(bound: &lease::Bound) -> api::ProtectionMechanism {
     let decisive = bound.decisive_resource().map(|resource| resource.protection);
     decisive.unwrap_or(Protection::NotNeeded).as_str().into()
 }
+
+/// Returns the peer's view of the groups, including which of them require an administrator's action.
+pub const GROUPS: PeerEndpoint<Peer, (), ClusterGroups> = PeerEndpoint::new("/peer/v1/groups");
 
 #[cfg(test)]
 crate::golden::formats!("status-groups": ClusterGroups);

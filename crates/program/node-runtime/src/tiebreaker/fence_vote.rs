@@ -2,71 +2,35 @@
 //!
 //! `membership::fence_vote` makes the decisions, and documents why they are safe.
 
-use crate::leading::fencing::power::{self, AfterFence, PoweredOff};
-use crate::leading::fencing::{confirm_down, devices, records};
-use crate::node::Node;
+use super::Tiebreaker;
+use crate::fence_devices::power::{self, AfterFence, PoweredOff};
+use crate::fence_devices::{self, FenceDevices, confirm_down, records};
+use crate::member::LocalMember;
+use crate::vote_state::is_fence;
 use api::{Problem, ProblemKind};
 use fencing::Device;
-use membership::fence_vote::{FenceDelays, FenceVote, FenceVoteAction, FenceVoteView};
-use model::stored::{ClusterState, NodeRecord, VotePlace};
+use membership::fence_vote::{FenceDelays, FenceVoteAction, FenceVoteView};
+use model::stored::{ClusterState, NodeRecord};
 use model::{NodeId, NodeName};
 use node_data::clock;
-use nonpoison::Mutex;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
-use store::engine::{RaftStatus, Role, VotePlaceError, first_vote_record};
-
-/// The tiebreaker location that selects the fence devices.
-pub(crate) const FENCE_LOCATION: &str = "fence";
+use store::engine::{RaftStatus, Role, first_vote_record};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long this node may take to have a majority once it has the vote.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Whether the fence devices are the tiebreaker.
-pub(crate) fn is_fence(place: &VotePlace) -> bool {
-    place.at == FENCE_LOCATION
-}
-
-/// The vote, shared with the engine.
-#[derive(Default)]
-pub struct SharedVote(Mutex<FenceVote>);
-
-impl SharedVote {
-    pub(super) fn lock(&self) -> MutexGuard<'_, FenceVote> {
-        self.0.lock()
-    }
-
-    /// Whether this node has the vote, because the other node is powered off.
-    pub(super) fn is_held(&self) -> bool {
-        self.lock().record().is_some()
-    }
-
-    async fn until_held(&self) {
-        while !self.is_held() {
-            clock::next_tick(POLL_INTERVAL).await;
-        }
-    }
-
-    pub(super) fn read(&self) -> Result<Option<Vec<u8>>, VotePlaceError> {
-        self.lock().record().map(|record| Some(record.to_vec())).ok_or(VotePlaceError::NotPoweredOff)
-    }
-
-    pub(super) fn replace(&self, record: Vec<u8>) -> Result<bool, VotePlaceError> {
-        if self.lock().replace_record(record) { Ok(true) } else { Err(VotePlaceError::NotPoweredOff) }
-    }
-}
-
 /// The other node of a two-node cluster.
-fn other_node<'s>(node: &Node, state: &'s ClusterState) -> Option<(NodeId, &'s NodeRecord)> {
+fn other_node<'s>(node: &LocalMember, state: &'s ClusterState) -> Option<(NodeId, &'s NodeRecord)> {
     let mut others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id());
     let (id, record) = others.next()?;
     others.next().is_none().then_some((*id, record))
 }
 
 fn gather_observations(
-    node: &Node,
+    node: &LocalMember,
     state: &ClusterState,
     raft_status: &RaftStatus,
     voter: NodeId,
@@ -85,14 +49,13 @@ fn gather_observations(
 }
 
 /// The delays of node `id`, which depend on the devices with which the other node would fence it.
-fn fence_delays(node: &Node, state: &ClusterState, id: NodeId) -> FenceDelays {
-    FenceDelays::for_devices(node.leading.fences.total_timeout(state, id))
+fn fence_delays(fences: &FenceDevices, state: &ClusterState, id: NodeId) -> FenceDelays {
+    FenceDelays::for_devices(fences.total_timeout(state, id))
 }
 
 /// The reason why the fence devices could not act as the tiebreaker if a node were lost.
-pub(super) fn problem(node: &Node, state: &ClusterState) -> Option<String> {
-    let (id, record) =
-        state.nodes.iter().find(|(id, _)| node.leading.fences.first_usable(state, **id).is_none())?;
+pub(super) fn problem(fences: &FenceDevices, state: &ClusterState) -> Option<String> {
+    let (id, record) = state.nodes.iter().find(|(id, _)| fences.first_usable(state, **id).is_none())?;
     Some(format!(
         "{} has no {}fence device",
         record.name,
@@ -116,41 +79,48 @@ pub enum Interruption {
 
 /// The interruption of the survivor's groups if `lost` were lost now. `None` unless the survivor would need the vote of
 /// the fence devices. The groups of the lost node start at the end of the same interruption.
-pub fn predict_interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<Interruption> {
+pub fn predict_interruption(
+    tiebreaker: &Tiebreaker,
+    state: &ClusterState,
+    lost: NodeId,
+) -> Option<Interruption> {
     let (voter, _) = state.vote_place().filter(|(_, place)| is_fence(place) && state.nodes.len() == 2)?;
-    let survivor_availability =
-        node.raft_status().filter(|raft| raft.voters.contains(&voter) && raft.voters.contains(&lost))?;
+    let survivor_availability = tiebreaker
+        .node
+        .raft_status()
+        .filter(|raft| raft.voters.contains(&voter) && raft.voters.contains(&lost))?;
     let survivor = *state.nodes.keys().find(|id| **id != lost)?;
-    let Some(device) = node.leading.fences.first_usable(state, lost) else {
+    let Some(device) = tiebreaker.fences.first_usable(state, lost) else {
         return Some(Interruption::UntilConfirmed);
     };
     let (delays, survivor_leads) =
-        (fence_delays(node, state, survivor), survivor_availability.leader == Some(survivor));
-    let with = |device_time| delays.interruption(&node.timers(), survivor_leads, device_time);
+        (fence_delays(&tiebreaker.fences, state, survivor), survivor_availability.leader == Some(survivor));
+    let with = |device_time| delays.interruption(&tiebreaker.node.timers(), survivor_leads, device_time);
     Some(Interruption::UntilFenced {
         expected: device.last_duration_ms.map(Duration::from_millis).map(with),
-        at_most: with(node.leading.fences.total_timeout(state, lost)),
+        at_most: with(tiebreaker.fences.total_timeout(state, lost)),
     })
 }
 
 /// Powers the other node off when the vote is needed, and on again once this node is the only voter. Never returns.
-pub async fn run(node: Arc<Node>) {
-    let vote = &node.tiebreaker.locations.fence;
+pub async fn run(tiebreaker: Arc<Tiebreaker>) {
+    let node = &tiebreaker.node;
+    let vote = &node.vote.locations.fence;
     let mut powered_off: Option<PoweredOff> = None;
     loop {
-        clock::next_poll(POLL_INTERVAL).await;
+        node.idle.next_poll(POLL_INTERVAL).await;
         let Some(engine) = node.engine() else { continue };
         let state = engine.state();
         let place = state.vote_place().filter(|(_, place)| is_fence(place));
-        let Some(((voter, place), (other, record))) = place.zip(other_node(&node, &state)) else {
+        let Some(((voter, place), (other, record))) = place.zip(other_node(node, &state)) else {
             vote.lock().end();
             continue;
         };
         // `is_up` locks the vote, so it must be called before the vote is locked here.
         let raft_status = engine.raft_status();
         let (observations, delays) = (
-            gather_observations(&node, &state, &raft_status, voter, other),
-            fence_delays(&node, &state, raft_status.node),
+            gather_observations(node, &state, &raft_status, voter, other),
+            fence_delays(&tiebreaker.fences, &state, raft_status.node),
         );
         vote.lock().set_delays(delays);
         let step = vote.lock().step(&observations);
@@ -158,55 +128,56 @@ pub async fn run(node: Arc<Node>) {
             FenceVoteAction::Wait => {}
             FenceVoteAction::PowerOff(attempt) => {
                 powered_off = tokio::select! {
-                    powered_off = fence_with_any_device(&node, &state, other, AfterFence::Boot) => powered_off,
+                    powered_off = fence_with_any_device(&tiebreaker, &state, other, AfterFence::Boot) => powered_off,
                     // An administrator has confirmed the node as down. The agent must not fence it after it returns.
-                    () = vote.until_held() => None,
+                    () = wait_until_held(vote) => None,
                 };
                 let first = powered_off.as_ref().map(|_| first_vote_record(place));
                 vote.lock().finish_attempt(clock::moment(), attempt, first);
             }
             FenceVoteAction::PowerOn => {
-                if confirm_down(&node, record.name.clone(), record.incarnation).await {
+                if confirm_down(node, record.name.clone(), record.incarnation).await {
                     vote.lock().end();
                 }
             }
         }
         // The vote is no longer held: this node is the only voter, or contact with the other node voided the fence.
         if let Some(powered_off) = powered_off.take_if(|_| !vote.is_held()) {
-            scheduling::spawn(restore_power(node.clone(), other, powered_off));
+            scheduling::spawn(restore_power(tiebreaker.clone(), other, powered_off));
         }
     }
 }
 
-async fn restore_power(node: Arc<Node>, id: NodeId, powered_off: PoweredOff) {
+async fn restore_power(tiebreaker: Arc<Tiebreaker>, id: NodeId, powered_off: PoweredOff) {
     // A heartbeat sent just before the power-off must not be taken as evidence that the node survived the fence.
-    devices::confirm_still_up(&node, id).await;
+    fence_devices::confirm_still_up(&tiebreaker.node, id).await;
     if let Some(change) = powered_off.to_change() {
-        records::record_eventually(&node, id, change);
+        records::record_eventually(&tiebreaker.fences, id, change);
     }
     // A failure has raised an alarm.
-    let _ = powered_off.restore_power(&node).await;
+    let _ = powered_off.restore_power(&tiebreaker.fences).await;
 }
 
 /// Powers a node off with the first of its devices that succeeds, and leaves it off.
 pub(crate) async fn power_off_permanently(
-    node: &Node,
+    tiebreaker: &Tiebreaker,
     state: &ClusterState,
     name: &NodeName,
 ) -> Option<PoweredOff> {
-    fence_with_any_device(node, state, state.node_named(name)?.0, AfterFence::Off).await
+    fence_with_any_device(tiebreaker, state, state.node_named(name)?.0, AfterFence::Off).await
 }
 
 async fn fence_with_any_device(
-    node: &Node,
+    tiebreaker: &Tiebreaker,
     state: &ClusterState,
     id: NodeId,
     after: AfterFence,
 ) -> Option<PoweredOff> {
+    let node = &tiebreaker.node;
     let name = &state.nodes.get(&id)?.name;
     for path in state.spec.fence_devices(name) {
         let attempt = async {
-            power::require_trust(node, id, path)?;
+            power::require_trust(&tiebreaker.fences, id, path)?;
             let device = Device::read(path.as_path()).await?;
             power::power_off(node, id, path, device, after).await
         };
@@ -227,7 +198,7 @@ async fn fence_with_any_device(
 ///
 /// # Errors
 /// [`Problem`]: this node may lack changes that the other one has made alone.
-pub async fn confirm_off(node: &Node, name: &NodeName) -> Result<(), Problem> {
+pub async fn confirm_off(node: &LocalMember, name: &NodeName) -> Result<(), Problem> {
     let state = node.state();
     let place = state.vote_place().filter(|(_, place)| is_fence(place) && !node.quorum().has);
     let other = other_node(node, &state).filter(|(_, record)| record.name == *name);
@@ -236,7 +207,7 @@ pub async fn confirm_off(node: &Node, name: &NodeName) -> Result<(), Problem> {
         return Ok(());
     };
     let observations = gather_observations(node, &state, &raft_status, voter, other);
-    if !node.tiebreaker.locations.fence.lock().confirm_off(&observations, first_vote_record(place)) {
+    if !node.vote.locations.fence.lock().confirm_off(&observations, first_vote_record(place)) {
         let text = format!("{} cannot continue alone: it may lack changes that only {name} has", node.name());
         let next = format!("start {name}; if it is permanently lost: steadfast quorum force --lost {name}");
         return Err(Problem::new(ProblemKind::NoQuorum, text).next(next));
@@ -247,4 +218,10 @@ pub async fn confirm_off(node: &Node, name: &NodeName) -> Result<(), Problem> {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
+}
+
+async fn wait_until_held(vote: &crate::vote_state::SharedVote) {
+    while !vote.is_held() {
+        clock::next_tick(POLL_INTERVAL).await;
+    }
 }

@@ -1,11 +1,13 @@
 //! Setting, showing and clearing the tiebreaker (`steadfast quorum`).
 
-use super::fence_vote::{self, is_fence};
-use super::health::exceeded_limit;
-use super::{ACCESS_TIMEOUT, check_readable};
-use crate::leading::fencing::{STORAGE_ONLY, devices};
-use crate::node::Node;
-use crate::peer_endpoints;
+use super::{Tiebreaker, check_readable};
+use crate::fence_devices::{self, STORAGE_ONLY};
+use crate::member::LocalMember;
+use crate::problems::require_old_nodes_down;
+use crate::vote_state::health::exceeded_limit;
+use crate::vote_state::{ACCESS_TIMEOUT, FENCE_LOCATION, is_fence};
+use api::endpoint::PeerEndpoint;
+use api::endpoint::caller::Peer;
 use api::{Problem, ProblemKind, TiebreakerRequest, TiebreakerStatus};
 use model::stored::{Actor, ClusterState, Command, VotePlace};
 use model::{NodeId, NodeName, Revision};
@@ -37,19 +39,20 @@ fn conflict_problem(text: impl std::fmt::Display) -> Problem {
 ///
 /// Fails if the location is unsuitable, too slow or not the same on all nodes, or if the write fails.
 pub async fn set(
-    node: &Node,
+    tiebreaker: &Tiebreaker,
     actor: Actor,
     request: &TiebreakerRequest,
 ) -> Result<(Revision, String), Problem> {
+    let node = &tiebreaker.node;
     let state = node.state();
     let place = new_location(node, &state, request)?;
     if is_fence(&place) {
-        return set_fence(node, actor, &state, place).await;
+        return set_fence(tiebreaker, actor, &state, place).await;
     }
     if let Some((_, known)) = state.vote_place().filter(|(id, known)| {
-        known.at == place.at && known.credentials == place.credentials && node.tiebreaker.is_up(*id)
+        known.at == place.at && known.credentials == place.credentials && node.vote.is_up(*id)
     }) {
-        let problem = node.tiebreaker.problem().map(|problem| format!(", but {problem}")).unwrap_or_default();
+        let problem = node.vote.problem().map(|problem| format!(", but {problem}")).unwrap_or_default();
         return Ok((state.revision, format!("{} is already the tiebreaker{problem}", known.at)));
     }
     let mut slowest = (measure_latency(&place).await?, node.name().clone());
@@ -80,13 +83,13 @@ pub async fn set(
 
 /// Asks another node to test a location.
 async fn measure_latency_on(
-    node: &Node,
+    node: &LocalMember,
     id: NodeId,
     name: &NodeName,
     place: &VotePlace,
 ) -> Result<MeasuredLatency, Problem> {
     let timeout = TRIAL_TIMEOUT + ACCESS_TIMEOUT;
-    node.call(id, peer_endpoints::TRY_VOTE_PLACE, place, timeout).await.map_err(|error| {
+    node.call(id, TRY_VOTE_PLACE, place, timeout).await.map_err(|error| {
         conflict_problem(format!("{} cannot be the tiebreaker; the test on {name} failed: {error}", place.at))
             .next("when all nodes can reach it: steadfast quorum set PLACE")
     })
@@ -94,20 +97,20 @@ async fn measure_latency_on(
 
 /// Makes the fence devices the tiebreaker, if they pass a check.
 async fn set_fence(
-    node: &Node,
+    tiebreaker: &Tiebreaker,
     actor: Actor,
     state: &ClusterState,
     place: VotePlace,
 ) -> Result<(Revision, String), Problem> {
-    crate::backup::require_old_nodes_down(state, "the fence devices")?;
+    require_old_nodes_down(state, "the fence devices")?;
     if let Some((_, record)) = state.nodes.iter().find(|(id, _)| !state.has_fence_device(**id)) {
         let text = format!("{} has no fence device, and both nodes need one", record.name);
         return Err(conflict_problem(text)
             .next("add one to the cluster configuration: fence = [\"/etc/steadfast/fence-NODE\"]"));
     }
-    for other in node.other_nodes() {
+    for other in tiebreaker.node.other_nodes() {
         for path in state.spec.fence_devices(&other.name) {
-            if devices::load_and_check(node, &other.name, path)
+            if fence_devices::load_and_check(&tiebreaker.fences, &other.name, path)
                 .await
                 .map_err(conflict_problem)?
                 .needs_unfencing()
@@ -121,17 +124,17 @@ async fn set_fence(
     if state.vote_place().is_some_and(|(_, known)| is_fence(known)) {
         return Ok((state.revision, "the fence devices are already the tiebreaker".to_owned()));
     }
-    let written = node.write(actor, Command::SetVotePlace { place }).await?;
+    let written = tiebreaker.node.write(actor, Command::SetVotePlace { place }).await?;
     Ok((written.revision, "the fence devices are now the tiebreaker".to_owned()))
 }
 
 fn new_location(
-    node: &Node,
+    node: &LocalMember,
     state: &ClusterState,
     request: &TiebreakerRequest,
 ) -> Result<VotePlace, Problem> {
     let invalid = |error: &dyn std::fmt::Display| Problem::new(ProblemKind::BadRequest, error.to_string());
-    if request.place != fence_vote::FENCE_LOCATION {
+    if request.place != FENCE_LOCATION {
         let place = VoteLocation::parse(&request.place)
             .map_err(|error| invalid(&error).next("steadfast quorum set --help"))?;
         if place.needs_protocol_3() && !state.supports_protocol(3) {
@@ -169,9 +172,9 @@ async fn measure_latency(place: &VotePlace) -> Result<MeasuredLatency, Problem> 
 /// Tests a location at the request of another node, and verifies that both nodes see the same storage.
 ///
 /// Fails if the location is unsuitable, or lacks the record that the other node wrote.
-pub async fn test_location(node: &Node, place: &VotePlace) -> Result<MeasuredLatency, Problem> {
+pub async fn test_location(node: &LocalMember, place: &VotePlace) -> Result<MeasuredLatency, Problem> {
     let tried = measure_latency(place).await?;
-    let record = node.tiebreaker.locations.read(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)?;
+    let record = node.vote.locations.read(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)?;
     if record.and_then(|record| vote_record_name(&record)).as_ref() == Some(&place.record) {
         return Ok(tried);
     }
@@ -181,8 +184,12 @@ pub async fn test_location(node: &Node, place: &VotePlace) -> Result<MeasuredLat
 }
 
 /// Writes the initial record, unless the location holds the vote of another cluster.
-async fn write_first_record(node: &Node, state: &ClusterState, place: &VotePlace) -> Result<(), Problem> {
-    let places = &node.tiebreaker.locations;
+async fn write_first_record(
+    node: &LocalMember,
+    state: &ClusterState,
+    place: &VotePlace,
+) -> Result<(), Problem> {
+    let places = &node.vote.locations;
     let found = places.read(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)?;
     if let Some(name) = found.and_then(|record| vote_record_name(&record)) {
         let is_owner = |id: model::ClusterId| name.starts_with(&id.to_string());
@@ -194,7 +201,7 @@ async fn write_first_record(node: &Node, state: &ClusterState, place: &VotePlace
         }
         // A trial restore must not take the tiebreaker from the cluster that is still in production.
         if !state.cluster.as_ref().is_some_and(|cluster| is_owner(cluster.id)) {
-            crate::backup::require_old_nodes_down(state, &format!("the tiebreaker {}", place.at))?;
+            require_old_nodes_down(state, &format!("the tiebreaker {}", place.at))?;
         }
     }
     // The probe finds the form of conditional write that an object store expects.
@@ -210,7 +217,7 @@ async fn write_first_record(node: &Node, state: &ClusterState, place: &VotePlace
 /// Rejects a slow location. While a node is absent, each lease renewal waits for the tiebreaker, and the leader cancels
 /// requests that take longer than a heartbeat interval.
 fn require_low_latency(
-    node: &Node,
+    node: &LocalMember,
     state: &ClusterState,
     place: &VotePlace,
     measured: MeasuredLatency,
@@ -228,17 +235,18 @@ fn require_low_latency(
 }
 
 /// Checks the tiebreaker now, and returns its status; `None` if there is none, or if it is a witness process.
-pub async fn show(node: &Node) -> Option<TiebreakerStatus> {
+pub async fn show(tiebreaker: &Tiebreaker) -> Option<TiebreakerStatus> {
+    let node = &tiebreaker.node;
     let state = node.state();
     let (id, place) = state.vote_place()?;
     let started = Instant::now();
     let problem = match node.engine() {
-        Some(engine) => check_readable(node, &engine, place).await,
+        Some(engine) => check_readable(tiebreaker, &engine, place).await,
         None => Some("this node's database is not open".to_owned()),
     };
     // Writes are evaluated by the periodic checks, because one sample says little about latency.
     let problem = problem.or_else(|| {
-        node.tiebreaker.lock_check_result().as_ref().filter(|last| last.voter == id)?.health.write_problem()
+        node.vote.lock_check_result().as_ref().filter(|last| last.voter == id)?.health.write_problem()
     });
     Some(TiebreakerStatus {
         place: place.at.clone(),
@@ -252,7 +260,7 @@ pub async fn show(node: &Node) -> Option<TiebreakerStatus> {
 /// Removes the tiebreaker.
 ///
 /// Fails if there is none other than a witness process, or if the write fails.
-pub async fn clear(node: &Node, actor: Actor) -> Result<(Revision, String), Problem> {
+pub async fn clear(node: &LocalMember, actor: Actor) -> Result<(Revision, String), Problem> {
     let state = node.state();
     let record = state.witnesses.values().find_map(|record| Some((record, record.place.as_ref()?)));
     let Some((record, place)) = record else {
@@ -262,6 +270,10 @@ pub async fn clear(node: &Node, actor: Actor) -> Result<(Revision, String), Prob
     let written = node.write(actor, Command::Evict { node: record.name.clone() }).await?;
     Ok((written.revision, format!("{} is no longer the tiebreaker", place.at)))
 }
+
+/// Tests a tiebreaker location from the peer. Since protocol 2.
+pub const TRY_VOTE_PLACE: PeerEndpoint<Peer, VotePlace, MeasuredLatency> =
+    PeerEndpoint::new("/peer/v1/try-vote-place");
 
 #[cfg(test)]
 crate::golden::formats!("tiebreaker-settings": MeasuredLatency);

@@ -1,5 +1,6 @@
 //! Routes that form, join and upgrade a cluster, force a quorum, and create join tokens and console links.
 
+use crate::http::ApiState;
 use crate::http::caller::{Administrator, Viewer};
 use crate::http::routes::apply::complete_declaration;
 use crate::http::session::SignInCodes;
@@ -12,8 +13,9 @@ use api_server::body::{Body, parse};
 use api_server::problem::ApiResult;
 use axum::extract::State;
 use axum::{Extension, Json};
-use node_runtime::Node;
-use node_runtime::{enter, upgrade as upgrading};
+use node_runtime::enter::{self, Bootstrap};
+use node_runtime::member::LocalMember;
+use node_runtime::reconcile::upgrade as upgrading;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +31,7 @@ pub(super) fn require_local(connection: &Connection) -> Result<(), Problem> {
 }
 
 pub async fn init(
-    State(node): State<Arc<Node>>,
+    State(bootstrap): State<Arc<Bootstrap>>,
     Administrator(actor): Administrator,
     Extension(connection): Extension<Connection>,
     Body(request): Body<InitRequest>,
@@ -37,15 +39,15 @@ pub async fn init(
     require_local(&connection)?;
     let name = parse(&request.name)?;
     if request.if_not_member
-        && let Some(response) = enter::confirm_formed(&node, &name).await?
+        && let Some(response) = enter::confirm_formed(&bootstrap, &name).await?
     {
         return Ok(Json(response));
     }
-    Ok(Json(enter::form(&node, actor, name).await?))
+    Ok(Json(enter::form(&bootstrap, actor, name).await?))
 }
 
 pub async fn join(
-    State(node): State<Arc<Node>>,
+    State(bootstrap): State<Arc<Bootstrap>>,
     _: Administrator,
     Extension(connection): Extension<Connection>,
     Body(request): Body<JoinCommand>,
@@ -53,37 +55,44 @@ pub async fn join(
     require_local(&connection)?;
     let address = parse(&request.address)?;
     if request.if_not_member
-        && let Some(response) = enter::confirm_joined(&node, &request.token).await?
+        && let Some(response) = enter::confirm_joined(&bootstrap, &request.token).await?
     {
         return Ok(Json(response));
     }
-    Ok(Json(enter::join(&node, address, &request.token).await?))
+    Ok(Json(enter::join(&bootstrap, address, &request.token).await?))
 }
 
 pub async fn upgrade(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Administrator(actor): Administrator,
 ) -> ApiResult<Upgraded> {
-    let upgraded = upgrading::upgrade(&node, actor.clone()).await?;
-    complete_declaration(&node, actor).await?;
+    let upgraded = upgrading::upgrade(&api.reconciler, actor.clone()).await?;
+    complete_declaration(&api.node, actor).await?;
     Ok(Json(upgraded))
 }
 
 pub async fn force_quorum(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Administrator(actor): Administrator,
     Extension(connection): Extension<Connection>,
     Body(request): Body<QuorumForce>,
 ) -> ApiResult<Changed> {
     require_local(&connection)?;
-    let revision = node_runtime::force::force(&node, actor, &request).await?;
-    let mut text =
-        match node.state().nodes.values().map(|record| record.name.as_str()).collect::<Vec<_>>().as_slice() {
-            [alone] => format!("{alone} is now the only node; join new nodes and a new witness"),
-            all => {
-                format!("the cluster now consists of {}; join new nodes and a new witness", all.join(", "))
-            }
-        };
+    let revision = node_runtime::force::force(&api.forcing, actor, &request).await?;
+    let mut text = match api
+        .node
+        .state()
+        .nodes
+        .values()
+        .map(|record| record.name.as_str())
+        .collect::<Vec<_>>()
+        .as_slice()
+    {
+        [alone] => format!("{alone} is now the only node; join new nodes and a new witness"),
+        all => {
+            format!("the cluster now consists of {}; join new nodes and a new witness", all.join(", "))
+        }
+    };
     if request.fence {
         text.push_str(
             "; the lost nodes remain powered off: erase their `data_dir` before their daemons start again",
@@ -93,7 +102,7 @@ pub async fn force_quorum(
 }
 
 pub async fn console_link(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Viewer(actor): Viewer,
     Extension(codes): Extension<Arc<SignInCodes>>,
 ) -> ApiResult<ConsoleLink> {
@@ -115,7 +124,7 @@ pub async fn console_link(
 }
 
 pub async fn create_token(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Body(request): Body<TokenRequest>,
 ) -> ApiResult<TokenResponse> {
@@ -127,6 +136,9 @@ pub async fn create_token(
     Ok(Json(enter::create_token(&node, actor, options).await?))
 }
 
-pub async fn list_tokens(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<TokenInfo>> {
+pub async fn list_tokens(
+    State(node): State<Arc<LocalMember>>,
+    _: Administrator,
+) -> ApiResult<Vec<TokenInfo>> {
     Ok(Json(enter::list_tokens(&node)))
 }

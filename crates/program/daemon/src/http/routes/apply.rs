@@ -4,6 +4,7 @@ pub(in crate::http) mod addresses;
 pub(super) mod drills;
 pub(in crate::http) mod validation;
 
+use crate::http::ApiState;
 use crate::http::caller::Administrator;
 use api::{ApplyRequest, ApplyResponse, Diagnostic, Export, Problem, ProblemKind};
 use api_server::body::Body;
@@ -14,19 +15,19 @@ use declaration::{Severity, TypeDescriptions};
 use model::desired::ClusterSpec;
 use model::stored::{Actor, ClusterState, Command, Rejection};
 use model::{ClusterName, Revision};
-use node_runtime::Node;
 use node_runtime::forecast::{self, to_api};
+use node_runtime::member::LocalMember;
 use node_runtime::problems::internal;
 use node_runtime::types;
 use std::sync::Arc;
 
 pub async fn apply(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Administrator(actor): Administrator,
     Body(request): Body<ApplyRequest>,
 ) -> ApiResult<ApplyResponse> {
     let scrutiny = if request.skip_validation { Scrutiny::None } else { Scrutiny::Drill };
-    apply_text(node, actor, request, scrutiny).await
+    apply_text(api, actor, request, scrutiny).await
 }
 
 /// How the resources that a change restarts are tested first.
@@ -39,42 +40,43 @@ pub(super) enum Scrutiny {
 }
 
 async fn test_change(
-    node: &Arc<Node>,
+    api: &ApiState,
     (next, before): (&ClusterState, &Arc<ClusterSpec>),
     text: &str,
     scrutiny: Scrutiny,
 ) -> Result<Vec<declaration::Diagnostic>, Problem> {
     let mut found = Vec::new();
     if scrutiny != Scrutiny::None {
-        found = validation::validate_change(node, next, before, text).await?;
+        found = validation::validate_change(api, next, before, text).await?;
     }
     if scrutiny == Scrutiny::Drill && !has_errors(&found) {
-        found.extend(drills::drill_change(node, next, before, text).await?);
+        found.extend(drills::drill_change(api, next, before, text).await?);
     }
     Ok(found)
 }
 
 pub(super) async fn apply_text(
-    node: Arc<Node>,
+    api: ApiState,
     actor: Actor,
     request: ApplyRequest,
     scrutiny: Scrutiny,
 ) -> ApiResult<ApplyResponse> {
+    let node = &api.node;
     let state = node.state();
-    let cluster = state.cluster.as_ref().ok_or_else(|| no_cluster(&node))?;
+    let cluster = state.cluster.as_ref().ok_or_else(|| no_cluster(node))?;
     let parsed = parse_configuration(&request.text)
         .await?
-        .map_err(|found| reject_invalid(&node, &actor, &request, &found))?;
-    let agents = types::collect_descriptions(&node, parsed.types_to_describe()).await;
-    let view = super::plan::leader_inputs(&node).await.view;
+        .map_err(|found| reject_invalid(node, &actor, &request, &found))?;
+    let agents = types::collect_descriptions(&api.type_directory, parsed.types_to_describe()).await;
+    let view = super::plan::leader_inputs(&api).await.view;
     let compared = {
         let (state, here, text) = (state.clone(), cluster.name.clone(), request.text.clone());
         run_off_thread(move || Comparison::new(&state, &here, &agents, parsed, &text, view)).await?
     };
     let Comparison { cluster, spec, changed, cluster_diagnostics: mut against, forecast, .. } = compared;
-    against.extend(addresses::check_new_addresses(&node, &state, &spec, &request).await?);
+    against.extend(addresses::check_new_addresses(&api, &state, &spec, &request).await?);
     if has_errors(&against) {
-        return Err(reject_invalid(&node, &actor, &request, &against).into());
+        return Err(reject_invalid(node, &actor, &request, &against).into());
     }
     let (next, before) = compared.edited.map_err(|rejection| node_runtime::problems::rejected(&rejection))?;
     let (expected, writes) = (request.if_revision.map(Revision), changed && !request.dry_run);
@@ -83,9 +85,9 @@ pub(super) async fn apply_text(
         return Err(node_runtime::problems::rejected(&moved).into());
     }
     let scrutiny = if changed { scrutiny } else { Scrutiny::None };
-    let validated = test_change(&node, (&next, &before), &request.text, scrutiny).await?;
+    let validated = test_change(&api, (&next, &before), &request.text, scrutiny).await?;
     if has_errors(&validated) {
-        return Err(reject_invalid(&node, &actor, &request, &validated).next(validation::NEXT_STEP).into());
+        return Err(reject_invalid(node, &actor, &request, &validated).next(validation::NEXT_STEP).into());
     }
     let warnings =
         compared.warnings.iter().chain(&against).chain(&validated).map(diagnostic_to_api).collect();
@@ -108,8 +110,8 @@ fn has_errors(diagnostics: &[declaration::Diagnostic]) -> bool {
     diagnostics.iter().any(|found| found.severity == Severity::Error)
 }
 
-pub(super) fn no_cluster(node: &Node) -> Problem {
-    let (text, next) = node_runtime::status::unavailable_reason(node);
+pub(super) fn no_cluster(node: &LocalMember) -> Problem {
+    let (text, next) = node.unavailable_reason();
     Problem { next, ..Problem::new(ProblemKind::NoCluster, text) }
 }
 
@@ -121,7 +123,7 @@ fn has_revision_moved(state: &ClusterState, expected: Revision, writes: bool) ->
 
 /// Stores the settings of the cluster configuration that were omitted because older members would have dropped them.
 /// Called after the cluster has been upgraded.
-pub async fn complete_declaration(node: &Node, actor: Actor) -> Result<(), Problem> {
+pub async fn complete_declaration(node: &LocalMember, actor: Actor) -> Result<(), Problem> {
     let state = node.state();
     let Ok(parsed) = parse_configuration(&state.declaration).await? else { return Ok(()) };
     // If this version interprets the text differently in any other respect, the stored interpretation is kept.
@@ -261,7 +263,7 @@ pub(super) fn current_text(state: &ClusterState) -> String {
 }
 
 fn reject_invalid(
-    node: &Node,
+    node: &LocalMember,
     actor: &Actor,
     request: &ApplyRequest,
     found: &[declaration::Diagnostic],
@@ -292,10 +294,10 @@ fn diagnostic_to_api(found: &declaration::Diagnostic) -> Diagnostic {
     }
 }
 
-pub async fn export(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Export> {
+pub async fn export(State(node): State<Arc<LocalMember>>, _: Administrator) -> ApiResult<Export> {
     let state = node.state();
     if state.cluster.is_none() {
-        let (text, _) = node_runtime::status::unavailable_reason(&node);
+        let (text, _) = node.unavailable_reason();
         return Err(Problem::new(ProblemKind::NoCluster, text).next("steadfast status").into());
     }
     Ok(Json(Export { revision: state.revision.0, text: current_text(&state) }))

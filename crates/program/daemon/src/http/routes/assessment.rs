@@ -2,8 +2,8 @@
 
 use super::plan::leader_inputs;
 use crate::http::caller::{Viewer, role_of};
-use crate::http::compute;
 use crate::http::watcher::Watcher;
+use crate::http::{ApiState, compute};
 use api::{
     ComponentsQuery, EventQuery, GroupOutlook, GroupQuery, PlanInputs, ResourceWait, WaitTerm, WaitTermKind,
 };
@@ -17,18 +17,18 @@ use doctor::report::Report;
 use lease::bound::{BoundTerm, ResourceBound, TermKind};
 use model::GroupName;
 use model::stored::ClusterState;
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use planner::resilience::{CheckResult, check_failures};
 use std::sync::Arc;
 
 pub async fn verdicts(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Viewer,
     Query(query): Query<GroupQuery>,
 ) -> ApiResult<Vec<GroupOutlook>> {
-    let (inputs, state) = (leader_inputs(&node).await, node.state());
+    let (inputs, state) = (leader_inputs(&api).await, api.node.state());
     let groups = match query.group {
-        Some(name) => vec![super::groups::existing_group(&node, &name)?],
+        Some(name) => vec![super::groups::existing_group(&api.node, &name)?],
         None => inputs.spec.groups.iter().map(|group| group.name.clone()).collect(),
     };
     Ok(Json(compute::run_long(move || group_outlooks(&state, &inputs, &groups)).await?))
@@ -78,23 +78,23 @@ fn resource_wait(bound: &ResourceBound) -> ResourceWait {
     }
 }
 
-pub async fn check(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<CheckResult> {
-    let PlanInputs { spec, view, .. } = leader_inputs(&node).await;
+pub async fn check(State(api): State<ApiState>, _: Viewer) -> ApiResult<CheckResult> {
+    let PlanInputs { spec, view, .. } = leader_inputs(&api).await;
     let checked =
         move || check_failures(&spec, &planner::foresight::fully_settled(&spec, view), false, &mut |_, _| {});
     Ok(Json(compute::run_long(checked).await?))
 }
 
 pub async fn diagnose(
-    node: State<Arc<Node>>,
+    api: State<ApiState>,
     manager: Extension<component_manager::Node>,
     viewer: Viewer,
 ) -> ApiResult<serde_json::Value> {
-    let status = super::status::with_baseline(node_runtime::status::status(&node).await, &manager);
+    let status = super::status::with_baseline(node_runtime::status::status(&api.overview).await, &manager);
     let query = EventQuery { since: Some("1d".to_owned()), limit: Some(EVENTS_MAX), ..EventQuery::default() };
-    let events = super::events::query_all_nodes(&node, query).await?;
+    let events = super::events::query_all_nodes(&api.node, query).await?;
     let Json(components) =
-        super::components::list(node.clone(), manager, viewer, Query(ComponentsQuery::default())).await?;
+        super::components::list(api.extract(), manager, viewer, Query(ComponentsQuery::default())).await?;
     let mut unavailable = Vec::new();
     for (what, silent) in [("events", &events.silent), ("components", &components.silent)] {
         unavailable.extend(
@@ -103,7 +103,7 @@ pub async fn diagnose(
                 .map(|member| format!("could not retrieve the {what} of {}: {}", member.node, member.reason)),
         );
     }
-    let inputs = Some(leader_inputs(&node).await);
+    let inputs = Some(leader_inputs(&api).await);
     let responses =
         Responses { events: Some(events), events_begin: None, components: Some(components), inputs };
     let report = move || {
@@ -114,7 +114,7 @@ pub async fn diagnose(
 }
 
 pub async fn changes(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Extension(watcher): Extension<Arc<Watcher>>,
     Viewer(actor): Viewer,
 ) -> Response {

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use model::HookName;
 use model::stored::{ClusterState, Command, Rejection};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use node_runtime::problems::rejected;
 use std::sync::Arc;
 
@@ -25,12 +25,12 @@ fn stored_attributes(state: &ClusterState) -> Vec<Attribute> {
     .collect()
 }
 
-pub async fn list_attributes(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<Attribute>> {
+pub async fn list_attributes(State(node): State<Arc<LocalMember>>, _: Viewer) -> ApiResult<Vec<Attribute>> {
     Ok(Json(stored_attributes(&node.state())))
 }
 
 pub async fn set_attribute(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Body(request): Body<Attribute>,
 ) -> ApiResult<Changed> {

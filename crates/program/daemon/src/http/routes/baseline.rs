@@ -12,12 +12,12 @@ use api_server::problem::{ApiError, ApiResult};
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use component_manager::components::{
-    self as management, changed_components, remove_obsolete_uses, signed_baseline, signed_text, valid_signers,
+    changed_components, remove_obsolete_uses, signed_baseline, signed_text, valid_signers,
 };
-use component_manager::rollouts;
+use component_manager::{components as management, rollouts};
 use model::stored::{Baseline, BaselineOrigin, ClusterState, Command, SignedBaseline};
 use node_data::clock;
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,7 @@ fn find_baseline(
 }
 
 pub async fn show(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: Viewer,
     Query(query): Query<BaselineQuery>,
 ) -> ApiResult<BaselineInfo> {
@@ -129,14 +129,14 @@ fn summarize(state: &ClusterState, signed: &Arc<SignedBaseline>, baseline: &Base
     }
 }
 
-pub async fn history(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<BaselineSummary>> {
+pub async fn history(State(node): State<Arc<LocalMember>>, _: Viewer) -> ApiResult<Vec<BaselineSummary>> {
     let state = node.state();
     let read = |signed: &Arc<SignedBaseline>| Some(summarize(&state, signed, &signed.baseline().ok()?));
     Ok(Json(state.baselines.iter().filter_map(read).collect()))
 }
 
 pub async fn diff(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: Viewer,
     Query(query): Query<BaselineDiffQuery>,
 ) -> ApiResult<BaselineDiff> {
@@ -152,7 +152,7 @@ pub async fn diff(
 }
 
 pub async fn draft(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Extension(components): Extension<component_manager::Node>,
     Administrator(actor): Administrator,
     Body(request): Body<BaselineDraftRequest>,
@@ -185,7 +185,7 @@ pub async fn install(
     Ok(Json(Changed { revision: components.state().revision.0, text }))
 }
 
-pub async fn signers(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<SignerInfo>> {
+pub async fn signers(State(node): State<Arc<LocalMember>>, _: Viewer) -> ApiResult<Vec<SignerInfo>> {
     let to_api = |(name, signer): (&String, &model::stored::SignerRecord)| SignerInfo {
         name: name.clone(),
         public_key: signer.public_key.clone(),
@@ -198,7 +198,7 @@ pub async fn signers(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<
 }
 
 pub async fn add_signer(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Body(request): Body<SignerRequest>,
 ) -> ApiResult<Changed> {
@@ -224,7 +224,7 @@ pub async fn add_signer(
 }
 
 pub async fn remove_signer(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {

@@ -12,12 +12,12 @@ use axum::{Extension, Json};
 use component_manager::components::{add_used_files, cluster_inventories};
 use model::AbsolutePath;
 use model::stored::{Baseline, Component, Content, NodeInventory};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub async fn list(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
     Query(query): Query<ComponentsQuery>,

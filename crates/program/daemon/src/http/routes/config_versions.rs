@@ -2,7 +2,7 @@
 
 use super::apply;
 use crate::http::caller::{Administrator, Viewer};
-use crate::http::compute;
+use crate::http::{ApiState, compute};
 use api::{
     ApplyRequest, ApplyResponse, ConfigDiff, ConfigDiffQuery, ConfigText, ConfigVersionInfo, Problem,
     ProblemKind, RollbackRequest,
@@ -12,7 +12,7 @@ use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::stored::{ClusterState, ConfigVersion};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use std::time::Duration;
 const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the local state, if the cluster records versions.
-pub(super) fn state_with_history(node: &Node) -> Result<Arc<ClusterState>, Problem> {
+pub(super) fn state_with_history(node: &LocalMember) -> Result<Arc<ClusterState>, Problem> {
     let state = node.state();
     if state.cluster.is_none() {
         return Err(apply::no_cluster(node));
@@ -60,7 +60,10 @@ pub(super) async fn version_text(state: &Arc<ClusterState>, version: u64) -> Res
     }
 }
 
-pub async fn list_versions(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<ConfigVersionInfo>> {
+pub async fn list_versions(
+    State(node): State<Arc<LocalMember>>,
+    _: Viewer,
+) -> ApiResult<Vec<ConfigVersionInfo>> {
     let state = state_with_history(&node)?;
     let to_api = |version: &Arc<ConfigVersion>| ConfigVersionInfo {
         version: version.number,
@@ -75,7 +78,7 @@ pub async fn list_versions(State(node): State<Arc<Node>>, _: Viewer) -> ApiResul
 }
 
 pub async fn show_version(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: Administrator,
     Path(version): Path<String>,
 ) -> ApiResult<ConfigText> {
@@ -84,7 +87,7 @@ pub async fn show_version(
 }
 
 pub async fn diff_versions(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: Administrator,
     Query(query): Query<ConfigDiffQuery>,
 ) -> ApiResult<ConfigDiff> {
@@ -100,11 +103,11 @@ pub async fn diff_versions(
 }
 
 pub async fn roll_back(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     administrator: Administrator,
     Body(request): Body<RollbackRequest>,
 ) -> ApiResult<ApplyResponse> {
-    let state = state_with_history(&node)?;
+    let state = state_with_history(&api.node)?;
     let RollbackRequest { version, dry_run, skip_validation } = request;
     // The previous version is the wrong one if this node has not received the latest change yet.
     let if_revision = version.is_none().then_some(state.revision.0);
@@ -113,7 +116,7 @@ pub async fn roll_back(
         ApplyRequest { text: version_text(&state, version).await?, dry_run, if_revision, skip_validation };
     // A rollback is a repair, and must not wait for a drill.
     let scrutiny = if skip_validation { apply::Scrutiny::None } else { apply::Scrutiny::Validation };
-    apply::apply_text(node, administrator.0, request, scrutiny).await.map_err(|mut error| {
+    apply::apply_text(api, administrator.0, request, scrutiny).await.map_err(|mut error| {
         for next in error.0.next.iter_mut().filter(|next| *next == apply::validation::NEXT_STEP) {
             "restore another version, or repeat the command with --skip-validation".clone_into(next);
         }

@@ -6,8 +6,7 @@
 use super::apply;
 use super::config_versions::{current_version, state_with_history, version_text};
 use crate::http::caller::{Administrator, Peer};
-use crate::http::compute;
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, compute, peer_endpoints};
 use api::{
     ApplyRequest, ChangeResult, ChangeState, GroupProgress, Problem, ProblemKind, RollbackResult, WaitRequest,
 };
@@ -20,9 +19,9 @@ use model::desired::ClusterSpec;
 use model::stored::{Actor, ConfigVersion};
 use model::{Revision, Timestamp};
 use node_data::clock;
+use node_runtime::member::LocalMember;
+use node_runtime::planning;
 use node_runtime::problems::internal;
-use node_runtime::{Node, planning};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval between queries. The leader computes a plan for each.
@@ -40,7 +39,7 @@ const ROLLBACK_ATTEMPTS: u32 = 5;
 const ROLLBACK_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub async fn wait_for_change(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Administrator(actor): Administrator,
     Body(request): Body<WaitRequest>,
 ) -> ApiResult<ChangeResult> {
@@ -50,17 +49,17 @@ pub async fn wait_for_change(
             Problem::new(ProblemKind::BadRequest, "`timeout_ms` must be between 1 ms and 24 hours").into()
         );
     }
-    let revision = request.revision.map_or_else(|| node.state().revision, Revision);
+    let revision = request.revision.map_or_else(|| api.node.state().revision, Revision);
     if !request.rollback_on_failure {
-        return Ok(Json(watch_change(&node, revision, timeout).await?));
+        return Ok(Json(watch_change(&api, revision, timeout).await?));
     }
     // A separate task, because the failed change may be what disconnects the client.
     let task = scheduling::spawn(async move {
-        let mut result = watch_change(&node, revision, timeout).await?;
+        let mut result = watch_change(&api, revision, timeout).await?;
         if let (ChangeState::Failed | ChangeState::Pending, Some(previous)) =
             (result.state, result.version.checked_sub(1))
         {
-            result.rollback = Some(restore_previous(&node, &actor, &result, previous, timeout).await);
+            result.rollback = Some(restore_previous(&api, &actor, &result, previous, timeout).await);
         }
         Ok(Json(result))
     });
@@ -69,10 +68,11 @@ pub async fn wait_for_change(
 
 /// Waits for the version that was current at `revision`.
 async fn watch_change(
-    node: &Arc<Node>,
+    api: &ApiState,
     revision: Revision,
     timeout: Duration,
 ) -> Result<ChangeResult, Problem> {
+    let node = &api.node;
     let began = clock::moment();
     node.catch_up(revision).await;
     let state = state_with_history(node)?;
@@ -84,7 +84,7 @@ async fn watch_change(
     let (query, after) = build_query(node, &version).await?;
     let mut tracker = ProgressTracker::default();
     loop {
-        let groups = query_progress(node, &query).await;
+        let groups = query_progress(api, &query).await;
         let current = node.state();
         let is_superseded = current_version(&current) != version.number
             && query.groups.keys().any(|group| current.spec.group(group) != after.group(group));
@@ -104,7 +104,10 @@ async fn watch_change(
 }
 
 /// Returns the query for the groups that a version affects, and the desired state of that version.
-async fn build_query(node: &Node, version: &ConfigVersion) -> Result<(ProgressQuery, ClusterSpec), Problem> {
+async fn build_query(
+    node: &LocalMember,
+    version: &ConfigVersion,
+) -> Result<(ProgressQuery, ClusterSpec), Problem> {
     let (state, number) = (node.state(), version.number);
     let (groups, after) = compute::run_long(move || {
         // If a version is not available, every group of the other one counts as affected.
@@ -134,11 +137,12 @@ fn progress_to_api(Progress { group, stage, reason }: Progress) -> GroupProgress
     GroupProgress { group: group.to_string(), state: stage_to_api(stage), reason }
 }
 
-async fn query_progress(node: &Arc<Node>, query: &ProgressQuery) -> Vec<Progress> {
+async fn query_progress(api: &ApiState, query: &ProgressQuery) -> Vec<Progress> {
+    let node = &api.node;
     let response = match node.quorum().leader {
         None => Err("the cluster has no leader".to_owned()),
         Some(leader) if Some(leader) == node.id() => {
-            evaluate_locally(node, query.clone()).await.map_err(|problem| problem.message)
+            evaluate_locally(api, query.clone()).await.map_err(|problem| problem.message)
         }
         Some(leader) => {
             let response = node.call(leader, peer_endpoints::CHANGE_PROGRESS, query, LEADER_TIMEOUT).await;
@@ -150,19 +154,19 @@ async fn query_progress(node: &Arc<Node>, query: &ProgressQuery) -> Vec<Progress
 
 /// Reports the progress of a change to another node.
 pub(super) async fn handle_progress_query(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Peer,
     Body(query): Body<ProgressQuery>,
 ) -> ApiResult<Vec<Progress>> {
-    Ok(Json(evaluate_locally(&node, query).await?))
+    Ok(Json(evaluate_locally(&api, query).await?))
 }
 
 /// Plans again, because the leader's latest plan may be older than the change or the reports.
-async fn evaluate_locally(node: &Node, query: ProgressQuery) -> Result<Vec<Progress>, Problem> {
-    let (reports, _) = node.leading.runtime_reports();
-    let state = node.state();
+async fn evaluate_locally(api: &ApiState, query: ProgressQuery) -> Result<Vec<Progress>, Problem> {
+    let (reports, _) = api.leading.runtime_reports();
+    let state = api.node.state();
     let reports = reports.with_configured_names(&state);
-    let view = planning::view::build_view(node, &state, &reports);
+    let view = planning::view::build_view(&api.planning, &state, &reports);
     compute::run_short(move || {
         query.evaluate(&state, &reports, &view, &planning::plan_blocking(&state, &view))
     })
@@ -171,7 +175,7 @@ async fn evaluate_locally(node: &Node, query: ProgressQuery) -> Result<Vec<Progr
 
 /// Applies the version before the failed one, and waits for it.
 async fn restore_previous(
-    node: &Arc<Node>,
+    api: &ApiState,
     actor: &Actor,
     failed: &ChangeResult,
     previous: u64,
@@ -183,13 +187,17 @@ async fn restore_previous(
         state: ChangeState::Failed,
         groups: Vec::new(),
     };
-    let revision = match apply_previous(node, actor, failed.version, previous).await {
+    let revision = match apply_previous(api, actor, failed.version, previous).await {
         Ok(revision) => revision,
         Err(problem) => return not_restored(problem),
     };
     let problem = failed.details().into_iter().next().unwrap_or_default();
-    node.log.raise(events::ConfigurationRolledBack { version: failed.version, restored: previous, problem });
-    let (state, groups) = match watch_change(node, revision, timeout).await {
+    api.node.log.raise(events::ConfigurationRolledBack {
+        version: failed.version,
+        restored: previous,
+        problem,
+    });
+    let (state, groups) = match watch_change(api, revision, timeout).await {
         Ok(result) => (result.state, result.groups),
         Err(_) => (ChangeState::Pending, Vec::new()),
     };
@@ -197,14 +205,14 @@ async fn restore_previous(
 }
 
 async fn apply_previous(
-    node: &Arc<Node>,
+    api: &ApiState,
     actor: &Actor,
     failed: u64,
     previous: u64,
 ) -> Result<Revision, Problem> {
     let mut attempt = 1;
     loop {
-        let state = node.state();
+        let state = api.node.state();
         if current_version(&state) != failed {
             let text = format!("that would also undo version {}", current_version(&state));
             return Err(Problem::new(ProblemKind::Conflict, text));
@@ -212,7 +220,7 @@ async fn apply_previous(
         // Validation could reject the previous version because of what the failed one has left running.
         let (text, if_revision) = (version_text(&state, previous).await?, Some(state.revision.0));
         let request = ApplyRequest { text, dry_run: false, if_revision, skip_validation: true };
-        match apply::apply(State(node.clone()), Administrator(actor.clone()), Body(request)).await {
+        match apply::apply(State(api.clone()), Administrator(actor.clone()), Body(request)).await {
             Ok(Json(response)) => return Ok(Revision(response.revision)),
             Err(ApiError(problem))
                 if attempt == ROLLBACK_ATTEMPTS || problem.kind == ProblemKind::InvalidFile =>

@@ -16,14 +16,14 @@ mod verbs;
 mod versions;
 
 use crate::http::caller::{Administrator, Viewer, require_role};
-use crate::http::compute;
 use crate::http::connection_limit::ConnectionSlot;
 use crate::http::session::Session;
 use crate::http::watcher::Watcher;
+use crate::http::{ApiState, compute};
 use api::{Problem, ProblemKind};
 use api_server::Connection;
 use api_server::problem::ApiError;
-use axum::extract::{DefaultBodyLimit, FromRequestParts, Request, State};
+use axum::extract::{DefaultBodyLimit, FromRef, FromRequestParts, Request, State};
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
@@ -37,7 +37,7 @@ use console::frame::Frame;
 use console::{Markup, Snapshot};
 use model::stored::Role;
 use node_data::clock;
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use std::sync::{Arc, LazyLock};
 
 /// The content security policy. It allows only this node's own script, stylesheet and pages.
@@ -49,7 +49,7 @@ const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-
 type Page = Result<Response, ApiError>;
 
 /// The console's routes.
-pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
+pub(super) fn routes(api: &ApiState) -> Router<ApiState> {
     Router::new()
         .route("/console/configuration", get(configuration::list))
         .route(
@@ -86,7 +86,7 @@ pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         .route("/console/access/token", post(access::create_token))
         .route("/console/access/secret", post(access::set_secret))
         .route("/console/access/secret/{name}/remove", post(access::remove_secret))
-        .route_layer(axum::middleware::from_fn_with_state(node.clone(), require_session))
+        .route_layer(axum::middleware::from_fn_with_state(api.clone(), require_session))
         .route("/", get(async || redirect("/console/")))
         .route("/console", get(async || redirect("/console/")))
         .route("/console/sign-in", get(async || redirect("/console/")).post(sign_in::sign_in))
@@ -128,21 +128,22 @@ fn not_found(what: &str) -> Problem {
 
 /// Middleware that shows the sign-in page to clients without a session, and renders errors as pages for the others.
 async fn require_session(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Extension(connection): Extension<Connection>,
     Extension(components): Extension<component_manager::Node>,
     Extension(watcher): Extension<Arc<Watcher>>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let Some(session) = Session::from_cookie(&node.state(), clock::wall(), request.headers(), &connection)
+    let Some(session) =
+        Session::from_cookie(&api.node.state(), clock::wall(), request.headers(), &connection)
     else {
-        return html(StatusCode::UNAUTHORIZED, console::sign_in::page(&public_frame(&node), None));
+        return html(StatusCode::UNAUTHORIZED, console::sign_in::page(&public_frame(&api.node), None));
     };
     if let Some(slot) = request.extensions().get::<Arc<ConnectionSlot>>() {
         slot.mark_authenticated_user();
     }
-    let visitor = Visitor { node, components, watcher, session };
+    let visitor = Visitor { api, components, watcher, session };
     request.extensions_mut().insert(visitor.clone());
     let response = next.run(request).await;
     match response.extensions().get::<Problem>() {
@@ -152,7 +153,7 @@ async fn require_session(
 }
 
 /// Returns the page frame for a client that is not signed in.
-fn public_frame(node: &Node) -> Frame {
+fn public_frame(node: &LocalMember) -> Frame {
     static ASSETS: LazyLock<blake3::Hash> =
         LazyLock::new(|| blake3::hash([console::STYLE, console::SCRIPT].concat().as_bytes()));
     Frame {
@@ -168,22 +169,22 @@ fn public_frame(node: &Node) -> Frame {
 /// A signed-in user, together with the parts of the daemon that pages need.
 #[derive(Clone)]
 struct Visitor {
-    node: Arc<Node>,
+    api: ApiState,
     components: component_manager::Node,
     watcher: Arc<Watcher>,
     session: Session,
 }
 
-impl FromRequestParts<Arc<Node>> for Visitor {
+impl FromRequestParts<ApiState> for Visitor {
     type Rejection = StatusCode;
-    async fn from_request_parts(parts: &mut Parts, _: &Arc<Node>) -> Result<Self, StatusCode> {
+    async fn from_request_parts(parts: &mut Parts, _: &ApiState) -> Result<Self, StatusCode> {
         parts.extensions.remove().ok_or(StatusCode::UNAUTHORIZED)
     }
 }
 
 impl Visitor {
-    fn state(&self) -> State<Arc<Node>> {
-        State(self.node.clone())
+    fn state<H: FromRef<ApiState>>(&self) -> State<H> {
+        self.api.extract()
     }
 
     fn manager(&self) -> Extension<component_manager::Node> {
@@ -195,17 +196,17 @@ impl Visitor {
     }
 
     fn as_administrator(&self, page: &str) -> Result<Administrator, Problem> {
-        require_role(&self.node, &self.session.actor, Role::Administrator, page)?;
+        require_role(&self.api.node, &self.session.actor, Role::Administrator, page)?;
         Ok(Administrator(self.session.actor.clone()))
     }
 
     fn frame(&self) -> Frame {
         /// The maximum number of links to other nodes. Each contains a hand-off code of several hundred bytes.
         const OTHERS_MAX: usize = 7;
-        let (node, state, now) = (&self.node, self.node.state(), clock::wall());
+        let (api, state, now) = (&self.api, self.api.node.state(), clock::wall());
         let code = self.session.hand_off_code(&state, now).unwrap_or_default();
-        let mut others = node.other_nodes();
-        others.sort_by_key(|other| !node.is_up(other.id));
+        let mut others = api.node.other_nodes();
+        others.sort_by_key(|other| !api.node.is_up(other.id));
         let link = |member: &model::stored::MemberHint| {
             Some((member.name.to_string(), format!("https://{}/console/#{code}", member.endpoints.first()?)))
         };
@@ -213,10 +214,10 @@ impl Visitor {
         Frame {
             user: Some(self.session.actor.to_string()),
             role: self.session.role(&state, now),
-            has_quorum: node.quorum().has,
+            has_quorum: api.node.quorum().has,
             rollout: rollout.map(|rollout| super::rollouts::rollout_to_api(&state, rollout, None)),
             other_consoles: others.iter().filter_map(link).take(OTHERS_MAX).collect(),
-            ..public_frame(node)
+            ..public_frame(&api.node)
         }
     }
 

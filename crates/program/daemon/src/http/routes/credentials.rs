@@ -13,7 +13,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::CredentialName;
 use model::stored::{Command, CredentialKind, CredentialRecord, Role};
 use node_data::clock;
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use node_runtime::problems::internal;
 use peer_network::tls::{self, authority, secret_hash};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use std::time::Duration;
 const TOKEN_PREFIX: &str = "sfa1_";
 
 pub async fn create(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Body(request): Body<CredentialRequest>,
 ) -> ApiResult<CredentialResponse> {
@@ -32,9 +32,7 @@ pub async fn create(
     let expires = request.ttl_s.map(|seconds| clock::wall().plus(Duration::from_secs(seconds)));
     let state = node.state();
     let Some(cluster) = &state.cluster else {
-        return Err(
-            Problem::new(ProblemKind::NoCluster, node_runtime::status::unavailable_reason(&node).0).into()
-        );
+        return Err(Problem::new(ProblemKind::NoCluster, node.unavailable_reason().0).into());
     };
     let mut created = CredentialResponse {
         name: name.to_string(),
@@ -79,7 +77,7 @@ fn parse_role(text: &str) -> Result<Role, Problem> {
     })
 }
 
-pub async fn list(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<CredentialInfo>> {
+pub async fn list(State(node): State<Arc<LocalMember>>, _: Administrator) -> ApiResult<Vec<CredentialInfo>> {
     Ok(Json(node.state().credentials.iter().map(|(name, record)| credential_to_api(name, record)).collect()))
 }
 
@@ -98,7 +96,7 @@ fn credential_to_api(name: &CredentialName, record: &CredentialRecord) -> Creden
 }
 
 pub async fn revoke(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {

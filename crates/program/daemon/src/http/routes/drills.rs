@@ -1,7 +1,7 @@
 //! The route that drills a group now, and the peer requests for drills.
 
 use crate::http::caller::{Operator, Peer};
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, peer_endpoints};
 use api::{DrillOutcome, DrillRequest, DrillVerdict, Problem, ProblemKind};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
@@ -14,9 +14,10 @@ use execution::drill::{DRILL_PROTOCOL, Verdict};
 use model::NodeId;
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, Rejection};
-use node_runtime::Node;
+use node_runtime::drills::Drills;
 use node_runtime::drills::controls::{ControlRequest, run_control};
 use node_runtime::drills::examination::{self, Examination, ExaminationRequest};
+use node_runtime::member::LocalMember;
 use node_runtime::problems::rejected;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,12 +26,13 @@ use std::time::Duration;
 const PEER_TIMEOUT: Duration = Duration::from_secs(1_200);
 
 pub async fn drill_group(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Operator(actor): Operator,
     Body(request): Body<DrillRequest>,
 ) -> ApiResult<Vec<DrillOutcome>> {
+    let node = &api.node;
     let state = node.state();
-    state.cluster.as_ref().ok_or_else(|| super::apply::no_cluster(&node))?;
+    state.cluster.as_ref().ok_or_else(|| super::apply::no_cluster(node))?;
     if !state.supports_protocol(DRILL_PROTOCOL) {
         let text = format!("drills require protocol {DRILL_PROTOCOL}; upgrade all nodes first");
         return Err(Problem::new(ProblemKind::Conflict, text).next("steadfast cluster upgrade").into());
@@ -40,7 +42,7 @@ pub async fn drill_group(
             let text = format!("the cluster configuration has no group `{}`", request.group);
             Problem::new(ProblemKind::NotFound, text).next("steadfast group list")
         })?;
-    let nodes = select_nodes(&node, &state, group, request.node.as_deref())?;
+    let nodes = select_nodes(node, &state, group, request.node.as_deref())?;
     if nodes.is_empty() {
         let reason = "no standby is up; `--node` drills the owner".to_owned();
         let reason = check_drillable(group).map_or_else(|why| why.to_string(), |()| reason);
@@ -51,13 +53,11 @@ pub async fn drill_group(
         group: state.runtime_names.runtime_group(&group.name).clone(),
         accepted_by: request.accept.then(|| actor.to_string()),
     };
-    Ok(Json(
-        futures::future::join_all(nodes.into_iter().map(|id| drill_on(&node, group, &request, id))).await,
-    ))
+    Ok(Json(futures::future::join_all(nodes.into_iter().map(|id| drill_on(&api, group, &request, id))).await))
 }
 
 fn select_nodes(
-    node: &Node,
+    node: &LocalMember,
     state: &ClusterState,
     group: &GroupSpec,
     named: Option<&str>,
@@ -79,13 +79,14 @@ fn select_nodes(
 }
 
 async fn drill_on(
-    node: &Arc<Node>,
+    api: &ApiState,
     group: &GroupSpec,
     request: &ExaminationRequest,
     id: NodeId,
 ) -> DrillOutcome {
+    let node = &api.node;
     let examined = match node.id() == Some(id) {
-        true => Ok(examination::examine_now(node, request.clone()).await),
+        true => Ok(examination::examine_now(&api.drills, request.clone()).await),
         false => node.call(id, peer_endpoints::DRILL, request, PEER_TIMEOUT).await,
     };
     let inconclusive = |reason: String| (DrillVerdict::Inconclusive, reason, String::new());
@@ -113,18 +114,18 @@ pub(super) async fn handle_user_id(_: Peer, Body(name): Body<String>) -> Json<Op
 
 /// Drills a group for another node.
 pub(super) async fn handle_drill(
-    State(node): State<Arc<Node>>,
+    State(drills): State<Arc<Drills>>,
     _: Peer,
     Body(request): Body<ExaminationRequest>,
 ) -> Json<Option<Examination>> {
-    Json(examination::examine_now(&node, request).await)
+    Json(examination::examine_now(&drills, request).await)
 }
 
 /// Repeats a drill that has failed on another node.
 pub(super) async fn handle_control(
-    State(node): State<Arc<Node>>,
+    State(drills): State<Arc<Drills>>,
     _: Peer,
     Body(request): Body<ControlRequest>,
 ) -> Json<Option<Control>> {
-    Json(run_control(&node, &request).await)
+    Json(run_control(&drills, &request).await)
 }

@@ -5,10 +5,9 @@ mod filter;
 pub(super) use filter::{EventFilter, parse_period};
 
 use crate::http::caller::{Viewer, role_of};
-use crate::http::compute;
 use crate::http::event_tails::EventTails;
-use crate::http::peer_endpoints;
 use crate::http::watcher::Watcher;
+use crate::http::{compute, peer_endpoints};
 use api::{EventQuery, Events, Problem, UnresponsiveNode};
 use api_server::body::Query;
 use api_server::problem::{ApiError, ApiResult};
@@ -20,7 +19,7 @@ use futures::Stream;
 use model::stored::EventRecord;
 use model::{NodeName, Timestamp};
 use node_data::{EventLog, clock};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -38,12 +37,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const END_OF_LOG: &str = "9999-12-31T23:59:59.999Z,z,0";
 
 /// Queries this node's event log.
-pub(crate) fn own_events(node: &Node, query: EventQuery) -> Result<Vec<EventRecord>, Problem> {
+pub(crate) fn own_events(node: &LocalMember, query: EventQuery) -> Result<Vec<EventRecord>, Problem> {
     read_log(&node.log, &EventFilter::new(query)?)
 }
 
 /// As [`own_events`], but a query that may read the whole log runs off the heartbeat thread.
-pub(super) async fn search_own_events(node: &Node, query: EventQuery) -> Result<Vec<EventRecord>, Problem> {
+pub(super) async fn search_own_events(
+    node: &LocalMember,
+    query: EventQuery,
+) -> Result<Vec<EventRecord>, Problem> {
     if query.after.is_some() {
         return own_events(node, query);
     }
@@ -75,7 +77,7 @@ fn read_log(log: &EventLog, filter: &EventFilter) -> Result<Vec<EventRecord>, Pr
 }
 
 pub async fn list(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: Viewer,
     Query(query): Query<EventQuery>,
 ) -> ApiResult<Events> {
@@ -83,7 +85,7 @@ pub async fn list(
 }
 
 /// Queries all nodes and merges their events.
-pub(super) async fn query_all_nodes(node: &Node, query: EventQuery) -> Result<Events, Problem> {
+pub(super) async fn query_all_nodes(node: &LocalMember, query: EventQuery) -> Result<Events, Problem> {
     let filter = EventFilter::new(query.clone())?;
     let is_merged = query.node.is_none() && query.after.is_none();
     // Older daemons ignore these fields, so their events are filtered here.
@@ -147,7 +149,7 @@ pub(crate) fn merge_events(
 }
 
 pub async fn stream(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Extension(watcher): Extension<Arc<Watcher>>,
     Viewer(actor): Viewer,
     Query(query): Query<EventQuery>,
@@ -177,7 +179,7 @@ pub async fn stream(
 
 /// Follows the event logs of all nodes, each from the last sequence number seen.
 struct EventFollower {
-    node: Arc<Node>,
+    node: Arc<LocalMember>,
     actor: model::stored::Actor,
     tails: EventTails,
     filter: EventFilter,

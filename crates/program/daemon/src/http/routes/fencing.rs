@@ -1,6 +1,7 @@
 //! Fencing a node on request, to test its device.
 
 use super::restarts::{require_settled, require_successors};
+use crate::http::ApiState;
 use crate::http::caller::{Administrator, Peer};
 use api::{Changed, FenceRequest, Problem, ProblemKind};
 use api_server::body::{Body, parse};
@@ -8,8 +9,8 @@ use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::NodeName;
-use node_runtime::Node;
-use node_runtime::leading::fencing::manual::ManualFence;
+use node_runtime::manual_fence::ManualFence;
+use node_runtime::member::LocalMember;
 use node_runtime::problems::internal;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
 static FENCING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 pub async fn fence_node(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
     Body(request): Body<FenceRequest>,
@@ -37,22 +38,22 @@ pub async fn fence_node(
         Problem::new(ProblemKind::Conflict, "another `node fence` is in progress")
             .next("steadfast events --follow")
     })?;
-    let mut fence = ManualFence::validate(&node, target.clone(), device).await?;
-    wait_until_settled(&node).await?;
+    let mut fence = ManualFence::validate(&api.fence_tests, target.clone(), device).await?;
+    wait_until_settled(&api).await?;
     let next = "steadfast explain GROUP; end its maintenance mode, or: steadfast group offline GROUP";
-    require_successors(&node, &target).await.map_err(|problem| problem.next(next))?;
-    fence.start(&node, actor.clone()).await?;
+    require_successors(&api, &target).await.map_err(|problem| problem.next(next))?;
+    fence.start(&api.fence_tests, actor.clone()).await?;
     let finished = scheduling::spawn(async move {
         let _guard = guard;
-        fence.finish(&node, actor, Duration::from_secs(timeout_s)).await
+        fence.finish(&api.fence_tests, actor, Duration::from_secs(timeout_s)).await
     });
     Ok(Json(finished.await.map_err(|error| internal("the fencing task failed", &error))??))
 }
 
-async fn wait_until_settled(node: &Arc<Node>) -> Result<(), Problem> {
+async fn wait_until_settled(api: &ApiState) -> Result<(), Problem> {
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     loop {
-        match require_settled(node).await {
+        match require_settled(api).await {
             Err(problem) if problem.kind == ProblemKind::Unavailable && Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
@@ -61,8 +62,8 @@ async fn wait_until_settled(node: &Arc<Node>) -> Result<(), Problem> {
     }
 }
 
-pub(super) async fn prepare_this_node(State(node): State<Arc<Node>>, _: Peer) -> ApiResult<()> {
-    if node_runtime::planning::is_leader(&node) {
+pub(super) async fn prepare_this_node(State(node): State<Arc<LocalMember>>, _: Peer) -> ApiResult<()> {
+    if node.is_leader() {
         node.hand_over("it is about to be fenced").await;
     }
     Ok(Json(()))

@@ -1,5 +1,6 @@
 //! Routes for groups and for cluster-wide maintenance mode.
 
+use crate::http::ApiState;
 use crate::http::caller::{Operator, Viewer};
 use api::{Changed, GroupStatus, MaintenanceRequest, MoveRequest, Problem, ProblemKind};
 use api_server::body::Body;
@@ -8,18 +9,19 @@ use axum::Json;
 use axum::extract::{Path, State};
 use model::stored::{Actor, ClusterState, Command, GroupChange, GroupRecord, Rejection};
 use model::{GroupName, NodeName};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use node_runtime::planning::moves::move_obstacle;
 use node_runtime::problems::rejected;
+use node_runtime::status::StatusSources;
 use planner::View;
 use std::sync::Arc;
 
-pub async fn list(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<GroupStatus>> {
-    Ok(Json(node_runtime::status::groups::cluster_groups(&node).await.groups))
+pub async fn list(State(overview): State<Arc<StatusSources>>, _: Viewer) -> ApiResult<Vec<GroupStatus>> {
+    Ok(Json(node_runtime::status::groups::cluster_groups(&overview).await.groups))
 }
 
 pub async fn online(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
@@ -32,7 +34,11 @@ pub async fn online(
 }
 
 /// Clears the failure history of a group, so that a request to bring it online is tried at once on any eligible node.
-pub(super) async fn clear_failures(node: &Node, actor: &Actor, group: &GroupName) -> Result<(), Problem> {
+pub(super) async fn clear_failures(
+    node: &LocalMember,
+    actor: &Actor,
+    group: &GroupName,
+) -> Result<(), Problem> {
     if let Some(command) = clear_failures_command(&node.state(), group) {
         node.write(actor.clone(), command).await?;
     }
@@ -47,7 +53,7 @@ pub(super) fn clear_failures_command(state: &ClusterState, group: &GroupName) ->
 }
 
 pub async fn offline(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
@@ -58,12 +64,13 @@ pub async fn offline(
 }
 
 pub async fn relocate(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Operator(actor): Operator,
     Path(name): Path<String>,
     Body(request): Body<MoveRequest>,
 ) -> ApiResult<Changed> {
-    let group = existing_group(&node, &name)?;
+    let node = &api.node;
+    let group = existing_group(node, &name)?;
     if request.cancel {
         let text = format!("the move request for group {group} was cancelled");
         let command = Command::SetGroup { group, change: GroupChange::Move(None) };
@@ -74,7 +81,7 @@ pub async fn relocate(
     if !quorum.is_reachable() {
         return Err(node.no_quorum(&quorum, false).into());
     }
-    let inputs = super::plan::leader_inputs(&node).await;
+    let inputs = super::plan::leader_inputs(&api).await;
     let to = move_destination(&inputs.spec, &inputs.view, &group, request.to.as_ref())?;
     let text = to.to_string();
     if request.dry_run {
@@ -128,7 +135,7 @@ pub(super) fn move_destination(
 }
 
 pub async fn maintenance(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Operator(actor): Operator,
     Path(name): Path<String>,
     Body(request): Body<MaintenanceRequest>,
@@ -145,7 +152,7 @@ pub async fn maintenance(
 }
 
 pub async fn maintenance_of_all(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Operator(actor): Operator,
     Body(request): Body<MaintenanceRequest>,
 ) -> ApiResult<Changed> {
@@ -158,7 +165,7 @@ pub async fn maintenance_of_all(
 }
 
 /// Parses a group name, and checks that the cluster configuration defines the group.
-pub(super) fn existing_group(node: &Node, name: &str) -> Result<GroupName, Problem> {
+pub(super) fn existing_group(node: &LocalMember, name: &str) -> Result<GroupName, Problem> {
     let state = node.state();
     let group: Option<GroupName> = name.parse().ok();
     let known = group.filter(|group| state.spec.group(group).is_some());

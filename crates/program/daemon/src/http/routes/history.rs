@@ -1,6 +1,7 @@
 //! Routes for the outage history of groups.
 
 use super::events::parse_period;
+use crate::http::ApiState;
 use crate::http::caller::{Peer, Viewer};
 use api::{History, HistoryQuery, Problem, ProblemKind};
 use api_server::body::{Query, parse};
@@ -11,7 +12,7 @@ use axum::extract::State;
 use history::{BatchAck, Selection};
 use model::Timestamp;
 use node_data::clock;
-use node_runtime::{Node, outages};
+use node_runtime::outages::{self, OutageHistory};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -19,23 +20,23 @@ use std::sync::Arc;
 const DEFAULT_PERIOD_MS: u64 = 30 * 24 * 3_600_000;
 
 pub async fn outage_history(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Viewer,
     Query(query): Query<HistoryQuery>,
 ) -> ApiResult<History> {
     let timelines = 0..usize::from(query.group.is_some());
-    Ok(Json(query_history(&node, &query, timelines).await?))
+    Ok(Json(query_history(&api, &query, timelines).await?))
 }
 
 /// Queries the history. The groups at the positions `timelines` get a timeline.
 pub(super) async fn query_history(
-    node: &Arc<Node>,
+    api: &ApiState,
     query: &HistoryQuery,
     timelines: Range<usize>,
 ) -> Result<History, Problem> {
     let selection = parse_selection(query, timelines, clock::wall())?;
-    let Some(found) = outages::query_history(node, selection).await else {
-        return Err(Problem::new(ProblemKind::Unavailable, node_runtime::status::unavailable_reason(node).0));
+    let Some(found) = outages::query_history(&api.outages, selection).await else {
+        return Err(Problem::new(ProblemKind::Unavailable, api.node.unavailable_reason().0));
     };
     match &query.group {
         Some(group) if found.groups.is_empty() => {
@@ -79,11 +80,11 @@ fn parse_selection(
 
 /// Adds the observations that another node sends.
 pub(super) async fn receive_batch(
-    State(node): State<Arc<Node>>,
+    State(outages): State<Arc<OutageHistory>>,
     _: Peer,
     body: Bytes,
 ) -> ApiResult<BatchAck> {
-    Ok(Json(outages::replication::receive_batch(&node, body).await?))
+    Ok(Json(outages::replication::receive_batch(&outages, body).await?))
 }
 
 #[cfg(test)]

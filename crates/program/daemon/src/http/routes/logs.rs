@@ -1,8 +1,7 @@
 //! Routes that return the output of a group's resources from all nodes.
 
 use crate::http::caller::{AnyIncarnation, Operator};
-use crate::http::compute;
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, compute, peer_endpoints};
 use crate::logs::{LogRequest, NodeLogs, Positions, READ_TIMEOUT, read_local_logs};
 use api::endpoint::PeerEndpoint;
 use api::{LogQuery, Logs, Problem, ProblemKind, UnresponsiveNode};
@@ -13,12 +12,11 @@ use axum::extract::{Path, State};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::{NodeId, NodeName};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use peer_network::CallError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout of a request to another node, which stops reading after [`READ_TIMEOUT`].
@@ -28,21 +26,21 @@ const PEER_TIMEOUT: Duration = READ_TIMEOUT.saturating_add(Duration::from_secs(5
 type Cursor = BTreeMap<NodeName, Positions>;
 
 pub async fn show_logs(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Operator,
     Path(group): Path<String>,
     Query(query): Query<LogQuery>,
 ) -> Result<EncodedJson<Logs>, ApiError> {
-    large_json(collect_logs(&node, &group, &query).await?).await
+    large_json(collect_logs(&api, &group, &query).await?).await
 }
 
 /// Returns this node's logs to another node.
 pub(super) async fn logs_of_this_node(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: AnyIncarnation,
     Body(request): Body<LogRequest>,
 ) -> Result<EncodedJson<NodeLogs>, ApiError> {
-    large_json(read_local_logs(&node, request).await?).await
+    large_json(read_local_logs(&api, request).await?).await
 }
 
 /// Encodes a response of several megabytes off the heartbeat thread.
@@ -50,9 +48,9 @@ pub(super) async fn large_json<T: Serialize + Send + 'static>(value: T) -> Resul
     Ok(compute::run_short(move || EncodedJson::new(value)).await?)
 }
 
-/// Like [`Node::call`], but decodes the response off the heartbeat thread.
+/// Like [`LocalMember::call`], but decodes the response off the heartbeat thread.
 pub(super) async fn call_for_large_json<Caller, Request: Serialize, T: DeserializeOwned + Send + 'static>(
-    node: &Node,
+    node: &LocalMember,
     to: NodeId,
     endpoint: PeerEndpoint<Caller, Request, T>,
     request: &Request,
@@ -64,17 +62,20 @@ pub(super) async fn call_for_large_json<Caller, Request: Serialize, T: Deseriali
 }
 
 /// Queries the selected nodes and concatenates their lines.
-pub(super) async fn collect_logs(node: &Node, group: &str, query: &LogQuery) -> Result<Logs, Problem> {
-    let request = validate_query(node, group, query)?;
+pub(super) async fn collect_logs(api: &ApiState, group: &str, query: &LogQuery) -> Result<Logs, Problem> {
+    let request = validate_query(&api.node, group, query)?;
     let mut cursor = query.cursor.as_deref().map(decode_cursor).transpose()?.unwrap_or_default();
-    let responses = select_nodes(node, &request, query.node.as_deref())?.into_iter().map(|(name, id)| {
-        let request = match cursor.get(&name) {
-            // A log without a position did not exist at the previous request, so all its lines are new.
-            Some(after) => LogRequest { after: after.clone(), lines: LogQuery::LINES_MAX, ..request.clone() },
-            None => request.clone(),
-        };
-        async move { (name, query_node(node, id, request).await) }
-    });
+    let responses =
+        select_nodes(&api.node, &request, query.node.as_deref())?.into_iter().map(|(name, id)| {
+            let request = match cursor.get(&name) {
+                // A log without a position did not exist at the previous request, so all its lines are new.
+                Some(after) => {
+                    LogRequest { after: after.clone(), lines: LogQuery::LINES_MAX, ..request.clone() }
+                }
+                None => request.clone(),
+            };
+            async move { (name, query_node(api, id, request).await) }
+        });
     let responses = futures::future::join_all(responses).await;
     let mut logs = Logs::default();
     for (name, response) in responses {
@@ -91,7 +92,7 @@ pub(super) async fn collect_logs(node: &Node, group: &str, query: &LogQuery) -> 
     Ok(logs)
 }
 
-fn validate_query(node: &Node, group: &str, query: &LogQuery) -> Result<LogRequest, Problem> {
+fn validate_query(node: &LocalMember, group: &str, query: &LogQuery) -> Result<LogRequest, Problem> {
     let (group, state) = (super::groups::existing_group(node, group)?, node.state());
     let find_resource = |name: &str| {
         let mut resources = state.spec.group(&group).into_iter().flat_map(|spec| &spec.resources);
@@ -120,7 +121,7 @@ fn decode_cursor(text: &str) -> Result<Cursor, Problem> {
 
 /// Returns the nodes to query, with the group's owners last. The ID is `None` for this node.
 fn select_nodes(
-    node: &Node,
+    node: &LocalMember,
     request: &LogRequest,
     only: Option<&str>,
 ) -> Result<Vec<(NodeName, Option<NodeId>)>, Problem> {
@@ -140,8 +141,9 @@ fn select_nodes(
 }
 
 /// Returns the logs of one node, or the reason why they are unavailable.
-async fn query_node(node: &Node, id: Option<NodeId>, request: LogRequest) -> Result<NodeLogs, String> {
-    let Some(id) = id else { return read_local_logs(node, request).await.map_err(|problem| problem.message) };
+async fn query_node(api: &ApiState, id: Option<NodeId>, request: LogRequest) -> Result<NodeLogs, String> {
+    let node = &api.node;
+    let Some(id) = id else { return read_local_logs(api, request).await.map_err(|problem| problem.message) };
     // Waiting for a lost node would delay the lines of all others.
     let call = call_for_large_json(node, id, peer_endpoints::LOGS, &request, PEER_TIMEOUT);
     let lost = async {

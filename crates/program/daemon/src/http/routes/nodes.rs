@@ -7,26 +7,27 @@ use axum::Json;
 use axum::extract::{Path, State};
 use model::NodeName;
 use model::stored::{Actor, Command, NodeIntent, Rejection};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use node_runtime::problems::rejected;
+use node_runtime::status::StatusSources;
 use std::sync::Arc;
 
-pub async fn list(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<NodeStatus>> {
-    Ok(Json(node_runtime::status::status(&node).await.nodes))
+pub async fn list(State(overview): State<Arc<StatusSources>>, _: Viewer) -> ApiResult<Vec<NodeStatus>> {
+    Ok(Json(node_runtime::status::status(&overview).await.nodes))
 }
 
 pub async fn show(
-    State(node): State<Arc<Node>>,
+    State(overview): State<Arc<StatusSources>>,
     _: Viewer,
     Path(name): Path<String>,
 ) -> ApiResult<NodeStatus> {
     let found =
-        node_runtime::status::status(&node).await.nodes.into_iter().find(|member| member.name == name);
+        node_runtime::status::status(&overview).await.nodes.into_iter().find(|member| member.name == name);
     Ok(Json(found.ok_or_else(|| unknown_node(name))?))
 }
 
 pub async fn evict(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
@@ -38,7 +39,7 @@ pub async fn evict(
 }
 
 pub async fn resume(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
@@ -46,7 +47,7 @@ pub async fn resume(
 }
 
 pub async fn drain(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
@@ -55,7 +56,7 @@ pub async fn drain(
 }
 
 pub async fn pause(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
@@ -70,7 +71,7 @@ pub async fn pause(
 }
 
 async fn set_intent(
-    node: &Node,
+    node: &LocalMember,
     actor: Actor,
     name: String,
     intent: NodeIntent,
@@ -83,7 +84,7 @@ async fn set_intent(
 }
 
 pub async fn confirm_down(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
@@ -94,7 +95,7 @@ pub async fn confirm_down(
 /// Rejects the eviction of a voter if the remaining voters would have no majority. The removal would need the majority
 /// that it takes away, and no further change could be committed. If there is no quorum now, the check passes and the
 /// write reports the error.
-pub(super) fn require_quorum_after_eviction(node: &Node, target: &NodeName) -> Result<(), Problem> {
+pub(super) fn require_quorum_after_eviction(node: &LocalMember, target: &NodeName) -> Result<(), Problem> {
     let state = node.state();
     let Some((id, _)) = state.member_named(target) else { return Ok(()) };
     let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();

@@ -2,7 +2,7 @@
 //! on every node.
 
 use crate::http::caller::{Administrator, Peer};
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, peer_endpoints};
 use api::{Changed, Problem, ProblemKind};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
@@ -10,16 +10,16 @@ use axum::Json;
 use axum::extract::{Path, State};
 use model::desired::Channel;
 use model::stored::Actor;
-use node_runtime::Node;
 use node_runtime::hooks::delivery::deliver_test;
-use node_runtime::hooks::incidents::{self, ExchangeRequest, ExchangeResponse, Message};
+use node_runtime::hooks::incidents::{self, ExchangeRequest, ExchangeResponse, Message, Notifier};
+use node_runtime::member::LocalMember;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout of a request to another node. It exceeds the timeout of one delivery.
 const PEER_TIMEOUT: Duration = Duration::from_secs(25);
 
-fn find_channel(node: &Node, name: &str) -> Result<Channel, Problem> {
+fn find_channel(node: &LocalMember, name: &str) -> Result<Channel, Problem> {
     let found = node
         .state()
         .spec
@@ -37,15 +37,18 @@ fn find_channel(node: &Node, name: &str) -> Result<Channel, Problem> {
 }
 
 pub async fn test_notification(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
-    let (channel, state) = (find_channel(&node, &name)?, node.state());
+    let node = &api.node;
+    let (channel, state) = (find_channel(node, &name)?, node.state());
     let request = (name.clone(), actor, state.revision);
     let deliveries = state.nodes.iter().filter(|(id, _)| node.is_up(**id)).map(|(id, member)| async {
         let result = match Some(*id) == node.id() {
-            true => deliver_test(&node, &channel, &request.1).await.map_err(|error| error.to_string()),
+            true => {
+                deliver_test(&api.notifier, &channel, &request.1).await.map_err(|error| error.to_string())
+            }
             false => node
                 .call(*id, peer_endpoints::TEST_NOTIFICATION, &request, PEER_TIMEOUT)
                 .await
@@ -71,28 +74,29 @@ pub async fn test_notification(
 }
 
 pub(super) async fn test_from_this_node(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Peer,
     Body((name, by, revision)): Body<(String, Actor, model::Revision)>,
 ) -> ApiResult<()> {
-    node.catch_up(revision).await;
-    let delivered = deliver_test(&node, &find_channel(&node, &name)?, &by).await;
+    api.node.catch_up(revision).await;
+    let delivered = deliver_test(&api.notifier, &find_channel(&api.node, &name)?, &by).await;
     Ok(Json(delivered.map_err(|error| Problem::new(ProblemKind::Conflict, error.to_string()))?))
 }
 
 pub(super) async fn exchange_incidents(
-    State(node): State<Arc<Node>>,
+    State(notifier): State<Arc<Notifier>>,
     _: Peer,
     Body(request): Body<ExchangeRequest>,
 ) -> ApiResult<ExchangeResponse> {
-    Ok(Json(incidents::handle_exchange(&node, request)))
+    Ok(Json(incidents::handle_exchange(&notifier, request)))
 }
 
 pub(super) async fn deliver_for_peer(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Peer,
     Body((name, message)): Body<(String, Message)>,
 ) -> ApiResult<()> {
-    let delivered = incidents::deliver_message(&node, &find_channel(&node, &name)?, &message).await;
+    let delivered =
+        incidents::deliver_message(&api.notifier, &find_channel(&api.node, &name)?, &message).await;
     Ok(Json(delivered.map_err(|error| Problem::new(ProblemKind::Conflict, error.to_string()))?))
 }

@@ -1,6 +1,7 @@
 //! Handlers for requests from other nodes.
 
 use super::events::search_own_events;
+use crate::http::ApiState;
 use crate::http::caller::{AnyIncarnation, Peer};
 use api::{EventQuery, PlanInputs, PlanInputsQuery, PlanSummary, PlansQuery, Problem, ProblemKind};
 use api_server::Connection;
@@ -16,22 +17,26 @@ use model::stored::{
     PackageVersion, Proposal, WitnessBriefing,
 };
 use model::{ContentHash, NodeId, NodeName, TypeName};
-use node_runtime::Node;
+use monitor_supervisor::Monitors;
+use node_data::PlanRecord;
+use node_runtime::enter::{self, Bootstrap};
+use node_runtime::force::QuorumForcing;
+use node_runtime::hello::{self, Hellos};
 use node_runtime::liveness::HeartbeatReport;
+use node_runtime::member::LocalMember;
 use node_runtime::types::LibraryType;
-use node_runtime::{enter, hello};
 use resource_api::TypeDescription;
 use resource_api::message::TypeAvailability;
 use std::sync::Arc;
 use store::engine::{LogSummary, ProposeError};
 
-fn no_engine(node: &Node) -> Problem {
-    Problem::new(ProblemKind::Unavailable, node_runtime::status::unavailable_reason(node).0)
+fn no_engine(node: &LocalMember) -> Problem {
+    Problem::new(ProblemKind::Unavailable, node.unavailable_reason().0)
 }
 
 /// Passes a Raft message to the engine.
 pub(super) async fn handle_raft_message(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     peer: Peer,
     message: Bytes,
 ) -> Result<Vec<u8>, api_server::problem::ApiError> {
@@ -42,7 +47,7 @@ pub(super) async fn handle_raft_message(
 
 /// Proposes a write that another node has forwarded.
 pub(super) async fn propose(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     peer: Peer,
     Body(proposal): Body<Proposal>,
 ) -> ApiResult<Outcome> {
@@ -73,7 +78,7 @@ fn require_own_actor(peer: &NodeName, actor: &Actor) -> Result<(), Problem> {
 
 /// Handles the hello request with which a daemon announces its incarnation.
 pub(super) async fn handle_hello(
-    State(node): State<Arc<Node>>,
+    State(hellos): State<Arc<Hellos>>,
     AnyIncarnation(peer): AnyIncarnation,
     Body(hello): Body<Hello>,
 ) -> ApiResult<HelloAnswer> {
@@ -81,12 +86,12 @@ pub(super) async fn handle_hello(
         let text = format!("node {} sent a hello request on behalf of node number {}", peer.name, hello.node);
         return Err(Problem::new(ProblemKind::Forbidden, text).into());
     }
-    Ok(Json(hello::handle_hello(&node, peer.from.ip(), &peer.name, &hello)))
+    Ok(Json(hello::handle_hello(&hellos, peer.from.ip(), &peer.name, &hello)))
 }
 
 /// Returns the members that this node knows.
 pub(super) async fn list_members(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: AnyIncarnation,
 ) -> ApiResult<Vec<MemberHint>> {
     Ok(Json(node.members.members()))
@@ -94,7 +99,7 @@ pub(super) async fn list_members(
 
 /// Returns the subset of the cluster state that a witness may read.
 pub(super) async fn witness_briefing(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: AnyIncarnation,
 ) -> ApiResult<WitnessBriefing> {
     let (state, members) = (node.state(), node.members.members());
@@ -103,29 +108,29 @@ pub(super) async fn witness_briefing(
 
 /// Summarizes the end of this node's Raft log, for a node that is about to force a quorum.
 pub(super) async fn log_summary(
-    State(node): State<Arc<Node>>,
+    State(forcing): State<Arc<QuorumForcing>>,
     _: Peer,
     Body(lost): Body<Vec<NodeId>>,
 ) -> ApiResult<LogSummary> {
-    Ok(Json(node_runtime::force::survivors::log_summary(&node, &lost)?))
+    Ok(Json(node_runtime::force::survivors::log_summary(&forcing, &lost)?))
 }
 
 /// Reports how long ago this node last heard from each member.
 pub(super) async fn report_heartbeat_ages(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: AnyIncarnation,
 ) -> Json<HeartbeatReport> {
     Json(node_runtime::liveness::own_report(&node))
 }
 
 /// Returns the free space for this node's data directory, in bytes.
-pub(super) async fn free_space(State(node): State<Arc<Node>>, _: Peer) -> ApiResult<Option<u64>> {
+pub(super) async fn free_space(State(node): State<Arc<LocalMember>>, _: Peer) -> ApiResult<Option<u64>> {
     Ok(Json(node_data::disk_space::free_bytes(node.dir.path())))
 }
 
 /// Queries this node's event log.
 pub(super) async fn list_events(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: AnyIncarnation,
     Body(query): Body<EventQuery>,
 ) -> ApiResult<Vec<EventRecord>> {
@@ -134,29 +139,32 @@ pub(super) async fn list_events(
 
 /// Returns the planner input of this node: the current one, or that of a recorded plan.
 pub(super) async fn plan_inputs(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: AnyIncarnation,
     Body(query): Body<PlanInputsQuery>,
 ) -> ApiResult<PlanInputs> {
     Ok(Json(match query.at {
-        Some(seq) => super::plan::recorded_inputs(&node, seq)?,
-        None => super::plan::own_inputs(&node),
+        Some(seq) => super::plan::recorded_inputs(&api, seq)?,
+        None => super::plan::own_inputs(&api),
     }))
 }
 
 /// Lists the plans that this node has recorded.
 pub(super) async fn list_plans(
-    State(node): State<Arc<Node>>,
+    State(plan_record): State<Arc<PlanRecord>>,
     _: AnyIncarnation,
     Body(query): Body<PlansQuery>,
 ) -> ApiResult<Vec<PlanSummary>> {
-    Ok(Json(super::plan::recorded_plans(&node, &query)?))
+    Ok(Json(super::plan::recorded_plans(&plan_record, &query)?))
 }
 
 /// Lists the resource types that this node's resource monitors provide.
-pub(super) async fn list_types(State(node): State<Arc<Node>>, _: Peer) -> ApiResult<Vec<TypeAvailability>> {
+pub(super) async fn list_types(
+    State(monitors): State<Arc<Monitors>>,
+    _: Peer,
+) -> ApiResult<Vec<TypeAvailability>> {
     let unavailable = |why: String| Problem::new(ProblemKind::Unavailable, why);
-    Ok(Json(node.monitors.types().await.map_err(unavailable)?))
+    Ok(Json(monitors.types().await.map_err(unavailable)?))
 }
 
 /// Returns this node's component inventory, after a rescan if requested.
@@ -211,32 +219,32 @@ pub(super) async fn rollout_activity(
 
 /// Returns the description of a resource type.
 pub(super) async fn describe_type(
-    State(node): State<Arc<Node>>,
+    State(monitors): State<Arc<Monitors>>,
     _: Peer,
     Body(kind): Body<TypeName>,
 ) -> ApiResult<TypeDescription> {
     let not_found = |why: String| Problem::new(ProblemKind::NotFound, why);
-    Ok(Json(node.monitors.describe(&kind).await.map_err(not_found)?))
+    Ok(Json(monitors.describe(&kind).await.map_err(not_found)?))
 }
 
 /// Returns the description of a type in a plug-in library, which another node needs before the type is registered.
 pub(super) async fn describe_library_type(
-    State(node): State<Arc<Node>>,
+    State(monitors): State<Arc<Monitors>>,
     _: Peer,
     Body(LibraryType { kind, library }): Body<LibraryType>,
 ) -> ApiResult<TypeDescription> {
     let not_found = |why: String| Problem::new(ProblemKind::NotFound, why);
-    Ok(Json(node.monitors.describe_in(&kind, &library).await.map_err(not_found)?))
+    Ok(Json(monitors.describe_in(&kind, &library).await.map_err(not_found)?))
 }
 
 /// Handles a join request. This is the only peer route that does not require a member certificate.
 pub(super) async fn join_request(
-    State(node): State<Arc<Node>>,
+    State(bootstrap): State<Arc<Bootstrap>>,
     Extension(connection): Extension<Connection>,
     Body(request): Body<JoinRequest>,
 ) -> ApiResult<JoinAnswer> {
     let Connection::Tls { from, .. } = connection else {
         return Err(Problem::new(ProblemKind::BadRequest, "join requests must be sent over TLS").into());
     };
-    Ok(Json(enter::admit(&node, from, request).await?))
+    Ok(Json(enter::admit(&bootstrap, from, request).await?))
 }

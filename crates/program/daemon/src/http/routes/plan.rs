@@ -1,7 +1,7 @@
 //! Routes for the current plan, the planner input and the plan history.
 
 use crate::http::caller::{Viewer, role_of};
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, peer_endpoints};
 use api::{
     PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery, Problem, ProblemKind,
     UnresponsiveNode,
@@ -11,11 +11,9 @@ use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use model::NodeName;
-use node_runtime::Node;
-use node_runtime::planning;
+use node_data::PlanRecord;
 use node_runtime::problems::internal;
 use planner::hypothesis::Hypothesis;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout of a request to another node.
@@ -28,11 +26,11 @@ const DEFAULT_LIMIT: u32 = 100;
 const PLANS_MAX: u32 = 10_000;
 
 pub async fn plan(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Viewer,
     Query(query): Query<PlanQuery>,
 ) -> ApiResult<serde_json::Value> {
-    let mut inputs = leader_inputs(&node).await;
+    let mut inputs = leader_inputs(&api).await;
     let suppose = query.suppose.unwrap_or_default();
     for text in suppose.split(',').filter(|text| !text.is_empty()) {
         let bad = |why: String| Problem::new(ProblemKind::BadRequest, why);
@@ -48,21 +46,23 @@ pub async fn plan(
 }
 
 pub async fn inputs(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Viewer(actor): Viewer,
     Query(query): Query<PlanInputsQuery>,
 ) -> ApiResult<PlanInputs> {
-    let mut inputs = inputs_at(&node, query).await?;
-    if role_of(&node.state(), node_data::clock::wall(), &actor) < Some(model::stored::Role::Administrator) {
+    let mut inputs = inputs_at(&api, query).await?;
+    if role_of(&api.node.state(), node_data::clock::wall(), &actor) < Some(model::stored::Role::Administrator)
+    {
         inputs.spec.remove_secrets();
     }
     Ok(inputs)
 }
 
-pub(super) async fn inputs_at(node: &Node, query: PlanInputsQuery) -> ApiResult<PlanInputs> {
-    let Some(seq) = query.at else { return Ok(Json(leader_inputs(node).await)) };
+pub(super) async fn inputs_at(api: &ApiState, query: PlanInputsQuery) -> ApiResult<PlanInputs> {
+    let node = &api.node;
+    let Some(seq) = query.at else { return Ok(Json(leader_inputs(api).await)) };
     let other = query.node.as_deref().filter(|name| *name != node.name().as_str());
-    let Some(name) = other else { return Ok(Json(recorded_inputs(node, seq)?)) };
+    let Some(name) = other else { return Ok(Json(recorded_inputs(api, seq)?)) };
     let others = node.other_nodes();
     let Some(other) = others.iter().find(|other| other.name.as_str() == name) else {
         let text = format!("no node named `{name}`");
@@ -80,11 +80,12 @@ pub(super) async fn inputs_at(node: &Node, query: PlanInputsQuery) -> ApiResult<
 }
 
 pub async fn list(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Viewer,
     Query(query): Query<PlansQuery>,
 ) -> ApiResult<PlanHistory> {
-    let mut found = PlanHistory { plans: recorded_plans(&node, &query)?, silent: Vec::new() };
+    let node = &api.node;
+    let mut found = PlanHistory { plans: recorded_plans(&api.plan_record, &query)?, silent: Vec::new() };
     let others = node.other_nodes().iter().map(|other| other.id).collect();
     for (id, response) in node.call_all(others, peer_endpoints::PLANS, &query, PEER_TIMEOUT).await {
         match response {
@@ -107,31 +108,34 @@ fn effective_limit(query: &PlansQuery) -> usize {
 }
 
 /// Returns the latest plans that this node has recorded.
-pub(super) fn recorded_plans(node: &Node, query: &PlansQuery) -> Result<Vec<PlanSummary>, Problem> {
-    node.plan_record
+pub(super) fn recorded_plans(
+    plan_record: &PlanRecord,
+    query: &PlansQuery,
+) -> Result<Vec<PlanSummary>, Problem> {
+    plan_record
         .latest(effective_limit(query))
         .map_err(|why| internal("could not read the plan history", &why))
 }
 
 /// Returns the input of a plan that this node has recorded.
-pub(super) fn recorded_inputs(node: &Node, seq: u64) -> Result<PlanInputs, Problem> {
+pub(super) fn recorded_inputs(api: &ApiState, seq: u64) -> Result<PlanInputs, Problem> {
     let found =
-        node.plan_record.inputs(seq).map_err(|why| internal("could not read the plan history", &why))?;
+        api.plan_record.inputs(seq).map_err(|why| internal("could not read the plan history", &why))?;
     found.ok_or_else(|| {
-        let text = format!("plan {seq} does not exist on {} or is no longer retained", node.name());
+        let text = format!("plan {seq} does not exist on {} or is no longer retained", api.node.name());
         Problem::new(ProblemKind::NotFound, text).next("steadfast plan --history")
     })
 }
 
 /// Returns this node's current planner input.
-pub(crate) fn own_inputs(node: &Node) -> PlanInputs {
-    let (state, view) = node_runtime::forecast::inputs_for_hypotheses(node);
+pub(crate) fn own_inputs(api: &ApiState) -> PlanInputs {
+    let (state, view) = node_runtime::forecast::inputs_for_hypotheses(&api.forecaster);
     let gaps = view.conditions.quorum_gaps_ms.iter().map(|(lost, ms)| quorum_gap_remark(lost, *ms));
-    let remarks = node.leading.fences.sharing_power().iter().map(shared_power_remark).chain(gaps).collect();
+    let remarks = api.fences.sharing_power().iter().map(shared_power_remark).chain(gaps).collect();
     PlanInputs {
         made: None,
-        node: node.name().to_string(),
-        leads: planning::is_leader(node),
+        node: api.node.name().to_string(),
+        leads: api.node.is_leader(),
         revision: state.revision.0,
         view,
         spec: (*state.spec).clone(),
@@ -155,11 +159,11 @@ fn shared_power_remark(node: &NodeName) -> String {
 }
 
 /// Returns the leader's current planner input, or this node's if no leader responds.
-pub(crate) async fn leader_inputs(node: &Node) -> PlanInputs {
-    match node.call_leader(peer_endpoints::PLAN_INPUTS, &PlanInputsQuery::default(), PEER_TIMEOUT).await {
+pub(crate) async fn leader_inputs(api: &ApiState) -> PlanInputs {
+    match api.node.call_leader(peer_endpoints::PLAN_INPUTS, &PlanInputsQuery::default(), PEER_TIMEOUT).await {
         Some(Ok(inputs)) => return inputs,
         Some(Err(error)) => tracing::info!(%error, "could not retrieve the planner input from the leader"),
         None => {}
     }
-    own_inputs(node)
+    own_inputs(api)
 }

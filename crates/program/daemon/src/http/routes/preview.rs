@@ -7,7 +7,7 @@ mod tests;
 use super::plan::leader_inputs;
 use super::{baseline, groups, nodes, promotion, rollouts};
 use crate::http::caller::{Administrator, Operator, Viewer, require_role};
-use crate::http::compute;
+use crate::http::{ApiState, compute};
 use api::verb::{SubjectKind, Verb};
 use api::{
     BaselineDraft, BaselineDraftRequest, BaselineKind, Intent, Preview, Problem, ProblemKind, PromoteRequest,
@@ -18,24 +18,25 @@ use api_server::problem::{ApiError, ApiResult};
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use model::stored::{Actor, Role};
-use node_runtime::{Node, confirm_down};
+use node_runtime::confirm_down;
+use node_runtime::member::LocalMember;
 use std::sync::Arc;
 
 /// The soak time for each node in a rollout, in seconds. It equals the default of the CLI.
 pub(super) const SOAK_S: u64 = 5;
 
 pub async fn preview(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Extension(components): Extension<component_manager::Node>,
     Viewer(actor): Viewer,
     Query(mut intent): Query<Intent>,
 ) -> ApiResult<Preview> {
     let entry = intent.verb.entry();
     if entry.role == Role::Administrator {
-        require_role(&node, &actor, entry.role, &api::json_name(intent.verb))?;
+        require_role(&api.node, &actor, entry.role, &api::json_name(intent.verb))?;
     }
-    check_subject(&node, &intent)?;
-    let inputs = leader_inputs(&node).await;
+    check_subject(&api.node, &intent)?;
+    let inputs = leader_inputs(&api).await;
     let subject = if intent.subject.is_empty() { "the cluster" } else { &intent.subject };
     let mut preview = Preview {
         revision: inputs.revision,
@@ -50,21 +51,21 @@ pub async fn preview(
         notes: Vec::new(),
     };
     let mut drained = Vec::new();
-    match other_effects(&node, components, actor, &intent, &mut drained).await {
+    match other_effects(&api, components, actor, &intent, &mut drained).await {
         Ok(notes) => preview.notes = notes,
         Err(ApiError(problem)) => preview.refusal = Some(problem.message),
     }
-    if let Some(Ok(target)) = confirmed_member(&node, &intent) {
+    if let Some(Ok(target)) = confirmed_member(&api.node, &intent) {
         intent.subject = target.to_string();
     }
-    let state = node.state();
+    let state = api.node.state();
     Ok(Json(
         compute::run_short(move || effects::with_group_effects(preview, &state, inputs, &intent, &drained))
             .await?,
     ))
 }
 
-fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
+fn check_subject(node: &LocalMember, intent: &Intent) -> Result<(), Problem> {
     let (state, subject, verb) = (node.state(), intent.subject.as_str(), api::json_name(intent.verb));
     let bad =
         |text: String| Err(Problem::new(ProblemKind::BadRequest, text).next("steadfast preview --help"));
@@ -102,7 +103,7 @@ fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
 }
 
 /// For `confirm-down`, returns the target member, which may already be evicted.
-fn confirmed_member(node: &Node, intent: &Intent) -> Option<Result<model::NodeName, Problem>> {
+fn confirmed_member(node: &LocalMember, intent: &Intent) -> Option<Result<model::NodeName, Problem>> {
     (intent.verb == Verb::ConfirmDown).then(|| confirm_down::resolve_target(node, &parse(&intent.subject)?))
 }
 
@@ -130,18 +131,19 @@ fn reason_or_placeholder(intent: &Intent) -> &str {
 /// Returns the effects that are not plan steps, or the reason why the change would be rejected. Appends to `drained`
 /// the nodes that a rollout would drain in turn.
 async fn other_effects(
-    node: &Arc<Node>,
+    api: &ApiState,
     components: component_manager::Node,
     actor: Actor,
     intent: &Intent,
     drained: &mut Vec<String>,
 ) -> Result<Vec<String>, ApiError> {
+    let node = &api.node;
     let (quorum, state) = (node.quorum(), node.state());
     let conflict = |text: String| Err(Problem::new(ProblemKind::Conflict, text).into());
     match intent.verb {
         _ if !quorum.is_reachable() => Err(node.no_quorum(&quorum, false).into()),
         Verb::Online => Ok(super::cluster_stop::require_started(node, &intent.subject).map(|()| Vec::new())?),
-        Verb::Promote => Ok(vec![describe_promotion_loss(node, actor, intent).await?]),
+        Verb::Promote => Ok(vec![describe_promotion_loss(api, actor, intent).await?]),
         Verb::Evict => {
             Ok(nodes::require_quorum_after_eviction(node, &parse(&intent.subject)?).map(|()| Vec::new())?)
         }
@@ -177,13 +179,9 @@ async fn other_effects(
     }
 }
 
-async fn describe_promotion_loss(
-    node: &Arc<Node>,
-    actor: Actor,
-    intent: &Intent,
-) -> Result<String, ApiError> {
+async fn describe_promotion_loss(api: &ApiState, actor: Actor, intent: &Intent) -> Result<String, ApiError> {
     let request = PromoteRequest { on: parse(&intent.to)?, accept_data_loss: false, dry_run: true };
-    let (state, group) = (State(node.clone()), Path(intent.subject.clone()));
+    let (state, group) = (api.extract(), Path(intent.subject.clone()));
     let Json(loss) = promotion::promote(state, Administrator(actor), group, Body(request)).await?;
     Ok(loss.text)
 }
@@ -195,7 +193,7 @@ pub(super) fn repair_request(intent: &Intent) -> RolloutRequest {
 
 /// Drafts the next baseline. Fails if it changes nothing or needs more than the cluster's own signature.
 pub(super) async fn baseline_draft(
-    node: &Arc<Node>,
+    node: &Arc<LocalMember>,
     components: component_manager::Node,
     actor: Actor,
     intent: &Intent,

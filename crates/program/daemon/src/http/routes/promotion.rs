@@ -1,6 +1,7 @@
 //! The route by which an administrator promotes an instance that may lack acknowledged writes.
 
 use super::groups::existing_group;
+use crate::http::ApiState;
 use crate::http::caller::Administrator;
 use api::{
     Changed, PlanInputs, Problem, ProblemKind, PromoteRequest, ReplicaRole, ReplicaState, ReplicaStatus,
@@ -11,18 +12,17 @@ use axum::Json;
 use axum::extract::{Path, State};
 use model::stored::{Command, Rejection};
 use model::{GroupName, NodeName};
-use node_runtime::Node;
 use node_runtime::problems::rejected;
 use planner::request::Request;
-use std::sync::Arc;
 
 pub async fn promote(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
     Body(request): Body<PromoteRequest>,
 ) -> ApiResult<Changed> {
-    let (group, on) = (existing_group(&node, &name)?, &request.on);
+    let node = &api.node;
+    let (group, on) = (existing_group(node, &name)?, &request.on);
     // Without quorum no instance is running, which would hide the cause.
     let quorum = node.quorum();
     if !quorum.is_reachable() {
@@ -31,13 +31,13 @@ pub async fn promote(
     if node.state().node_named(on).is_none() {
         return Err(rejected(&Rejection::UnknownNode { name: on.to_string() }).into());
     }
-    let statuses = node_runtime::status::groups::cluster_groups(&node).await.groups;
+    let statuses = node_runtime::status::groups::cluster_groups(&api.overview).await.groups;
     let replicas =
         statuses.into_iter().find(|status| status.name == name).and_then(|status| status.replication);
     let replicas = replicas.unwrap_or_default();
     let is_tracked = node.state().spec.group(&group).is_some_and(|spec| spec.replicated_resource().is_some());
     let target = find_promotable(&group, on, is_tracked.then_some(&replicas))?;
-    let inputs = super::plan::leader_inputs(&node).await;
+    let inputs = super::plan::leader_inputs(&api).await;
     let revision = inputs.revision;
     check_placement(inputs, &group, &request)?;
     let loss = describe_loss(target, &replicas);

@@ -3,9 +3,10 @@
 use super::admin::require_local;
 use super::apply::complete_declaration;
 use crate::http::caller::Administrator;
-use crate::http::compute;
-use api::backup_file;
-use api::{BackupQuery, DiscoverRequest, DiscoveredAddress, Problem, ProblemKind, RestoreResponse};
+use crate::http::{ApiState, compute};
+use api::{
+    BackupQuery, DiscoverRequest, DiscoveredAddress, Problem, ProblemKind, RestoreResponse, backup_file,
+};
 use api_server::Connection;
 use api_server::body::{Body, Query, parse};
 use api_server::problem::{ApiError, ApiResult};
@@ -14,11 +15,13 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use model::Endpoint;
-use node_runtime::{Node, backup, discovery};
+use node_runtime::enter::backup;
+use node_runtime::hello::discovery;
+use node_runtime::member::LocalMember;
 use std::sync::Arc;
 
 pub async fn download_backup(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Query(query): Query<BackupQuery>,
 ) -> Result<Response, ApiError> {
@@ -39,7 +42,7 @@ pub async fn download_backup(
 }
 
 pub async fn restore_backup(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Administrator(actor): Administrator,
     Extension(connection): Extension<Connection>,
     body: axum::body::Body,
@@ -54,15 +57,15 @@ pub async fn restore_backup(
         Problem::new(ProblemKind::InvalidFile, format!("cannot restore the backup: {error}"))
     })?;
     let is_from_first_protocol = backup.protocol == 1;
-    let response = backup::restore_backup(&node, actor.clone(), backup).await?;
+    let response = backup::restore_backup(&api.bootstrap, actor.clone(), backup).await?;
     if is_from_first_protocol {
-        complete_declaration(&node, actor).await?;
+        complete_declaration(&api.node, actor).await?;
     }
     Ok(Json(response))
 }
 
 pub async fn discover_members(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: Administrator,
     Body(request): Body<DiscoverRequest>,
 ) -> ApiResult<Vec<DiscoveredAddress>> {

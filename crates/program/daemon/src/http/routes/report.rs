@@ -10,8 +10,7 @@ pub(in crate::http) mod node_report;
 use super::logs::{call_for_large_json, describe_call_error, large_json};
 use super::{assessment, components, history, plan};
 use crate::http::caller::{Administrator, AnyIncarnation, Viewer};
-use crate::http::compute;
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, compute, peer_endpoints};
 use crate::logs::masking::Masker;
 use api::{ComponentsQuery, EventQuery, HistoryQuery, PlansQuery, ReportQuery};
 use api_server::body::{Body, Query};
@@ -25,18 +24,17 @@ use axum::{Extension, Json};
 use model::stored::MemberHint;
 use node_data::clock;
 use node_report::{EVENTS_MAX, NodeReport};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use node_runtime::problems::internal;
 use peer_network::CallError;
 use serde::Serialize;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The time allowed for each part of the report. All parts are retrieved concurrently.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn create_report(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Extension(manager): Extension<component_manager::Node>,
     Administrator(actor): Administrator,
     Query(query): Query<ReportQuery>,
@@ -44,22 +42,22 @@ pub async fn create_report(
     // A report is held in memory, so only one is built at a time.
     static IN_PROGRESS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let _guard = IN_PROGRESS.lock().await;
-    let (state, viewer) = (|| State(node.clone()), || Viewer(actor.clone()));
+    let viewer = || Viewer(actor.clone());
     let inputs = async {
-        let mut inputs = plan::leader_inputs(&node).await;
+        let mut inputs = plan::leader_inputs(&api).await;
         inputs.spec.remove_secrets();
         Ok(Json(inputs))
     };
     let all_components = Query(ComponentsQuery::default());
     let (nodes, inputs, plans, doctor, components, outages) = tokio::join!(
-        collect_node_reports(&node, &manager, query),
+        collect_node_reports(&api, &manager, query),
         retrieve_part(inputs),
-        retrieve_part(plan::list(state(), viewer(), Query(PlansQuery::default()))),
-        retrieve_part(assessment::diagnose(state(), Extension(manager.clone()), viewer())),
-        retrieve_part(components::list(state(), Extension(manager.clone()), viewer(), all_components)),
-        retrieve_part(history::outage_history(state(), viewer(), Query(HistoryQuery::default()))),
+        retrieve_part(plan::list(api.extract(), viewer(), Query(PlansQuery::default()))),
+        retrieve_part(assessment::diagnose(api.extract(), Extension(manager.clone()), viewer())),
+        retrieve_part(components::list(api.extract(), Extension(manager.clone()), viewer(), all_components)),
+        retrieve_part(history::outage_history(api.extract(), viewer(), Query(HistoryQuery::default()))),
     );
-    let (now, cluster_state, author) = (clock::wall(), node.state(), node.name().clone());
+    let (now, cluster_state, author) = (clock::wall(), api.node.state(), api.node.name().clone());
     let name = api::report_name(now);
     let disposition = format!("attachment; filename=\"{name}.tar.gz\"");
     let built = compute::run_long(move || {
@@ -85,12 +83,12 @@ pub async fn create_report(
 
 /// Returns this node's part of a report to another node.
 pub(super) async fn report_of_this_node(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Extension(manager): Extension<component_manager::Node>,
     _: AnyIncarnation,
     Body(query): Body<ReportQuery>,
 ) -> Result<EncodedJson<NodeReport>, ApiError> {
-    large_json(NodeReport::collect_locally(&node, &manager, query).await).await
+    large_json(NodeReport::collect_locally(&api, &manager, query).await).await
 }
 
 /// Awaits an API response. The error is the reason why it is missing.
@@ -103,22 +101,22 @@ async fn retrieve_part<T: Serialize>(response: impl Future<Output = ApiResult<T>
 }
 
 async fn collect_node_reports(
-    node: &Arc<Node>,
+    api: &ApiState,
     manager: &component_manager::Node,
     query: ReportQuery,
 ) -> Vec<(String, NodeReport)> {
-    let others = node.other_nodes();
+    let others = api.node.other_nodes();
     let requests = others
         .iter()
-        .map(|other| async move { (other.name.to_string(), request_report(node, other, query).await) });
+        .map(|other| async move { (other.name.to_string(), request_report(&api.node, other, query).await) });
     let (own, mut all) =
-        tokio::join!(NodeReport::collect_locally(node, manager, query), futures::future::join_all(requests));
-    all.push((node.name().to_string(), own));
+        tokio::join!(NodeReport::collect_locally(api, manager, query), futures::future::join_all(requests));
+    all.push((api.node.name().to_string(), own));
     all
 }
 
 /// Requests the part of another node, even if its heartbeats do not arrive. An earlier version returns only its events.
-async fn request_report(node: &Node, other: &MemberHint, query: ReportQuery) -> NodeReport {
+async fn request_report(node: &LocalMember, other: &MemberHint, query: ReportQuery) -> NodeReport {
     let error =
         match call_for_large_json(node, other.id, peer_endpoints::SUPPORT_REPORT, &query, PART_TIMEOUT).await
         {

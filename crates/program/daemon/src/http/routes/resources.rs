@@ -1,7 +1,7 @@
 //! Routes for operations on individual resources.
 
 use crate::http::caller::{Operator, Peer};
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, peer_endpoints};
 use api::{Changed, Problem, ProblemKind, ResourceVerb};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
@@ -9,10 +9,9 @@ use axum::Json;
 use axum::extract::{Path, State};
 use model::stored::{ClusterState, Command, OwnershipStage};
 use model::{GroupName, NodeId, ResourceName};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use resource_api::ResourceId;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The time allowed for the owner node to accept a request.
@@ -27,11 +26,12 @@ pub(in crate::http) struct ResourceRequest {
 }
 
 pub async fn act(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Operator(actor): Operator,
     Path((group, resource, verb)): Path<(String, String, ResourceVerb)>,
 ) -> ApiResult<Changed> {
-    let group = super::groups::existing_group(&node, &group)?;
+    let node = &api.node;
+    let group = super::groups::existing_group(node, &group)?;
     let state = node.state();
     let spec = state.spec.group(&group);
     let known =
@@ -45,7 +45,7 @@ pub async fn act(
         let text = format!("the failure history of {group}/{resource} was cleared");
         return Ok(Json(Changed { revision: written.revision.0, text }));
     }
-    let owners = owner_nodes(&node, &group);
+    let owners = owner_nodes(node, &group);
     if owners.is_empty() {
         let text = format!("{group}/{resource} is not running on any node");
         return Err(Problem::new(ProblemKind::Conflict, text)
@@ -56,7 +56,7 @@ pub async fn act(
     for owner in owners {
         let request = ResourceRequest { id: id.clone(), verb, by: actor.to_string() };
         if Some(owner) == node.id() {
-            execute_locally(&node, &request)?;
+            execute_locally(&api, &request)?;
         } else {
             let response = node.call(owner, peer_endpoints::RESOURCE, &request, PEER_TIMEOUT).await;
             response.map_err(|error| {
@@ -84,7 +84,7 @@ pub(super) fn clear_command(state: &ClusterState, group: &GroupName, resource: &
     }
 }
 
-fn owner_nodes(node: &Node, group: &GroupName) -> Vec<NodeId> {
+fn owner_nodes(node: &LocalMember, group: &GroupName) -> Vec<NodeId> {
     let state = node.state();
     let instances = state.groups.get(group).into_iter().flat_map(|record| &record.ownerships);
     instances.filter(|(_, instance)| instance.stage == OwnershipStage::Held).map(|(id, _)| *id).collect()
@@ -92,18 +92,18 @@ fn owner_nodes(node: &Node, group: &GroupName) -> Vec<NodeId> {
 
 /// Executes a request that another node has forwarded, because the resource runs on this node.
 pub(super) async fn handle_forwarded(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Peer,
     Body(request): Body<ResourceRequest>,
 ) -> ApiResult<()> {
-    execute_locally(&node, &request)?;
+    execute_locally(&api, &request)?;
     Ok(Json(()))
 }
 
-fn execute_locally(node: &Arc<Node>, request: &ResourceRequest) -> Result<(), Problem> {
+fn execute_locally(api: &ApiState, request: &ResourceRequest) -> Result<(), Problem> {
     let ResourceRequest { id, verb, by } = request;
-    let runtime_id = &id.to_runtime(&node.state().runtime_names);
-    let done = node_runtime::running::with_runner(node, |runner| match verb {
+    let runtime_id = &id.to_runtime(&api.node.state().runtime_names);
+    let done = node_runtime::running::with_runner(&api.running, |runner| match verb {
         ResourceVerb::Fail => runner.fail_on_demand(
             node_runtime::running::now(),
             runtime_id,

@@ -1,7 +1,7 @@
 //! Rolling daemon restarts for an upgrade: which nodes have a new program installed, and whether one can restart now.
 
 use crate::http::caller::{Administrator, Peer, Viewer};
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, peer_endpoints};
 use api::{Changed, GroupState, NodeProgram, Problem, ProblemKind, RestartRequest};
 use api_server::body::{Body, parse};
 use api_server::problem::ApiResult;
@@ -9,10 +9,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use model::NodeName;
 use model::stored::Rejection;
-use node_runtime::Node;
 use node_runtime::planning::moves::{groups_stranded_by_drain, only_ready_nodes};
 use node_runtime::problems::rejected;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -23,11 +21,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// nodes at once.
 static RESTARTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-fn own_program(node: &Node) -> NodeProgram {
+fn own_program(api: &ApiState) -> NodeProgram {
+    let node = &api.node;
     let state = node.state();
     let is_known =
         state.node_named(node.name()).is_some_and(|(_, own)| own.incarnation == Some(node.incarnation()));
-    let ready = is_known && node.quorum().has && !node.is_leaving.load(Ordering::Relaxed);
+    let ready = is_known && node.quorum().has && !api.shutdown.is_leaving.load(Ordering::Relaxed);
     NodeProgram {
         node: node.name().to_string(),
         replaced: process::is_program_replaced(),
@@ -36,35 +35,37 @@ fn own_program(node: &Node) -> NodeProgram {
     }
 }
 
-async fn all_programs(node: &Node) -> Vec<NodeProgram> {
+async fn all_programs(api: &ApiState) -> Vec<NodeProgram> {
+    let node = &api.node;
     let up = node.other_nodes().iter().map(|other| other.id).filter(|id| node.is_up(*id)).collect();
     let responses = node.call_all(up, peer_endpoints::PROGRAM, &(), REQUEST_TIMEOUT).await;
-    responses.into_iter().filter_map(|(_, program)| program.ok()).chain([own_program(node)]).collect()
+    responses.into_iter().filter_map(|(_, program)| program.ok()).chain([own_program(api)]).collect()
 }
 
-pub async fn programs(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<NodeProgram>> {
-    Ok(Json(all_programs(&node).await))
+pub async fn programs(State(api): State<ApiState>, _: Viewer) -> ApiResult<Vec<NodeProgram>> {
+    Ok(Json(all_programs(&api).await))
 }
 
-pub(super) async fn program_of_this_node(State(node): State<Arc<Node>>, _: Peer) -> ApiResult<NodeProgram> {
-    Ok(Json(own_program(&node)))
+pub(super) async fn program_of_this_node(State(api): State<ApiState>, _: Peer) -> ApiResult<NodeProgram> {
+    Ok(Json(own_program(&api)))
 }
 
 pub async fn restart(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Administrator,
     Path(name): Path<String>,
     Body(request): Body<RestartRequest>,
 ) -> ApiResult<Changed> {
+    let node = &api.node;
     let _guard = RESTARTING.lock().await;
     let (state, target) = (node.state(), parse::<NodeName>(&name)?);
     let (id, _) = state.node_named(&target).ok_or_else(|| rejected(&Rejection::UnknownNode { name }))?;
-    require_settled(&node).await?;
+    require_settled(&api).await?;
     if !request.interrupt {
-        require_successors(&node, &target).await?;
+        require_successors(&api, &target).await?;
     }
     match Some(id) == node.id() {
-        true => restart_here(&node).await?,
+        true => restart_here(&api).await?,
         false => node
             .call(id, peer_endpoints::RESTART, &(), REQUEST_TIMEOUT * 2)
             .await
@@ -81,13 +82,13 @@ fn conflict(text: String) -> Problem {
 }
 
 /// Checks that all nodes are up and have caught up, and that no group is pending and no rollout is in progress.
-pub(super) async fn require_settled(node: &Arc<Node>) -> Result<(), Problem> {
-    let (state, programs) = (node.state(), all_programs(node).await);
+pub(super) async fn require_settled(api: &ApiState) -> Result<(), Problem> {
+    let (state, programs) = (api.node.state(), all_programs(api).await);
     let not_yet = |text: String| Err(Problem::new(ProblemKind::Unavailable, text).next("steadfast status"));
     for (id, member) in &state.nodes {
         let name = &member.name;
         match programs.iter().find(|program| program.node == name.as_str()) {
-            _ if !node.is_up(*id) => {
+            _ if !api.node.is_up(*id) => {
                 return Err(conflict(format!("cannot restart a node while {name} is down")));
             }
             None if member.protocol.max < 2 => {
@@ -103,7 +104,7 @@ pub(super) async fn require_settled(node: &Arc<Node>) -> Result<(), Problem> {
             conflict("cannot restart a node during a rollout".to_owned()).next("steadfast rollout status")
         );
     }
-    let groups = node_runtime::status::groups::cluster_groups(node).await.groups;
+    let groups = node_runtime::status::groups::cluster_groups(&api.overview).await.groups;
     groups
         .iter()
         .find(|group| group.state == GroupState::Pending)
@@ -111,8 +112,8 @@ pub(super) async fn require_settled(node: &Arc<Node>) -> Result<(), Problem> {
 }
 
 /// Checks that another node is ready to take over each group and each primary of `target`.
-pub(super) async fn require_successors(node: &Node, target: &NodeName) -> Result<(), Problem> {
-    let (inputs, name) = (super::plan::leader_inputs(node).await, target.clone());
+pub(super) async fn require_successors(api: &ApiState, target: &NodeName) -> Result<(), Problem> {
+    let (inputs, name) = (super::plan::leader_inputs(api).await, target.clone());
     let (mut immovable, mut without_replica) = (Vec::new(), Vec::new());
     for (group, known) in &inputs.view.groups {
         let Some(instance) =
@@ -149,23 +150,23 @@ pub(super) async fn require_successors(node: &Node, target: &NodeName) -> Result
     }
 }
 
-async fn restart_here(node: &Arc<Node>) -> Result<(), Problem> {
+async fn restart_here(api: &ApiState) -> Result<(), Problem> {
     let mut trial = process::Job::new(process::installed_program());
     trial.args.push("--version".into());
     let runs = node_runtime::hooks::run_to_success(&trial, REQUEST_TIMEOUT).await;
     runs.map_err(|why| {
-        conflict(format!("cannot restart {} because its new program failed to run: {why}", node.name()))
+        conflict(format!("cannot restart {} because its new program failed to run: {why}", api.node.name()))
     })?;
-    node.is_leaving.store(true, Ordering::Relaxed);
-    let node = node.clone();
+    api.shutdown.is_leaving.store(true, Ordering::Relaxed);
+    let api = api.clone();
     scheduling::spawn(async move {
         // Allow time for the response to be sent.
         tokio::time::sleep(Duration::from_millis(200)).await;
-        node.restart_requested.notify_one();
+        api.shutdown.restart_requested.notify_one();
     });
     Ok(())
 }
 
-pub(super) async fn restart_this_node(State(node): State<Arc<Node>>, _: Peer) -> ApiResult<()> {
-    Ok(Json(restart_here(&node).await?))
+pub(super) async fn restart_this_node(State(api): State<ApiState>, _: Peer) -> ApiResult<()> {
+    Ok(Json(restart_here(&api).await?))
 }

@@ -16,11 +16,11 @@ use model::stored::{
     BaselineOrigin, ClusterState, Command, NodeRecord, RolloutControl, RolloutPurpose, RolloutRecord,
     RolloutStage, RolloutState,
 };
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use std::sync::Arc;
 
 pub async fn show(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
 ) -> ApiResult<Option<RolloutStatus>> {
@@ -91,7 +91,7 @@ fn difference_count(record: &NodeRecord) -> Option<u64> {
 }
 
 pub async fn start(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Extension(components): Extension<component_manager::Node>,
     Operator(actor): Operator,
     Body(request): Body<RolloutRequest>,
@@ -116,7 +116,7 @@ pub async fn start(
 }
 
 pub async fn control(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Operator(actor): Operator,
     Path(verb): Path<String>,
 ) -> ApiResult<Changed> {

@@ -9,10 +9,14 @@ use axum::extract::{Path, State};
 use model::SecretName;
 use model::desired::SecretUser;
 use model::stored::{Command, Rejection, SECRET_BYTES_MAX, SECRET_BYTES_MIN};
-use node_runtime::{Node, WriteError};
+use node_runtime::WriteError;
+use node_runtime::member::LocalMember;
 use std::sync::Arc;
 
-pub async fn list_secrets(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<SecretInfo>> {
+pub async fn list_secrets(
+    State(node): State<Arc<LocalMember>>,
+    _: Administrator,
+) -> ApiResult<Vec<SecretInfo>> {
     let state = node.state();
     let users = state.spec.secret_users();
     let listed = state.secrets.iter().map(|(name, record)| SecretInfo {
@@ -25,7 +29,7 @@ pub async fn list_secrets(State(node): State<Arc<Node>>, _: Administrator) -> Ap
 }
 
 pub async fn set_secret(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Body(SecretRequest { name, value }): Body<SecretRequest>,
 ) -> ApiResult<Changed> {
@@ -53,7 +57,7 @@ pub async fn set_secret(
 }
 
 pub async fn remove_secret(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {

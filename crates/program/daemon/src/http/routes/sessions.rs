@@ -7,10 +7,13 @@ use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use model::stored::{Command, EventRecord};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use std::sync::Arc;
 
-pub async fn list_sessions(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<SessionInfo>> {
+pub async fn list_sessions(
+    State(node): State<Arc<LocalMember>>,
+    _: Administrator,
+) -> ApiResult<Vec<SessionInfo>> {
     let query = |id| EventQuery {
         id: Some(id),
         since: Some(format!("{SESSION_LIFETIME_MS}ms")),
@@ -41,7 +44,7 @@ pub async fn list_sessions(State(node): State<Arc<Node>>, _: Administrator) -> A
 }
 
 pub async fn end_sessions(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Administrator(actor): Administrator,
 ) -> ApiResult<Changed> {
     let written = node.write(actor, Command::EndSessions {}).await?;

@@ -1,5 +1,6 @@
 //! Routes for the cluster status, the metrics and the OpenAPI document.
 
+use crate::http::ApiState;
 use crate::http::caller::Viewer;
 use api::{Alarm, Status};
 use api_server::serve::EncodedJson;
@@ -8,15 +9,15 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use component_manager::components::groups_without_spare;
-use node_runtime::Node;
+use node_runtime::status::StatusSources;
 use std::sync::Arc;
 
 pub async fn status(
-    State(node): State<Arc<Node>>,
+    State(overview): State<Arc<StatusSources>>,
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
 ) -> EncodedJson<Status> {
-    EncodedJson::off_thread(with_baseline(node_runtime::status::status(&node).await, &components)).await
+    EncodedJson::off_thread(with_baseline(node_runtime::status::status(&overview).await, &components)).await
 }
 
 /// Adds the baseline's generation and alarms.
@@ -27,15 +28,15 @@ pub(crate) fn with_baseline(mut status: Status, components: &component_manager::
 }
 
 pub async fn metrics(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
 ) -> Result<Response, api_server::problem::ApiError> {
     let (status, state) =
-        (with_baseline(node_runtime::status::status(&node).await, &components), node.state());
+        (with_baseline(node_runtime::status::status(&api.overview).await, &components), api.node.state());
     let rollout =
         state.rollout.as_ref().map(|rollout| super::rollouts::rollout_to_api(&state, rollout, None));
-    let counters = node_runtime::outages::group_counters(&node).await;
+    let counters = node_runtime::outages::group_counters(&api.outages).await;
     let text = crate::http::compute::run_short(move || {
         let gauges = console::metrics::exposition(&status, &state, rollout.as_ref());
         gauges + console::metrics::counter_exposition(&status, &counters).as_str()

@@ -7,31 +7,38 @@ use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::State;
 use model::stored::VotePlace;
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
+use node_runtime::tiebreaker::Tiebreaker;
 use node_runtime::tiebreaker::settings::{self, MeasuredLatency};
 use std::sync::Arc;
 
-pub async fn show(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Option<TiebreakerStatus>> {
-    Ok(Json(settings::show(&node).await))
+pub async fn show(
+    State(tiebreaker): State<Arc<Tiebreaker>>,
+    _: Viewer,
+) -> ApiResult<Option<TiebreakerStatus>> {
+    Ok(Json(settings::show(&tiebreaker).await))
 }
 
 pub async fn set(
-    State(node): State<Arc<Node>>,
+    State(tiebreaker): State<Arc<Tiebreaker>>,
     Administrator(actor): Administrator,
     Body(request): Body<TiebreakerRequest>,
 ) -> ApiResult<Changed> {
-    let (revision, text) = settings::set(&node, actor, &request).await?;
+    let (revision, text) = settings::set(&tiebreaker, actor, &request).await?;
     Ok(Json(Changed { revision: revision.0, text }))
 }
 
-pub async fn clear(State(node): State<Arc<Node>>, Administrator(actor): Administrator) -> ApiResult<Changed> {
+pub async fn clear(
+    State(node): State<Arc<LocalMember>>,
+    Administrator(actor): Administrator,
+) -> ApiResult<Changed> {
     let (revision, text) = settings::clear(&node, actor).await?;
     Ok(Json(Changed { revision: revision.0, text }))
 }
 
 /// Tests a tiebreaker location from this node, at the request of another node.
 pub(super) async fn test_location(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     _: Peer,
     Body(location): Body<VotePlace>,
 ) -> ApiResult<MeasuredLatency> {

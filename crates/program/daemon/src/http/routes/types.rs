@@ -1,7 +1,7 @@
 //! Routes for resource types and their availability on each node.
 
 use crate::http::caller::Viewer;
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, peer_endpoints};
 use api::{Problem, ProblemKind, ResourceTypeInfo, TypeOnNode, TypeQuery, Types, UnresponsiveNode};
 use api_server::body::Query;
 use api_server::problem::ApiResult;
@@ -10,32 +10,32 @@ use axum::extract::{Path, State};
 use futures::StreamExt as _;
 use model::TypeName;
 use model::stored::{ClusterState, TypeProblem};
-use node_runtime::Node;
-use node_runtime::types::{self, CONCURRENT_DESCRIBES_MAX, LIST_TIMEOUT};
+use node_runtime::types::{self, CONCURRENT_DESCRIBES_MAX, LIST_TIMEOUT, TypeDirectory};
 use resource_api::message::TypeAvailability;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub async fn list(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Viewer,
     Query(query): Query<TypeQuery>,
 ) -> ApiResult<Types> {
-    let mut found = collect_types(&node).await;
+    let mut found = collect_types(&api).await;
     if query.described == Some(true) {
-        let described =
-            std::mem::take(&mut found.types).into_iter().map(|entry| add_description(&node, entry));
+        let described = std::mem::take(&mut found.types)
+            .into_iter()
+            .map(|entry| add_description(&api.type_directory, entry));
         found.types = futures::stream::iter(described).buffered(CONCURRENT_DESCRIBES_MAX).collect().await;
     }
     Ok(Json(found))
 }
 
 pub async fn show(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Viewer,
     Path(name): Path<String>,
 ) -> ApiResult<ResourceTypeInfo> {
-    let found = collect_types(&node).await;
+    let found = collect_types(&api).await;
     let Some(entry) = found.types.into_iter().find(|entry| entry.name == name) else {
         let silent: Vec<_> = found.silent.iter().map(|silent| silent.node.as_str()).collect();
         let text = match silent[..] {
@@ -49,14 +49,15 @@ pub async fn show(
         };
         return Err(Problem::new(ProblemKind::NotFound, text).next("steadfast type list").into());
     };
-    Ok(Json(add_description(&node, entry).await))
+    Ok(Json(add_description(&api.type_directory, entry).await))
 }
 
 /// Collects the resource types of all nodes, without their descriptions.
-async fn collect_types(node: &Arc<Node>) -> Types {
+async fn collect_types(api: &ApiState) -> Types {
+    let node = &api.node;
     let others = node.other_nodes().iter().map(|other| other.id).collect();
     let requests = node.call_all(others, peer_endpoints::TYPES, &(), LIST_TIMEOUT);
-    let (own, responses) = tokio::join!(node.monitors.types(), requests);
+    let (own, responses) = tokio::join!(api.monitors.types(), requests);
     let mut responses: Vec<_> = responses
         .into_iter()
         .map(|(id, types)| (node.members.name(id), types.map_err(|error| error.to_string())))
@@ -142,9 +143,11 @@ fn without_description(name: &TypeName, nodes: BTreeMap<String, TypeOnNode>) -> 
 }
 
 /// Adds the type's description, if a node that has the type provides it.
-async fn add_description(node: &Arc<Node>, entry: ResourceTypeInfo) -> ResourceTypeInfo {
+async fn add_description(type_directory: &Arc<TypeDirectory>, entry: ResourceTypeInfo) -> ResourceTypeInfo {
     let Ok(name) = TypeName::new(entry.name.as_str()) else { return entry };
-    match types::find_description(node, &name, |on| entry.nodes.get(on).is_some_and(is_loadable)).await {
+    match types::find_description(type_directory, &name, |on| entry.nodes.get(on).is_some_and(is_loadable))
+        .await
+    {
         Some(description) => types::with_description(entry, description),
         None => entry,
     }

@@ -12,13 +12,13 @@ use model::stored::{ClusterState, EventRecord, FindingRecord, NodeRecord};
 use std::collections::BTreeSet;
 
 pub(super) async fn collect(watcher: &Watcher) -> Result<Snapshot, Problem> {
-    let node = &watcher.node;
+    let (api, node) = (&watcher.api, &watcher.api.node);
     let (status, inputs, tails) = tokio::join!(
         watcher.status(),
-        unless_leader_is_silent(node, leader_inputs(node)),
+        unless_leader_is_silent(node, leader_inputs(api)),
         watcher.tails.current(node)
     );
-    let (inputs, state) = (inputs.unwrap_or_else(|| own_inputs(node)), node.state());
+    let (inputs, state) = (inputs.unwrap_or_else(|| own_inputs(api)), node.state());
     compute::run_short(move || {
         let all = tails.values().flat_map(|tail| tail.iter().map(|event| EventRecord::clone(event)));
         let events = Events {

@@ -1,9 +1,11 @@
 //! The conditions that keep an incident open: alarms, failed node checks, and the leader's forecast for the groups.
 
+use super::Notifier;
 use super::occurrence::{GROUP_DEGRADED, GROUP_DOWN, NODE_DOWN, Occurrence, QUORUM_LOST, Subject};
-use crate::node::Node;
+use crate::running::notes::collect_agent_attributes;
 use crate::status::alarms;
 use crate::status::groups::ClusterGroups;
+use crate::tiebreaker::slow_witness_alarm;
 use model::desired::NotifySpec;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -19,12 +21,13 @@ pub(super) struct Conditions {
 
 impl Conditions {
     /// The conditions that this node sees. Call it below real-time priority.
-    pub(super) fn observe(node: &Node) -> Self {
+    pub(super) fn observe(notifier: &Notifier) -> Self {
+        let node = &notifier.node;
         let (state, quorum) = (node.state(), node.quorum());
-        let mut alarms = crate::leading::reachability::reachability_alarms(node);
-        alarms.extend(alarms::slow_witness_alarm(node));
+        let mut alarms = crate::reachability::reachability_alarms(&notifier.reachability);
+        alarms.extend(slow_witness_alarm(node));
         let alarms = alarms::collect_alarms(
-            node,
+            &notifier.overview,
             &state,
             &quorum,
             &ClusterGroups { groups: Vec::new(), alarms, failed_on: Default::default() },
@@ -34,7 +37,7 @@ impl Conditions {
         if !quorum.has {
             active.insert((QUORUM_LOST, Subject::Quorum));
         }
-        let own = crate::planning::view::collect_agent_attributes(node).remove(node.name().as_str());
+        let own = collect_agent_attributes(&notifier.running).remove(node.name().as_str());
         let result = |check: &str| own.as_ref()?.get(check);
         if state
             .spec
@@ -44,7 +47,7 @@ impl Conditions {
         {
             active.insert((events::NodeCheckFailed::ENTRY.id, Subject::Node(node.name().to_string())));
         }
-        let groups = crate::forecast::group_conditions(node).filter(|_| quorum.has);
+        let groups = crate::forecast::group_conditions(&notifier.forecaster).filter(|_| quorum.has);
         active.extend(
             groups.iter().flatten().map(|(event, group)| (*event, Subject::Group(group.to_string()))),
         );

@@ -3,11 +3,10 @@
 use super::incident::{Incident, Phase};
 use super::message::Message;
 use super::occurrence::Occurrence;
-use super::{is_pager, webhook_format};
+use super::{DELIVER_NOTIFICATION, Notifier, is_pager, webhook_format};
 use crate::hooks::delivery::{DELIVERY_TIMEOUT, cluster_name, report_failure, send_email};
 use crate::hooks::{HookError, webhook};
-use crate::node::Node;
-use crate::peer_endpoints;
+use crate::member::LocalMember;
 use model::HookName;
 use model::desired::{Channel, NotifySpec, WebhookFormat, WebhookSpec};
 use model::stored::EventRecord;
@@ -38,11 +37,11 @@ pub(super) struct Outbound {
 
 impl Outbound {
     /// Collects the result of the previous delivery, and starts the next one.
-    pub(super) fn send_due(&mut self, node: &Arc<Node>, recipient: &NotifySpec) {
+    pub(super) fn send_due(&mut self, notifier: &Arc<Notifier>, recipient: &NotifySpec) {
         match self.running.try_join_next() {
             Some(Ok(Err(error))) => {
                 if self.failures == 0 {
-                    report_failure(node, recipient, format!("{error}; retrying"));
+                    report_failure(&notifier.node, recipient, format!("{error}; retrying"));
                 }
                 let delay = Duration::from_secs(RETRY_DELAYS_S[self.failures.min(RETRY_DELAYS_S.len() - 1)]);
                 (self.failures, self.retry_at) = (self.failures + 1, Some(Instant::now() + delay));
@@ -53,20 +52,20 @@ impl Outbound {
         if !self.running.is_empty() || self.retry_at.is_some_and(|at| Instant::now() < at) {
             return;
         }
-        let mut messages = self.due_messages(node, recipient);
+        let mut messages = self.due_messages(notifier, recipient);
         // A message that is always rejected must not block the others.
         let Some(first) = self.failures.checked_rem(messages.len()) else { return };
         messages.rotate_left(first);
-        self.running.spawn(deliver_all(node.clone(), recipient.clone(), messages));
+        self.running.spawn(deliver_all(notifier.clone(), recipient.clone(), messages));
     }
 
-    fn due_messages(&mut self, node: &Node, recipient: &NotifySpec) -> Vec<Message> {
+    fn due_messages(&mut self, notifier: &Notifier, recipient: &NotifySpec) -> Vec<Message> {
         let renews = webhook_format(&recipient.channel) == Some(WebhookFormat::Alertmanager)
             && self.renewed_at.is_none_or(|at| at.elapsed() >= RENEWAL_INTERVAL);
         if renews {
             self.renewed_at = Some(Instant::now());
         }
-        let (cluster, now, shared) = (cluster_name(node), clock::wall(), node.notifier.lock_shared());
+        let (cluster, now, shared) = (cluster_name(&notifier.node), clock::wall(), notifier.lock_shared());
         let message = |incident: &Incident| {
             let phase = incident.due_phase(is_pager(recipient), now).or(renews.then_some(Phase::Repeated))?;
             Message::new(&cluster, phase, incident, now)
@@ -82,18 +81,18 @@ impl Outbound {
 }
 
 async fn deliver_all(
-    node: Arc<Node>,
+    notifier: Arc<Notifier>,
     recipient: NotifySpec,
     messages: Vec<Message>,
 ) -> Result<(), HookError> {
     for message in messages {
-        if let Err(error) = deliver_message(&node, &recipient.channel, &message).await {
-            let Some(relay) = relay_message(&node, &recipient.name, &message).await else {
+        if let Err(error) = deliver_message(&notifier, &recipient.channel, &message).await {
+            let Some(relay) = relay_message(&notifier.node, &recipient.name, &message).await else {
                 return Err(error);
             };
-            report_failure(&node, &recipient, format!("{error}; node {relay} delivered it instead"));
+            report_failure(&notifier.node, &recipient, format!("{error}; node {relay} delivered it instead"));
         }
-        if let Some(ledger) = node.notifier.lock_shared().ledgers.get_mut(&recipient.name) {
+        if let Some(ledger) = notifier.lock_shared().ledgers.get_mut(&recipient.name) {
             ledger.record_delivery(message.phase, &message.incident, clock::wall());
         }
     }
@@ -101,12 +100,16 @@ async fn deliver_all(
 }
 
 /// Asks other nodes to deliver a message, because the incident may affect this node's uplink. Returns the one that did.
-async fn relay_message(node: &Node, recipient: &HookName, message: &Message) -> Option<model::NodeName> {
+async fn relay_message(
+    node: &LocalMember,
+    recipient: &HookName,
+    message: &Message,
+) -> Option<model::NodeName> {
     let request = (recipient.to_string(), message.clone());
     let timeout = DELIVERY_TIMEOUT + Duration::from_secs(5);
     let relays: Vec<_> = node.other_nodes().into_iter().filter(|other| node.is_up(other.id)).collect();
     for relay in relays.into_iter().take(RELAYS_MAX) {
-        if node.call(relay.id, peer_endpoints::DELIVER_NOTIFICATION, &request, timeout).await.is_ok() {
+        if node.call(relay.id, DELIVER_NOTIFICATION, &request, timeout).await.is_ok() {
             return Some(relay.name);
         }
     }
@@ -116,26 +119,30 @@ async fn relay_message(node: &Node, recipient: &HookName, message: &Message) -> 
 /// Makes one attempt to deliver a message from this node.
 ///
 /// Fails if the delivering program fails, or if the recipient does not accept the message.
-pub async fn deliver_message(node: &Node, channel: &Channel, message: &Message) -> Result<(), HookError> {
+pub async fn deliver_message(
+    notifier: &Notifier,
+    channel: &Channel,
+    message: &Message,
+) -> Result<(), HookError> {
     match channel {
         Channel::Mail(to) => {
             let (subject, body) = message.to_email();
             send_email(to, &subject, &body).await
         }
-        Channel::ExtendedWebhook(spec) => post_message(node, spec, message).await,
+        Channel::ExtendedWebhook(spec) => post_message(notifier, spec, message).await,
         Channel::Command(_) | Channel::Webhook(_) => Err(HookError::NoIncidents),
     }
 }
 
-async fn post_message(node: &Node, spec: &WebhookSpec, message: &Message) -> Result<(), HookError> {
-    let secrets = node.notifier.current_settings(node).secrets;
+async fn post_message(notifier: &Notifier, spec: &WebhookSpec, message: &Message) -> Result<(), HookError> {
+    let secrets = notifier.current_settings().secrets;
     let routing_key = spec.routing_key.as_ref().map(|key| key.resolve(&secrets)).unwrap_or_default();
     webhook::post_json(spec, &secrets, &message.to_json(spec.format, &routing_key)).await
 }
 
 /// Delivers a test event as an incident of its own. It is resolved immediately in PagerDuty, where it would not expire.
 pub(in crate::hooks) async fn post_test(
-    node: &Node,
+    notifier: &Notifier,
     spec: &WebhookSpec,
     test: &EventRecord,
 ) -> Result<(), HookError> {
@@ -143,10 +150,11 @@ pub(in crate::hooks) async fn post_test(
     let mut incident =
         Incident::new(format!("test-{}-{}", test.node, time.unix_ms()), test.node.as_str(), time);
     incident.add_event(main.clone(), time);
-    let message = Message { cluster: cluster_name(node), phase: Phase::Opened, incident, main, time };
-    post_message(node, spec, &message).await?;
+    let message =
+        Message { cluster: cluster_name(&notifier.node), phase: Phase::Opened, incident, main, time };
+    post_message(notifier, spec, &message).await?;
     if spec.format == WebhookFormat::Pagerduty {
-        post_message(node, spec, &Message { phase: Phase::Resolved, ..message }).await?;
+        post_message(notifier, spec, &Message { phase: Phase::Resolved, ..message }).await?;
     }
     Ok(())
 }

@@ -5,13 +5,13 @@
 //! 1. Its ownerships are revoked, its lease has expired, and its gates have closed.
 //! 2. The node has no announced `on` action in progress, and the device reports "on" (a wrong key reports "off"). An
 //!    `on` that the node announces later follows the revocation in the log, and waits until the revoked groups have
-//!    stopped (`target`). Below protocol 3 there are no announcements, and a node whose device reports "on" runs `on`
+//!    stopped (`unfencing`). Below protocol 3 there are no announcements, and a node whose device reports "on" runs `on`
 //!    only while it is idle.
 //! 3. The device cuts the node off, and confirms it.
 //! 4. Exactly the ownerships of step 1 are released, because the node may have returned and received new ones.
 
-use super::error::StorageFenceError;
-use crate::node::Node;
+use super::NodeFencing;
+use crate::fence_devices::error::StorageFenceError;
 use crate::planning::view;
 use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
 use execution::takeover_wait::bound_for_profile;
@@ -27,12 +27,13 @@ use tokio::time::Instant;
 
 /// Cuts a lost node off from its storage, and releases its groups.
 pub(super) async fn fence_storage(
-    node: &Node,
+    node_fencing: &NodeFencing,
     id: NodeId,
     name: &NodeName,
     device: &Device,
 ) -> Result<(), StorageFenceError> {
-    let ownerships = wait_for_expired_ownerships(node, id).await?;
+    let node = &node_fencing.node;
+    let ownerships = wait_for_expired_ownerships(node_fencing, id).await?;
     if node.state().fencing.get(&id).is_some_and(|record| record.unfencing) {
         return Err(StorageFenceError::Registering);
     }
@@ -47,18 +48,21 @@ pub(super) async fn fence_storage(
 
 /// Waits until the gates of all ownerships of a lost node have closed. Returns these ownerships.
 async fn wait_for_expired_ownerships(
-    node: &Node,
+    node_fencing: &NodeFencing,
     id: NodeId,
 ) -> Result<Vec<(GroupName, Generation)>, StorageFenceError> {
+    let node = &node_fencing.node;
     let deadline = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
-    while !view::current_observations(node, &node.state()).is_available(id) && Instant::now() < deadline {
+    while !view::current_observations(&node_fencing.planning, &node.state()).is_available(id)
+        && Instant::now() < deadline
+    {
         let state = node.state();
         let (mut ownerships, mut have_expired) = (Vec::new(), true);
         for (group, record) in &state.groups {
             let Some(copy) = record.ownerships.get(&id) else { continue };
             let wait = gate_wait(&state, group, id, copy)?;
             have_expired &=
-                node.leading.leases.takeover_after(node, state.runtime_names.runtime_group(group), id, wait)
+                node_fencing.leases.takeover_after(state.runtime_names.runtime_group(group), id, wait)
                     == Takeover::Now;
             ownerships.push((group.clone(), copy.generation));
         }

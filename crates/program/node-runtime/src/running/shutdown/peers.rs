@@ -3,8 +3,9 @@
 //! `execution::shutdown` makes the decision. Only the leader receives reports, so the nodes query each other directly.
 
 use super::{is_stopping, is_system_stopping};
-use crate::node::Node;
+use crate::member::LocalMember;
 use crate::peer_endpoints;
+use crate::running::LocalResources;
 use execution::shutdown::{ExitDecision, ShutdownPhase, ShutdownStatus, decide_exit};
 use model::NodeId;
 use std::collections::BTreeMap;
@@ -23,17 +24,17 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// This node's response to a peer that is shutting down.
-pub fn own_status(node: &Node) -> ShutdownStatus {
+pub fn own_status(running: &LocalResources) -> ShutdownStatus {
     let phase = match () {
-        () if node.shutdown.is_evacuated.load(Ordering::Relaxed) => ShutdownPhase::Evacuated,
-        () if node.is_leaving.load(Ordering::Relaxed) => ShutdownPhase::Evacuating,
+        () if running.shutdown.is_evacuated.load(Ordering::Relaxed) => ShutdownPhase::Evacuated,
+        () if running.shutdown.is_leaving.load(Ordering::Relaxed) => ShutdownPhase::Evacuating,
         () => ShutdownPhase::Running,
     };
-    ShutdownStatus { phase, is_stopping: is_stopping(node) }
+    ShutdownStatus { phase, is_stopping: is_stopping(running) }
 }
 
 /// The status of the other members that are up, except a witness process; `None` if a node does not respond.
-async fn query_members(node: &Node) -> BTreeMap<NodeId, Option<ShutdownStatus>> {
+async fn query_members(node: &LocalMember) -> BTreeMap<NodeId, Option<ShutdownStatus>> {
     let state = node.state();
     let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id() && node.is_up(**id));
     let queries = others.map(|(id, record)| async move {
@@ -48,11 +49,11 @@ async fn query_members(node: &Node) -> BTreeMap<NodeId, Option<ShutdownStatus>> 
 }
 
 /// Whether a resource is being stopped on another node.
-pub(super) async fn is_any_stopping(node: &Node) -> bool {
+pub(super) async fn is_any_stopping(node: &LocalMember) -> bool {
     query_members(node).await.into_values().flatten().any(|status| status.is_stopping)
 }
 
-async fn current_decision(node: &Node) -> ExitDecision {
+async fn current_decision(node: &LocalMember) -> ExitDecision {
     let statuses = query_members(node).await;
     let phases = statuses.into_iter().map(|(id, status)| (id, status.map(|status| status.phase))).collect();
     match node.raft_status().filter(|_| node.quorum().is_reachable()) {
@@ -64,15 +65,18 @@ async fn current_decision(node: &Node) -> ExitDecision {
 /// Waits while another node needs this node's vote to stop its groups. That node's own timeouts bound the wait.
 ///
 /// Returns a node that still needs the vote to run its groups.
-pub async fn wait_for_evacuations(node: &Node) -> Option<NodeId> {
+pub async fn wait_for_evacuations(running: &LocalResources) -> Option<NodeId> {
     let mut announced = None;
     loop {
-        node.shutdown.is_alive.notify_one();
-        match current_decision(node).await {
+        running.shutdown.is_alive.notify_one();
+        match current_decision(&running.node).await {
             ExitDecision::Exit => return None,
             ExitDecision::WaitForShutdown(owner) => return Some(owner),
             ExitDecision::WaitForEvacuation(other) if announced.replace(other) != Some(other) => {
-                tracing::info!("keeping quorum until {} has stopped its groups", node.members.name(other));
+                tracing::info!(
+                    "keeping quorum until {} has stopped its groups",
+                    running.node.members.name(other)
+                );
             }
             ExitDecision::WaitForEvacuation(_) => {}
         }
@@ -81,16 +85,16 @@ pub async fn wait_for_evacuations(node: &Node) -> Option<NodeId> {
 }
 
 /// As [`wait_for_evacuations`], and also waits briefly for nodes whose shutdown may be about to begin.
-pub async fn wait_until_vote_is_unneeded(node: &Node) {
+pub async fn wait_until_vote_is_unneeded(running: &LocalResources) {
     let mut remaining = None;
-    while let Some(owner) = wait_for_evacuations(node).await {
+    while let Some(owner) = wait_for_evacuations(running).await {
         let left = match remaining {
             Some(left) => left,
             None if is_system_stopping().await => SYSTEM_SHUTDOWN_SKEW,
             None => SHUTDOWN_SKEW,
         };
         if left.is_zero() {
-            let name = node.members.name(owner);
+            let name = running.node.members.name(owner);
             return tracing::warn!("exiting although {name} may lose quorum, which stops its groups");
         }
         // Only these pauses count, so that the wait for an evacuation does not use up the time.

@@ -2,7 +2,7 @@
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, peer_endpoints};
 use api::Problem;
 use api_server::problem::ApiResult;
 use axum::Json;
@@ -11,12 +11,13 @@ use declaration::{Diagnostic, ResourceFinding, Severity, virtual_ips};
 use model::NodeId;
 use model::desired::{ClusterSpec, ResourceSpec};
 use model::stored::ClusterState;
-use node_runtime::Node;
 use node_runtime::problems::internal;
+use node_runtime::running::LocalResources;
 use node_runtime::running::own_addresses::{AddressUse, find_uses};
 use resource_api::cluster::ignores_loopback;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout of the request to a node.
@@ -28,7 +29,7 @@ pub(in crate::http) type AddressUses = BTreeMap<IpAddr, AddressUse>;
 /// current configuration are not checked, because the cluster itself assigns them. Before protocol 4, only this node
 /// is checked.
 pub(super) async fn check_new_addresses(
-    node: &Node,
+    api: &ApiState,
     state: &ClusterState,
     spec: &ClusterSpec,
     request: &api::ApplyRequest,
@@ -39,8 +40,9 @@ pub(super) async fn check_new_addresses(
         virtual_ips(&state.spec).map(|(.., address)| address).chain(endpoints).collect();
     let added: Vec<_> = virtual_ips(spec).filter(|(.., address)| !current.contains(address)).collect();
     let Some((first, ..)) = added.first() else { return Ok(Vec::new()) };
-    let is_queried = |id: &NodeId| node.id() == Some(*id) || (node.is_up(*id) && state.supports_protocol(4));
-    let queries = state.nodes.keys().copied().filter(is_queried).map(|id| query_uses(node, id));
+    let is_queried =
+        |id: &NodeId| api.node.id() == Some(*id) || (api.node.is_up(*id) && state.supports_protocol(4));
+    let queries = state.nodes.keys().copied().filter(is_queried).map(|id| query_uses(api, id));
     let mut findings = Vec::new();
     for (name, uses) in futures::future::join_all(queries).await {
         match uses {
@@ -68,9 +70,10 @@ pub(super) async fn check_new_addresses(
     run_off_thread(move || declaration::locate_findings(&text, findings)).await
 }
 
-async fn query_uses(node: &Node, id: NodeId) -> (String, Result<AddressUses, String>) {
+async fn query_uses(api: &ApiState, id: NodeId) -> (String, Result<AddressUses, String>) {
+    let node = &api.node;
     let uses = match node.id() == Some(id) {
-        true => find_uses(node).await.map_err(|error| error.to_string()),
+        true => find_uses(&api.running).await.map_err(|error| error.to_string()),
         false => node
             .call(id, peer_endpoints::ADDRESS_USES, &(), PEER_TIMEOUT)
             .await
@@ -113,8 +116,8 @@ fn evaluate_use(
 
 /// Returns how this node uses each of its addresses.
 pub(in crate::http) async fn list_address_uses(
-    State(node): State<std::sync::Arc<Node>>,
+    State(running): State<Arc<LocalResources>>,
     _: Peer,
 ) -> ApiResult<AddressUses> {
-    Ok(Json(find_uses(&node).await.map_err(|error| internal("cannot list the addresses", &error))?))
+    Ok(Json(find_uses(&running).await.map_err(|error| internal("cannot list the addresses", &error))?))
 }

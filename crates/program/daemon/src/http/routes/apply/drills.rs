@@ -2,7 +2,7 @@
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, peer_endpoints};
 use api::Problem;
 use api_server::body::Body;
 use axum::Json;
@@ -15,8 +15,9 @@ use execution::drill::plan::check_drillable;
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::ClusterState;
 use model::{GroupName, HumanDuration, NodeId, ResourceName};
-use node_runtime::Node;
+use node_runtime::drills::Drills;
 use node_runtime::drills::changes::{EDIT_TIMEOUT, EditVerdict, EditedGroup, drill_edits};
+use node_runtime::member::LocalMember;
 use resource_api::ResourceId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ const PEER_MARGIN: Duration = Duration::from_secs(2);
 /// Returns an error for each resource that passes its drill with the current definition, but not with the new one.
 /// `state` is the database after the change, and `before` the previous configuration under the new names.
 pub(super) async fn drill_change(
-    node: &Arc<Node>,
+    api: &ApiState,
     state: &ClusterState,
     before: &Arc<ClusterSpec>,
     text: &str,
@@ -39,11 +40,11 @@ pub(super) async fn drill_change(
     let (before, after) = (before.clone(), state.spec.clone());
     let mut by_node: BTreeMap<NodeId, Vec<EditedGroup>> = BTreeMap::new();
     for group in run_off_thread(move || edited_groups(&before, &after)).await? {
-        if let Some(id) = select_node(node, state, &group.after) {
+        if let Some(id) = select_node(&api.node, state, &group.after) {
             by_node.entry(id).or_default().push(group);
         }
     }
-    let requests = by_node.iter().map(|(id, groups)| drill_on(node, *id, groups));
+    let requests = by_node.iter().map(|(id, groups)| drill_on(api, *id, groups));
     let findings: Vec<_> = futures::future::join_all(requests).await.into_iter().flatten().collect();
     if findings.is_empty() {
         return Ok(Vec::new());
@@ -65,7 +66,7 @@ fn edited_groups(before: &ClusterSpec, after: &ClusterSpec) -> Vec<EditedGroup> 
 }
 
 /// The node on which the group will restart, or a standby if the group's data is in use there.
-fn select_node(node: &Node, state: &ClusterState, group: &GroupSpec) -> Option<NodeId> {
+fn select_node(node: &LocalMember, state: &ClusterState, group: &GroupSpec) -> Option<NodeId> {
     let owners = &state.groups.get(&group.name)?.ownerships;
     let owner = owners.keys().copied().find(|id| node.is_up(*id))?;
     let is_standby =
@@ -73,9 +74,10 @@ fn select_node(node: &Node, state: &ClusterState, group: &GroupSpec) -> Option<N
     if group.local_database().is_some() { state.nodes.keys().copied().find(is_standby) } else { Some(owner) }
 }
 
-async fn drill_on(node: &Arc<Node>, id: NodeId, groups: &[EditedGroup]) -> Vec<ResourceFinding> {
+async fn drill_on(api: &ApiState, id: NodeId, groups: &[EditedGroup]) -> Vec<ResourceFinding> {
+    let node = &api.node;
     let verdicts = match node.id() == Some(id) {
-        true => Ok(drill_edits(node, groups).await),
+        true => Ok(drill_edits(&api.drills, groups).await),
         false => {
             node.call(id, peer_endpoints::DRILL_EDITS, &Vec::from_iter(groups), EDIT_TIMEOUT + PEER_MARGIN)
                 .await
@@ -114,9 +116,9 @@ async fn drill_on(node: &Arc<Node>, id: NodeId, groups: &[EditedGroup]) -> Vec<R
 
 /// Drills new definitions for another node.
 pub(in crate::http) async fn handle_edits(
-    State(node): State<Arc<Node>>,
+    State(drills): State<Arc<Drills>>,
     _: Peer,
     Body(groups): Body<Vec<EditedGroup>>,
 ) -> Json<Vec<EditVerdict>> {
-    Json(drill_edits(&node, &groups).await)
+    Json(drill_edits(&drills, &groups).await)
 }

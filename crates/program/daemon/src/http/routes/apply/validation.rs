@@ -5,7 +5,7 @@
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
-use crate::http::peer_endpoints;
+use crate::http::{ApiState, peer_endpoints};
 use api::Problem;
 use api_server::body::Body;
 use axum::Json;
@@ -16,7 +16,7 @@ use futures::StreamExt as _;
 use model::desired::{ClusterSpec, ResourceSpec};
 use model::stored::ClusterState;
 use model::{GroupName, NodeId};
-use node_runtime::Node;
+use monitor_supervisor::Monitors;
 use resource_api::{Checks, Failure, Instance, Outcome, ResourceId, Verb, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ pub(in crate::http) enum Validation {
 /// Returns an error or warning for each changed resource that a node that runs it does not accept. `state` is the
 /// database after the change, and `before` the previous configuration under the new names.
 pub(super) async fn validate_change(
-    node: &Arc<Node>,
+    api: &ApiState,
     state: &ClusterState,
     before: &Arc<ClusterSpec>,
     text: &str,
@@ -72,11 +72,11 @@ pub(super) async fn validate_change(
             findings.push(stopped_warning(candidate, state.stopped));
         }
         let owners = state.groups.get(group).into_iter().flat_map(|record| record.ownerships.keys());
-        for owner in owners.filter(|owner| node.id() == Some(**owner) || node.is_up(**owner)) {
+        for owner in owners.filter(|owner| api.node.id() == Some(**owner) || api.node.is_up(**owner)) {
             by_owner.entry(*owner).or_default().push(candidate);
         }
     }
-    let requests = by_owner.iter().map(|(owner, candidates)| validate_on(node, state, *owner, candidates));
+    let requests = by_owner.iter().map(|(owner, candidates)| validate_on(api, state, *owner, candidates));
     findings.extend(futures::future::join_all(requests).await.into_iter().flatten());
     if findings.is_empty() {
         return Ok(Vec::new());
@@ -101,18 +101,19 @@ fn stopped_warning(candidate: &Candidate, is_cluster_stopped: bool) -> ResourceF
 }
 
 async fn validate_on(
-    node: &Node,
+    api: &ApiState,
     state: &ClusterState,
     owner: NodeId,
     candidates: &[&Candidate],
 ) -> Vec<ResourceFinding> {
+    let node = &api.node;
     let resources = candidates
         .iter()
         .map(|candidate| (candidate.id.to_runtime(&state.runtime_names), candidate.spec.clone()))
         .collect();
     let request = ValidationRequest { resources };
     let results = match node.id() == Some(owner) {
-        true => Ok(validate_locally(node, request).await),
+        true => Ok(validate_locally(api, request).await),
         false => node.call(owner, peer_endpoints::VALIDATE_CHANGE, &request, PEER_TIMEOUT).await,
     };
     let results = results.unwrap_or_else(|error| {
@@ -147,25 +148,21 @@ fn to_finding(candidate: &Candidate, owner: &str, result: Validation) -> Option<
 
 /// Validates resources for another node. The results are in the order of the request.
 pub(in crate::http) async fn handle_validation(
-    State(node): State<Arc<Node>>,
+    State(api): State<ApiState>,
     _: Peer,
     Body(request): Body<ValidationRequest>,
 ) -> Json<Vec<Validation>> {
-    Json(validate_locally(&node, request).await)
+    Json(validate_locally(&api, request).await)
 }
 
-async fn validate_locally(node: &Node, request: ValidationRequest) -> Vec<Validation> {
-    let (deadline, report) = (Instant::now() + NODE_TIMEOUT, node.running.report(0));
+async fn validate_locally(api: &ApiState, request: ValidationRequest) -> Vec<Validation> {
+    let (deadline, report) = (Instant::now() + NODE_TIMEOUT, api.running.report(0));
     let validations = request.resources.into_iter().map(|(id, spec)| {
         let reported =
             report.as_ref().and_then(|report| report.groups.get(&id.group)?.resources.get(&id.resource));
         let is_running = reported.is_some_and(|resource| resource.state.is_serving());
         async move {
-            if is_running {
-                validate_resource(node, &id, &spec, deadline).await
-            } else {
-                Validation::Accepted
-            }
+            if is_running { validate_resource(api, &id, &spec, deadline).await } else { Validation::Accepted }
         }
     });
     let validations: Vec<_> = validations.collect();
@@ -173,12 +170,12 @@ async fn validate_locally(node: &Node, request: ValidationRequest) -> Vec<Valida
 }
 
 async fn validate_resource(
-    node: &Node,
+    api: &ApiState,
     id: &ResourceId,
     spec: &ResourceSpec,
     deadline: Instant,
 ) -> Validation {
-    let outcome = call_validate(node, id, spec, deadline).await;
+    let outcome = call_validate(&api.monitors, id, spec, deadline).await;
     match outcome.verdict {
         Verdict::Failed { failure: Failure::Unimplemented } => return Validation::Accepted,
         Verdict::Failed { failure: Failure::TimedOut | Failure::Cancelled | Failure::NotLoadable } => {
@@ -188,13 +185,13 @@ async fn validate_resource(
         Verdict::Done | Verdict::Running { .. } | Verdict::NotRunning => return Validation::Accepted,
     }
     // Some agents fail every validation while their service runs, for example because its port is in use.
-    let state = node.runtime_state();
+    let state = api.node.runtime_state();
     let resources = state.spec.group(&id.group).map_or(&[][..], |group| &group.resources[..]);
     let current = resources.iter().find(|current| current.name == id.resource && current.kind == spec.kind);
     let is_agent = spec.kind.is_agent() || state.spec.library(&spec.kind).is_some();
     if let Some(current) = current
         && is_agent
-        && call_validate(node, id, current, deadline).await.verdict == outcome.verdict
+        && call_validate(&api.monitors, id, current, deadline).await.verdict == outcome.verdict
     {
         return Validation::Unknown(format!("the current configuration fails validation too: {outcome}"));
     }
@@ -202,15 +199,20 @@ async fn validate_resource(
 }
 
 /// Validates `spec` as a temporary resource in the group of `id`.
-async fn call_validate(node: &Node, id: &ResourceId, spec: &ResourceSpec, deadline: Instant) -> Outcome {
+async fn call_validate(
+    monitors: &Monitors,
+    id: &ResourceId,
+    spec: &ResourceSpec,
+    deadline: Instant,
+) -> Outcome {
     let timeout = deadline.saturating_duration_since(Instant::now());
     if timeout.is_zero() {
         return Outcome::failed(Failure::TimedOut, "the time for all changed resources was used up");
     }
     let name = format!("validate-{:016x}", u64::from_ne_bytes(node_data::clock::random()));
     let resource = name.parse().expect("a word and hexadecimal digits form a resource name");
-    let temporary = TemporaryResource { node, id: ResourceId { group: id.group.clone(), resource } };
-    node.monitors.open(Instance {
+    let temporary = TemporaryResource { monitors, id: ResourceId { group: id.group.clone(), resource } };
+    monitors.open(Instance {
         id: temporary.id.clone(),
         kind: spec.kind.clone(),
         parameters: spec.parameters.clone(),
@@ -219,21 +221,21 @@ async fn call_validate(node: &Node, id: &ResourceId, spec: &ResourceSpec, deadli
         reserved: false,
     });
     let arguments = BTreeMap::from([(Verb::CANDIDATE_ARGUMENT.to_owned(), "true".to_owned())]);
-    node.monitors.call(&temporary.id, Verb::Validate, timeout, arguments).await
+    monitors.call(&temporary.id, Verb::Validate, timeout, arguments).await
 }
 
 /// Closes a resource when dropped, which also happens if the client disconnects.
 struct TemporaryResource<'n> {
-    node: &'n Node,
+    monitors: &'n Monitors,
     id: ResourceId,
 }
 
 impl Drop for TemporaryResource<'_> {
     fn drop(&mut self) {
-        self.node.monitors.close(&self.id);
+        self.monitors.close(&self.id);
         // Only an agent's validation is logged.
-        let _ = std::fs::remove_file(self.id.log_file(self.node.monitors.run_dir()));
-        if let Some(parent) = self.node.monitors.resources_cgroup() {
+        let _ = std::fs::remove_file(self.id.log_file(self.monitors.run_dir()));
+        if let Some(parent) = self.monitors.resources_cgroup() {
             // An agent ran in this cgroup. Other types create none, and the kernel keeps one that has processes.
             let _ = std::fs::remove_dir(parent.join(self.id.file_name()));
         }

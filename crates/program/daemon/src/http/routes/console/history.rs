@@ -28,7 +28,7 @@ pub(super) async fn outages(
     drop_empty_fields([&mut query.group, &mut query.since, &mut query.until]);
     query.limit = None;
     let (found, frame) =
-        (query_history(&visitor.node, &query, group_page.positions()).await?, visitor.frame());
+        (query_history(&visitor.api, &query, group_page.positions()).await?, visitor.frame());
     let page = compute::run_short(move || console::history::page(&frame, &query, group_page, &found));
     Ok(html(StatusCode::OK, page.await?))
 }
@@ -39,7 +39,7 @@ pub(super) async fn events(visitor: Visitor, Query(mut query): Query<EventQuery>
     (query.limit, query.after) = (Some(EVENTS_PER_PAGE), None);
     let found = match search_cached_events(&visitor, &query).await? {
         Some(found) => found,
-        None => query_all_nodes(&visitor.node, query.clone()).await?,
+        None => query_all_nodes(&visitor.api.node, query.clone()).await?,
     };
     let frame = visitor.frame();
     Ok(html(StatusCode::OK, compute::run_short(move || console::events::page(&frame, &query, &found)).await?))
@@ -53,7 +53,7 @@ async fn search_cached_events(visitor: &Visitor, query: &EventQuery) -> Result<O
         return Ok(None);
     }
     let snapshot = visitor.watcher.snapshot().await?;
-    let tails = visitor.watcher.tails.current(&visitor.node).await;
+    let tails = visitor.watcher.tails.current(&visitor.api.node).await;
     let up_count = snapshot.status.nodes.iter().filter(|node| node.state != NodeState::Down).count();
     if tails.values().filter(|tail| !tail.is_empty()).count() < up_count {
         return Ok(None);

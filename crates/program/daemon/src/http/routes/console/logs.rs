@@ -16,13 +16,13 @@ pub(super) async fn logs_page(
     Query(mut query): Query<LogQuery>,
     Query(options): Query<PageOptions>,
 ) -> Page {
-    require_role(&visitor.node, &visitor.session.actor, Role::Operator, "GET /console/logs")?;
+    require_role(&visitor.api.node, &visitor.session.actor, Role::Operator, "GET /console/logs")?;
     // Browsers also submit empty form fields.
     for field in [&mut query.resource, &mut query.node] {
         field.take_if(|text| text.is_empty());
     }
-    let found = logs::collect_logs(&visitor.node, &group, &query).await?;
-    let (frame, state) = (visitor.frame(), visitor.node.state());
+    let found = logs::collect_logs(&visitor.api, &group, &query).await?;
+    let (frame, state) = (visitor.frame(), visitor.api.node.state());
     let page = compute::run_short(move || {
         let specs = state.spec.groups.iter().filter(|spec| spec.name.as_str() == group);
         let selection = console::logs::Selection {

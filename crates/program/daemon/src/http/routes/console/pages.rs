@@ -31,13 +31,13 @@ pub(super) async fn overview(visitor: Visitor, Query(filter): Query<GroupFilter>
 }
 
 pub(super) async fn group(visitor: Visitor, Path(name): Path<String>) -> Page {
-    let state = visitor.node.state();
+    let state = visitor.api.node.state();
     let query = HistoryQuery {
         group: Some(name.clone()),
         limit: Some(RECENT_INCIDENTS_MAX),
         ..HistoryQuery::default()
     };
-    let history = routes::history::query_history(&visitor.node, &query, 0..1).await;
+    let history = routes::history::query_history(&visitor.api, &query, 0..1).await;
     let page = visitor.render(move |frame, snapshot| {
         let outlook = assessment::group_outlooks(&state, &snapshot.inputs, &[parse(&name)?]).pop();
         let found = snapshot.status.groups.iter().find(|group| group.name == name).zip(outlook);
@@ -108,7 +108,7 @@ async fn nearest_plan(visitor: &Visitor, context: EventContext) -> Option<(PlanS
         .filter(|plan| plan.groups.contains(&group) && distance_ms(plan) < PLAN_DISTANCE_MS);
     let nearest = near.min_by_key(distance_ms)?;
     let query = PlanInputsQuery { at: Some(nearest.seq), node: Some(nearest.node.clone()) };
-    Some((nearest, plan::inputs_at(&visitor.node, query).await.ok()?.0.steps))
+    Some((nearest, plan::inputs_at(&visitor.api, query).await.ok()?.0.steps))
 }
 
 pub(super) async fn what_if(visitor: Visitor, Query(query): Query<api::PlanQuery>) -> Page {
@@ -122,6 +122,6 @@ pub(super) async fn what_if(visitor: Visitor, Query(query): Query<api::PlanQuery
     ))
 }
 
-pub(super) async fn changes(Visitor { node, watcher, session, .. }: Visitor) -> impl IntoResponse {
-    watcher.stream(move || session.role(&node.state(), node_data::clock::wall()).is_some())
+pub(super) async fn changes(Visitor { api, watcher, session, .. }: Visitor) -> impl IntoResponse {
+    watcher.stream(move || session.role(&api.node.state(), node_data::clock::wall()).is_some())
 }

@@ -11,7 +11,7 @@ use axum::http::header::SET_COOKIE;
 use axum::response::{IntoResponse, Response};
 use model::stored::{Actor, CredentialKind};
 use node_data::clock;
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use nonpoison::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub(super) struct SignInForm {
 
 /// Signs in with the code from a link, a hand-off code from another node, or an API token.
 pub(super) async fn sign_in(
-    State(node): State<Arc<Node>>,
+    State(node): State<Arc<LocalMember>>,
     Extension(connection): Extension<Connection>,
     Extension(codes): Extension<Arc<SignInCodes>>,
     Extension(failed): Extension<Arc<FailedAttempts>>,

@@ -3,9 +3,10 @@
 
 use super::{Page, Visitor, html, redirect, status_of};
 use crate::http::caller::{Administrator, Operator, require_role};
-use crate::http::routes::preview::{self as previews, SOAK_S, baseline_draft, repair_request};
+use crate::http::routes::preview::{SOAK_S, baseline_draft, repair_request};
 use crate::http::routes::{
-    baseline, cluster_stop, credentials, groups, nodes, promotion, resources, rollouts, sessions, third_vote,
+    baseline, cluster_stop, credentials, groups, nodes, preview as previews, promotion, resources, rollouts,
+    sessions, third_vote,
 };
 use api::verb::Verb;
 use api::{
@@ -51,10 +52,10 @@ pub(super) async fn confirm(
     Form(form): Form<Confirmation>,
 ) -> Page {
     let (verb, revision) = (intent.verb, Revision(form.revision));
-    require_role(&visitor.node, &visitor.session.actor, verb.entry().role, &api::json_name(verb))?;
+    require_role(&visitor.api.node, &visitor.session.actor, verb.entry().role, &api::json_name(verb))?;
     let intent = Intent { reason: form.reason.trim().to_owned(), ..intent };
     let conflict = |text: &str| Problem::new(ProblemKind::Conflict, text);
-    let problem = if revision < visitor.node.state().requested {
+    let problem = if revision < visitor.api.node.state().requested {
         conflict("The cluster changed after the preview, so nothing was done. Review the updated preview.")
     } else if verb.is_irreversible() && form.typed.trim() != intent.subject {
         conflict(&format!("Type {} to continue.", intent.subject))
@@ -63,7 +64,7 @@ pub(super) async fn confirm(
     } else {
         match expected_revision::scope(revision, make_change(&visitor, &intent)).await {
             Ok(changed) => {
-                visitor.node.catch_up(Revision(changed.revision)).await;
+                visitor.api.node.catch_up(Revision(changed.revision)).await;
                 return Ok(redirect(page_after(verb)));
             }
             Err(ApiError(problem)) => problem,
@@ -86,7 +87,7 @@ fn page_after(verb: Verb) -> &'static str {
 
 /// Executes a change. The caller must have checked the role that the verb requires.
 async fn make_change(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
-    let (state, actor, subject) = (visitor.state(), &visitor.session.actor, Path(intent.subject.clone()));
+    let (actor, subject) = (&visitor.session.actor, Path(intent.subject.clone()));
     let (operator, administrator) = (Operator(actor.clone()), Administrator(actor.clone()));
     let (group, name) = intent.subject.split_once('/').unwrap_or_default();
     let resource = |verb| Path((group.to_owned(), name.to_owned(), verb));
@@ -94,53 +95,57 @@ async fn make_change(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
     match intent.verb {
         Verb::Move => {
             let request = MoveRequest { to: Some(parse(&intent.to)?), ..MoveRequest::default() };
-            groups::relocate(state, operator, subject, Body(request)).await
+            groups::relocate(visitor.state(), operator, subject, Body(request)).await
         }
         Verb::Promote => {
             let request = PromoteRequest { on: parse(&intent.to)?, accept_data_loss: true, dry_run: false };
-            promotion::promote(state, administrator, subject, Body(request)).await
+            promotion::promote(visitor.state(), administrator, subject, Body(request)).await
         }
-        Verb::Online => groups::online(state, operator, subject).await,
-        Verb::Offline => groups::offline(state, operator, subject).await,
+        Verb::Online => groups::online(visitor.state(), operator, subject).await,
+        Verb::Offline => groups::offline(visitor.state(), operator, subject).await,
         Verb::MaintenanceOn | Verb::MaintenanceOff => match subject.is_empty() {
-            true => groups::maintenance_of_all(state, operator, maintenance).await,
-            false => groups::maintenance(state, operator, subject, maintenance).await,
+            true => groups::maintenance_of_all(visitor.state(), operator, maintenance).await,
+            false => groups::maintenance(visitor.state(), operator, subject, maintenance).await,
         },
-        Verb::ClusterStop => cluster_stop::stop_cluster(state, operator).await,
-        Verb::ClusterStart => cluster_stop::start_cluster(state, operator).await,
-        Verb::Clear => resources::act(state, operator, resource(ResourceVerb::Clear)).await,
-        Verb::Restart => resources::act(state, operator, resource(ResourceVerb::Restart)).await,
-        Verb::Fail => resources::act(state, operator, resource(ResourceVerb::Fail)).await,
-        Verb::Drain => nodes::drain(state, operator, subject).await,
-        Verb::Pause => nodes::pause(state, operator, subject).await,
-        Verb::Resume => nodes::resume(state, operator, subject).await,
-        Verb::ConfirmDown => nodes::confirm_down(state, administrator, subject).await,
-        Verb::Evict => nodes::evict(state, administrator, subject).await,
+        Verb::ClusterStop => cluster_stop::stop_cluster(visitor.state(), operator).await,
+        Verb::ClusterStart => cluster_stop::start_cluster(visitor.state(), operator).await,
+        Verb::Clear => resources::act(visitor.state(), operator, resource(ResourceVerb::Clear)).await,
+        Verb::Restart => resources::act(visitor.state(), operator, resource(ResourceVerb::Restart)).await,
+        Verb::Fail => resources::act(visitor.state(), operator, resource(ResourceVerb::Fail)).await,
+        Verb::Drain => nodes::drain(visitor.state(), operator, subject).await,
+        Verb::Pause => nodes::pause(visitor.state(), operator, subject).await,
+        Verb::Resume => nodes::resume(visitor.state(), operator, subject).await,
+        Verb::ConfirmDown => nodes::confirm_down(visitor.state(), administrator, subject).await,
+        Verb::Evict => nodes::evict(visitor.state(), administrator, subject).await,
         Verb::Repair => start_rollout(visitor, repair_request(intent)).await,
-        Verb::RolloutPause => rollouts::control(state, operator, Path("pause".to_owned())).await,
-        Verb::RolloutResume => rollouts::control(state, operator, Path("resume".to_owned())).await,
-        Verb::RolloutAbort => rollouts::control(state, operator, Path("abort".to_owned())).await,
+        Verb::RolloutPause => rollouts::control(visitor.state(), operator, Path("pause".to_owned())).await,
+        Verb::RolloutResume => rollouts::control(visitor.state(), operator, Path("resume".to_owned())).await,
+        Verb::RolloutAbort => rollouts::control(visitor.state(), operator, Path("abort".to_owned())).await,
         Verb::Capture | Verb::Raise | Verb::Waive | Verb::Rollback => change_baseline(visitor, intent).await,
         Verb::SetThirdVote => {
             let credentials = Some(intent.credentials.clone()).filter(|path| !path.is_empty());
-            third_vote::set(state, administrator, Body(TiebreakerRequest { place: subject.0, credentials }))
-                .await
+            third_vote::set(
+                visitor.state(),
+                administrator,
+                Body(TiebreakerRequest { place: subject.0, credentials }),
+            )
+            .await
         }
-        Verb::ClearThirdVote => third_vote::clear(state, administrator).await,
-        Verb::Revoke => credentials::revoke(state, administrator, subject).await,
-        Verb::EndSessions => sessions::end_sessions(state, administrator).await,
+        Verb::ClearThirdVote => third_vote::clear(visitor.state(), administrator).await,
+        Verb::Revoke => credentials::revoke(visitor.state(), administrator, subject).await,
+        Verb::EndSessions => sessions::end_sessions(visitor.state(), administrator).await,
     }
 }
 
 async fn start_rollout(visitor: &Visitor, request: RolloutRequest) -> ApiResult<Changed> {
     let operator = Operator(visitor.session.actor.clone());
     let Json(started) = rollouts::start(visitor.state(), visitor.manager(), operator, Body(request)).await?;
-    Ok(Json(Changed { revision: visitor.node.state().revision.0, text: started.text }))
+    Ok(Json(Changed { revision: visitor.api.node.state().revision.0, text: started.text }))
 }
 
 async fn change_baseline(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
     let actor = &visitor.session.actor;
-    let draft = baseline_draft(&visitor.node, visitor.components.clone(), actor.clone(), intent).await?;
+    let draft = baseline_draft(&visitor.api.node, visitor.components.clone(), actor.clone(), intent).await?;
     let install = BaselineInstall {
         signed: SignedText { text: draft.text, signatures: Vec::new() },
         cluster_signs: true,

@@ -22,7 +22,7 @@ pub(super) async fn show_version(visitor: Visitor, version: Path<String>) -> Pag
     let info = all.into_iter().find(|info| info.version == shown.version);
     let info = info.ok_or_else(|| not_found(&format!("version {}", shown.version)))?;
     let previous = match shown.version.checked_sub(1) {
-        Some(previous) => version_text(&visitor.node.state(), previous).await.ok(),
+        Some(previous) => version_text(&visitor.api.node.state(), previous).await.ok(),
         None => None,
     };
     let frame = visitor.frame();
@@ -32,7 +32,7 @@ pub(super) async fn show_version(visitor: Visitor, version: Path<String>) -> Pag
 
 pub(super) async fn review_rollback(visitor: Visitor, version: Path<String>) -> Page {
     let user = visitor.as_administrator(PAGE)?;
-    let revision = state_with_history(&visitor.node)?.revision.0;
+    let revision = state_with_history(&visitor.api.node)?.revision.0;
     let Json(shown) = config_versions::show_version(visitor.state(), user, version).await?;
     Ok(review_draft(&visitor, Draft::new(shown.text, revision)).await)
 }

@@ -1,16 +1,16 @@
 //! One node's part of a support report.
 
 use super::archive::Archive;
+use crate::http::ApiState;
 use crate::http::routes::events::own_events;
 use crate::http::routes::status::with_baseline;
 use crate::logs::{Limits, LogRequest, READ_TIMEOUT, journal, read_local_logs};
 use api::{EventQuery, LogLine, ReportQuery};
 use model::stored::{EventRecord, PROTOCOL, SoftwareVersion};
-use node_runtime::Node;
+use node_runtime::member::LocalMember;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::io;
-use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The number of events from each node.
@@ -37,17 +37,18 @@ pub(in crate::http) struct NodeReport {
 
 impl NodeReport {
     pub(super) async fn collect_locally(
-        node: &Arc<Node>,
+        api: &ApiState,
         manager: &component_manager::Node,
         query: ReportQuery,
     ) -> Self {
-        let status = with_baseline(node_runtime::status::status(node).await, manager);
+        let status = with_baseline(node_runtime::status::status(&api.overview).await, manager);
         let mut report = Self::default();
         // The event log has a lock that real-time threads take, so it must not be read at normal priority.
-        let reader = node.clone();
+        let reader = api.clone();
         let collected = scheduling::run_at_low_real_time(move || {
-            let events = own_events(&reader, EventQuery { limit: Some(EVENTS_MAX), ..EventQuery::default() });
-            (serde_json::to_value(status).ok(), describe_system(&reader), events)
+            let events =
+                own_events(&reader.node, EventQuery { limit: Some(EVENTS_MAX), ..EventQuery::default() });
+            (serde_json::to_value(status).ok(), describe_system(&reader.node), events)
         });
         match collected.await {
             Ok((status, system, events)) => {
@@ -57,12 +58,12 @@ impl NodeReport {
             Err(error) => report.missing.push(format!("could not read the events: {error}")),
         }
         if !query.without_logs {
-            report.collect_logs(node).await;
+            report.collect_logs(api).await;
         }
         report
     }
 
-    async fn collect_logs(&mut self, node: &Node) {
+    async fn collect_logs(&mut self, api: &ApiState) {
         match journal::read_unit("steadfast.service", None, DAEMON_LOG_LIMITS, Instant::now() + READ_TIMEOUT)
             .await
         {
@@ -73,7 +74,7 @@ impl NodeReport {
             }
             Err(why) => self.missing.push(format!("could not read the daemon's journal: {why}")),
         }
-        match read_local_logs(node, LogRequest { lines: RESOURCE_LINES_MAX, ..LogRequest::default() }).await {
+        match read_local_logs(api, LogRequest { lines: RESOURCE_LINES_MAX, ..LogRequest::default() }).await {
             Ok(logs) => {
                 self.resource_logs = logs.lines;
                 self.missing.extend(logs.warnings);
@@ -112,7 +113,7 @@ fn format_line(time: Option<&str>, text: &str) -> String {
 }
 
 /// Describes the software and the node configuration. The values come from the parsed file, so comments are omitted.
-fn describe_system(node: &Node) -> Value {
+fn describe_system(node: &LocalMember) -> Value {
     let (config, kernel) = (&node.config, rustix::system::uname());
     let release = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
     let distribution = release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="));

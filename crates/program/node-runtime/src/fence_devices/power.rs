@@ -1,8 +1,9 @@
 //! Powers a node off and on again with one power fence device.
 
 use super::error::FencingError;
-use super::{devices, records};
-use crate::node::Node;
+use super::{FenceDevices, records};
+use crate::fence_devices;
+use crate::member::LocalMember;
 use fencing::{Device, FenceError};
 use model::stored::{BootRecord, FencingChange};
 use model::{AbsolutePath, NodeId, NodeName};
@@ -32,8 +33,12 @@ pub(crate) struct PoweredOff {
 }
 
 /// Rejects a device that is known not to control this node.
-pub(crate) fn require_trust(node: &Node, id: NodeId, path: &AbsolutePath) -> Result<(), FencingError> {
-    match node.leading.fences.distrust_reason(&node.state(), id, path) {
+pub(crate) fn require_trust(
+    fences: &FenceDevices,
+    id: NodeId,
+    path: &AbsolutePath,
+) -> Result<(), FencingError> {
+    match fences.distrust_reason(&fences.node.state(), id, path) {
         Some(reason) => Err(FencingError::Distrusted { path: path.clone(), reason }),
         None => Ok(()),
     }
@@ -41,7 +46,7 @@ pub(crate) fn require_trust(node: &Node, id: NodeId, path: &AbsolutePath) -> Res
 
 /// Fences a node with the device that was read from `path`.
 pub(crate) async fn power_off(
-    node: &Node,
+    node: &LocalMember,
     id: NodeId,
     path: &AbsolutePath,
     device: Device,
@@ -52,7 +57,7 @@ pub(crate) async fn power_off(
     }
     let state = node.state();
     let record = state.nodes.get(&id).ok_or(FencingError::Evicted)?;
-    if let Some(reason) = devices::missing_sbd(record, &device) {
+    if let Some(reason) = fence_devices::missing_sbd(record, &device) {
         return Err(FencingError::MissingSbd { path: path.clone(), reason });
     }
     let boot_id = state.fencing.get(&id).and_then(|fencing| fencing.boot.as_ref()?.boot_id.clone());
@@ -74,7 +79,7 @@ pub(crate) async fn power_off(
 }
 
 impl PoweredOff {
-    pub(crate) fn log_fenced(&self, node: &Node, reason: &str) {
+    pub(crate) fn log_fenced(&self, node: &LocalMember, reason: &str) {
         let (agent, reason) = (self.device.agent().to_owned(), reason.to_owned());
         node.log.raise(events::NodeFenced { node: self.name.clone(), agent, reason });
     }
@@ -90,10 +95,10 @@ impl PoweredOff {
     }
 
     /// Powers the node on. A failure raises an alarm.
-    pub(crate) async fn restore_power(self, node: &Arc<Node>) -> Result<(), FenceError> {
+    pub(crate) async fn restore_power(self, fences: &Arc<FenceDevices>) -> Result<(), FenceError> {
         let Err(error) = self.device.restore_power().await else { return Ok(()) };
         let change = FencingChange::PowerOnFailed { device: self.path, problem: error.to_string() };
-        records::record_eventually(node, self.id, change);
+        records::record_eventually(fences, self.id, change);
         Err(error)
     }
 }

@@ -1,36 +1,37 @@
-//! [`Node`]: the state that the daemon's tasks share.
+//! [`LocalMember`]: this node as a member of its cluster. It provides the identity, the database, the state of the other
+//! members and requests to them, and knows nothing of resources, leases or plans.
 //!
-//! Tasks read and write this state, wake each other through it, and also call functions of each other's modules.
 //! Synchronous locks are never held across an `await`. The `tokio` mutexes are, because they serialize whole
 //! operations.
 
+mod hand_over;
 pub mod obstacle;
 mod peer_calls;
+pub(crate) mod phase;
 pub mod quorum;
+mod runtime_state;
+pub(crate) mod sightings;
+pub(crate) mod write;
 
 use crate::config::Config;
-use crate::force::SoleVoterConfirmation;
-use crate::heartbeat::{HeartbeatState, Sockets};
-use crate::leading::LeaderState;
-use crate::running::LocalResources;
-use crate::tiebreaker::TiebreakerState;
+use crate::leader_state::LeaderState;
+use crate::vote_state::TiebreakerState;
 use membership::datagram::Key;
 use membership::incarnation::Incarnations;
 use membership::peers::PeerTable;
 use membership::timers::{TRANSITION_PERIOD, Timers};
 use model::desired::Profile;
-use model::stored::{ClusterState, Hello, Identity, MemberHint};
+use model::stored::{ClusterState, Identity, MemberHint};
 use model::{Incarnation, Moment, NodeId, NodeName};
-use monitor_supervisor::{Monitors, Program, RuntimeDirs};
-use node_data::DataDir;
-use node_data::EventLog;
-use node_data::PlanRecord;
+use node_data::idle::Idle;
+use node_data::{DataDir, EventLog};
 use nonpoison::{Mutex, RwLock};
 use obstacle::MembershipObstacle;
 use peer_network::tls::{self, TlsError};
 use peer_network::{Links, MemberDirectory};
 use rustls::ServerConfig;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -40,8 +41,8 @@ use tokio::sync::{Notify, watch};
 /// The database engine on the Tokio runtime.
 pub type NodeEngine = Engine<Tokio>;
 
-/// The state that the daemon's tasks share.
-pub struct Node {
+/// This node as a member of its cluster.
+pub struct LocalMember {
     /// The node configuration.
     pub config: Config,
     /// The data directory.
@@ -49,145 +50,102 @@ pub struct Node {
     /// The incarnations that have used this data directory, with the current one last.
     pub incarnation_history: Vec<Incarnation>,
     pub log: EventLog,
-    /// The plans that this node made.
-    pub plan_record: PlanRecord,
-    /// The outage history of the groups.
-    pub outages: crate::outages::OutageHistory,
-    /// The resource monitors.
-    pub monitors: Monitors,
-    /// The resources that run here.
-    pub running: LocalResources,
-    /// The leader's state.
-    pub leading: LeaderState,
-    /// The forecast and its alarms.
-    pub(crate) forecaster: crate::forecast::Forecaster,
-    /// The open incidents, and the events that wait to be added to them.
-    pub(crate) notifier: crate::hooks::incidents::Notifier,
-    /// Set once, when a graceful shutdown begins and the groups are to leave this node.
-    pub is_leaving: AtomicBool,
-    /// The progress of a graceful shutdown.
-    pub shutdown: crate::running::shutdown::ShutdownProgress,
     pub members: MemberDirectory,
     /// The connections to the other members.
     pub links: Links,
-    /// The private key with which this node joins, and the certificate that it presents until then.
-    pub join_key: tls::authority::CertificateAndKey,
     /// The identity of this node in its cluster; changes at `init`, at `join`, and when it is evicted.
     pub identity: watch::Sender<Option<Arc<Identity>>>,
     /// The certificate and rules of the TLS listener.
     pub listener: watch::Sender<Arc<ServerConfig>>,
     /// The obstacle that keeps this node from participating in the cluster, if there is one.
     pub obstacle: watch::Sender<MembershipObstacle>,
-    /// Serializes `init`, `join` and `quorum force`.
-    pub bootstrap_lock: tokio::sync::Mutex<()>,
     /// Serializes Raft membership changes and leadership transfers.
     pub membership_lock: tokio::sync::Mutex<()>,
-    /// The heartbeat sockets of this node's networks.
-    pub sockets: Sockets,
-    /// The state of the heartbeat task.
-    pub(crate) heartbeats: HeartbeatState,
     /// Notified when the engine supervisor should re-evaluate whether the engine must run.
     pub engine_wakeup: Notify,
-    /// The latest hello from the witness.
-    pub witness_hello: watch::Sender<Option<Hello>>,
     /// The state of a tiebreaker that has no process.
-    pub tiebreaker: TiebreakerState,
+    pub vote: TiebreakerState,
     /// The confirmation that a sole voter needs before it elects itself.
     pub confirmation: SoleVoterConfirmation,
-    /// Notified when a member may not have received this node's hello yet.
-    pub hello_wakeup: Notify,
-    /// The members that did not respond to the latest round of hellos.
-    pub unanswered_hellos: watch::Sender<BTreeSet<NodeId>>,
-    /// Notified when the daemon is to shut down gracefully and execute the installed binary.
-    pub restart_requested: Notify,
-    /// Set once, when the daemon is about to exit, so that the engine is not restarted.
-    pub is_exiting: AtomicBool,
+    /// Slows down the periodic checks of an idle cluster.
+    pub idle: Idle,
+    pub(crate) liveness: sightings::LivenessState,
+    pub(crate) runtime_states: runtime_state::RuntimeStates,
+    run_dir: PathBuf,
+    /// Shows which members are shutting down, so that leadership is not transferred to them.
+    leading: Arc<LeaderState>,
+    /// The end of this node's lease. It only selects the route of a write, and protects nothing.
+    lease_expiry: Mutex<Moment>,
     engine: RwLock<Option<NodeEngine>>,
     peers: Mutex<PeerTable>,
     incarnations: Mutex<Incarnations>,
     timers: RwLock<Timers>,
     /// The timers before the last profile change, and the time until which other members may still use them.
     previous_timers: Mutex<Option<(Timers, Moment)>>,
-    /// The measurements that the profile `dedicated` requires.
-    pub(crate) requirements: crate::requirements::RequirementWatch,
     /// The cached heartbeat key, with the identity from which it was decoded.
     heartbeat_key: Mutex<Option<(Arc<Identity>, Key)>>,
 }
 
-impl std::fmt::Debug for Node {
+impl std::fmt::Debug for LocalMember {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Node({})", self.config.node)
+        write!(f, "LocalMember({})", self.config.node)
     }
 }
 
-/// Creates the monitors. Their runtime directories use the first incarnation, a permanent ID of the data directory.
-fn create_monitors(config: &Config, first_incarnation: Incarnation, log: EventLog) -> Monitors {
-    let dirs = RuntimeDirs::of_node(config.node.as_str(), &config.socket, &first_incarnation.to_string());
-    Monitors::new(dirs, Program::built_in(), Program::plugin_host(), move |event| {
-        log.raise(event);
-    })
-}
-
-/// Generates the key with which a node joins, and the TLS configuration with which it listens until then.
-fn create_join_identity(
-    config: &Config,
-) -> Result<(tls::authority::CertificateAndKey, Arc<ServerConfig>), TlsError> {
-    let join_key = tls::authority::generate_self_signed(&config.node)?;
-    let listener = tls::serve::non_member_config(&join_key.certificate, &join_key.key)?;
-    Ok((join_key, listener))
-}
-
-impl Node {
+impl LocalMember {
     /// Creates a node that is not a member of any cluster yet.
-    pub fn new(
+    pub(crate) fn new(
         config: Config,
         dir: DataDir,
         history: Vec<Incarnation>,
-        (log, plan_record): (EventLog, PlanRecord),
-    ) -> Result<Arc<Self>, TlsError> {
-        let (join_key, listener) = create_join_identity(&config)?;
+        log: EventLog,
+        run_dir: PathBuf,
+        listener: Arc<ServerConfig>,
+        leading: Arc<LeaderState>,
+    ) -> Arc<Self> {
         let timers = Timers::for_profile(Profile::Default);
         let incarnation = history.last().copied().unwrap_or(Incarnation([0; 8]));
-        Ok(Arc::new(Self {
-            monitors: create_monitors(&config, history.first().copied().unwrap_or(incarnation), log.clone()),
+        Arc::new(Self {
+            idle: Idle::default(),
+            liveness: sightings::LivenessState::default(),
+            runtime_states: runtime_state::RuntimeStates::default(),
+            run_dir,
+            leading,
+            lease_expiry: Mutex::default(),
             listener: watch::Sender::new(listener),
-            running: LocalResources::new(&config),
-            leading: LeaderState::default(),
-            outages: crate::outages::OutageHistory::default(),
-            forecaster: crate::forecast::Forecaster::default(),
-            notifier: crate::hooks::incidents::Notifier::default(),
-            is_leaving: AtomicBool::new(false),
-            shutdown: crate::running::shutdown::ShutdownProgress::default(),
             members: MemberDirectory::default(),
             links: Links::new(config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect(), incarnation),
-            join_key,
             identity: watch::Sender::new(None),
             obstacle: watch::Sender::new(MembershipObstacle::default()),
-            bootstrap_lock: tokio::sync::Mutex::default(),
             membership_lock: tokio::sync::Mutex::default(),
-            sockets: Arc::new(config.endpoints.iter().map(|_| Mutex::default()).collect()),
-            heartbeats: HeartbeatState::default(),
             engine_wakeup: Notify::new(),
-            witness_hello: watch::Sender::new(None),
-            tiebreaker: TiebreakerState::default(),
+            vote: TiebreakerState::default(),
             confirmation: SoleVoterConfirmation::default(),
-            hello_wakeup: Notify::new(),
-            unanswered_hellos: watch::Sender::default(),
-            restart_requested: Notify::new(),
-            is_exiting: AtomicBool::new(false),
             engine: RwLock::new(None),
             peers: Mutex::new(PeerTable::new(timers.silence)),
             incarnations: Mutex::new(Incarnations::new(timers.contest, timers.heartbeat)),
             timers: RwLock::new(timers),
             previous_timers: Mutex::default(),
-            requirements: crate::requirements::RequirementWatch::default(),
             heartbeat_key: Mutex::default(),
             config,
             dir: Arc::new(dir),
             incarnation_history: history,
             log,
-            plan_record,
-        }))
+        })
+    }
+
+    /// The directory for files that must not survive a reboot.
+    pub(crate) fn run_dir(&self) -> &Path {
+        &self.run_dir
+    }
+
+    /// Whether a member's daemon is shutting down. Only the leader knows.
+    pub(crate) fn is_leaving(&self, id: NodeId) -> bool {
+        self.leading.is_leaving(id)
+    }
+
+    pub(crate) fn set_lease_expiry(&self, expiry: Moment) {
+        *self.lease_expiry.lock() = expiry;
     }
 
     /// The current incarnation of the daemon.
@@ -275,7 +233,7 @@ impl Node {
 
     /// The database with runtime names, by which the runner, the monitors and the outage history know the groups.
     pub fn runtime_state(&self) -> Arc<ClusterState> {
-        self.running.runtime_states.translate(self.state())
+        self.runtime_states.translate(self.state())
     }
 
     /// The leader, as far as this node knows.
@@ -331,7 +289,7 @@ impl Node {
 
     /// Whether a member is up: it is this node, its heartbeats arrive, or it is a tiebreaker that passed its check.
     pub fn is_up(&self, id: NodeId) -> bool {
-        Some(id) == self.id() || self.peers(|peers| peers.is_up(id)) || self.tiebreaker.is_up(id)
+        Some(id) == self.id() || self.peers(|peers| peers.is_up(id)) || self.vote.is_up(id)
     }
 
     /// Whether heartbeats from another node arrive on one of its networks.
@@ -362,4 +320,15 @@ impl Node {
             self.other_members().into_iter().map(|member| (member.id, member.endpoints.len())).collect();
         self.peers(|peers| peers.set_members(&others));
     }
+}
+
+/// Determines whether a sole voter may elect itself.
+#[derive(Debug, Default)]
+pub struct SoleVoterConfirmation {
+    /// A member has confirmed this incarnation, or an administrator has forced quorum.
+    pub is_given: AtomicBool,
+    /// This node is the sole voter and is waiting for confirmation.
+    pub is_awaited: AtomicBool,
+    /// Held while the database is rewritten, so that the engine does not open it.
+    pub rewriting: tokio::sync::Mutex<()>,
 }

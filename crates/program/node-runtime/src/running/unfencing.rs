@@ -2,13 +2,12 @@
 //!
 //! A storage fence needs `on` even while it reports "on". The registration survives a reboot, but the agent's copy of
 //! the key, which this node needs to fence another, is under `/run`. Also, a disk that is added to the device file is
-//! not registered. `on` therefore runs once after each start of the daemon and each change of the file. The `storage`
-//! module explains why this cannot undo a fence.
+//! not registered. `on` therefore runs once after each start of the daemon and each change of the file. The module
+//! `leading::fencing::storage` explains why this cannot undo a fence.
 
-use super::error::{RegisterError, UnfenceError};
-use super::{devices, records};
-use crate::node::Node;
-use crate::running::{now, with_runner};
+use super::{LocalResources, now, with_runner};
+use crate::fence_devices::error::{RegisterError, UnfenceError};
+use crate::fence_devices::{self, SBD_PID_FILE, records};
 use fencing::{Device, Power};
 use model::stored::{FenceDeviceCheck, FencingChange};
 use model::{AbsolutePath, NodeId};
@@ -19,9 +18,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
-
-/// The PID file that the unit of `sbd` must specify.
-pub(super) const SBD_PID_FILE: &str = "/run/sbd.pid";
 
 /// The interval at which `sbd` and the list of devices are polled. The status of a device is cached for as long.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,7 +35,7 @@ const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state of this node as a target.
 #[derive(Debug, Default)]
-pub struct FenceTarget {
+pub(crate) struct FenceTarget {
     /// Whether `sbd` runs here.
     pub(crate) runs_sbd: AtomicBool,
     /// The registration for each storage fence device. Locked while an agent runs.
@@ -56,13 +52,14 @@ struct Registration {
 }
 
 /// Keeps this node unfenced, and its `sbd` status current. Never returns.
-pub async fn maintain_unfenced(node: Arc<Node>) {
+pub(crate) async fn maintain_unfenced(running: Arc<LocalResources>) {
+    let node = &running.node;
     let (mut checked, mut due, mut failing_since) = (Vec::new(), Instant::now(), None);
     loop {
         clock::next_tick(POLL_INTERVAL).await;
         let paths = node.state().spec.fence_devices(node.name()).to_vec();
         let runs_sbd = !paths.is_empty() && runs_sbd().await;
-        node.running.fence_target.runs_sbd.store(runs_sbd, Ordering::Relaxed);
+        running.fence_target.runs_sbd.store(runs_sbd, Ordering::Relaxed);
         // After a restore, `on` could reconnect an old node that the old cluster has fenced.
         let may_unfence = node.quorum().has && !node.state().awaits_old_nodes();
         let Some(me) = node.id().filter(|_| !paths.is_empty() && may_unfence) else {
@@ -74,11 +71,17 @@ pub async fn maintain_unfenced(node: Arc<Node>) {
         }
         let mut has_failed = false;
         for path in &paths {
-            let problem = unfence_with_device(&node, me, path).await.err().map(|error| error.to_string());
+            let problem = unfence_with_device(&running, me, path).await.err().map(|error| error.to_string());
             has_failed |= problem.is_some();
             if problem.is_none() || failing_since.is_some_and(|since: Instant| since.elapsed() > ALARM_DELAY)
             {
-                devices::record_check(&node, me, path, FenceDeviceCheck { timeout_ms: None, problem }).await;
+                fence_devices::record_check(
+                    &running.fences,
+                    me,
+                    path,
+                    FenceDeviceCheck { timeout_ms: None, problem },
+                )
+                .await;
             }
         }
         failing_since = has_failed.then(|| failing_since.unwrap_or_else(Instant::now));
@@ -94,10 +97,11 @@ async fn runs_sbd() -> bool {
 }
 
 /// Ensures that this node has access to its storage. Called before every start of a resource.
-pub(crate) async fn unfence(node: &Arc<Node>) -> Result<(), UnfenceError> {
+pub(crate) async fn unfence(running: &Arc<LocalResources>) -> Result<(), UnfenceError> {
+    let node = &running.node;
     let (state, Some(me)) = (node.state(), node.id()) else { return Ok(()) };
     for path in state.spec.fence_devices(node.name()) {
-        if let Err(error @ UnfenceError::Fenced(..)) = unfence_with_device(node, me, path).await {
+        if let Err(error @ UnfenceError::Fenced(..)) = unfence_with_device(running, me, path).await {
             return Err(error);
         }
     }
@@ -106,14 +110,18 @@ pub(crate) async fn unfence(node: &Arc<Node>) -> Result<(), UnfenceError> {
 
 /// Runs `on` of a storage fence if that is needed. Does nothing for other devices, whose files need not be on this
 /// node.
-async fn unfence_with_device(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) -> Result<(), UnfenceError> {
+async fn unfence_with_device(
+    running: &Arc<LocalResources>,
+    me: NodeId,
+    path: &AbsolutePath,
+) -> Result<(), UnfenceError> {
     let Ok(device) = Device::read(path.as_path()).await else { return Ok(()) };
     if !device.needs_unfencing().await {
         return Ok(());
     }
-    let mut registrations = node.running.fence_target.registrations.lock().await;
+    let mut registrations = running.fence_target.registrations.lock().await;
     // An announcement is left over if the caller was cancelled.
-    let is_announced = node.state().fencing.get(&me).is_some_and(|record| record.unfencing);
+    let is_announced = running.node.state().fencing.get(&me).is_some_and(|record| record.unfencing);
     let current =
         registrations.get(path).filter(|known| known.modified == device.modified() && !is_announced);
     if current.is_some_and(|known| known.checked_at.elapsed() < POLL_INTERVAL) {
@@ -123,13 +131,13 @@ async fn unfence_with_device(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) 
     let outdated = |error| UnfenceError::Outdated(path.clone(), error);
     match device.query_power().await.map_err(|error| fenced(error.into()))? {
         Power::On if current.is_some() => {}
-        Power::On if !node.state().supports_protocol(3) && !is_idle(node) => {
+        Power::On if !running.node.state().supports_protocol(3) && !is_idle(running) => {
             return Err(outdated(RegisterError::NotIdle));
         }
-        Power::On => register(node, me, &device).await.map_err(outdated)?,
+        Power::On => register(running, me, &device).await.map_err(outdated)?,
         Power::Off => {
-            wait_for_clean_up(node).await;
-            register(node, me, &device).await.map_err(fenced)?;
+            wait_for_clean_up(running).await;
+            register(running, me, &device).await.map_err(fenced)?;
         }
     }
     registrations
@@ -138,23 +146,23 @@ async fn unfence_with_device(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) 
 }
 
 /// Announces `on` in the database, and runs it unless a group that was revoked before the announcement still runs here.
-async fn register(node: &Arc<Node>, me: NodeId, device: &Device) -> Result<(), RegisterError> {
+async fn register(running: &Arc<LocalResources>, me: NodeId, device: &Device) -> Result<(), RegisterError> {
     let announce = async |in_progress| {
-        records::record_change(node, me, FencingChange::Unfencing { in_progress })
+        records::record_change(&running.fences, me, FencingChange::Unfencing { in_progress })
             .await
             .map_err(RegisterError::from)
     };
-    if !runs_only_under_lease(node) {
+    if !runs_only_under_lease(running) {
         return Err(RegisterError::UnleasedResources);
     }
     announce(true).await?;
-    let (state, deadline) = (node.state(), Instant::now() + CLEAN_UP_TIMEOUT);
+    let (state, deadline) = (running.node.state(), Instant::now() + CLEAN_UP_TIMEOUT);
     let is_visible =
         !state.supports_protocol(3) || state.fencing.get(&me).is_some_and(|record| record.unfencing);
-    while !node.running.has_applied(state.revision) && Instant::now() < deadline {
+    while !running.has_applied(state.revision) && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let result = match is_visible && node.running.has_applied(state.revision) && runs_only_under_lease(node) {
+    let result = match is_visible && running.has_applied(state.revision) && runs_only_under_lease(running) {
         true => device.switch_on().await.map_err(RegisterError::from),
         false => Err(RegisterError::UnleasedResources),
     };
@@ -163,20 +171,20 @@ async fn register(node: &Arc<Node>, me: NodeId, device: &Device) -> Result<(), R
 
 /// Whether all resources are stopped or have a valid lease. A file system that is still mounted from before the fence
 /// must not regain access to its disk.
-fn runs_only_under_lease(node: &Arc<Node>) -> bool {
-    with_runner(node, |runner| runner.runs_only_under_lease(now())) == Some(true)
+fn runs_only_under_lease(running: &Arc<LocalResources>) -> bool {
+    with_runner(running, |runner| runner.runs_only_under_lease(now())) == Some(true)
 }
 
-async fn wait_for_clean_up(node: &Arc<Node>) {
+async fn wait_for_clean_up(running: &Arc<LocalResources>) {
     let deadline = Instant::now() + CLEAN_UP_TIMEOUT;
-    while !runs_only_under_lease(node) && Instant::now() < deadline {
+    while !runs_only_under_lease(running) && Instant::now() < deadline {
         tokio::time::sleep(execution::fencing::POLL_INTERVAL).await;
     }
 }
 
 /// Whether no resource runs here. One that is starting waits for [`unfence`], unless an earlier call has succeeded.
-fn is_idle(node: &Node) -> bool {
-    node.running.report(0).is_some_and(|report| {
+fn is_idle(running: &LocalResources) -> bool {
+    running.report(0).is_some_and(|report| {
         let mut resources = report.groups.values().flat_map(|copy| copy.resources.values());
         resources.all(|resource| matches!(resource.state, State::Offline | State::Starting))
     })

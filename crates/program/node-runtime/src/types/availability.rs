@@ -5,14 +5,13 @@
 //! written only when it changes. It has the status of each registered type, and those of the other configured types
 //! that are unusable.
 
-use crate::node::Node;
-use crate::node::obstacle::MembershipObstacle;
+use super::TypeDirectory;
+use crate::member::obstacle::MembershipObstacle;
 use crate::used_types::UsedTypes;
 use model::TypeName;
 use model::desired::ClusterSpec;
 use model::stored::{Actor, Command, TypeProblem};
-use monitor_supervisor::TypeAvailabilityMap;
-use node_data::clock;
+use monitor_supervisor::{Monitors, TypeAvailabilityMap};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,12 +36,13 @@ const REASON_CHARS_MAX: usize = 500;
 const TYPES_MAX: usize = 1_000;
 
 /// Reconciles the plug-in monitors and this node's record of resource types. Never returns.
-pub(crate) async fn reconcile_types(node: Arc<Node>) {
-    let mut changes = node.monitors.subscribe_availability();
+pub(crate) async fn reconcile_types(type_directory: Arc<TypeDirectory>) {
+    let node = &type_directory.node;
+    let mut changes = type_directory.monitors.subscribe_availability();
     let mut cache = TypeCache::default();
     loop {
         tokio::select! {
-            () = clock::next_poll(POLL_INTERVAL) => {}
+            () = node.idle.next_poll(POLL_INTERVAL) => {}
             // The sender lives as long as the node. A monitor that is back makes all of its types usable again.
             _ = changes.changed() => cache.checked_at = None,
         }
@@ -51,9 +51,11 @@ pub(crate) async fn reconcile_types(node: Arc<Node>) {
             continue;
         }
         let state = node.state();
-        node.monitors.register(&state.spec.types);
-        let Some((id, record)) = node.id().and_then(|id| Some((id, state.nodes.get(&id)?))) else { continue };
-        let mut types = cache.types(&node, &state.spec).await;
+        type_directory.monitors.register(&state.spec.types);
+        let Some((id, record)) = node.id().and_then(|id| Some((id, state.nodes.get(&id)?))) else {
+            continue;
+        };
+        let mut types = cache.types(&type_directory.monitors, &state.spec).await;
         // Keep the previous status of a library that has not been checked yet, so that a node that has just started is
         // not assigned a group that it cannot run.
         let earlier = record.types.iter().filter(|(kind, _)| state.spec.library(kind).is_some());
@@ -88,17 +90,17 @@ impl TypeCache {
     /// The status of each type: `None` if it is usable, otherwise the problem.
     async fn types(
         &mut self,
-        node: &Node,
+        monitors: &Monitors,
         spec: &Arc<ClusterSpec>,
     ) -> BTreeMap<TypeName, Option<TypeProblem>> {
         let all = self.configured.get(spec);
         let used: BTreeSet<TypeName> = all.filter(|kind| spec.library(kind).is_none()).cloned().collect();
         let fresh = self.checked_at.is_some_and(|checked_at| checked_at.elapsed() < AGENT_CHECK_INTERVAL);
         if !fresh || used != self.used {
-            self.others = node.monitors.unusable_types(&used).await;
+            self.others = monitors.unusable_types(&used).await;
             (self.used, self.checked_at) = (used, Some(Instant::now()));
         }
-        let all = self.others.clone().into_iter().chain(node.monitors.type_availability());
+        let all = self.others.clone().into_iter().chain(monitors.type_availability());
         let problem = |problem: monitor_supervisor::TypeProblem| TypeProblem {
             reason: problem.reason.chars().take(REASON_CHARS_MAX).collect(),
             event: problem.event,

@@ -1,8 +1,7 @@
 //! The errors of fencing a node, unfencing this node and checking a device.
 
-use super::STORAGE_ONLY;
-use super::devices::WRONG_OUTLET;
-use crate::WriteError;
+use super::{STORAGE_ONLY, WRONG_OUTLET};
+use crate::member::write::WriteError;
 use fencing::FenceError;
 use model::{AbsolutePath, GroupName, NodeName, ResourceName};
 

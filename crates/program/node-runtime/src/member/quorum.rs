@@ -1,6 +1,6 @@
 //! This node's view of the quorum.
 
-use super::Node;
+use super::LocalMember;
 use model::NodeId;
 
 /// The quorum as currently seen from this node.
@@ -40,7 +40,7 @@ impl Quorum {
     }
 }
 
-impl Node {
+impl LocalMember {
     /// The quorum as currently seen from this node.
     pub fn quorum(&self) -> Quorum {
         let no_quorum =
@@ -57,5 +57,14 @@ impl Node {
         let leader = raft_status.leader.filter(|_| has_recent_quorum);
         let has = leader.is_some() && present >= needed;
         Quorum { has, votes, needed, present, missing, leader: leader.filter(|_| has) }
+    }
+}
+
+impl LocalMember {
+    /// Whether this node is the leader and has quorum.
+    pub fn is_leader(&self) -> bool {
+        let own = self.id();
+        // Called many times a second, so the more expensive quorum check runs only on the leader.
+        own.is_some() && self.leader() == own && self.quorum().leader == own
     }
 }

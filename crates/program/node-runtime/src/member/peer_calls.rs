@@ -1,13 +1,13 @@
 //! Requests to other members. Only encoding and decoding are generic, so the transport is compiled once.
 
-use super::Node;
+use super::LocalMember;
 use api::endpoint::{EncodesAs, PeerEndpoint, PeerResponse};
 use bytes::Bytes;
 use model::NodeId;
 use peer_network::CallError;
 use std::time::Duration;
 
-impl Node {
+impl LocalMember {
     /// Sends a request to a member. A response that cannot be decoded counts as no response.
     pub async fn call<Caller, Request, Response: PeerResponse>(
         &self,

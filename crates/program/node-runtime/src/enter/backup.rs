@@ -1,10 +1,11 @@
 //! Takes a backup of the cluster database, and forms a new cluster from one.
 
-use crate::node::Node;
-use crate::{enter, status};
+use super::Bootstrap;
+use crate::enter;
+use crate::member::LocalMember;
 use api::{BackupInfo, Problem, ProblemKind, RestoreResponse};
 use execution::former_members::unconfirmed_old_nodes;
-use model::stored::{Actor, Backup, ClusterState, Command};
+use model::stored::{Actor, Backup, Command};
 use node_data::clock;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ const STALE_BACKUP_ADVICE: &str =
 /// Returns a backup that contains every change acknowledged before this call, unless `allow_stale` is set.
 ///
 /// Fails if this node has no usable database or, without `allow_stale`, has no quorum.
-pub async fn take_backup(node: &Node, actor: &Actor, allow_stale: bool) -> Result<Backup, Problem> {
+pub async fn take_backup(node: &LocalMember, actor: &Actor, allow_stale: bool) -> Result<Backup, Problem> {
     let id = node.member_id()?;
     if !allow_stale {
         // A command without effect serves as a read barrier. Every protocol version has this one.
@@ -29,29 +30,17 @@ pub async fn take_backup(node: &Node, actor: &Actor, allow_stale: bool) -> Resul
         }
     }
     Backup::of_state(&node.state(), clock::wall(), actor.to_string())
-        .ok_or_else(|| Problem::new(ProblemKind::Unavailable, status::unavailable_reason(node).0))
+        .ok_or_else(|| Problem::new(ProblemKind::Unavailable, node.unavailable_reason().0))
 }
 
 /// Forms a cluster from a backup, with a new identity and this node as its only member.
 pub async fn restore_backup(
-    node: &Arc<Node>,
+    bootstrap: &Arc<Bootstrap>,
     actor: Actor,
     backup: Backup,
 ) -> Result<RestoreResponse, Problem> {
     let info = BackupInfo::from(&backup);
-    let formed = enter::form_from(node, actor, backup.name.clone(), Some(Box::new(backup))).await?;
-    let unconfirmed = unconfirmed_old_nodes(&node.state()).into_iter().map(Into::into).collect();
+    let formed = enter::form_from(bootstrap, actor, backup.name.clone(), Some(Box::new(backup))).await?;
+    let unconfirmed = unconfirmed_old_nodes(&bootstrap.node.state()).into_iter().map(Into::into).collect();
     Ok(RestoreResponse { backup: info, formed, unconfirmed })
-}
-
-/// Rejects an operation that could harm the old cluster while it may still be running. `shared` names the device or
-/// location that both clusters would use.
-pub(crate) fn require_old_nodes_down(state: &ClusterState, shared: &str) -> Result<(), Problem> {
-    if !state.awaits_old_nodes() {
-        return Ok(());
-    }
-    let text = format!("this cluster was restored from a backup, and the old cluster may still use {shared}");
-    let names: Vec<String> = unconfirmed_old_nodes(state).into_iter().map(Into::into).collect();
-    let next = format!("for each old node ({}): steadfast node confirm-down NODE", names.join(", "));
-    Err(Problem::new(ProblemKind::Conflict, text).next(next))
 }

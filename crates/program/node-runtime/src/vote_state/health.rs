@@ -21,7 +21,7 @@ const FAILING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Describes the limit that a latency exceeds; `None` if the tiebreaker is fast enough for these timers.
 ///
 /// The leader cancels a heartbeat after nine tenths of its interval, and has lost its quorum after an election timeout.
-pub(super) fn exceeded_limit(latency: Latency, timers: &Timers) -> Option<String> {
+pub(crate) fn exceeded_limit(latency: Latency, timers: &Timers) -> Option<String> {
     let limits = [
         ("a read and a write take", latency.warm, timers.heartbeat * 9 / 10),
         ("a read on a new connection takes", latency.cold, timers.election_max),
@@ -36,25 +36,25 @@ pub(super) fn exceeded_limit(latency: Latency, timers: &Timers) -> Option<String
 
 /// The results of this node's checks of one tiebreaker.
 #[derive(Debug, Default)]
-pub(super) struct Health {
+pub(crate) struct Health {
     /// The error of the latest read of the record.
-    pub(super) read_error: Option<String>,
+    pub(crate) read_error: Option<String>,
     /// The error of the latest attempt to raise the record's number. Permissions can differ between the record and the
     /// scratch object that probes write.
-    pub(super) renumber_error: Option<String>,
+    pub(crate) renumber_error: Option<String>,
     /// The tiebreaker is on one of several partitions of a disk.
-    pub(super) shares_disk: bool,
+    pub(crate) shares_disk: bool,
     probe_error: Option<String>,
     /// For each recent probe, oldest first: the limit that it exceeded.
     slow_probes: VecDeque<Option<String>>,
 }
 
 impl Health {
-    pub(super) fn record_failed_probe(&mut self, message: String) {
+    pub(crate) fn record_failed_probe(&mut self, message: String) {
         self.probe_error = Some(message);
     }
 
-    pub(super) fn record_probe(&mut self, probe: Probe, timers: &Timers) {
+    pub(crate) fn record_probe(&mut self, probe: Probe, timers: &Timers) {
         self.probe_error = None;
         self.shares_disk = probe.shares_disk;
         if self.slow_probes.len() == PROBE_HISTORY_MAX {
@@ -64,12 +64,12 @@ impl Health {
     }
 
     /// The reason why this node cannot rely on the tiebreaker.
-    pub(super) fn problem(&self) -> Option<String> {
+    pub(crate) fn problem(&self) -> Option<String> {
         self.read_error.clone().or_else(|| self.write_problem())
     }
 
     /// The reason why this node cannot rely on the tiebreaker even if it can read the record.
-    pub(super) fn write_problem(&self) -> Option<String> {
+    pub(crate) fn write_problem(&self) -> Option<String> {
         if let Some(error) = self.probe_error.as_ref().or(self.renumber_error.as_ref()) {
             return Some(format!("the vote record is readable, but a write failed: {error}"));
         }
@@ -85,7 +85,7 @@ impl Health {
     }
 
     /// The delay until the next check, if that should not wait for this node's regular turn.
-    pub(super) fn early_check_interval(&self) -> Option<Duration> {
+    pub(crate) fn early_check_interval(&self) -> Option<Duration> {
         if self.read_error.is_some() || self.probe_error.is_some() || self.renumber_error.is_some() {
             return Some(FAILING_CHECK_INTERVAL);
         }

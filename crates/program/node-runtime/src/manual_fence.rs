@@ -3,13 +3,14 @@
 //! The node that receives the request runs the agent, so it cannot be the target. The groups are moved before the
 //! fence, so the node is never confirmed down and a device that falsely reports success cannot harm them.
 
-use super::power::{self, AfterFence};
-use super::{STORAGE_ONLY, devices, live_incarnation, records};
-use crate::node::Node;
+use crate::fence_devices::power::{self, AfterFence};
+use crate::fence_devices::{self, FenceDevices, STORAGE_ONLY, live_incarnation, records};
+use crate::member::LocalMember;
 use crate::peer_endpoints;
-use crate::problems::rejected;
+use crate::problems::{rejected, require_old_nodes_down};
+use crate::status::StatusSources;
 use crate::status::groups::cluster_groups;
-use crate::tiebreaker::fence_vote::is_fence;
+use crate::vote_state::is_fence;
 use api::{Changed, GroupState, Problem, ProblemKind};
 use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
 use fencing::Device;
@@ -26,6 +27,23 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A drain has failed if it is incomplete and no group has been pending for this long.
 const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Executes `steadfast node fence`.
+pub struct FenceTests {
+    node: Arc<LocalMember>,
+    fences: Arc<FenceDevices>,
+    overview: Arc<StatusSources>,
+}
+
+impl FenceTests {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        fences: &Arc<FenceDevices>,
+        overview: &Arc<StatusSources>,
+    ) -> Arc<Self> {
+        Arc::new(Self { node: node.clone(), fences: fences.clone(), overview: overview.clone() })
+    }
+}
 
 /// A request to fence a node that has passed validation.
 #[derive(Debug)]
@@ -80,15 +98,16 @@ fn choose_device(
 impl ManualFence {
     /// Checks that this node can fence `name` with the device. Changes nothing.
     pub async fn validate(
-        node: &Arc<Node>,
+        fence_tests: &Arc<FenceTests>,
         name: NodeName,
         device: Option<AbsolutePath>,
     ) -> Result<Self, Problem> {
+        let node = &fence_tests.node;
         let (me, state) = (node.member_id()?, node.state());
         let unknown = || rejected(&Rejection::UnknownNode { name: name.to_string() });
         let (id, record) = state.node_named(&name).ok_or_else(unknown)?;
         let path = choose_device(&state, &name, device)?;
-        crate::backup::require_old_nodes_down(&state, "the fence devices")?;
+        require_old_nodes_down(&state, "the fence devices")?;
         if id == me {
             let next = format!("on another node: steadfast node fence {name}");
             return Err(conflict_problem(format!("{name} cannot fence itself"), next));
@@ -113,7 +132,7 @@ impl ManualFence {
         }
         let next =
             format!("correct the device or its file on {}, then: steadfast node fence {name}", node.name());
-        let device = devices::load_and_check(node, &name, &path)
+        let device = fence_devices::load_and_check(&fence_tests.fences, &name, &path)
             .await
             .map_err(|error| conflict_problem(error.to_string(), next))?;
         if device.needs_unfencing().await {
@@ -129,23 +148,24 @@ impl ManualFence {
     ///
     /// # Errors
     /// [`Problem`]: the cluster would lose its majority with the node.
-    pub async fn start(&mut self, node: &Arc<Node>, actor: Actor) -> Result<(), Problem> {
-        self.require_majority(node).await?;
-        let groups = cluster_groups(node).await.groups.into_iter();
+    pub async fn start(&mut self, fence_tests: &Arc<FenceTests>, actor: Actor) -> Result<(), Problem> {
+        self.require_majority(&fence_tests.node).await?;
+        let groups = cluster_groups(&fence_tests.overview).await.groups.into_iter();
         self.online =
             groups.filter(|group| group.state == GroupState::Online).map(|group| group.name).collect();
-        self.set_intent(node, actor, NodeIntent::Draining).await
+        self.set_intent(&fence_tests.node, actor, NodeIntent::Draining).await
     }
 
     /// Waits for the drain, fences the node, and waits up to `boot_timeout` for it to return. If the node is up at the
     /// end, its previous intent is restored, even after a failure.
     pub async fn finish(
         self,
-        node: &Arc<Node>,
+        fence_tests: &Arc<FenceTests>,
         actor: Actor,
         boot_timeout: Duration,
     ) -> Result<Changed, Problem> {
-        let result = self.drain_and_fence(node, &actor, boot_timeout).await;
+        let node = &fence_tests.node;
+        let result = self.drain_and_fence(fence_tests, &actor, boot_timeout).await;
         let resumed = match node.is_up(self.id) {
             true => self.set_intent(node, actor, self.intent).await,
             false => Ok(()),
@@ -160,14 +180,14 @@ impl ManualFence {
         Ok(Changed { revision: node.state().revision.0, text })
     }
 
-    async fn set_intent(&self, node: &Node, actor: Actor, intent: NodeIntent) -> Result<(), Problem> {
+    async fn set_intent(&self, node: &LocalMember, actor: Actor, intent: NodeIntent) -> Result<(), Problem> {
         let written = node.write(actor, Command::SetNodeIntent { node: self.name.clone(), intent }).await?;
         node.catch_up(written.revision).await;
         Ok(())
     }
 
     /// Ensures that another node is the leader, and has a majority without the target.
-    async fn require_majority(&self, node: &Node) -> Result<(), Problem> {
+    async fn require_majority(&self, node: &LocalMember) -> Result<(), Problem> {
         if node.leader() == Some(self.id) {
             // The wait below detects whether the request succeeded.
             let _ = node.call(self.id, peer_endpoints::PREPARE_FENCE, &(), PREPARE_TIMEOUT).await;
@@ -186,10 +206,11 @@ impl ManualFence {
         ))
     }
 
-    async fn wait_for_drain(&self, node: &Arc<Node>) -> Result<(), Problem> {
+    async fn wait_for_drain(&self, fence_tests: &Arc<FenceTests>) -> Result<(), Problem> {
         let (started, mut last_pending) = (Instant::now(), Instant::now());
         loop {
-            let (groups, state) = (cluster_groups(node).await.groups, node.state());
+            let (groups, state) =
+                (cluster_groups(&fence_tests.overview).await.groups, fence_tests.node.state());
             let remaining = state.groups.iter().find(|(_, record)| record.ownerships.contains_key(&self.id));
             let not_back = groups
                 .iter()
@@ -210,7 +231,7 @@ impl ManualFence {
     }
 
     /// The last checks before the power is cut.
-    async fn require_ready(&self, node: &Node) -> Result<(), Problem> {
+    async fn require_ready(&self, node: &LocalMember) -> Result<(), Problem> {
         self.require_majority(node).await?;
         let is_ready = || {
             let state = node.state();
@@ -232,12 +253,13 @@ impl ManualFence {
 
     async fn drain_and_fence(
         &self,
-        node: &Arc<Node>,
+        fence_tests: &Arc<FenceTests>,
         actor: &Actor,
         boot_timeout: Duration,
     ) -> Result<String, Problem> {
+        let node = &fence_tests.node;
         let Self { id, name, path, .. } = self;
-        self.wait_for_drain(node).await?;
+        self.wait_for_drain(fence_tests).await?;
         self.require_ready(node).await?;
         let before = live_incarnation(node, *id);
         let off = power::power_off(node, *id, path, self.device.clone(), AfterFence::Boot).await.map_err(
@@ -254,8 +276,9 @@ impl ManualFence {
             .to_change()
             .filter(|_| has_ended)
             .unwrap_or(FencingChange::StillRunning { device: path.clone() });
-        let (recorded, stays_off) = (records::record_change(node, *id, change).await, off.stays_off());
-        let powered_on = off.restore_power(node).await;
+        let (recorded, stays_off) =
+            (records::record_change(&fence_tests.fences, *id, change).await, off.stays_off());
+        let powered_on = off.restore_power(&fence_tests.fences).await;
         let resume = format!("power it on, then: steadfast node resume {name}");
         recorded.map_err(|problem| {
             conflict_problem(format!("could not record that {name} was fenced: {problem}"), &resume)
@@ -271,13 +294,17 @@ impl ManualFence {
                 return Ok(format!("node {name} was fenced and stays off, as {path} requires; {resume}"));
             }
         }
-        self.verify_reboot(node, boot_timeout).await
+        self.verify_reboot(fence_tests, boot_timeout).await
     }
 
-    async fn verify_reboot(&self, node: &Node, boot_timeout: Duration) -> Result<String, Problem> {
+    async fn verify_reboot(
+        &self,
+        fence_tests: &FenceTests,
+        boot_timeout: Duration,
+    ) -> Result<String, Problem> {
         let Self { id, name, path, .. } = self;
-        let device = || node.leading.fences.device_record(&node.state(), *id, path);
-        if !wait_until(boot_timeout, || device().unverified.is_none() && node.is_up(*id)).await {
+        let device = || fence_tests.fences.device_record(&fence_tests.node.state(), *id, path);
+        if !wait_until(boot_timeout, || device().unverified.is_none() && fence_tests.node.is_up(*id)).await {
             let text =
                 format!("{name} was fenced and is not back after {}", model::HumanDuration(boot_timeout));
             return Err(conflict_problem(text, format!("when it is back: steadfast node resume {name}")));

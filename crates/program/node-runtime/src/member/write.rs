@@ -4,11 +4,10 @@ mod error;
 
 pub use error::{NoQuorumError, WriteError};
 
-use crate::expected_revision;
-use crate::node::obstacle::MembershipObstacle;
-use crate::node::quorum::Quorum;
-use crate::node::{Node, NodeEngine};
-use crate::peer_endpoints;
+use super::obstacle::MembershipObstacle;
+use super::quorum::Quorum;
+use super::{LocalMember, NodeEngine};
+use crate::{expected_revision, peer_endpoints};
 use api::{Problem, ProblemKind};
 use model::stored::{Actor, Command, Outcome, Proposal};
 use model::{NodeId, RequestId, Revision};
@@ -37,7 +36,7 @@ pub struct Written {
     pub node: Option<NodeId>,
 }
 
-impl Node {
+impl LocalMember {
     /// Writes a command to the cluster database through the leader.
     ///
     /// Fails if the command is rejected, there is no quorum, or the outcome is unknown.
@@ -121,7 +120,7 @@ impl Node {
         if quorum.is_reachable() {
             return Ok(quorum.leader);
         }
-        let has_lease = || self.running.lease_remaining().is_some_and(|remaining| !remaining.is_zero());
+        let has_lease = || *self.lease_expiry.lock() > clock::moment();
         match self.leader().filter(|leader| Some(*leader) != self.id()) {
             Some(leader) if matches!(actor, Actor::Node(_)) && has_lease() => Ok(Some(leader)),
             _ => Err(self.no_quorum_error(&quorum, undecided).into()),
@@ -171,15 +170,12 @@ impl Node {
     /// This node's ID in its cluster.
     pub(crate) fn member_id(&self) -> Result<NodeId, WriteError> {
         self.require_engine()?;
-        self.id().ok_or_else(|| WriteError::NotMember {
-            reason: crate::status::unavailable_reason(self).0,
-            next: None,
-        })
+        self.id().ok_or_else(|| WriteError::NotMember { reason: self.unavailable_reason().0, next: None })
     }
 
     fn require_engine(&self) -> Result<NodeEngine, WriteError> {
         self.engine().ok_or_else(|| {
-            let (reason, next) = crate::status::unavailable_reason(self);
+            let (reason, next) = self.unavailable_reason();
             match self.id() {
                 None => WriteError::NotMember { reason, next },
                 Some(_) => WriteError::NoEngine { reason, next },

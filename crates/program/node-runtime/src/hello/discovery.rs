@@ -4,10 +4,10 @@
 //! hello there, which announces its own addresses. The peer then announces its addresses with a hello of its own, which
 //! passes the usual checks of certificate and incarnation.
 
-use crate::hello;
-use crate::node::Node;
-use crate::node::obstacle::MembershipObstacle;
-use crate::peer_endpoints;
+use super::Hellos;
+use crate::member::LocalMember;
+use crate::member::obstacle::MembershipObstacle;
+use crate::{hello, peer_endpoints};
 use api::{DiscoveredAddress, Problem, ProblemKind};
 use futures::future::join_all;
 use model::stored::{HelloAnswer, MemberHint};
@@ -32,7 +32,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Contacts the members at these addresses, and waits until they are up.
 pub async fn discover_members(
-    node: &Node,
+    node: &LocalMember,
     addresses: &[Endpoint],
 ) -> Result<Vec<DiscoveredAddress>, Problem> {
     if !(1..=ADDRESSES_MAX).contains(&addresses.len()) {
@@ -62,7 +62,7 @@ enum DiscoveryError {
     NoHeartbeats,
 }
 
-async fn discover_at(node: &Node, address: Endpoint) -> DiscoveredAddress {
+async fn discover_at(node: &LocalMember, address: Endpoint) -> DiscoveredAddress {
     let (member, result) = match identify_member(node, address).await {
         Ok(member) => (Some(member.name.to_string()), connect_member(node, &member).await),
         Err(error) => (None, Err(error)),
@@ -75,7 +75,7 @@ async fn discover_at(node: &Node, address: Endpoint) -> DiscoveredAddress {
 }
 
 /// Returns the member that listens at `address`, with that address as its only endpoint.
-async fn identify_member(node: &Node, address: Endpoint) -> Result<MemberHint, DiscoveryError> {
+async fn identify_member(node: &LocalMember, address: Endpoint) -> Result<MemberHint, DiscoveryError> {
     let certificate =
         node.links.certificate_at(address, REQUEST_TIMEOUT).await.map_err(DiscoveryError::NoMember)?;
     let member = match node.members.certificate_owner(&certificate) {
@@ -87,7 +87,7 @@ async fn identify_member(node: &Node, address: Endpoint) -> Result<MemberHint, D
 }
 
 /// Sends hellos to a member until its heartbeats arrive and it has announced the address.
-async fn connect_member(node: &Node, member: &MemberHint) -> Result<(), DiscoveryError> {
+async fn connect_member(node: &LocalMember, member: &MemberHint) -> Result<(), DiscoveryError> {
     let deadline = Instant::now() + CONNECT_BACK_TIMEOUT;
     let is_connected = || {
         let known = node.members.endpoints(member.id);
@@ -106,17 +106,18 @@ async fn connect_member(node: &Node, member: &MemberHint) -> Result<(), Discover
 }
 
 /// Sends a hello to the endpoints in `member`, instead of those in the member directory.
-async fn announce_to(node: &Node, member: &MemberHint) -> Result<HelloAnswer, CallError> {
+async fn announce_to(node: &LocalMember, member: &MemberHint) -> Result<HelloAnswer, CallError> {
     let hello = hello::own_hello(node, node.id().ok_or(CallError::NoAddress)?);
     node.links.call(member, peer_endpoints::HELLO, &hello, REQUEST_TIMEOUT).await
 }
 
 /// After each round of hellos in which a member did not respond, queries another node for that member's addresses. The
 /// nodes are queried in turn, so one node that knows an address is enough. Never returns.
-pub(crate) async fn find_moved_members(node: Arc<Node>) {
-    let mut rounds = node.unanswered_hellos.subscribe();
+pub(crate) async fn find_moved_members(hellos: Arc<Hellos>) {
+    let node = &hellos.node;
+    let mut rounds = hellos.unanswered.subscribe();
     let mut last_queried = NodeId::default();
-    // The sender is part of `node`, so the channel is never closed.
+    // The sender is part of `hellos`, so the channel is never closed.
     while rounds.changed().await.is_ok() {
         let unanswered = rounds.borrow_and_update().clone();
         if unanswered.is_empty() || *node.obstacle.borrow() != MembershipObstacle::None {
@@ -134,6 +135,6 @@ pub(crate) async fn find_moved_members(node: Arc<Node>) {
         });
         let candidates: Vec<MemberHint> = candidates.collect();
         // A failure means that the other node's address is the outdated one, or that the member is down.
-        join_all(candidates.iter().map(|member| announce_to(&node, member))).await;
+        join_all(candidates.iter().map(|member| announce_to(node, member))).await;
     }
 }

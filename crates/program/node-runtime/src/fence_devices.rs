@@ -1,15 +1,22 @@
 //! Health checks of the fence devices. Every node periodically checks the devices of all other nodes, so that a failed
 //! device, or one that controls the wrong machine, is detected before it is needed.
+//!
+//! * `power`: powering a node off and on with one device.
+//! * `records`: the devices' state in the database, and the alarms that follow from it.
 
-use super::error::FencingError;
-use super::records;
-use crate::node::Node;
+pub(crate) mod error;
+pub(crate) mod power;
+pub(crate) mod records;
+
+use crate::member::LocalMember;
+use error::FencingError;
 use execution::fencing::{FencingObstacle, POLL_INTERVAL};
 use fencing::{Device, Power};
 use model::stored::{
-    ClusterState, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord, NodeRecord,
+    Actor, ClusterState, Command, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord,
+    NodeRecord,
 };
-use model::{AbsolutePath, NodeId, NodeName};
+use model::{AbsolutePath, Incarnation, NodeId, NodeName};
 use nonpoison::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
@@ -24,18 +31,20 @@ const FAILED_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay after startup or a device change, by which the other nodes are up and have unfenced themselves.
 const FIRST_CHECK_DELAY: Duration = Duration::from_secs(4);
 
-pub(super) const WRONG_OUTLET: &str =
+pub(crate) const WRONG_OUTLET: &str =
     "the device reports \"off\" although the node is up; it may be configured for the wrong outlet";
 
 /// The node that a device fences, and the device's file. Nodes may use the same path for different devices.
 type DeviceKey = (NodeId, AbsolutePath);
 
 /// The state of the fence devices.
-#[derive(Debug, Default)]
-pub struct FenceDevices(Mutex<DeviceState>);
+pub struct FenceDevices {
+    node: Arc<LocalMember>,
+    state: Mutex<DeviceState>,
+}
 
 #[derive(Debug, Default)]
-pub(super) struct DeviceState {
+pub(crate) struct DeviceState {
     obstacles: BTreeMap<NodeId, FencingObstacle>,
     /// The devices whose last check by this node failed, with the names of their nodes and the reasons.
     unusable: BTreeMap<DeviceKey, (NodeName, String)>,
@@ -44,14 +53,18 @@ pub(super) struct DeviceState {
     /// The nodes whose devices all lose their power together with the node.
     sharing_power: BTreeSet<NodeName>,
     /// The nodes that are down. Their recorded checks do not count.
-    pub(super) down: BTreeSet<NodeId>,
+    pub(crate) down: BTreeSet<NodeId>,
     /// Stands in for [`ClusterState::fencing`] below protocol 3.
-    pub(super) records: BTreeMap<NodeId, FencingRecord>,
+    pub(crate) records: BTreeMap<NodeId, FencingRecord>,
 }
 
 impl FenceDevices {
-    pub(super) fn lock(&self) -> MutexGuard<'_, DeviceState> {
-        self.0.lock()
+    pub(crate) fn new(node: &Arc<LocalMember>) -> Arc<Self> {
+        Arc::new(Self { node: node.clone(), state: Mutex::default() })
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, DeviceState> {
+        self.state.lock()
     }
 
     /// Whether a lost node is about to be fenced: no attempt has failed yet, and fencing is not known to be useless.
@@ -103,7 +116,7 @@ impl FenceDevices {
         paths.iter().map(timeout).sum()
     }
 
-    pub(super) fn device_record(
+    pub(crate) fn device_record(
         &self,
         state: &ClusterState,
         id: NodeId,
@@ -115,7 +128,7 @@ impl FenceDevices {
     }
 
     /// The reason why the device's confirmation of a power-off cannot be trusted, if there is one.
-    pub(super) fn distrust_reason(
+    pub(crate) fn distrust_reason(
         &self,
         state: &ClusterState,
         id: NodeId,
@@ -126,12 +139,12 @@ impl FenceDevices {
         self.device_record(state, id, path).distrusted.or(misplaced)
     }
 
-    pub(super) fn has_failed_check(&self, id: NodeId, path: &AbsolutePath) -> bool {
+    pub(crate) fn has_failed_check(&self, id: NodeId, path: &AbsolutePath) -> bool {
         self.lock().unusable.contains_key(&(id, path.clone()))
     }
 
     /// Replaces the obstacles, and returns whether they have changed.
-    pub(super) fn set_obstacles(&self, obstacles: BTreeMap<NodeId, FencingObstacle>) -> bool {
+    pub(crate) fn set_obstacles(&self, obstacles: BTreeMap<NodeId, FencingObstacle>) -> bool {
         let mut known = self.lock();
         std::mem::replace(&mut known.obstacles, obstacles) != known.obstacles
     }
@@ -139,21 +152,22 @@ impl FenceDevices {
 
 /// Checks the devices of all other nodes: periodically, and soon after a change that may affect the result. Never
 /// returns.
-pub async fn run_device_checks(node: Arc<Node>) {
+pub async fn run_device_checks(fences: Arc<FenceDevices>) {
     let sbd = |state: &ClusterState| {
         state.nodes.iter().map(|(id, member)| (*id, member.capabilities.sbd)).collect::<Vec<_>>()
     };
     loop {
         tokio::time::sleep(FIRST_CHECK_DELAY).await;
-        let (checked, mut down) = (node.state(), node.leading.fences.lock().down.clone());
+        let (checked, mut down) = (fences.node.state(), fences.lock().down.clone());
         // Some devices accept only one session, which the old cluster of a restore may need.
         if checked.awaits_old_nodes() {
             continue;
         }
-        let interval = if check_all(&node, &checked).await { CHECK_INTERVAL } else { FAILED_CHECK_INTERVAL };
+        let interval =
+            if check_all(&fences, &checked).await { CHECK_INTERVAL } else { FAILED_CHECK_INTERVAL };
         let due = Instant::now() + interval - FIRST_CHECK_DELAY;
         while Instant::now() < due {
-            let (state, down_now) = (node.state(), node.leading.fences.lock().down.clone());
+            let (state, down_now) = (fences.node.state(), fences.lock().down.clone());
             let is_changed = state.spec.nodes != checked.spec.nodes || state.version() != checked.version();
             // Not when a node goes down: some devices accept only one session, which the fence needs.
             if is_changed || sbd(&state) != sbd(&checked) || !down.is_subset(&down_now) {
@@ -166,25 +180,25 @@ pub async fn run_device_checks(node: Arc<Node>) {
 }
 
 /// Returns whether all checks have passed and are recorded.
-async fn check_all(node: &Node, state: &ClusterState) -> bool {
-    let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id());
+async fn check_all(fences: &FenceDevices, state: &ClusterState) -> bool {
+    let others = state.nodes.iter().filter(|(id, _)| Some(**id) != fences.node.id());
     let checks = others.map(|(id, record)| async move {
         let (mut is_healthy, mut shares_power) = (true, Vec::new());
         for path in state.spec.fence_devices(&record.name) {
             let device = Device::read(path.as_path()).await;
             let timeout_ms =
                 device.as_ref().ok().and_then(|opened| u64::try_from(opened.timeout().as_millis()).ok());
-            let checked = async { check_device(node, *id, path, device?).await }.await;
+            let checked = async { check_device(fences, *id, path, device?).await }.await;
             shares_power.extend(checked.as_ref().map(Device::shares_power));
             is_healthy &= checked.is_ok();
             let problem = checked.err().map(|error| error.to_string());
-            is_healthy &= record_check(node, *id, path, FenceDeviceCheck { timeout_ms, problem }).await;
+            is_healthy &= record_check(fences, *id, path, FenceDeviceCheck { timeout_ms, problem }).await;
         }
         let is_dependent = !shares_power.is_empty() && shares_power.iter().all(|shares| *shares);
         (is_healthy, is_dependent.then(|| record.name.clone()))
     });
     let results = futures::future::join_all(checks).await;
-    let mut known = node.leading.fences.lock();
+    let mut known = fences.lock();
     known.unusable.retain(|(id, path), (name, _)| {
         state.nodes.contains_key(id) && state.spec.fence_devices(name).contains(path)
     });
@@ -193,13 +207,14 @@ async fn check_all(node: &Node, state: &ClusterState) -> bool {
 }
 
 /// Records the result of a check locally and in the database. Returns whether the database is up to date.
-pub(super) async fn record_check(
-    node: &Node,
+pub(crate) async fn record_check(
+    fences: &FenceDevices,
     id: NodeId,
     path: &AbsolutePath,
     check: FenceDeviceCheck,
 ) -> bool {
-    let (state, fences, key) = (node.state(), &node.leading.fences, (id, path.clone()));
+    let node = &fences.node;
+    let (state, key) = (node.state(), (id, path.clone()));
     let (Some(me), Some(record)) = (node.id(), state.nodes.get(&id)) else { return false };
     match check.problem.clone() {
         None => drop(fences.lock().unusable.remove(&key)),
@@ -216,31 +231,36 @@ pub(super) async fn record_check(
     };
     let recorded = fences.device_record(&state, id, path).checks.remove(&me).unwrap_or_default();
     normalize(&recorded) == normalize(&check)
-        || records::record_change(node, id, FencingChange::Checked { device: path.clone(), by: me, check })
+        || records::record_change(fences, id, FencingChange::Checked { device: path.clone(), by: me, check })
             .await
             .is_ok()
 }
 
 /// Reads and checks a device of the node `of`.
 pub(crate) async fn load_and_check(
-    node: &Node,
+    fences: &FenceDevices,
     of: &NodeName,
     path: &AbsolutePath,
 ) -> Result<Device, FencingError> {
-    let id =
-        node.state().node_named(of).map(|(id, _)| id).ok_or_else(|| FencingError::UnknownNode(of.clone()))?;
+    let id = fences
+        .node
+        .state()
+        .node_named(of)
+        .map(|(id, _)| id)
+        .ok_or_else(|| FencingError::UnknownNode(of.clone()))?;
     let device = Device::read(path.as_path()).await?;
-    check_device(node, id, path, device).await
+    check_device(fences, id, path, device).await
 }
 
 /// Queries the power state. A device that reports "off" for a node that keeps sending heartbeats controls another
 /// machine.
 async fn check_device(
-    node: &Node,
+    fences: &FenceDevices,
     id: NodeId,
     path: &AbsolutePath,
     device: Device,
 ) -> Result<Device, FencingError> {
+    let node = &fences.node;
     let (state, was_up, key) = (node.state(), node.is_up(id), (id, path.clone()));
     if let Some(reason) = state.nodes.get(&id).and_then(|record| missing_sbd(record, &device)) {
         return Err(FencingError::MissingSbd { path: path.clone(), reason });
@@ -251,18 +271,18 @@ async fn check_device(
     let power =
         device.query_power().await.map_err(|error| agent_error(options.clone().err().unwrap_or(error)))?;
     if power == Power::On {
-        node.leading.fences.lock().wrong_outlet.remove(&key);
+        fences.lock().wrong_outlet.remove(&key);
     } else if was_up && device.needs_unfencing().await {
         return Err(FencingError::NotRegistered { path: path.clone(), node: node.members.name(id) });
     } else if was_up && confirm_still_up(node, id).await {
-        node.leading.fences.lock().wrong_outlet.insert(key);
+        fences.lock().wrong_outlet.insert(key);
         return Err(FencingError::WrongOutlet(path.clone()));
     }
     options.map(|()| device).map_err(agent_error)
 }
 
 /// Waits until a node counts as down, or has sent a heartbeat after this call. Returns whether it has sent one.
-pub(crate) async fn confirm_still_up(node: &Node, id: NodeId) -> bool {
+pub(crate) async fn confirm_still_up(node: &LocalMember, id: NodeId) -> bool {
     let started = Instant::now();
     while node.is_up(id) {
         // The margin is for a heartbeat that was in flight.
@@ -275,13 +295,41 @@ pub(crate) async fn confirm_still_up(node: &Node, id: NodeId) -> bool {
 }
 
 /// The reason why `fence_sbd` cannot be used. Without `sbd` on the target, it reports success although nothing happens.
-pub(super) fn missing_sbd(target: &NodeRecord, device: &Device) -> Option<String> {
+pub(crate) fn missing_sbd(target: &NodeRecord, device: &Device) -> Option<String> {
     (device.needs_sbd() && !target.capabilities.sbd).then(|| {
         format!(
             "fence_sbd requires sbd to run on {}; start sbd there with `-p {}` from a separate unit (see \
              docs/fencing.md), because sbd.service starts only with corosync",
-            target.name,
-            super::target::SBD_PID_FILE
+            target.name, SBD_PID_FILE
         )
     })
 }
+
+/// The reason why a storage fence cannot replace a power fence.
+pub(crate) const STORAGE_ONLY: &str =
+    "the device only cuts off storage access, but a power fence device is required";
+
+/// The current incarnation of a node, if the node is up.
+pub(crate) fn live_incarnation(node: &LocalMember, id: NodeId) -> Option<Incarnation> {
+    if Some(id) == node.id() {
+        return Some(node.incarnation());
+    }
+    node.incarnations(|incarnations| incarnations.current(id)).filter(|_| node.is_up(id))
+}
+
+/// Releases the groups of a powered-off node, unless it has started a new incarnation in the meantime.
+pub(crate) async fn confirm_down(
+    node: &LocalMember,
+    name: NodeName,
+    incarnation: Option<Incarnation>,
+) -> bool {
+    let command = Command::ConfirmDown { node: name.clone(), incarnation };
+    let written = node.write(Actor::Node(node.name().clone()), command).await;
+    if let Err(problem) = &written {
+        tracing::warn!(%problem, node = %name, "could not release the groups of a fenced node");
+    }
+    written.is_ok()
+}
+
+/// The PID file that the unit of `sbd` must specify.
+pub(crate) const SBD_PID_FILE: &str = "/run/sbd.pid";

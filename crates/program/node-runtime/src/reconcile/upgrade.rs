@@ -1,7 +1,6 @@
 //! Finalizes an upgrade by raising the active protocol version once every member supports a newer one.
 
-use crate::node::Node;
-use crate::reconcile::update_node_command;
+use super::{Reconciler, update_node_command};
 use api::{Problem, ProblemKind, Upgraded};
 use model::NodeId;
 use model::stored::{Actor, ClusterState, NodeRecord, PROTOCOL, ProtocolRange};
@@ -16,7 +15,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Raises the active protocol version to the newest that every member supports. Does nothing if it is the latest.
 ///
 /// Fails with the names of the members that support no newer version, or if the write fails.
-pub async fn upgrade(node: &Node, actor: Actor) -> Result<Upgraded, Problem> {
+pub async fn upgrade(reconciler: &Reconciler, actor: Actor) -> Result<Upgraded, Problem> {
+    let node = &reconciler.node;
     let (id, state) = (node.member_id()?, node.state());
     let before = state.version();
     let done = |revision, version, text| Upgraded { revision, before, version, text };
@@ -24,7 +24,7 @@ pub async fn upgrade(node: &Node, actor: Actor) -> Result<Upgraded, Problem> {
         let text = format!("the cluster already uses protocol {before}; there is nothing to upgrade");
         return Ok(done(state.revision.0, before, text));
     }
-    wait_for_witness_record(node, before).await;
+    wait_for_witness_record(reconciler, before).await;
     let version = newest_common_protocol(&node.state())?;
     // This node updates its record first; the other nodes then update their own.
     let spoken = ProtocolRange { min: version, ..PROTOCOL };
@@ -35,16 +35,19 @@ pub async fn upgrade(node: &Node, actor: Actor) -> Result<Upgraded, Problem> {
 }
 
 /// Waits for the record of a witness that is up and may have been upgraded since the leader last heard from it.
-async fn wait_for_witness_record(node: &Node, active: u32) {
+async fn wait_for_witness_record(reconciler: &Reconciler, active: u32) {
     let is_pending = |(id, record): (&NodeId, &NodeRecord)| {
         let greeted_as_old = || {
-            let hello = node.witness_hello.borrow();
+            let hello = reconciler.hellos.of_witness.borrow();
             hello.as_ref().is_some_and(|hello| hello.node == *id && hello.protocol.max <= active)
         };
-        record.place.is_none() && record.protocol.max <= active && node.is_up(*id) && !greeted_as_old()
+        record.place.is_none()
+            && record.protocol.max <= active
+            && reconciler.node.is_up(*id)
+            && !greeted_as_old()
     };
     let deadline = Instant::now() + WITNESS_RECORD_TIMEOUT;
-    while node.state().witnesses.iter().any(is_pending) && Instant::now() < deadline {
+    while reconciler.node.state().witnesses.iter().any(is_pending) && Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

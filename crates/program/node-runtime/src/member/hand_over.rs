@@ -1,6 +1,6 @@
 //! Leadership transfer. In a two-node cluster with a single voter, the vote is transferred too.
 
-use crate::node::{Node, NodeEngine};
+use super::{LocalMember, NodeEngine};
 use model::NodeId;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -11,7 +11,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The time that the other node of a two-node cluster may take to catch up and become a voter.
 const SHARE_VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Node {
+impl LocalMember {
     /// Transfers leadership to another node that is up and not shutting down. Returns whether the transfer succeeded.
     pub async fn hand_over(&self, reason: &str) -> bool {
         let _membership_guard = self.membership_lock.lock().await;
@@ -30,7 +30,7 @@ impl Node {
         let others = self.other_nodes();
         let [partner] = others.as_slice() else { return };
         let deadline = Instant::now() + SHARE_VOTE_TIMEOUT;
-        while Instant::now() < deadline && self.is_up(partner.id) && !self.leading.is_leaving(partner.id) {
+        while Instant::now() < deadline && self.is_up(partner.id) && !self.is_leaving(partner.id) {
             let raft_status = engine.raft_status();
             if raft_status.voters.len() == 1 {
                 engine.promote_partner(SHARE_VOTE_TIMEOUT).await;
@@ -45,7 +45,7 @@ impl Node {
     pub(crate) async fn hand_over_while_locked(&self, reason: &str) -> bool {
         // Witnesses are not candidates, because a witness would immediately transfer leadership again.
         let others = self.other_nodes().into_iter().map(|other| other.id);
-        self.transfer_to_first(others.filter(|id| !self.leading.is_leaving(*id)).collect(), reason).await
+        self.transfer_to_first(others.filter(|id| !self.is_leaving(*id)).collect(), reason).await
     }
 
     async fn transfer_to_first(&self, candidates: Vec<NodeId>, reason: &str) -> bool {

@@ -1,27 +1,25 @@
 //! The membership status of this node: a phase, an explanation and the next command.
 
-use crate::liveness::current_sightings;
-use crate::node::obstacle::MembershipObstacle;
-use crate::node::{Node, quorum::Quorum};
+use super::LocalMember;
+use super::obstacle::MembershipObstacle;
+use super::quorum::Quorum;
+use super::sightings::current_sightings;
 use api::{MembershipStatus, Phase};
 use model::ClusterName;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::EngineStopReason;
 
+/// A phase, its explanation and the next command.
+type Description = (Phase, String, Option<String>);
+
 /// The membership status for the API.
-pub(super) fn membership_status(node: &Node, quorum: &Quorum) -> MembershipStatus {
+pub(crate) fn membership_status(node: &LocalMember, quorum: &Quorum) -> MembershipStatus {
     let (phase, text, next) = describe(node, quorum);
     MembershipStatus { phase, text, next }
 }
 
-/// The reason why this node cannot serve a request, and the next command.
-pub fn unavailable_reason(node: &Node) -> (String, Option<String>) {
-    let (_, text, next) = describe(node, &node.quorum());
-    (text, next)
-}
-
-fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
+fn describe(node: &LocalMember, quorum: &Quorum) -> Description {
     let Some(identity) = node.identity.borrow().clone() else {
         if let MembershipObstacle::Unusable { problem, next } = &*node.obstacle.borrow() {
             return (Phase::DatabaseUnusable, problem.clone(), Some(next.clone()));
@@ -61,7 +59,7 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
 }
 
 /// The phase, its description and the next command for a member with an obstacle.
-fn describe_obstacle(node: &Node, cluster: &ClusterName) -> Option<(Phase, String, Option<String>)> {
+fn describe_obstacle(node: &LocalMember, cluster: &ClusterName) -> Option<Description> {
     let command = |text: &str| Some(text.to_owned());
     Some(match &*node.obstacle.borrow() {
         MembershipObstacle::Evicted { reported_by } => {
@@ -75,7 +73,7 @@ fn describe_obstacle(node: &Node, cluster: &ClusterName) -> Option<(Phase, Strin
                 Some(_) => "stop this daemon, or give it another name and data directory".to_owned(),
                 None => format!(
                     "{}; if this machine is a copy and the original still exists, stop this daemon instead",
-                    crate::engine::rejoin_advice(node)
+                    rejoin_advice(node)
                 ),
             };
             (Phase::Duplicate, text, Some(next))
@@ -110,7 +108,7 @@ fn describe_obstacle(node: &Node, cluster: &ClusterName) -> Option<(Phase, Strin
 }
 
 /// The status of a member that has no obstacle but is not operational yet.
-fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Phase, String, Option<String>) {
+fn describe_waiting(node: &LocalMember, quorum: &Quorum, cluster: &ClusterName) -> Description {
     if let Some(sighting) = current_sightings(node).first().filter(|_| !quorum.has && quorum.votes > 0) {
         let (name, evidence) = sighting.describe(node);
         let text = format!("no quorum: {name} is alive ({evidence}), but this node cannot reach it");
@@ -162,7 +160,7 @@ fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Pha
 }
 
 /// Lists the members that are down, such as `; n2 last seen 12 s ago, n3 not seen since this daemon started`.
-fn last_seen_suffix(node: &Node) -> String {
+fn last_seen_suffix(node: &LocalMember) -> String {
     let silent: Vec<String> = node
         .other_members()
         .iter()
@@ -181,4 +179,21 @@ fn format_age(ago: Duration) -> String {
         s @ 120..7_200 => format!("{} min", s / 60),
         s => format!("{} h", s / 3_600),
     }
+}
+
+impl LocalMember {
+    /// The reason why this node cannot serve a request, and the next command.
+    pub fn unavailable_reason(&self) -> (String, Option<String>) {
+        let (_, text, next) = describe(self, &self.quorum());
+        (text, next)
+    }
+}
+
+/// The commands with which a node rejoins after its database has become unusable.
+pub(crate) fn rejoin_advice(node: &LocalMember) -> String {
+    let name = node.name();
+    format!(
+        "on a healthy member: `steadfast node evict {name}` and `steadfast token create --node {name}`; \
+         then on this node: `steadfast join ADDRESS --token -` (the old files are kept)"
+    )
 }

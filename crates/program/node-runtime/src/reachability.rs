@@ -1,6 +1,8 @@
 //! Drives `execution::leader::reachability`: sends its probes, and turns its verdicts into events and alarms.
 
-use crate::node::{Node, NodeEngine};
+use crate::hello::Hellos;
+use crate::leader_state::LeaderState;
+use crate::member::{LocalMember, NodeEngine};
 use crate::peer_endpoints;
 use api::Alarm;
 use execution::leader::reachability::{
@@ -12,32 +14,50 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::engine::Role;
 
+/// Probes the links between the members.
+pub struct ReachabilityWatch {
+    node: Arc<LocalMember>,
+    leading: Arc<LeaderState>,
+    hellos: Arc<Hellos>,
+}
+
+impl ReachabilityWatch {
+    pub(crate) fn new(
+        node: &Arc<LocalMember>,
+        leading: &Arc<LeaderState>,
+        hellos: &Arc<Hellos>,
+    ) -> Arc<Self> {
+        Arc::new(Self { node: node.clone(), leading: leading.clone(), hellos: hellos.clone() })
+    }
+}
+
 /// Updates the verdicts periodically while this node leads.
-pub async fn run(node: Arc<Node>) {
+pub async fn run(reachability: Arc<ReachabilityWatch>) {
+    let node = &reachability.node;
     loop {
         let timers = node.timers();
-        let interval = match (idle::is_idle(), node.leader() == node.id()) {
+        let interval = match (node.idle.is_idle(), node.leader() == node.id()) {
             (true, true) => idle_tick_interval(&timers),
             (true, false) => idle::IDLE_POLL_INTERVAL,
             (false, _) => timers.heartbeat,
         };
-        idle::next_poll_or(timers.heartbeat, interval).await;
+        node.idle.next_poll_or(timers.heartbeat, interval).await;
         let Some(engine) = node.engine().filter(|engine| engine.leading_term().is_some()) else {
-            node.leading.reachability().step_down();
+            reachability.leading.reachability().step_down();
             continue;
         };
-        for action in tick(&node, &engine, interval) {
-            execute_action(&node, &engine, action);
+        for action in tick(&reachability, &engine, interval) {
+            execute_action(&reachability, &engine, action);
         }
     }
 }
 
-fn tick(node: &Node, engine: &NodeEngine, interval: Duration) -> Vec<Action> {
-    let (raft_status, state, timers) = (engine.raft_status(), engine.state(), node.timers());
-    let reachable = node.peers(|peers| peers.up_nodes().collect());
+fn tick(reachability: &ReachabilityWatch, engine: &NodeEngine, interval: Duration) -> Vec<Action> {
+    let (raft_status, state, timers) = (engine.raft_status(), engine.state(), reachability.node.timers());
+    let reachable = reachability.node.peers(|peers| peers.up_nodes().collect());
     let response_ages =
         raft_status.peers.iter().filter_map(|(id, peer)| Some((*id, peer.response_age?))).collect();
-    node.leading.reachability().tick(&Tick {
+    reachability.leading.reachability().tick(&Tick {
         now: clock::moment(),
         interval,
         me: raft_status.node,
@@ -52,12 +72,13 @@ fn tick(node: &Node, engine: &NodeEngine, interval: Duration) -> Vec<Action> {
     })
 }
 
-fn execute_action(node: &Arc<Node>, engine: &NodeEngine, action: Action) {
+fn execute_action(reachability: &Arc<ReachabilityWatch>, engine: &NodeEngine, action: Action) {
+    let node = &reachability.node;
     let name = |id: NodeId| node.members.member(id).map(|member| member.name);
     match action {
-        Action::Probe(id) => drop(scheduling::spawn(probe(node.clone(), id))),
+        Action::Probe(id) => drop(scheduling::spawn(probe(reachability.clone(), id))),
         Action::HandOver(id) => drop(scheduling::spawn(hand_over(node.clone(), engine.clone(), id))),
-        Action::Replan => node.leading.wake(),
+        Action::Replan => reachability.leading.wake(),
         Action::FaultRaised(id, fault) => {
             if let Some(name) = name(id) {
                 node.log
@@ -78,30 +99,34 @@ fn execute_action(node: &Arc<Node>, engine: &NodeEngine, action: Action) {
     }
 }
 
-async fn probe(node: Arc<Node>, id: NodeId) {
-    let timeout = contact_timeout(&node.timers());
-    let response = if node.state().supports_protocol(3) {
-        node.call(id, peer_endpoints::LINKS, &(), timeout).await
+async fn probe(reachability: Arc<ReachabilityWatch>, id: NodeId) {
+    let timeout = contact_timeout(&reachability.node.timers());
+    let response = if reachability.node.state().supports_protocol(3) {
+        reachability.node.call(id, peer_endpoints::LINKS, &(), timeout).await
     } else {
         // Every protocol version supports this request.
-        node.call(id, peer_endpoints::MEMBERS, &(), timeout).await.map(|_| BrokenLinks::default())
+        reachability
+            .node
+            .call(id, peer_endpoints::MEMBERS, &(), timeout)
+            .await
+            .map(|_| BrokenLinks::default())
     };
     match response {
-        Ok(links) => node.leading.reachability().record_probe_response(id, &links),
+        Ok(links) => reachability.leading.reachability().record_probe_response(id, &links),
         Err(error) => tracing::debug!(%error, node = %id, "reachability probe failed"),
     }
 }
 
 /// This node's response to a probe.
-pub fn broken_links(node: &Node) -> BrokenLinks {
-    let members = node.other_members().into_iter().map(|member| member.id);
+pub fn broken_links(reachability: &ReachabilityWatch) -> BrokenLinks {
+    let members = reachability.node.other_members().into_iter().map(|member| member.id);
     BrokenLinks {
-        no_heartbeats: members.filter(|id| !node.is_up(*id)).collect(),
-        no_answers: node.unanswered_hellos.borrow().clone(),
+        no_heartbeats: members.filter(|id| !reachability.node.is_up(*id)).collect(),
+        no_answers: reachability.hellos.unanswered.borrow().clone(),
     }
 }
 
-async fn hand_over(node: Arc<Node>, engine: NodeEngine, successor: NodeId) {
+async fn hand_over(node: Arc<LocalMember>, engine: NodeEngine, successor: NodeId) {
     let _membership_guard = node.membership_lock.lock().await;
     match (engine.transfer_leadership(successor).await, node.members.member(successor)) {
         (Ok(()), Some(to)) => {
@@ -113,11 +138,11 @@ async fn hand_over(node: Arc<Node>, engine: NodeEngine, successor: NodeId) {
     }
 }
 
-fn describe_fault(node: &Node, id: NodeId, fault: Fault) -> String {
+fn describe_fault(node: &LocalMember, id: NodeId, fault: Fault) -> String {
     fault.describe(node.name().as_str(), &node.members.name(id))
 }
 
-fn describe_link(node: &Node, id: NodeId, fault: LinkFault) -> String {
+fn describe_link(node: &LocalMember, id: NodeId, fault: LinkFault) -> String {
     let name = node.members.name(id);
     match fault {
         LinkFault::NoHeartbeatsFrom(other) => {
@@ -130,9 +155,10 @@ fn describe_link(node: &Node, id: NodeId, fault: LinkFault) -> String {
 }
 
 /// The leader's alarms about the other nodes; none on a follower.
-pub fn reachability_alarms(node: &Node) -> Vec<Alarm> {
+pub fn reachability_alarms(reachability: &ReachabilityWatch) -> Vec<Alarm> {
+    let node = &reachability.node;
     let (verdicts, link_faults) = {
-        let reachability = node.leading.reachability();
+        let reachability = reachability.leading.reachability();
         (reachability.verdicts(), reachability.link_faults())
     };
     let alarm = |event: u32, id: NodeId, text: String| Alarm { event, node: node.members.name(id), text };
@@ -150,7 +176,7 @@ pub fn reachability_alarms(node: &Node) -> Vec<Alarm> {
         alarm(events::PeerLinkBroken::ENTRY.id, id, text)
     });
     // For followers that still receive these heartbeats. Older versions would show this alarm in addition to their own.
-    let is_forwarded = crate::planning::is_leader(node) && node.state().supports_protocol(3);
+    let is_forwarded = node.is_leader() && node.state().supports_protocol(3);
     let silent = node.other_members().into_iter().filter(|other| is_forwarded && !node.is_up(other.id));
     let silent = silent.map(|other| {
         let text = format!("heartbeats from {} to the leader {} are lost", other.name, node.name());

@@ -62,13 +62,13 @@ pub enum WriteError {
 /// The votes that this node saw when a request failed for lack of quorum.
 #[derive(Debug, thiserror::Error)]
 pub struct NoQuorumError {
-    pub(super) present: usize,
-    pub(super) votes: usize,
-    pub(super) needed: usize,
+    pub(crate) present: usize,
+    pub(crate) votes: usize,
+    pub(crate) needed: usize,
     /// The names of the voters that are down.
-    pub(super) missing: Vec<String>,
+    pub(crate) missing: Vec<String>,
     /// Whether an earlier attempt may have been committed.
-    pub(super) undecided: bool,
+    pub(crate) undecided: bool,
 }
 
 impl fmt::Display for NoQuorumError {

@@ -2,9 +2,8 @@
 //!
 //! Below protocol 3 the same records are kept in the memory of the daemon that fenced.
 
-use super::live_incarnation;
-use crate::WriteError;
-use crate::node::Node;
+use super::{FenceDevices, live_incarnation};
+use crate::member::write::WriteError;
 use api::Alarm;
 use model::NodeId;
 use model::stored::{Actor, BootRecord, ClusterState, Command, FencingChange, FencingRecord};
@@ -18,7 +17,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const WRITE_ATTEMPTS: u32 = 600;
 
 /// Applies a change to the record of node `id`.
-pub(super) async fn record_change(node: &Node, id: NodeId, change: FencingChange) -> Result<(), WriteError> {
+pub(crate) async fn record_change(
+    fences: &FenceDevices,
+    id: NodeId,
+    change: FencingChange,
+) -> Result<(), WriteError> {
+    let node = &fences.node;
     let state = node.state();
     if state.supports_protocol(3) {
         let written =
@@ -26,7 +30,7 @@ pub(super) async fn record_change(node: &Node, id: NodeId, change: FencingChange
         node.catch_up(written.revision).await;
     } else if let Some(member) = state.nodes.get(&id) {
         let notices = {
-            let mut known = node.leading.fences.lock();
+            let mut known = fences.lock();
             store::machine::apply_fencing_change(known.records.entry(id).or_default(), &member.name, &change)
         };
         notices.into_iter().for_each(|notice| node.log.raise(notice));
@@ -35,11 +39,11 @@ pub(super) async fn record_change(node: &Node, id: NodeId, change: FencingChange
 }
 
 /// As [`record`], in the background and with retries.
-pub(crate) fn record_eventually(node: &Arc<Node>, id: NodeId, change: FencingChange) {
-    let node = node.clone();
+pub(crate) fn record_eventually(fences: &Arc<FenceDevices>, id: NodeId, change: FencingChange) {
+    let fences = fences.clone();
     scheduling::spawn(async move {
         for _ in 0..WRITE_ATTEMPTS {
-            if record_change(&node, id, change.clone()).await.is_ok() {
+            if record_change(&fences, id, change.clone()).await.is_ok() {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -49,15 +53,16 @@ pub(crate) fn record_eventually(node: &Arc<Node>, id: NodeId, change: FencingCha
 }
 
 /// Records this node's boot ID, against which earlier fences of this node are verified. Never returns.
-pub(crate) async fn maintain_boot_id(node: Arc<Node>) {
+pub(crate) async fn maintain_boot_id(fences: Arc<FenceDevices>) {
+    let node = &fences.node;
     let boot_id = scheduling::spawn_blocking(node_data::boot::read_boot_id).await.ok().flatten();
     let boot = BootRecord { incarnation: node.incarnation(), boot_id };
     loop {
         clock::next_tick(POLL_INTERVAL).await;
         let state = node.state();
         let down = state.nodes.keys().copied().filter(|id| !node.is_up(*id)).collect();
-        node.leading.fences.lock().down = down;
-        maintain_local_records(&node, &state).await;
+        fences.lock().down = down;
+        maintain_local_records(&fences, &state).await;
         let Some(me) = node.id().filter(|me| state.supports_protocol(3) && state.has_fence_device(*me))
         else {
             continue;
@@ -65,27 +70,27 @@ pub(crate) async fn maintain_boot_id(node: Arc<Node>) {
         let is_current = |own: &FencingRecord| own.boot.as_ref() == Some(&boot) && !awaits_return(own);
         if !state.fencing.get(&me).is_some_and(is_current) && node.quorum().has {
             // A failed write is repeated at the next poll.
-            let _ = record_change(&node, me, FencingChange::Running { boot: boot.clone() }).await;
+            let _ = record_change(&fences, me, FencingChange::Running { boot: boot.clone() }).await;
         }
     }
 }
 
 /// Below protocol 3, verifies fences by the incarnation alone. After the upgrade, moves distrust into the database.
-async fn maintain_local_records(node: &Arc<Node>, state: &ClusterState) {
+async fn maintain_local_records(fences: &Arc<FenceDevices>, state: &ClusterState) {
     if state.supports_protocol(3) {
-        let records = std::mem::take(&mut node.leading.fences.lock().records);
+        let records = std::mem::take(&mut fences.lock().records);
         for (id, local) in records {
             for (device, _) in local.devices.into_iter().filter(|(_, device)| device.distrusted.is_some()) {
-                record_eventually(node, id, FencingChange::StillRunning { device });
+                record_eventually(fences, id, FencingChange::StillRunning { device });
             }
         }
         return;
     }
-    let records = node.leading.fences.lock().records.clone();
+    let records = fences.lock().records.clone();
     for (id, _) in records.into_iter().filter(|(_, local)| awaits_return(local)) {
-        if let Some(incarnation) = live_incarnation(node, id) {
+        if let Some(incarnation) = live_incarnation(&fences.node, id) {
             let _ = record_change(
-                node,
+                fences,
                 id,
                 FencingChange::Running { boot: BootRecord { incarnation, boot_id: None } },
             )
@@ -99,8 +104,9 @@ fn awaits_return(record: &FencingRecord) -> bool {
 }
 
 /// The alarms about fence devices, except for the failed checks of this node.
-pub(crate) fn fence_device_alarms(node: &Node, state: &ClusterState) -> Vec<Alarm> {
-    let (fences, mut alarms) = (&node.leading.fences, Vec::new());
+pub(crate) fn fence_device_alarms(fences: &FenceDevices, state: &ClusterState) -> Vec<Alarm> {
+    let node = &fences.node;
+    let mut alarms = Vec::new();
     for (id, member) in &state.nodes {
         let name = &member.name;
         let mut alarm = |entry: &events::Entry, text| {

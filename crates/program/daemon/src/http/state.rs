@@ -1,0 +1,82 @@
+//! The subsystems that the API exposes.
+
+use axum::extract::{FromRef, State};
+use monitor_supervisor::Monitors;
+use node_data::PlanRecord;
+use node_runtime::drills::Drills;
+use node_runtime::enter::Bootstrap;
+use node_runtime::fence_devices::FenceDevices;
+use node_runtime::force::QuorumForcing;
+use node_runtime::forecast::Forecaster;
+use node_runtime::hello::Hellos;
+use node_runtime::hooks::incidents::Notifier;
+use node_runtime::leader_state::LeaderState;
+use node_runtime::leases::Leases;
+use node_runtime::manual_fence::FenceTests;
+use node_runtime::member::LocalMember;
+use node_runtime::outages::OutageHistory;
+use node_runtime::planning::Planning;
+use node_runtime::reachability::ReachabilityWatch;
+use node_runtime::reconcile::Reconciler;
+use node_runtime::running::LocalResources;
+use node_runtime::shutdown_progress::ShutdownProgress;
+use node_runtime::status::StatusSources;
+use node_runtime::subsystems::Subsystems;
+use node_runtime::tiebreaker::Tiebreaker;
+use node_runtime::types::TypeDirectory;
+use std::sync::Arc;
+
+impl ApiState {
+    /// The state for a direct call of a handler.
+    pub(crate) fn extract<H: FromRef<Self>>(&self) -> State<H> {
+        State(H::from_ref(self))
+    }
+}
+
+macro_rules! api_state {
+    ($($name:ident: $handle:ty,)*) => {
+        /// The state of the router. A handler that needs only one subsystem extracts its handle instead, as
+        /// `State<Arc<LocalMember>>` does.
+        #[derive(Clone)]
+        pub struct ApiState {
+            $(pub(crate) $name: Arc<$handle>,)*
+        }
+
+        impl ApiState {
+            pub(crate) fn new(all: &Subsystems) -> Self {
+                Self { $($name: all.$name.clone(),)* }
+            }
+        }
+
+        $(impl FromRef<ApiState> for Arc<$handle> {
+            fn from_ref(api: &ApiState) -> Self {
+                api.$name.clone()
+            }
+        })*
+    };
+}
+
+api_state! {
+    node: LocalMember,
+    leading: LeaderState,
+    monitors: Monitors,
+    plan_record: PlanRecord,
+    shutdown: ShutdownProgress,
+    hellos: Hellos,
+    bootstrap: Bootstrap,
+    fences: FenceDevices,
+    tiebreaker: Tiebreaker,
+    forcing: QuorumForcing,
+    type_directory: TypeDirectory,
+    reconciler: Reconciler,
+    reachability: ReachabilityWatch,
+    running: LocalResources,
+    leases: Leases,
+    planning: Planning,
+    forecaster: Forecaster,
+    drills: Drills,
+    outages: OutageHistory,
+    overview: StatusSources,
+    fence_tests: FenceTests,
+    notifier: Notifier,
+}

@@ -1,0 +1,87 @@
+//! The evidence that unreachable nodes are alive, as the module `liveness` has last gathered it.
+
+use super::LocalMember;
+use api::{Problem, ProblemKind};
+use model::{Moment, NodeId};
+use node_data::clock;
+use nonpoison::Mutex;
+use std::sync::MutexGuard;
+
+/// Evidence that an unreachable node is alive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sighting {
+    /// `observer` receives the heartbeats of `node`.
+    Heartbeats { node: NodeId, observer: NodeId },
+    /// A leader is updating the tiebreaker's record, which does not identify it.
+    Record,
+}
+
+impl Sighting {
+    /// Whether this is evidence about this particular node.
+    pub(crate) fn is_about(self, id: NodeId) -> bool {
+        matches!(self, Self::Heartbeats { node, .. } if node == id)
+    }
+
+    /// The subject of "is alive", and the evidence as a clause.
+    pub(crate) fn describe(self, node: &LocalMember) -> (String, String) {
+        match self {
+            Self::Heartbeats { node: alive, observer } => {
+                let name = execution::overview::node_name(&node.state(), alive);
+                let name = name.map_or_else(|| node.members.name(alive), String::from);
+                (name, format!("{} receives its heartbeats", node.members.name(observer)))
+            }
+            Self::Record => {
+                let names: Vec<_> =
+                    unreachable_nodes(node).into_iter().map(|id| node.members.name(id)).collect();
+                (names.join(" or "), "it has quorum and is updating the tiebreaker's record".to_owned())
+            }
+        }
+    }
+
+    /// The error of a command that requires the node to be off. `outcome` states what was not done.
+    pub(crate) fn to_problem(self, node: &LocalMember, outcome: &str) -> Problem {
+        let (name, evidence) = self.describe(node);
+        let text = format!(
+            "{outcome}: {name} is alive ({evidence}), so groups could run on two nodes (split brain)"
+        );
+        let next = format!(
+            "repair the network between {} and {name}; or power off {name}, then repeat the command",
+            node.name()
+        );
+        Problem::new(ProblemKind::Conflict, text).next(next)
+    }
+}
+
+/// The state that the tasks of this module share with `status`.
+#[derive(Debug)]
+pub(crate) struct LivenessState {
+    pub(crate) started: Moment,
+    /// The latest sightings. Empty while this node has quorum.
+    sightings: Mutex<Vec<Sighting>>,
+}
+
+impl Default for LivenessState {
+    fn default() -> Self {
+        Self { started: clock::moment(), sightings: Mutex::default() }
+    }
+}
+
+impl LivenessState {
+    pub(crate) fn lock_sightings(&self) -> MutexGuard<'_, Vec<Sighting>> {
+        self.sightings.lock()
+    }
+}
+
+/// The latest evidence that nodes are alive although they are down in this node's view.
+pub(crate) fn current_sightings(node: &LocalMember) -> Vec<Sighting> {
+    let (mut sightings, unreachable) = (node.liveness.lock_sightings().clone(), unreachable_nodes(node));
+    sightings.retain(|sighting| match sighting {
+        Sighting::Heartbeats { node, .. } => unreachable.contains(node),
+        Sighting::Record => !unreachable.is_empty(),
+    });
+    sightings
+}
+
+pub(crate) fn unreachable_nodes(node: &LocalMember) -> Vec<NodeId> {
+    node.other_nodes().into_iter().map(|other| other.id).filter(|id| !node.is_up(*id)).collect()
+}
