@@ -2,6 +2,7 @@
 
 mod common;
 mod edges;
+mod error_types;
 mod golden_files;
 mod licences;
 mod links;

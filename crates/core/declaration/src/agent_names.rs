@@ -1,110 +1,9 @@
-//! The names of the OCF agents that distributions ship, used to detect misspellings.
+//! Detects misspellings of the OCF agents that distributions ship.
 //!
 //! Only the nodes know which agents are installed, but a file can also be checked offline.
 
 use model::TypeName;
-
-/// The well-known providers and their agents.
-const KNOWN_AGENTS: [(&str, &[&str]); 3] = [
-    ("heartbeat", HEARTBEAT_AGENTS),
-    (
-        "pacemaker",
-        &[
-            "ClusterMon",
-            "HealthCPU",
-            "HealthIOWait",
-            "HealthSMART",
-            "SystemHealth",
-            "attribute",
-            "controld",
-            "ifspeed",
-            "o2cb",
-            "ping",
-            "remote",
-        ],
-    ),
-    ("linbit", &["drbd", "drbd-attr"]),
-];
-
-const HEARTBEAT_AGENTS: &[&str] = &[
-    "CTDB",
-    "Delay",
-    "Dummy",
-    "Filesystem",
-    "IPaddr",
-    "IPaddr2",
-    "IPsrcaddr",
-    "IPv6addr",
-    "LVM",
-    "LVM-activate",
-    "MailTo",
-    "Raid1",
-    "Route",
-    "SAPDatabase",
-    "SAPInstance",
-    "SendArp",
-    "Squid",
-    "Stateful",
-    "SysInfo",
-    "VIPArip",
-    "VirtualDomain",
-    "Xen",
-    "Xinetd",
-    "ZFS",
-    "anything",
-    "apache",
-    "asterisk",
-    "aws-vpc-move-ip",
-    "awseip",
-    "awsvip",
-    "azure-events",
-    "azure-lb",
-    "conntrackd",
-    "crypt",
-    "db2",
-    "dhcpd",
-    "docker",
-    "docker-compose",
-    "dovecot",
-    "ethmonitor",
-    "exportfs",
-    "galera",
-    "garbd",
-    "iSCSILogicalUnit",
-    "iSCSITarget",
-    "iface-bridge",
-    "iface-macvlan",
-    "iface-vlan",
-    "ipsec",
-    "iscsi",
-    "ldirectord",
-    "lvmlockd",
-    "mariadb",
-    "mdraid",
-    "mysql",
-    "mysql-proxy",
-    "named",
-    "nfsnotify",
-    "nfsserver",
-    "nginx",
-    "oracle",
-    "oralsnr",
-    "pgsql",
-    "pgsqlms",
-    "podman",
-    "portblock",
-    "postfix",
-    "proftpd",
-    "rabbitmq-cluster",
-    "redis",
-    "rsyncd",
-    "rsyslog",
-    "slapd",
-    "symlink",
-    "tomcat",
-    "varnish",
-    "vsftpd",
-];
+use model::catalogue::{AgentName, KNOWN_AGENTS};
 
 /// A suggested correction for a type name.
 #[derive(Debug, PartialEq, Eq)]
@@ -116,7 +15,7 @@ pub(crate) struct AgentSuggestion {
 
 /// Suggests a correction for an `ocf:` type that looks like a misspelling of a well-known agent.
 pub(crate) fn suggest_agent(kind: &TypeName) -> Option<AgentSuggestion> {
-    let (provider, model::catalogue::AgentName(agent)) = kind.agent()?;
+    let (provider, AgentName(agent)) = kind.agent()?;
     let known_provider = KNOWN_AGENTS.iter().find(|(name, _)| *name == provider);
     match known_provider {
         Some((_, agents)) if agents.contains(&agent) => return None,

@@ -10,7 +10,6 @@ use crate::keys::RESOURCE;
 use crate::parse::Parsed;
 use crate::place::{Located, Span, excerpt};
 use crate::read::{LocatedAgent, LocatedGroup, report_key_under_parameters};
-use crate::types::resource_type;
 use model::desired::Value;
 use model::{AbsolutePath, TypeName};
 use resource_api::check::ParameterProblem;
@@ -141,7 +140,7 @@ fn check_roles(roles: &LocatedRoles, descriptions: &TypeDescriptions, findings: 
     let is_not_promotable = |kind: &TypeName| match descriptions.get(kind) {
         Some(Ok(description)) => !description.promotable,
         Some(Err(_)) => false,
-        None => resource_type(kind.as_str()).is_some() || kind.unit().is_some(),
+        None => kind.built_in().is_some() || kind.unit().is_some(),
     };
     if !roles.kinds.is_empty() && roles.kinds.iter().all(is_not_promotable) {
         let message = format!(

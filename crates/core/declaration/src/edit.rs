@@ -30,6 +30,11 @@ pub enum Shape {
     Names,
 }
 
+/// The text to edit is not valid TOML.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the file cannot be edited with forms: {0}")]
+pub struct SyntaxError(toml_edit::TomlError);
+
 /// A configuration that is being edited.
 #[derive(Debug)]
 pub struct Document {
@@ -39,8 +44,8 @@ pub struct Document {
 
 impl Document {
     /// Parses a previously applied configuration.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let toml = text.parse().map_err(|error| format!("the file cannot be edited with forms: {error}"))?;
+    pub fn parse(text: &str) -> Result<Self, SyntaxError> {
+        let toml = text.parse().map_err(SyntaxError)?;
         Ok(Self { toml, has_crlf: text.contains("\r\n") })
     }
 

@@ -57,8 +57,8 @@ pub use imported::{PLACEHOLDER, check_initial_attributes, check_placeholders};
 pub use locate::{ResourceFinding, locate_findings};
 pub use node_config::{NodeConfig, NodeEnvironment, NodeOptions, WatchdogChoice, parse_node_config};
 pub use parse::{
-    FAILURES_MAX, GROUPS_MAX, LIBRARIES_MAX, NODES_MAX, Parsed, RESOURCES_MAX, TEXT_BYTES_MAX, TYPES_MAX,
-    parse,
+    FAILURES_MAX, GROUPS_MAX, LIBRARIES_MAX, NODES_MAX, Parsed, RESOURCES_MAX, TESTED_NODES_MAX,
+    TEXT_BYTES_MAX, TYPES_MAX, parse,
 };
 pub use renames::check_renames;
 pub use starting::default_configuration;

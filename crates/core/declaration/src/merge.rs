@@ -3,7 +3,7 @@
 //! Sections are matched by name and merged key by key. A line-based merge would report a conflict when two users each
 //! append a group, and could attach a new resource to the group that the other user has added before it.
 
-use crate::edit::{Document, clear_positions};
+use crate::edit::{Document, SyntaxError, clear_positions};
 use std::collections::{BTreeMap, BTreeSet};
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Key, Table};
 
@@ -26,7 +26,7 @@ pub struct Conflict {
 }
 
 /// Applies the differences between `base` and `edited` to `current`.
-pub fn merge_edit(base: &str, edited: &str, current: &str) -> Result<Merged, String> {
+pub fn merge_edit(base: &str, edited: &str, current: &str) -> Result<Merged, SyntaxError> {
     // Comments are compared, so their line endings must be the same.
     let parse = |text: &str| Document::parse(&text.replace("\r\n", "\n")).map(|document| document.toml);
     let (base, edited, mut merged) = (parse(base)?, parse(edited)?, Document::parse(current)?);

@@ -14,9 +14,9 @@ use model::{AbsolutePath, ClusterName, GroupName, NodeName, TypeName};
 use std::collections::BTreeSet;
 use toml::de::DeTable;
 
-/// The maximum file size in bytes. A configuration with 4000 resources takes about a tenth of this. The
+/// The maximum file size in bytes. The maximum number of groups, each with a virtual IP, takes about 1.2 MiB. The
 /// database keeps the text in memory on every node.
-pub const TEXT_BYTES_MAX: usize = 1 << 20;
+pub const TEXT_BYTES_MAX: usize = 2 << 20;
 
 /// The maximum number of groups: more than twice the planner's target of 4000 resources, one per group.
 pub const GROUPS_MAX: usize = 10_000;
@@ -26,6 +26,9 @@ pub const RESOURCES_MAX: usize = 20_000;
 
 /// The maximum number of `[[node]]` sections: five times the largest cluster in the planner's benchmarks.
 pub const NODES_MAX: usize = 1_000;
+
+/// The largest cluster that the benchmarks form. A larger one gets a warning.
+pub const TESTED_NODES_MAX: usize = 64;
 
 /// The maximum number of plug-in types. A vendor's library typically provides only a few.
 pub const TYPES_MAX: usize = 1_000;

@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn exclusive_defaults_match_contract() {
-        let default = |name: &str| resource_type(name).unwrap().default_exclusive();
+        let default = |name: &str| resource_type(name).unwrap().facts.default_exclusive;
         assert_eq!(default("ip-address"), Exclusive::Gate);
         assert_eq!(default("dummy"), Exclusive::None);
         assert_eq!(default("web-site"), Exclusive::None);

@@ -11,7 +11,7 @@ fn first_error(text: &str) -> String {
 #[test]
 fn oversized_file_is_rejected_before_parsing() {
     let text = format!("[cluster]\nname = \"shop\"\n#{}", "x".repeat(TEXT_BYTES_MAX));
-    assert!(first_error(&text).contains("the maximum is 1048576"));
+    assert!(first_error(&text).contains("the maximum is 2097152"));
 }
 
 #[test]
@@ -150,4 +150,26 @@ fn interruption_propagates_through_a_chain_of_the_maximum_length() {
     after.groups[GROUPS_MAX - 1].resources[0].kind = "systemd:a".parse().unwrap();
     let lines = declaration::interruptions(&before, &after);
     assert_eq!((lines.len(), lines[0].as_str()), (GROUPS_MAX, "0/r is restarted: its group starts after 1"));
+}
+
+#[test]
+fn more_nodes_than_were_tested_cause_a_warning() {
+    let warnings = |count| {
+        let nodes: String = (0..count).map(|i| format!("[[node]]\nname=\"n{i}\"\n")).collect();
+        declaration::render(&parse(&format!("[cluster]\nname = \"c\"\n{nodes}")).unwrap().warnings, "file")
+    };
+    assert_eq!(warnings(64), "");
+    assert!(warnings(65).contains("65 nodes; more than 64 are untested"));
+}
+
+#[test]
+fn maximum_number_of_groups_fits_with_an_address_each() {
+    let resource = "[[group.resource]]\nname = \"address\"\ntype = \"ip-address\"";
+    let address = |i| format!("address = \"10.100.{}.{}/16\"", i / 250, i % 250 + 1);
+    let all: String = (0..GROUPS_MAX)
+        .map(|i| format!("[[group]]\nname = \"web-{i}\"\n\n{resource}\n{}\n\n", address(i)))
+        .collect();
+    let text = format!("[cluster]\nname = \"c\"\n{all}");
+    assert!(text.len() > 1 << 20);
+    assert_eq!(parse(&text).unwrap().spec.groups.len(), GROUPS_MAX);
 }

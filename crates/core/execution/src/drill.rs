@@ -46,7 +46,7 @@ pub struct StandbyReport {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// The meaning of the result.
-    pub verdict: Verdict,
+    pub verdict: StandbyVerdict,
     /// When the drill ended.
     pub at: Timestamp,
     /// The step that failed with the program's error, or why there is no result. Empty if all steps passed.
@@ -57,7 +57,7 @@ pub struct Finding {
 /// The meaning of a drill's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum StandbyVerdict {
     /// All steps passed.
     Passed,
     /// The first steps passed, and the others cannot be drilled.
@@ -82,7 +82,7 @@ pub enum Doubt<'a> {
 impl StandbyReport {
     /// A failed drill takes precedence, because it has the program's own error.
     pub fn doubt(&self) -> Option<Doubt<'_>> {
-        let failed = self.finding.as_ref().filter(|finding| finding.verdict == Verdict::Failed);
+        let failed = self.finding.as_ref().filter(|finding| finding.verdict == StandbyVerdict::Failed);
         failed.map(|finding| Doubt::Drill(&finding.reason)).or(self.fault.as_deref().map(Doubt::Check))
     }
 }
@@ -122,7 +122,7 @@ pub(crate) fn doubts<'a>(
 }
 
 #[cfg(test)]
-crate::golden::formats!("drill": StandbyReport, Finding, Verdict);
+crate::golden::formats!("drill": StandbyReport, Finding, StandbyVerdict as "Verdict");
 
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,7 @@
 //! monotonic clock (`may_take_over`) before it assigns a group to another node.
 
 use crate::migration;
-use crate::order::{CopyReport, Order, Reports, is_newcomer_failure};
+use crate::order::{InstanceReport, Order, Reports, is_newcomer_failure};
 use crate::primaries::{is_superseded, would_lose_designation};
 use model::stored::{ClusterState, Command, GroupRecord, OwnershipRecord, OwnershipStage};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, ResourceName, Revision};
@@ -326,13 +326,13 @@ fn demoted_instance(key: &RequestKey) -> Option<(GroupName, NodeId)> {
     }
 }
 
-fn has_resource_in(instance: &CopyReport, states: &[State]) -> bool {
+fn has_resource_in(instance: &InstanceReport, states: &[State]) -> bool {
     instance.resources.values().any(|resource| states.contains(&resource.state))
 }
 
 /// Whether an instance may be a primary although it does not report that role. A restarted daemon has yet to probe it,
 /// or its probe or its promotion has failed, and it has not stopped since.
-fn has_unknown_role(instance: &CopyReport) -> bool {
+fn has_unknown_role(instance: &InstanceReport) -> bool {
     has_resource_in(instance, &[State::Unknown, State::Failed, State::Stopping, State::StopFailed])
 }
 
@@ -533,9 +533,9 @@ fn dispatch_acquire(
     record: &GroupRecord,
     group: &GroupName,
     node: NodeId,
-    report: Option<&CopyReport>,
+    report: Option<&InstanceReport>,
 ) -> Option<Dispatch> {
-    let may_be_primary = |copy: &CopyReport| copy.primary || copy.promoting || has_unknown_role(copy);
+    let may_be_primary = |copy: &InstanceReport| copy.primary || copy.promoting || has_unknown_role(copy);
     if would_lose_designation(state, group, node) && report.is_some_and(may_be_primary) {
         return None;
     }

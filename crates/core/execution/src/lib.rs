@@ -46,6 +46,6 @@ pub mod shutdown;
 pub mod takeover_wait;
 
 pub use executor::{Dispatch, Executor, RequestKey};
-pub use order::{CopyReport, ObservedFailure, Order, Report, ReportAck, Reports, ResourceReport};
+pub use order::{InstanceReport, ObservedFailure, Order, Report, ReportAck, Reports, ResourceReport};
 pub use runner::{Clock, Effect, Notice, Runner, Target, WatchdogDeadline};
 pub use runner::{DEFAULT_OFFLINE_TIMEOUT, DEFAULT_ONLINE_TIMEOUT};

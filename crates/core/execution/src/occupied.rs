@@ -119,7 +119,7 @@ fn is_confirmed_stopped(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::order::{CopyReport, Report, ResourceReport};
+    use crate::order::{InstanceReport, Report, ResourceReport};
     use model::stored::{EvictedRecord, GroupRecord, OwnershipRecord, OwnershipStage};
     use model::{Generation, Incarnation, Revision, Timestamp};
 
@@ -168,8 +168,10 @@ mod tests {
 
     fn reports_with(revision: u64, state: State) -> Reports {
         let resource = ResourceReport { state, text: String::new() };
-        let copy =
-            CopyReport { resources: [("ip".parse().unwrap(), resource)].into(), ..CopyReport::default() };
+        let copy = InstanceReport {
+            resources: [("ip".parse().unwrap(), resource)].into(),
+            ..InstanceReport::default()
+        };
         let mut reports = Reports::default();
         reports.merge(Report {
             node: NodeId(1),

@@ -53,7 +53,7 @@ pub struct Report {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
     /// The groups on the node. In an incremental report, an empty entry removes the group.
-    pub groups: BTreeMap<GroupName, CopyReport>,
+    pub groups: BTreeMap<GroupName, InstanceReport>,
 }
 
 impl Report {
@@ -71,7 +71,7 @@ impl Report {
 
 /// The state of a group on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyReport {
+pub struct InstanceReport {
     /// The generation in which the group is open; `None` if it is closed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open: Option<Generation>,
@@ -101,7 +101,7 @@ pub struct CopyReport {
     pub standby: Option<crate::drill::StandbyReport>,
 }
 
-impl CopyReport {
+impl InstanceReport {
     /// Whether there is nothing to report.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -296,14 +296,15 @@ impl Reports {
 }
 
 #[cfg(test)]
-crate::golden::formats!("order": Order, Report, CopyReport, ResourceReport, ObservedFailure, ReportAck);
+crate::golden::formats!("order": Order, Report, InstanceReport as "CopyReport", ResourceReport, ObservedFailure, ReportAck);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn report(number: u64, since: u64, groups: &[(&str, Option<u64>)]) -> Report {
-        let copy = |open: Option<u64>| CopyReport { open: open.map(Generation), ..CopyReport::default() };
+        let copy =
+            |open: Option<u64>| InstanceReport { open: open.map(Generation), ..InstanceReport::default() };
         let groups =
             groups.iter().map(|(name, open)| (GroupName::new(*name).unwrap(), copy(*open))).collect();
         let (node, incarnation) = (NodeId(1), Incarnation([1; 8]));

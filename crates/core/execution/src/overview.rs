@@ -4,7 +4,7 @@
 //! The view keeps both, so an instance may be owned but not running, or running but not owned. If a node is up but has
 //! not reported yet, its resources are in an unknown state, and the planner orders a probe.
 
-use crate::order::{CopyReport, Reports, is_newcomer_failure};
+use crate::order::{InstanceReport, Reports, is_newcomer_failure};
 use crate::primaries::{is_superseded, would_lose_designation};
 use crate::replicas::ReplicatedGroup;
 use model::desired::{GroupSpec, ResourceSpec, WhenNoneReady};
@@ -254,7 +254,7 @@ impl Sources<'_> {
     /// Whether a node reports the group as open under an ownership that has ended, as it does when it resumes after a
     /// stall. The node closes the instance itself as soon as it learns of this, so its running resources count as
     /// stopping. Otherwise the group would appear to run on two nodes, and the new owner would be stopped too.
-    fn is_stale(&self, spec: &GroupSpec, copy: &CopyReport, record: Option<&OwnershipRecord>) -> bool {
+    fn is_stale(&self, spec: &GroupSpec, copy: &InstanceReport, record: Option<&OwnershipRecord>) -> bool {
         let latest = self.state.groups.get(&spec.name).map_or(Generation(0), |group| group.generation);
         let is_current = |open: &Generation| {
             record.is_some_and(|record| record.stage == OwnershipStage::Held && record.generation == *open)
@@ -293,7 +293,7 @@ impl Sources<'_> {
     }
 }
 
-fn may_run(copy: &CopyReport) -> bool {
+fn may_run(copy: &InstanceReport) -> bool {
     copy.resources.values().any(|resource| resource.state.may_run())
 }
 
@@ -317,7 +317,7 @@ mod tests {
         }
     }
 
-    fn report(node: u64, groups: BTreeMap<GroupName, CopyReport>) -> Report {
+    fn report(node: u64, groups: BTreeMap<GroupName, InstanceReport>) -> Report {
         let (node, incarnation, revision) = (NodeId(node), Incarnation([1; 8]), Revision(1));
         Report { node, incarnation, number: 1, since: 0, revision, leaving: false, groups }
     }
@@ -348,7 +348,7 @@ mod tests {
         let state = database(&[(1, record(3, OwnershipStage::Revoked))]);
         let mut reports = Reports::default();
         if let Some(open) = reported {
-            let copy = CopyReport { open, ..CopyReport::default() };
+            let copy = InstanceReport { open, ..InstanceReport::default() };
             reports.merge(report(1, BTreeMap::from([(group.clone(), copy)])));
         }
         let availabilities =
@@ -372,7 +372,7 @@ mod tests {
         let reported = |open, state| {
             let resource = crate::order::ResourceReport { state, text: String::new() };
             let resources = BTreeMap::from([("d".parse().unwrap(), resource)]);
-            BTreeMap::from([(group.clone(), CopyReport { open, resources, ..CopyReport::default() })])
+            BTreeMap::from([(group.clone(), InstanceReport { open, resources, ..InstanceReport::default() })])
         };
         let mut reports = Reports::default();
         reports.merge(report(1, reported(open, State::Online)));
@@ -410,8 +410,10 @@ mod tests {
         let mut state = database(&[]);
         let reasons = |state: &ClusterState, resource_state, text: &str| {
             let entry = crate::order::ResourceReport { state: resource_state, text: text.to_owned() };
-            let copy =
-                CopyReport { resources: [("d".parse().unwrap(), entry)].into(), ..CopyReport::default() };
+            let copy = InstanceReport {
+                resources: [("d".parse().unwrap(), entry)].into(),
+                ..InstanceReport::default()
+            };
             let mut reports = Reports::default();
             reports.merge(report(1, BTreeMap::from([("web".parse().unwrap(), copy)])));
             let all = not_ready(state, &reports, NodeId(1)).into_iter();

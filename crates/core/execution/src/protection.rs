@@ -40,14 +40,9 @@ pub fn lease_config(
     }
 }
 
-/// The gate target for a resource of this type.
-pub fn gate_scope(kind: &TypeName) -> GateScope {
-    kind.facts().gate
-}
-
 /// The unit name for a resource type, if the type is a systemd service.
 pub fn service_unit(kind: &TypeName) -> Option<String> {
-    let unit = kind.unit().filter(|_| gate_scope(kind) == GateScope::Unit)?;
+    let unit = kind.unit().filter(|_| kind.facts().gate == GateScope::Unit)?;
     Some(format!("{}.service", unit.strip_suffix(".service").unwrap_or(unit)))
 }
 
@@ -68,7 +63,7 @@ pub fn unit_gap(
 ) -> Option<GateGap> {
     let path = || format!("{group}/{name}");
     let is_covered = || capabilities.units.as_ref().is_some_and(|units| units.contains(&path()));
-    match gate_scope(&spec.kind) {
+    match spec.kind.facts().gate {
         GateScope::Unit if capabilities.socket_units.contains(&path()) => Some(GateGap::Socket),
         GateScope::Unit if !is_covered() => Some(GateGap::Unit),
         _ => None,
@@ -97,7 +92,7 @@ pub fn is_gated(spec: &ResourceSpec) -> bool {
     match spec.exclusive {
         Exclusive::Gate => true,
         Exclusive::Process => {
-            matches!(gate_scope(&spec.kind), GateScope::Processes | GateScope::Port | GateScope::Unit)
+            matches!(spec.kind.facts().gate, GateScope::Processes | GateScope::Port | GateScope::Unit)
         }
         Exclusive::None => false,
     }
@@ -127,7 +122,7 @@ impl Requirement {
         exclusive: Exclusive,
         node_gap: impl Fn(&ResourceSpec) -> Option<GateGap>,
     ) -> Self {
-        let (resource, gate) = (spec.name.clone(), gate_scope(&spec.kind));
+        let (resource, gate) = (spec.name.clone(), spec.kind.facts().gate);
         let mut demand = Self {
             resource,
             exclusive,

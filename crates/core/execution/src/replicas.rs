@@ -3,7 +3,7 @@
 //! The planner knows only promotion scores. An instance with a veto gets none, so plans, hypotheses and the forecast
 //! all respect the record.
 
-use crate::order::{CopyReport, Reports};
+use crate::order::{InstanceReport, Reports};
 use crate::overview::node_name;
 use model::catalogue::Feature;
 use model::desired::{GroupSpec, ReplicaTracking};
@@ -53,7 +53,7 @@ impl<'a> ReplicatedGroup<'a> {
                 reports.latest(node).filter(|_| is_up(node)).and_then(|all| all.groups.get(&spec.name));
             let is_owner =
                 state.groups.get(&spec.name).is_some_and(|known| known.ownerships.contains_key(&node));
-            let cannot_start = |instance: &CopyReport| {
+            let cannot_start = |instance: &InstanceReport| {
                 let own = instance.resources.get(&resource.name);
                 own.is_some_and(|own| own.state == State::StopFailed || own.cause().is_some())
             };

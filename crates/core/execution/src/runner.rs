@@ -116,7 +116,7 @@ pub enum Effect {
     UnregisterResource(ResourceId),
     /// Save a start note: the resource may run with this configuration from now on. Write it before executing any later
     /// effect, to storage that a reboot clears. The next incarnation loads it with [`Runner::load_start_notes`].
-    SaveStartNote(ResourceId, ResourceSpec),
+    SaveStartNote(ResourceId, Box<ResourceSpec>),
     /// Delete the start note, because the resource is confirmed stopped.
     DeleteStartNote(ResourceId),
     /// Report that a resource's address was assigned to this node externally, although it does not own the group.
@@ -176,7 +176,7 @@ pub enum Effect {
     /// Remove these gates. Their resources are stopped, and no longer configured with them.
     RemoveGates(Vec<Target>),
     /// Propose this command once. The runner repeats it until the database shows the result.
-    Propose(Command),
+    Propose(Box<Command>),
     /// Raise an event.
     Notify(Notice),
     /// Close these gates, but leave them installed.
@@ -249,6 +249,7 @@ pub struct Runner {
     migrations: BTreeMap<GroupName, migration::LocalMigration>,
     /// Whether the watchdog no longer has to cover anything that a previous incarnation left running.
     is_inheritance_resolved: bool,
+    watchdog_groups: Option<watchdog::WatchdogGroups>,
     revision: Revision,
     /// The cluster configuration that was applied last.
     spec: Arc<ClusterSpec>,
@@ -325,6 +326,7 @@ impl Runner {
             records: records::Records::default(),
             migrations: BTreeMap::new(),
             is_inheritance_resolved: false,
+            watchdog_groups: None,
             revision: Revision(0),
             spec: Arc::default(),
             has_storage: false,

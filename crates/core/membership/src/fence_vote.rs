@@ -13,7 +13,16 @@
 
 use crate::Moment;
 use crate::timers::Timers;
+use model::stored::VotePlace;
 use std::time::Duration;
+
+/// The tiebreaker location that selects the fence devices.
+pub const FENCE_LOCATION: &str = "fence";
+
+/// Whether the tiebreaker consists of the fence devices.
+pub fn is_fence(place: &VotePlace) -> bool {
+    place.at == FENCE_LOCATION
+}
 
 /// The delays before a node fences its peer.
 #[derive(Debug, Clone, Copy)]

@@ -4,8 +4,13 @@
 //! has the newest log and the others cannot elect a leader without it. The caller queries the survivors. From before
 //! its first query until its database is rewritten, it must not respond to such queries itself, so that at least one
 //! of two concurrent commands fails. The test `forced_survivors` model-checks these rules.
+//!
+//! [`procedure`] has the order of the checks and the other steps.
+
+pub mod procedure;
 
 use model::NodeId;
+use model::stored::ClusterState;
 use std::collections::BTreeSet;
 
 /// The log state of a surviving node.
@@ -105,9 +110,23 @@ pub fn check_lost<S>(lost: LostNodes<S>) -> Result<(), SplitBrainRisk<S>> {
     }
 }
 
+/// Whether another member could have forced quorum while the machine of the sole voter was off. If so, that voter must not
+/// elect itself until a member has confirmed that it was not replaced.
+pub fn could_be_replaced(state: &ClusterState) -> bool {
+    state.members().filter(|(_, member)| member.confirmed).count() > 1
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_confirmed_member_could_replace_the_sole_voter() {
+        let mut state = crate::fixtures::cluster_of(2);
+        assert!(could_be_replaced(&state));
+        state.nodes.get_mut(&NodeId(2)).unwrap().confirmed = false;
+        assert!(!could_be_replaced(&state));
+    }
 
     #[test]
     fn lost_nodes_must_be_silent_and_either_disabled_or_stopped_by_the_tiebreaker() {

@@ -5,12 +5,15 @@
 //! the daemon, in tests and in simulations.
 //!
 //! * [`timers`]: the timers of each profile, and the inequalities between them.
+//! * [`profile`]: the steps of a change of profile.
 //! * [`requirements`]: compares a node's measurements with the requirements of the profile `dedicated`.
 //! * [`datagram`]: the wire format of heartbeats, authenticated with the cluster's key.
 //! * [`peers`]: failure detection for each node and network.
+//! * [`topology`]: limits the heartbeats between the learners of a large cluster.
 //! * [`incarnation`]: distinguishes a restarted node from a clone.
 //! * [`voters`]: selects the voters.
-//! * [`force`]: decides which of several surviving nodes may force a quorum.
+//! * [`reconcile`]: the leader's next change of the Raft membership.
+//! * [`force`]: the conditions and the steps of `quorum force`.
 //! * [`liveness`]: evaluates indirect evidence that an unreachable node is alive.
 //! * [`fence_vote`]: the tiebreaker of a two-node cluster that has fence devices and no witness.
 //!
@@ -18,12 +21,17 @@
 
 pub mod datagram;
 pub mod fence_vote;
+#[cfg(test)]
+mod fixtures;
 pub mod force;
 pub mod incarnation;
 pub mod liveness;
 pub mod peers;
+pub mod profile;
+pub mod reconcile;
 pub mod requirements;
 pub mod timers;
+pub mod topology;
 pub mod voters;
 
 pub use model::Moment;

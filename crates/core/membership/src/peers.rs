@@ -6,7 +6,7 @@
 use crate::Moment;
 use model::stored::Heartbeat;
 use model::{NodeId, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A larger wall-clock difference is reported. Wall clocks affect only event timestamps and the expiry of tokens
@@ -16,6 +16,9 @@ pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(10);
 /// How long clocks must differ, or agree again, before the change is reported. A machine that has stalled reads a
 /// backlog of old heartbeats, which takes less time than this.
 pub const CLOCK_REPORT_DELAY: Duration = Duration::from_secs(2);
+
+/// The number of turns that a distant peer may miss before it is down, unless the leader reports it earlier.
+const MISSED_TURNS_MAX: u32 = 6;
 
 /// A change of a peer's state, caused by a tick or a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +48,12 @@ struct Peer {
     links: Vec<Link>,
     sequence: Option<(model::Incarnation, u64)>,
     up: bool,
+    /// See [`crate::topology`].
+    is_distant: bool,
+    /// The peer has returned or restarted, and may not know yet that this node is up.
+    awaits_heartbeat: bool,
+    /// The leader has lost the peer, which has sent no heartbeat here since.
+    is_suspect: bool,
     clock_differs: bool,
     /// The node's wall clock minus ours while `clock_differs` is confirmed, and otherwise zero.
     clock_offset_ms: i64,
@@ -56,13 +65,15 @@ struct Peer {
 #[derive(Debug, Clone)]
 pub struct PeerTable {
     silence: Duration,
+    /// The time in which each distant peer sends one heartbeat.
+    rotation: Duration,
     peers: BTreeMap<NodeId, Peer>,
 }
 
 impl PeerTable {
     /// Creates an empty table. `silence` is the failure detection timeout, [`crate::timers::Timers::silence`].
     pub fn new(silence: Duration) -> Self {
-        Self { silence, peers: BTreeMap::new() }
+        Self { silence, rotation: Duration::ZERO, peers: BTreeMap::new() }
     }
 
     /// Replaces the timeout. A node that is up stays up until the new timeout has elapsed.
@@ -79,6 +90,41 @@ impl PeerTable {
         }
     }
 
+    /// Sets the peers that take turns, one per `heartbeat` interval. A peer that is no longer distant gets a full timeout.
+    pub fn set_distant(&mut self, now: Moment, distant: &BTreeSet<NodeId>, heartbeat: Duration) {
+        self.rotation = heartbeat * u32::try_from(distant.len()).unwrap_or(u32::MAX);
+        for (id, peer) in &mut self.peers {
+            if std::mem::replace(&mut peer.is_distant, distant.contains(id)) && !peer.is_distant {
+                peer.links.iter_mut().filter(|link| link.up).for_each(|link| link.last_seen = Some(now));
+            }
+        }
+    }
+
+    pub fn distant_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.iter().filter(|(_, peer)| peer.is_distant).map(|(id, _)| *id)
+    }
+
+    /// Returns the distant peers that are not sent the heartbeat with this sequence number.
+    ///
+    /// A peer that is down gets every heartbeat, and responds at once when it returns. So do all peers of a node that
+    /// hears only distant ones: no other member can tell that it is alive.
+    pub fn take_skipped_peers(&mut self, sequence: u64) -> BTreeSet<NodeId> {
+        let hears_hub = self.peers.values().any(|peer| peer.up && !peer.is_distant);
+        let turn = sequence.checked_rem(self.distant_peers().count() as u64);
+        let distant = (0..).zip(self.peers.iter_mut().filter(|(_, peer)| peer.is_distant));
+        let skipped = distant.filter_map(|(index, (id, peer))| {
+            let is_due =
+                std::mem::replace(&mut peer.awaits_heartbeat, !hears_hub) || !peer.up || Some(index) == turn;
+            (hears_hub && !is_due).then_some(*id)
+        });
+        skipped.collect()
+    }
+
+    /// Applies the regular timeout to these peers until their next heartbeat, even if they are distant.
+    pub fn suspect_peers(&mut self, lost: &BTreeSet<NodeId>) {
+        self.peers.iter_mut().for_each(|(id, peer)| peer.is_suspect |= lost.contains(id));
+    }
+
     /// Records a heartbeat. The caller must have verified that it is authentic and from the accepted incarnation.
     pub fn record_heartbeat(
         &mut self,
@@ -88,6 +134,7 @@ impl PeerTable {
     ) -> Vec<PeerChange> {
         let mut changes = Vec::new();
         let Some(peer) = self.peers.get_mut(&beat.node) else { return changes };
+        peer.awaits_heartbeat |= !peer.up || peer.sequence.is_none_or(|(known, _)| known != beat.incarnation);
         // The same sequence number is sent on every network, so only a lower number indicates a replay. An immediate
         // replay of the latest heartbeat is as good a sign of life as the original.
         match peer.sequence {
@@ -97,6 +144,7 @@ impl PeerTable {
             _ => peer.sequence = Some((beat.incarnation, beat.sequence)),
         }
         let Some(link) = peer.links.get_mut(usize::from(beat.network)) else { return changes };
+        peer.is_suspect = false;
         let known = link.last_seen.replace(now).is_some();
         if !link.up {
             link.up = true;
@@ -134,8 +182,10 @@ impl PeerTable {
         let mut changes = Vec::new();
         for (id, peer) in &mut self.peers {
             let mut lost = Vec::new();
+            let turns = if peer.is_distant && !peer.is_suspect { MISSED_TURNS_MAX } else { 0 };
+            let timeout = self.silence.max(self.rotation * turns);
             for (network, link) in peer.links.iter_mut().enumerate() {
-                let silent = link.last_seen.is_none_or(|last_seen| now.since(last_seen) >= self.silence);
+                let silent = link.last_seen.is_none_or(|last_seen| now.since(last_seen) >= timeout);
                 if link.up && silent {
                     link.up = false;
                     lost.push(PeerChange::NetworkDown(*id, u8::try_from(network).unwrap_or(u8::MAX)));
@@ -172,9 +222,19 @@ impl PeerTable {
         self.peers.iter().filter(|(_, peer)| peer.up).map(|(node, _)| *node)
     }
 
+    /// Returns the members that are not reachable.
+    pub fn down_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.iter().filter(|(_, peer)| !peer.up).map(|(node, _)| *node)
+    }
+
     /// Returns whether all other members are up.
     pub fn are_all_up(&self) -> bool {
         self.peers.values().all(|peer| peer.up)
+    }
+
+    /// Returns whether all other members are up on all of their networks.
+    pub fn are_all_networks_up(&self) -> bool {
+        self.peers.values().flat_map(|peer| &peer.links).all(|link| link.up)
     }
 
     /// Returns whether a node is reachable on the given network.

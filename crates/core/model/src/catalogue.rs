@@ -7,7 +7,9 @@
 mod agents;
 mod built_in;
 mod facts;
+mod known_agents;
 mod parameter;
+mod programs;
 mod units;
 
 pub use agents::AgentName;
@@ -15,10 +17,11 @@ pub use built_in::{CONTAINER, LOAD_BALANCER_PROBE, POSTGRESQL};
 pub use facts::{
     ClaimRule, Confinement, DrillSupport, Feature, GateScope, Layer, Prerequisite, Programs, TypeFacts,
 };
+pub use known_agents::KNOWN_AGENTS;
 pub use parameter::{Kind, OnChange, Parameter};
+pub use programs::ProgramName;
 
 use crate::TypeName;
-use crate::desired::Exclusive;
 use serde::Serialize;
 
 /// A built-in resource type.
@@ -36,13 +39,6 @@ pub struct ResourceType {
     /// The facts that other crates query.
     #[serde(skip)]
     pub facts: TypeFacts,
-}
-
-impl ResourceType {
-    /// Returns the default value of `exclusive` for resources of this type.
-    pub fn default_exclusive(&self) -> Exclusive {
-        self.facts.default_exclusive
-    }
 }
 
 /// Returns all built-in types, sorted by name.
@@ -75,6 +71,16 @@ impl TypeName {
         resource_type(self.as_str())
     }
 
+    /// The parameter with this name, if the type is built in and has it.
+    pub fn find_parameter(&self, name: &str) -> Option<&'static Parameter> {
+        self.built_in()?.parameters.iter().find(|parameter| parameter.name == name)
+    }
+
+    /// Whether the type is the systemd unit `drbd`, or an agent of that name from any provider.
+    pub(crate) fn manages_drbd(&self) -> bool {
+        self.as_str().ends_with(":drbd")
+    }
+
     /// Whether the type is an OCF agent.
     pub fn is_agent(&self) -> bool {
         self.as_str().starts_with("ocf:")
@@ -95,6 +101,7 @@ impl TypeName {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::desired::Exclusive;
 
     fn facts(name: &str) -> &'static TypeFacts {
         TypeName::new(name).unwrap().facts()
@@ -130,6 +137,15 @@ mod tests {
                     entry.name
                 );
             }
+        }
+    }
+
+    /// The planner and its checker both rely on these layers.
+    #[test]
+    fn services_start_after_disks() {
+        assert!(facts("physical-disk").layer < Layer::Service);
+        for name in ["container", "dummy", "process", "web-site"] {
+            assert_eq!(facts(name).layer, Layer::Service, "{name}");
         }
     }
 

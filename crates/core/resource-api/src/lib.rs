@@ -47,5 +47,5 @@ pub use latest::CoalescingQueue;
 pub use message::{FromMonitor, Hello, ToMonitor};
 pub use metadata::{Kind, Parameter, TypeDescription};
 pub use notes::{Note, Notes};
-pub use outcome::{Failure, Outcome, Role, Verdict};
+pub use outcome::{CallVerdict, Failure, Outcome, Role};
 pub use verb::Verb;

@@ -129,6 +129,11 @@ pub enum ToMonitor {
         /// Deadline: nanoseconds on CLOCK_BOOTTIME.
         until_boot_ns: u64,
     },
+    /// As [`Self::Renew`], for all leased groups.
+    RenewAll {
+        /// Deadline: nanoseconds on CLOCK_BOOTTIME.
+        until_boot_ns: u64,
+    },
     /// Removes the deadline of a group that no longer runs here.
     Unlease {
         /// The group.

@@ -7,7 +7,7 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
     /// The verdict.
-    pub verdict: Verdict,
+    pub verdict: CallVerdict,
     /// A one-line explanation of what failed. Empty if the verdict is sufficient.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub text: String,
@@ -21,28 +21,28 @@ impl Outcome {
     pub const OUTPUT_MAX_BYTES: usize = 4 << 10;
 
     /// Creates an outcome without a message or output.
-    pub fn new(verdict: Verdict) -> Self {
+    pub fn new(verdict: CallVerdict) -> Self {
         Self { verdict, text: String::new(), output: String::new() }
     }
 
     /// The operation succeeded.
     pub fn done() -> Self {
-        Self::new(Verdict::Done)
+        Self::new(CallVerdict::Done)
     }
 
     /// The resource is running, without a role.
     pub fn running() -> Self {
-        Self::new(Verdict::Running { role: Role::Started })
+        Self::new(CallVerdict::Running { role: Role::Started })
     }
 
     /// The resource is not running.
     pub fn not_running() -> Self {
-        Self::new(Verdict::NotRunning)
+        Self::new(CallVerdict::NotRunning)
     }
 
     /// The operation failed, with this message.
     pub fn failed(failure: Failure, text: impl Into<String>) -> Self {
-        Self { text: text.into(), ..Self::new(Verdict::Failed { failure }) }
+        Self { text: text.into(), ..Self::new(CallVerdict::Failed { failure }) }
     }
 
     /// Attaches the tail of `output`.
@@ -57,7 +57,7 @@ impl Outcome {
 
     /// Whether the call succeeded or, for a health check, found the resource running.
     pub fn is_success(&self) -> bool {
-        matches!(self.verdict, Verdict::Done | Verdict::Running { .. })
+        matches!(self.verdict, CallVerdict::Done | CallVerdict::Running { .. })
     }
 }
 
@@ -65,7 +65,7 @@ impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.verdict, self.text.as_str()) {
             (verdict, "") => verdict.fmt(f),
-            (Verdict::Failed { failure: Failure::Generic }, text) => f.write_str(text),
+            (CallVerdict::Failed { failure: Failure::Generic }, text) => f.write_str(text),
             (verdict, text) => write!(f, "{verdict}: {text}"),
         }
     }
@@ -74,7 +74,7 @@ impl fmt::Display for Outcome {
 /// The result of a call, without its message and output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum CallVerdict {
     /// The operation succeeded.
     Done,
     /// The resource is running.
@@ -91,7 +91,7 @@ pub enum Verdict {
     },
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for CallVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Done => f.write_str("done"),
@@ -205,7 +205,7 @@ impl fmt::Display for Failure {
 }
 
 #[cfg(test)]
-crate::golden::formats!("outcome": Outcome, Verdict, Role, Failure);
+crate::golden::formats!("outcome": Outcome, CallVerdict as "Verdict", Role, Failure);
 
 #[cfg(test)]
 mod tests {
@@ -222,6 +222,9 @@ mod tests {
     fn outcome_displays_verdict_and_message() {
         let message = Outcome::failed(Failure::TimedOut, "monitor, 20 s").to_string();
         assert_eq!(message, "the operation took longer than its deadline: monitor, 20 s");
-        assert_eq!(Outcome::new(Verdict::Running { role: Role::Primary }).to_string(), "running as primary");
+        assert_eq!(
+            Outcome::new(CallVerdict::Running { role: Role::Primary }).to_string(),
+            "running as primary"
+        );
     }
 }

@@ -29,6 +29,7 @@ mod failure;
 mod force;
 mod handle;
 mod keepalive;
+mod learner_heartbeats;
 mod lease_hooks;
 mod log;
 mod machine_store;

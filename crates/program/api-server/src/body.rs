@@ -7,6 +7,9 @@ use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
 
+/// A body of this size takes a few milliseconds to decode.
+const INLINE_BYTES_MAX: usize = 128 << 10;
+
 /// A JSON request body. The `Content-Type` header is ignored.
 #[derive(Debug)]
 pub struct Body<T>(pub T);
@@ -20,11 +23,20 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
                 format!("could not read the request body: {}", error.body_text()),
             )
         })?;
-        let value = serde_json::from_slice(&bytes).map_err(|error| {
+        let value = decode(&bytes).map_err(|error| {
             Problem::new(ProblemKind::BadRequest, format!("invalid request body: {error}"))
         })?;
         Ok(Self(value))
     }
+}
+
+/// Decodes a large body, such as a report of thousands of groups, without delaying heartbeats.
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
+    let mut decoded = None;
+    if bytes.len() > INLINE_BYTES_MAX {
+        scheduling::run_in_place_at_low_real_time(&mut || decoded = Some(serde_json::from_slice(bytes)));
+    }
+    decoded.unwrap_or_else(|| serde_json::from_slice(bytes))
 }
 
 /// A query string.

@@ -36,10 +36,10 @@ mod trial;
 mod turn;
 
 pub use begin::{begin, node_progress};
-pub use fetch::{ChunkRequest, read_chunk};
+pub use fetch::{ChunkRequest, ReadChunkError, read_chunk};
 pub use lead::lead;
 pub(crate) use packages::check_package_managers;
-pub use packages::{Provision, fetch_bundles, provide, share_package};
+pub use packages::{Provision, ProvisionError, SharePackageError, fetch_bundles, provide, share_package};
 pub use retention::{retain_files, retain_now};
 pub use turn::take_turns;
 

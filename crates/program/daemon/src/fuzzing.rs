@@ -13,11 +13,13 @@ use hyper_util::service::TowerToHyperService;
 use model::stored::Actor;
 use model::{Endpoint, NodeName, Revision, Secret};
 use node_runtime::config::Config;
+use node_runtime::platform::Platform;
 use node_runtime::{engine, enter};
+use peer_network::network::MemoryNetwork;
 use peer_network::tls::{TlsError, authority, serve};
 use rustls::ServerConfig;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -70,6 +72,11 @@ impl InProcessNode {
             socket: dir.join("steadfast.sock"),
             endpoints: vec![Endpoint(loopback_address())],
             watchdog: None,
+            // No monitor is started.
+            platform: Platform::InProcess {
+                host: MemoryNetwork::default().add_host(&[]),
+                program: PathBuf::new(),
+            },
         };
         let all = crate::startup::open_subsystems(config)?;
         Ok(Self {

@@ -33,6 +33,7 @@ use node_runtime::subsystems::Subsystems;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
 
 /// A startup failure. All of these are detected before any request is served.
 #[derive(Debug, thiserror::Error)]
@@ -82,19 +83,7 @@ pub fn run(config_file: &Path) -> ExitCode {
     api_server::init_logging();
     limits::raise_open_files();
     let started = Config::load(config_file).map_err(StartError::from).and_then(|config| {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            // One worker handles thousands of requests per second, with half the wake-ups of two. Work that may
-            // block (disk I/O, parsing a large file) runs on separate threads.
-            // A single worker also makes a hang visible: with a second thread still sending heartbeats, a node that
-            // does no other work would appear healthy.
-            .worker_threads(1)
-            .max_blocking_threads(16)
-            .on_thread_start(|| {
-                // If the kernel refuses, `serve` raises an event.
-                let _ = scheduling::make_real_time();
-            })
-            .enable_all()
-            .build()?;
+        let runtime = runtime_builder().build()?;
         let is_real_time = scheduling::make_real_time();
         runtime.block_on(serve(config, is_real_time))
     });
@@ -106,6 +95,42 @@ pub fn run(config_file: &Path) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn runtime_builder() -> tokio::runtime::Builder {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder
+        // One worker handles thousands of requests per second, with half the wake-ups of two. Work that may
+        // block (disk I/O, parsing a large file) runs on separate threads.
+        // A single worker also makes a hang visible: with a second thread still sending heartbeats, a node that
+        // does no other work would appear healthy.
+        .worker_threads(1)
+        .max_blocking_threads(16)
+        .on_thread_start(|| {
+            // If the kernel refuses, `serve` raises an event.
+            let _ = scheduling::make_real_time();
+        })
+        .enable_all();
+    builder
+}
+
+/// Runs a node on its own runtime, without handling signals. A message on `stop` shuts the node down gracefully.
+/// Dropping the sender cancels all tasks at once. Other threads close the node's files shortly after the return.
+pub fn run_in_process(config: Config, stop: oneshot::Receiver<()>) -> Result<(), StartError> {
+    let runtime = runtime_builder().thread_name(config.node.as_str()).build()?;
+    let subsystems = runtime.block_on(async { startup::open_subsystems(config) })?;
+    let result = runtime.block_on(async {
+        startup::start(&subsystems, scheduling::make_real_time())?;
+        if stop.await.is_ok() {
+            lifecycle::stop(&subsystems, "the embedding program").await;
+        }
+        Ok(())
+    });
+    drop(runtime);
+    // The engine and the event log's writer are parts of reference cycles, which would keep the files locked.
+    subsystems.node.set_engine(None);
+    subsystems.node.log.stop_writer();
+    result
 }
 
 /// The shutdown reason after which the installed program is started.

@@ -16,7 +16,9 @@ use node_runtime::tasks::TaskDriver;
 pub(crate) fn open_subsystems(config: Config) -> Result<Subsystems, StartError> {
     let dir = DataDir::take(&config.data_dir)?;
     let incarnations = identity::begin_incarnation(&dir)?;
-    let log = EventLog::open(&dir.events(), config.node.clone())
+    let open_log =
+        if config.platform.owns_machine() { EventLog::open } else { EventLog::open_without_journal };
+    let log = open_log(&dir.events(), config.node.clone())
         .map_err(|source| StartError::Events { path: dir.events(), source })?;
     let plan_record = PlanRecord::open(&dir.plans(), config.node.clone(), Bounds::default(), log.clone())?;
     Ok(Subsystems::new(config, dir, incarnations, log, plan_record)?)
@@ -50,6 +52,9 @@ pub(crate) fn start(all: &Subsystems, is_real_time: std::io::Result<()>) -> Resu
     }
     lifecycle::start_tasks(&tasks, all);
     start_component_tasks(&tasks, &components);
+    if node.config.platform.owns_machine() {
+        start_rollout_tasks(&tasks, &components);
+    }
     Ok(())
 }
 
@@ -57,6 +62,10 @@ fn start_component_tasks(tasks: &TaskDriver, manager: &component_manager::Node) 
     tasks.keep_running("component watch", manager, components::follow_state);
     tasks.keep_running("component checks", manager, components::check_components);
     tasks.keep_running("component reports", manager, components::report_changes);
+}
+
+/// Starts the tasks that use the package manager or replace files.
+fn start_rollout_tasks(tasks: &TaskDriver, manager: &component_manager::Node) {
     tasks.keep_running("package guard", manager, guard::sync_guard);
     tasks.keep_running("validated files", manager, rollouts::retain_files);
     tasks.keep_running("bundle packages", manager, rollouts::fetch_bundles);

@@ -40,6 +40,7 @@ const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 enum Message {
     Event(Box<PendingEvent>),
     Flush(oneshot::Sender<bool>),
+    Stop,
 }
 
 /// A handle to the event log. Clones share the same log.
@@ -60,12 +61,23 @@ impl std::fmt::Debug for EventLog {
 impl EventLog {
     /// Opens or creates the log.
     pub fn open(path: &Path, node: NodeName) -> Result<Self, redb::Error> {
+        Self::open_with(path, node, journal::send)
+    }
+
+    /// Like [`Self::open`], but copies the events to `tracing` instead of the machine's journal.
+    pub fn open_without_journal(path: &Path, node: NodeName) -> Result<Self, redb::Error> {
+        Self::open_with(path, node, |event| {
+            tracing::info!(target: "event", "{}: {} {}", event.node, event.id, event.text);
+        })
+    }
+
+    fn open_with(path: &Path, node: NodeName, forward: fn(&EventRecord)) -> Result<Self, redb::Error> {
         let (disk, opening_events) = disk::open(path)?;
         let disk = Arc::new(Mutex::new(disk));
         let (queue, messages) = sync_channel(PENDING_EVENTS_MAX);
         let (live, _) = broadcast::channel(1_024);
         let log = Self { queue, lost: Arc::default(), disk, live };
-        let writer = Writer { node, log: log.clone() };
+        let writer = Writer { node, log: log.clone(), forward };
         std::thread::Builder::new()
             .name("event-log".to_owned())
             .spawn(move || {
@@ -107,6 +119,12 @@ impl EventLog {
         matches!(sent, Ok(Ok(()))) && wait.await.unwrap_or(false)
     }
 
+    /// Stops the writer thread, so that the file is closed with the last handle. Events that were not flushed may be lost.
+    pub fn stop_writer(&self) {
+        // Fails only if the writer has already stopped.
+        let _ = self.queue.send(Message::Stop);
+    }
+
     /// Returns the latest `limit` events that are numbered above `after` and pass `filter`, oldest first.
     pub fn query(
         &self,
@@ -133,10 +151,12 @@ impl EventLog {
 struct Writer {
     node: NodeName,
     log: EventLog,
+    /// Receives each event after it has been written.
+    forward: fn(&EventRecord),
 }
 
 impl Writer {
-    /// Runs until the last handle is dropped. The writer holds a handle itself, so that is when the process exits.
+    /// Runs until [`EventLog::stop_writer`] is called or the process exits.
     fn run(&self, messages: &Receiver<Message>) {
         let mut waiting: Vec<PendingEvent> = Vec::new();
         let mut flushes = Vec::new();
@@ -156,6 +176,7 @@ impl Writer {
                         self.log.lost.fetch_add(1, Ordering::Relaxed);
                     }
                     Message::Flush(done) => flushes.push(done),
+                    Message::Stop => return,
                 }
                 if waiting.len() >= PENDING_EVENTS_MAX {
                     break;
@@ -182,7 +203,7 @@ impl Writer {
                 drop(disk);
                 waiting.clear();
                 for record in records {
-                    journal::send(&record);
+                    (self.forward)(&record);
                     let _ = self.log.live.send(record);
                 }
             }

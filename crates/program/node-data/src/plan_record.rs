@@ -119,18 +119,18 @@ impl PlanRecord {
     }
 
     /// The latest plans, oldest first.
-    pub fn latest(&self, limit: usize) -> Result<Vec<PlanSummary>, String> {
-        self.reader()?.latest(limit).map_err(|error| error.to_string())
+    pub fn latest(&self, limit: usize) -> Result<Vec<PlanSummary>, ReadPlanError> {
+        self.reader()?.latest(limit).map_err(ReadPlanError::Database)
     }
 
     /// Returns the inputs of the plan with this sequence number; `None` if the plan is not retained.
-    pub fn inputs(&self, seq: u64) -> Result<Option<PlanInputs>, String> {
-        self.reader()?.inputs(seq).map_err(|error| error.to_string())
+    pub fn inputs(&self, seq: u64) -> Result<Option<PlanInputs>, ReadPlanError> {
+        self.reader()?.inputs(seq).map_err(ReadPlanError::Database)
     }
 
-    fn reader(&self) -> Result<disk::Reader, String> {
+    fn reader(&self) -> Result<disk::Reader, ReadPlanError> {
         let disk = self.disk.lock();
-        disk.as_ref().map(Disk::reader).map_err(Clone::clone)
+        disk.as_ref().map(Disk::reader).map_err(|why| ReadPlanError::Unavailable(why.clone()))
     }
 
     #[cfg(test)]
@@ -139,6 +139,16 @@ impl PlanRecord {
         self.queue.send(Message::Flush(done)).unwrap();
         wait.recv().unwrap();
     }
+}
+
+/// The reason why the plan record cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadPlanError {
+    /// The file could not be opened, or has been closed.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error(transparent)]
+    Database(redb::Error),
 }
 
 struct Writer {

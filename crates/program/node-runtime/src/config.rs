@@ -3,6 +3,7 @@
 //! All other settings are in the cluster database, so they are identical on every node and cannot be missed on one.
 //! [`declaration::parse_node_config`] parses the text; this module reads the file and supplies the defaults.
 
+use crate::platform::Platform;
 use declaration::{Diagnostic, NodeConfig, NodeEnvironment, WatchdogChoice};
 use model::{Endpoint, NodeName};
 use std::path::{Path, PathBuf};
@@ -25,6 +26,8 @@ pub struct Config {
     pub console_names: Vec<String>,
     /// A PEM file with a certificate chain and key for the console, provided by the administrator.
     pub console_certificate: Option<PathBuf>,
+    /// The environment in which the node runs. The file cannot set it.
+    pub platform: Platform,
 }
 
 /// The watchdog settings.
@@ -157,6 +160,7 @@ impl Config {
             endpoints,
             watchdog: resolve_watchdog(options.watchdog, options.watchdog_timeout, default_config),
             console_names: options.console_names,
+            platform: Platform::Machine,
             console_certificate: options.console_certificate.map(|path| path.to_path_buf()),
         })
     }

@@ -15,8 +15,9 @@ use crate::member::{LocalMember, NodeEngine};
 use crate::running::LocalResources;
 use crate::shutdown_progress::ShutdownProgress;
 use events::Draft;
+use membership::force::could_be_replaced;
 use membership::timers::Timers;
-use model::stored::{ClusterState, Identity, Outcome, Proposal};
+use model::stored::{Identity, Outcome, Proposal};
 use model::{NodeId, Revision, Timestamp};
 use node_data::{AcknowledgedFile, clock, disk_space};
 use std::collections::BTreeSet;
@@ -96,6 +97,10 @@ impl DiskExecutor for RealTimeCommitter {
 
     fn latency(&self) -> BoxFuture<()> {
         DedicatedThread.latency()
+    }
+
+    fn run_bulk_work(&self, work: &mut dyn FnMut()) {
+        scheduling::run_in_place_at_low_real_time(work);
     }
 }
 
@@ -188,7 +193,7 @@ async fn start(
     }
     let timers = supervisor.node.timers();
     let settings = EngineSettings::with_timers(timers.heartbeat, timers.election_min, timers.election_max);
-    store::engine::align_engine_timers(timers.heartbeat);
+    supervisor.node.config.platform.align_engine_timers(timers.heartbeat);
     let transport = Arc::new(PeerTransport(Arc::downgrade(&supervisor.node)));
     let sink = Arc::new(EventLogSink(supervisor.node.log.clone()));
     let hooks = supervisor.leases.clone();
@@ -331,9 +336,7 @@ async fn check_engine(supervisor: &Arc<EngineSupervisor>, engine: &NodeEngine) {
 
 /// The timers of the cluster's profile, if this node uses others.
 fn changed_timers(node: &LocalMember, engine: &NodeEngine) -> Option<Timers> {
-    let state = engine.state();
-    Some(Timers::for_profile(state.spec.profile))
-        .filter(|timers| state.cluster.is_some() && *timers != node.timers())
+    membership::profile::changed_timers(&engine.state(), &node.timers())
 }
 
 fn switch_timers(supervisor: &Arc<EngineSupervisor>, timers: Timers, is_transition: bool) {
@@ -395,9 +398,4 @@ fn report_start_error(node: &LocalMember, problem: &EngineStartError) {
 /// The path of a file that exists if this node has had quorum since the machine booted.
 pub(crate) fn quorum_marker_path(node: &LocalMember, identity: &Identity) -> PathBuf {
     node.run_dir().join(format!("quorum-{}-{}", identity.cluster, identity.node))
-}
-
-/// Whether the cluster has other members that could have replaced a sole voter.
-pub(crate) fn could_be_replaced(state: &ClusterState) -> bool {
-    state.members().filter(|(_, member)| member.confirmed).count() > 1
 }

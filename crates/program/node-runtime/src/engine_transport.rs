@@ -17,6 +17,12 @@ use store::engine::{BoxFuture, Transport, TransportError};
 pub(crate) struct PeerTransport(pub Weak<LocalMember>);
 
 impl Transport for PeerTransport {
+    fn allows_sparse_heartbeats(&self) -> bool {
+        self.0
+            .upgrade()
+            .is_some_and(|node| node.is_in_large_cluster() && node.timers().allows_sparse_heartbeats())
+    }
+
     fn send(
         &self,
         to: NodeId,

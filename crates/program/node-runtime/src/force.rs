@@ -10,11 +10,12 @@
 //! * The lost nodes are evicted, so that the forced node never confirms one of them.
 //!
 //! Other nodes may survive too ([`survivors`]). They follow the forced node, which makes them voters again.
+//! [`ForceProcedure`] decides the steps, and this module executes them.
 
 pub mod survivors;
 
 use crate::enter::Bootstrap;
-use crate::liveness::{self, Evidence};
+use crate::liveness;
 use crate::member::LocalMember;
 use crate::member::sightings::Sighting;
 use crate::peer_endpoints;
@@ -23,7 +24,10 @@ use crate::tiebreaker::Tiebreaker;
 use crate::tiebreaker::fence_vote::power_off_permanently;
 use crate::vote_state::is_fence;
 use api::{Problem, ProblemKind, QuorumForce};
-use membership::force::{LostNodes, SplitBrainRisk, TiebreakerEvidence, check_lost};
+use membership::force::SplitBrainRisk;
+use membership::force::procedure::{
+    ForceError, ForceOptions, ForceProcedure, ForceStep, OtherNodes, first_command,
+};
 use model::stored::{Actor, ClusterState, Command};
 use model::{NodeId, NodeName, Revision};
 use node_data::clock;
@@ -31,7 +35,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::{DedicatedThread, IfMissing, WitnessLog, force_quorum, open_file};
-use survivors::{OtherNodes, comma_separated};
+use survivors::{check_survivors, comma_separated, lost_list_problem};
 
 /// The timeout for retiring the witness.
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,9 +45,6 @@ const WITNESS_RETRY_PERIOD: Duration = Duration::from_secs(5);
 
 /// How long a witness whose heartbeats do not arrive may take to send its log.
 const SILENT_WITNESS_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The time that the forced node may take to become the leader.
-const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Executes `steadfast quorum force`.
 pub struct QuorumForcing {
@@ -73,65 +74,68 @@ pub async fn force(
 ) -> Result<Revision, Problem> {
     let node = &forcing.node;
     let _guard = forcing.bootstrap.lock.lock().await;
-    node.member_id()?;
-    require_no_quorum(node)?;
+    let own = node.member_id()?;
     let state = node.state();
     let others = node.other_nodes().into_iter().map(|other| (other.id, other.name)).collect();
-    let others = OtherNodes::partition(others, |id| node.is_up(id), &request.lost)?;
-    let witness = state.witnesses.keys().next().copied();
-    // Retiring the witness is irreversible and discards its log, so all checks that can fail run first.
-    let lost_ids: Vec<NodeId> = others.lost.iter().map(|(id, _)| *id).collect();
-    let evidence = liveness::query_members_and_record(node, &lost_ids).await;
-    require_split_brain_protection(node, &state, &others, (&evidence, true), request)?;
-    // Gathering the evidence can take seconds.
-    require_no_quorum(node)?;
-    others.check_survivors(node, None).await?;
-    if request.fence {
-        power_off_all(&forcing.tiebreaker, &state, &others.lost).await?;
-    }
-    let (log, is_retired) = retire_tiebreaker(node, &state).await;
-    require_split_brain_protection(node, &state, &others, (&evidence, is_retired), request)?;
-    others.check_survivors(node, witness.filter(|_| !is_retired)).await?;
-    rewrite_database(node, log).await?;
-    node.confirmation.is_given.store(true, Ordering::Relaxed);
-    node.engine_wakeup.notify_one();
-    let deadline = tokio::time::Instant::now() + LEADERSHIP_TIMEOUT;
-    while !node.quorum().has {
-        if tokio::time::Instant::now() > deadline {
-            let text = "this node is now the only voter but is not the leader yet; still retrying";
-            return Err(Problem::new(ProblemKind::Unavailable, text).next("steadfast status"));
+    let others = OtherNodes::new(others, |id| node.is_up(id));
+    let options =
+        ForceOptions { lost: &request.lost, will_be_wiped: &request.will_be_wiped, fence: request.fence };
+    let mut procedure = ForceProcedure::new(&state, &others, options);
+    let mut witness_log = WitnessLog::default();
+    loop {
+        let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
+        let step = procedure.next_step(clock::moment(), node.quorum().has, &voters);
+        match step.map_err(|error| force_problem(node, &state, &others, error))? {
+            ForceStep::GatherEvidence => {
+                let evidence = liveness::query_members_and_record(node, &others.lost_ids()).await;
+                procedure.record_evidence(evidence.sightings.first().copied(), &evidence.silent_at);
+            }
+            ForceStep::CompareLogs { witness } => check_survivors(node, &others, witness).await?,
+            ForceStep::Fence => power_off_all(&forcing.tiebreaker, &state, &others.lost).await?,
+            ForceStep::RetireTiebreaker => {
+                let (log, is_retired) = retire_tiebreaker(node, &state).await;
+                witness_log = log;
+                procedure.record_retirement(is_retired);
+            }
+            ForceStep::RewriteDatabase => {
+                rewrite_database(node, std::mem::take(&mut witness_log)).await?;
+                node.confirmation.is_given.store(true, Ordering::Relaxed);
+                node.engine_wakeup.notify_one();
+            }
+            ForceStep::Sleep(pause) => tokio::time::sleep(pause).await,
+            ForceStep::EvictLostMembers => break,
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let lost = comma_separated(&others.lost).replace(',', ", ");
     node.log.raise(events::QuorumForced { node: node.name().clone(), lost });
-    evict_lost_members(node, actor, &state, &others.lost, request.fence).await
+    evict_lost_members(node, actor, procedure.eviction_commands(own)).await
 }
 
-fn require_no_quorum(node: &LocalMember) -> Result<(), Problem> {
-    if !node.quorum().has {
-        return Ok(());
+fn force_problem(
+    node: &LocalMember,
+    state: &ClusterState,
+    others: &OtherNodes,
+    error: ForceError<Sighting>,
+) -> Problem {
+    match error {
+        ForceError::HasQuorum => {
+            Problem::new(ProblemKind::Conflict, "the cluster has quorum, so there is nothing to force")
+                .next("to remove a lost node: steadfast node evict NODE")
+        }
+        ForceError::LostList(error) => lost_list_problem(others, error),
+        ForceError::SplitBrain(risk) => split_brain_problem(node, state, &others.lost, risk),
+        ForceError::NotElected => {
+            let text = "this node is now the only voter but is not the leader yet; still retrying";
+            Problem::new(ProblemKind::Unavailable, text).next("steadfast status")
+        }
     }
-    Err(Problem::new(ProblemKind::Conflict, "the cluster has quorum, so there is nothing to force")
-        .next("to remove a lost node: steadfast node evict NODE"))
 }
 
-/// Evicts the witness and the lost nodes. The groups of fenced nodes are released first.
 async fn evict_lost_members(
     node: &LocalMember,
     actor: Actor,
-    state: &ClusterState,
-    lost: &[(NodeId, NodeName)],
-    are_fenced: bool,
+    commands: Vec<Command>,
 ) -> Result<Revision, Problem> {
-    let lost = || lost.iter().map(|(_, name)| name.clone());
-    let fenced = lost().filter(|_| are_fenced).map(|node| Command::ConfirmDown { node, incarnation: None });
-    let witnesses = state.witnesses.values().map(|witness| witness.name.clone());
-    // The last confirmed node cannot be evicted, and the confirmation of a node that had just joined may be lost.
-    let is_unconfirmed = |id: &NodeId| state.nodes.get(id).is_some_and(|record| !record.confirmed);
-    let confirmation = node.id().filter(is_unconfirmed).map(|node| Command::Confirm { node });
-    let evictions = witnesses.chain(lost()).map(|node| Command::Evict { node });
-    let commands: Vec<Command> = confirmation.into_iter().chain(fenced).chain(evictions).collect();
     let mut revision = node.state().revision;
     for command in commands {
         match node.write(actor.clone(), command).await.map_err(Problem::from) {
@@ -199,40 +203,11 @@ async fn retire_tiebreaker(node: &LocalMember, state: &ClusterState) -> (Witness
     (WitnessLog::default(), false)
 }
 
-/// Refuses if a lost node is alive. Requires `--fence` or `--will-be-wiped`, unless the tiebreaker shows that the lost
-/// node is silent and, once retired, keeps it from gaining quorum.
-fn require_split_brain_protection(
-    node: &LocalMember,
-    state: &ClusterState,
-    OtherNodes { lost, survivors }: &OtherNodes,
-    (evidence, is_retired): (&Evidence, bool),
-    request: &QuorumForce,
-) -> Result<(), Problem> {
-    let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
-    let votes = lost.iter().filter(|(id, _)| voters.contains(id)).count();
-    // A lost sole voter is no danger: it waits for a confirmation that no member will give.
-    let are_majority = voters.len() > 1 && votes * 2 > voters.len();
-    let is_promised =
-        lost.iter().all(|(_, name)| request.will_be_wiped.iter().any(|wiped| wiped == name.as_str()));
-    let checked = check_lost(LostNodes {
-        sighting: evidence.sightings.first(),
-        are_disabled: request.fence || is_promised,
-        depend_on_tiebreaker: lost.len() == 1 && survivors.is_empty() && !are_majority,
-        tiebreaker: match state.witnesses.first_key_value() {
-            None => TiebreakerEvidence::Absent,
-            Some((id, _)) if !evidence.silent_at.contains(id) => TiebreakerEvidence::Unknown,
-            Some(_) if !is_retired => TiebreakerEvidence::NotRetired,
-            Some(_) => TiebreakerEvidence::Silent,
-        },
-    });
-    checked.map_err(|risk| split_brain_problem(node, state, lost, risk))
-}
-
 fn split_brain_problem(
     node: &LocalMember,
     state: &ClusterState,
     lost: &[(NodeId, NodeName)],
-    risk: SplitBrainRisk<&Sighting>,
+    risk: SplitBrainRisk<Sighting>,
 ) -> Problem {
     let names = comma_separated(lost);
     let witness = state.witnesses.values().next().map_or("", |record| record.name.as_str());
@@ -275,17 +250,11 @@ fn explain_missing_evidence(state: &ClusterState, witness: &str) -> String {
 async fn rewrite_database(node: &Arc<LocalMember>, log: WitnessLog) -> Result<(), Problem> {
     let failed = |error: &dyn std::fmt::Display| internal("cannot rewrite the cluster database", error);
     let own = node.member_id()?;
-    // This node may lack the latest changes of the replica and reservation records.
-    let state = node.state();
-    let is_replicated = state.spec.groups.iter().any(|group| group.replicated_resource().is_some());
-    let has_reservations = !state.reservations.records.is_empty();
-    let distrust = ((is_replicated || has_reservations) && state.supports_protocol(3)).then(|| {
-        model::stored::Proposal {
-            request: model::RequestId(clock::random()),
-            at: clock::wall(),
-            actor: Actor::Node(node.name().clone()),
-            command: Command::DistrustReplicas {},
-        }
+    let first_change = first_command(&node.state()).map(|command| model::stored::Proposal {
+        request: model::RequestId(clock::random()),
+        at: clock::wall(),
+        actor: Actor::Node(node.name().clone()),
+        command,
     });
     let _rewrite_guard = node.confirmation.rewriting.lock().await;
     crate::engine::stop(node).await;
@@ -296,5 +265,5 @@ async fn rewrite_database(node: &Arc<LocalMember>, log: WitnessLog) -> Result<()
         open_file(&path, own, IfMissing::Refuse).map_err(|error| failed(&error))
     });
     let store = opened.await.map_err(|error| failed(&error))??;
-    force_quorum(store, log, distrust, Arc::new(DedicatedThread)).await.map_err(|error| failed(&error))
+    force_quorum(store, log, first_change, Arc::new(DedicatedThread)).await.map_err(|error| failed(&error))
 }

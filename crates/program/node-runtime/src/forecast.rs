@@ -33,8 +33,14 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// A forecast is renewed at this age even if its inputs are the same, because failures and retry delays expire.
 const FORECAST_AGE_MAX: Duration = Duration::from_secs(10);
 
+/// The same for a forecast that costs more than [`INLINE_COST_MAX`], while no input but the time changes.
+const COSTLY_FORECAST_AGE_MAX: Duration = Duration::from_secs(60);
+
 /// A request waits for a new forecast only if the last one took at most this long. Otherwise it gets the cached one.
 const INLINE_COST_MAX: Duration = Duration::from_millis(50);
+
+/// With more groups or steps than this, a forecast is costly even if the previous one was not.
+const BULK_SIZE_MIN: usize = 2_000;
 
 /// In a very large cluster, the leader spends at most one part in this many on forecasts.
 const DUTY_CYCLE_DIVISOR: u32 = 5;
@@ -66,6 +72,8 @@ struct Shared {
 struct Computed {
     forecast: Arc<Forecast>,
     revision: Revision,
+    /// The result of [`quiet_inbox_version`] before the inputs were gathered.
+    inbox_version: Option<u64>,
     view: View,
     at: Moment,
     cost: Duration,
@@ -101,17 +109,39 @@ fn gather_inputs(forecaster: &Forecaster) -> (Arc<ClusterState>, View) {
     let state = forecaster.node.state();
     let reports = reports.with_configured_names(&state);
     let mut view = view::build_view(&forecaster.planning, &state, &reports);
+    view.conditions = gather_conditions(forecaster, &state);
+    (state, view)
+}
+
+/// The version of the reports, if all members are up and reachable.
+fn quiet_inbox_version(forecaster: &Forecaster) -> Option<u64> {
+    let is_quiet = forecaster.node.peers(|peers| peers.are_all_networks_up())
+        && forecaster.leading.reachability().verdicts().is_empty();
+    is_quiet.then(|| forecaster.leading.lock().inbox.version)
+}
+
+/// Whether only the time has changed since a forecast that is too costly to repeat yet.
+fn is_still_current(forecaster: &Forecaster, latest: &Computed) -> bool {
+    let state = forecaster.node.state();
+    latest.cost > INLINE_COST_MAX
+        && clock::moment().since(latest.at) < COSTLY_FORECAST_AGE_MAX
+        && latest.revision == state.revision
+        && latest.inbox_version.is_some_and(|version| Some(version) == quiet_inbox_version(forecaster))
+        && latest.view.conditions == gather_conditions(forecaster, &state)
+}
+
+fn gather_conditions(forecaster: &Forecaster, state: &ClusterState) -> FailoverConditions {
     let mut findings = forecaster.lock_shared().findings.clone();
     findings.extend(forecaster.node.id().map(|id| (id, probe::own_findings(forecaster))));
     let link_faults = forecaster.leading.reachability().link_faults();
-    view.conditions = forecast::failover_conditions(
-        &state,
-        &view::current_observations(&forecaster.planning, &state),
+    let mut conditions = forecast::failover_conditions(
+        state,
+        &view::current_observations(&forecaster.planning, state),
         &link_faults,
         &findings,
     );
-    add_fence_vote(&forecaster.tiebreaker, &state, &mut view.conditions);
-    (state, view)
+    add_fence_vote(&forecaster.tiebreaker, state, &mut conditions);
+    conditions
 }
 
 /// Where fence devices are the tiebreaker, the survivor has no quorum until it has fenced the lost node.
@@ -150,19 +180,22 @@ pub(crate) fn current_forecast(forecaster: &Forecaster) -> Option<Arc<Forecast>>
         return None;
     }
     let latest = forecaster.lock_shared().latest.clone();
-    let costly = latest.filter(|latest| latest.cost > INLINE_COST_MAX);
+    let is_large = forecaster.node.state().spec.groups.len() > BULK_SIZE_MIN;
+    let costly = latest.filter(|latest| is_large || latest.cost > INLINE_COST_MAX);
     Some(costly.unwrap_or_else(|| refresh(forecaster)).forecast.clone())
 }
 
 /// Computes the forecast, unless its inputs are those of the latest one.
 fn refresh(forecaster: &Forecaster) -> Arc<Computed> {
     let _guard = forecaster.computing.lock();
+    let latest = forecaster.lock_shared().latest.clone();
+    if let Some(latest) = latest.clone().filter(|latest| is_still_current(forecaster, latest)) {
+        return latest;
+    }
+    let inbox_version = quiet_inbox_version(forecaster);
     let (at, cpu_before) = (clock::moment(), thread_cpu_time());
     let (state, mut view) = gather_inputs(forecaster);
-    let (latest, were_protected) = {
-        let mut shared = forecaster.lock_shared();
-        (shared.latest.clone(), shared.history.protected_groups(&state).clone())
-    };
+    let were_protected = forecaster.lock_shared().history.protected_groups(&state).clone();
     if let Some(latest) =
         latest.filter(|cached| cached.revision == state.revision && at.since(cached.at) < FORECAST_AGE_MAX)
     {
@@ -174,8 +207,14 @@ fn refresh(forecaster: &Forecaster) -> Arc<Computed> {
     }
     let forecast = forecast::forecast(Inputs { state: &state, view: &view, were_protected: &were_protected });
     let cost = thread_cpu_time().saturating_sub(cpu_before);
-    let computed =
-        Arc::new(Computed { forecast: Arc::new(forecast), revision: state.revision, view, at, cost });
+    let computed = Arc::new(Computed {
+        forecast: Arc::new(forecast),
+        revision: state.revision,
+        inbox_version,
+        view,
+        at,
+        cost,
+    });
     let mut shared = forecaster.lock_shared();
     shared.history.record(&computed.forecast);
     shared.latest = Some(computed.clone());
@@ -191,6 +230,7 @@ fn thread_cpu_time() -> Duration {
 pub(crate) async fn run(forecaster: Arc<Forecaster>) {
     loop {
         clock::next_tick(REFRESH_INTERVAL).await;
+        wait_for_bulk_work(&forecaster).await;
         if forecaster.node.leader() != forecaster.node.id() {
             let mut shared = forecaster.lock_shared();
             (shared.latest, shared.alarms) = Default::default();
@@ -301,4 +341,15 @@ pub(crate) fn group_forecast_alarms(
             Alarm { event, node: about.to_string(), text: format!("{subject} {adjective}: {reason}") }
         };
     by_cause.into_iter().map(alarm).collect()
+}
+
+/// Leaves the CPU to a large plan, for at most [`FORECAST_AGE_MAX`] and only while no node or network has a fault.
+async fn wait_for_bulk_work(forecaster: &Forecaster) {
+    let began = clock::moment();
+    while forecaster.leading.plan().is_some_and(|plan| plan.steps.len() > BULK_SIZE_MIN)
+        && quiet_inbox_version(forecaster).is_some()
+        && clock::moment().since(began) < FORECAST_AGE_MAX
+    {
+        clock::next_tick(REFRESH_INTERVAL).await;
+    }
 }

@@ -1,9 +1,10 @@
 //! Sends heartbeats to every member on every network, and receives theirs. A datagram can also carry a keepalive
 //! (docs/design/keepalives.md).
 
+pub(crate) mod large_cluster;
 mod timer;
 
-use crate::heartbeat_sender::{DATAGRAM_LEN_MAX, HeartbeatSender, HeartbeatSocket, send_heartbeats};
+use crate::heartbeat_sender::{DATAGRAM_LEN_MAX, HeartbeatSender, send_heartbeats};
 use crate::hello::Hellos;
 use crate::leader_state::LeaderState;
 use crate::leases::Leases;
@@ -13,13 +14,15 @@ use crate::requirements::RequirementWatch;
 use crate::running::LocalResources;
 use membership::datagram::{self, SEALED_LEN};
 use membership::peers::PeerChange;
+use membership::timers::Timers;
 use model::stored::Heartbeat;
+use model::{Moment, NodeId};
 use node_data::clock;
+use peer_network::network::DatagramSocket;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use store::engine::ReceivedKeepalive;
 use timer::{HeartbeatTimer, until_next_tick};
-use tokio::io::Interest;
 use tokio::sync::Notify;
 
 /// The state that the heartbeat task shares with the tasks that receive datagrams.
@@ -61,11 +64,10 @@ impl Heartbeats {
 /// Sends heartbeats and keepalives, renews the lease and detects failed peers. Never returns.
 pub async fn run(heartbeats: Arc<Heartbeats>) {
     let node = &heartbeats.node;
-    let mut last_tick = clock::moment();
+    let (mut last_tick, mut leader) = (clock::moment(), None);
     let (timer, mut expects_round) = (HeartbeatTimer::new(), false);
     loop {
-        let timers @ membership::timers::Timers { heartbeat: interval, silence, .. } =
-            node.heartbeat_timers();
+        let timers @ Timers { heartbeat: interval, silence, .. } = node.heartbeat_timers();
         node.peers(|peers| peers.set_silence(silence));
         // A follower's heartbeats follow the leader's rounds, so that one wake-up and one datagram serve both.
         let wait = if expects_round { interval * 3 / 2 } else { interval };
@@ -96,26 +98,41 @@ pub async fn run(heartbeats: Arc<Heartbeats>) {
         let keepalives = engine.map(|engine| engine.keepalive_tick(request)).unwrap_or_default();
         expects_round = keepalives.expects_round;
         // Only the leader acts on a lost node, and it gets a keepalive with every heartbeat.
-        let is_for_leader_only = is_sparse_tick && timers.allows_sparse_heartbeats();
+        let is_for_leader_only =
+            is_sparse_tick && timers.allows_sparse_heartbeats() && !node.is_in_large_cluster();
+        let skipped = large_cluster::take_skipped_peers(node, sequence);
         let has_message = |id| keepalives.messages.iter().any(|(to, _)| *to == id);
         send_heartbeats(&heartbeats.heartbeat_sender, &keepalives.messages, |id| {
-            !is_for_leader_only || has_message(id)
+            !(is_for_leader_only || skipped.contains(&id)) || has_message(id)
         });
-        let (changes, are_all_up) = node.peers(|peers| (peers.tick(now), peers.are_all_up()));
-        if node.idle.set_idle(keepalives.is_quiescent && are_all_up) {
-            heartbeats.leading.wake();
-        }
-        raise_changes(&heartbeats, changes);
+        evaluate_peers(&heartbeats, now, keepalives.is_quiescent, &mut leader);
     }
 }
 
+/// Detects failed peers, and decides whether the cluster is idle. `leader` is that of the previous call.
+fn evaluate_peers(
+    heartbeats: &Arc<Heartbeats>,
+    now: Moment,
+    is_quiescent: bool,
+    leader: &mut Option<NodeId>,
+) {
+    let node = &heartbeats.node;
+    let (changes, are_all_up, has_distant) =
+        node.peers(|peers| (peers.tick(now), peers.are_all_up(), peers.distant_peers().next().is_some()));
+    // The learners of a large cluster decide nothing for it, so their checks run early only after a change.
+    let is_unchanged = std::mem::replace(leader, node.leader()) == *leader && changes.is_empty();
+    if node.idle.set_idle((is_quiescent && are_all_up) || (has_distant && is_unchanged)) && !has_distant {
+        heartbeats.leading.wake();
+    }
+    raise_changes(heartbeats, changes);
+}
+
 /// Receives heartbeats on one socket until the socket fails.
-pub async fn receive_heartbeats(heartbeats: Arc<Heartbeats>, socket: Arc<HeartbeatSocket>) -> std::io::Error {
+pub async fn receive_heartbeats(heartbeats: Arc<Heartbeats>, socket: Arc<DatagramSocket>) -> std::io::Error {
     let mut buffer = [0; DATAGRAM_LEN_MAX + 1];
     let rejected = SourceRateLimiter::default();
     loop {
-        let received = socket.async_io(Interest::READABLE, |socket| socket.recv_from(&mut buffer)).await;
-        let (length, from) = match received {
+        let (length, from) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
             // An earlier datagram hit a closed port on a peer; this socket is still usable.
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => continue,
@@ -181,10 +198,7 @@ fn raise_changes(heartbeats: &Arc<Heartbeats>, changes: Vec<PeerChange>) {
         let address = |id, network: u8| node.members.endpoints(id).get(usize::from(network)).copied();
         match change {
             PeerChange::NodeUp(id) => {
-                // The peer may have been unknown or unreachable at this node's last hello. Until it receives one, it
-                // treats this node's previous incarnation as current.
-                heartbeats.hellos.wakeup.notify_one();
-                crate::running::notes::exchange_notes(&heartbeats.running, id);
+                greet_peer(heartbeats, id);
                 if let Some(node_name) = name(id) {
                     node.log.raise(events::NodeUp { node: node_name });
                 }
@@ -192,7 +206,7 @@ fn raise_changes(heartbeats: &Arc<Heartbeats>, changes: Vec<PeerChange>) {
             PeerChange::NodeDown(id) => {
                 crate::running::notes::on_node_down(&heartbeats.running, id);
                 if let Some(node_name) = name(id) {
-                    let silence = model::HumanDuration(node.heartbeat_timers().silence);
+                    let silence = model::HumanDuration(large_cluster::silence_of(node, id));
                     let reason = format!("no heartbeat on any network for {silence}");
                     node.log.raise(events::NodeDown { node: node_name, reason });
                 }
@@ -218,5 +232,14 @@ fn raise_changes(heartbeats: &Arc<Heartbeats>, changes: Vec<PeerChange>) {
                 }
             }
         }
+    }
+}
+
+fn greet_peer(heartbeats: &Heartbeats, id: NodeId) {
+    // The peer may have been unknown or unreachable at this node's last hello. Until it receives one, it
+    // treats this node's previous incarnation as current.
+    heartbeats.hellos.repeat_hello(id);
+    if large_cluster::needs_note_exchange(&heartbeats.node) {
+        crate::running::notes::exchange_notes(&heartbeats.running, id);
     }
 }

@@ -3,27 +3,23 @@
 use crate::member::LocalMember;
 use crate::member::obstacle::MembershipObstacle;
 use membership::datagram::{self, SEALED_LEN};
+use model::NodeId;
 use model::stored::Heartbeat;
-use model::{Endpoint, NodeId};
 use node_data::clock;
 use peer_network::links::source_address_for;
-use std::net::{IpAddr, UdpSocket};
+use peer_network::network::DatagramSocket;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use store::engine::KEEPALIVE_LEN_MAX;
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
 
 pub(crate) const DATAGRAM_LEN_MAX: usize = SEALED_LEN + KEEPALIVE_LEN_MAX;
-
-/// A socket that is polled only for reading. Tokio's `UdpSocket` would also wake the runtime after each send.
-pub type HeartbeatSocket = AsyncFd<UdpSocket>;
 
 /// Sends heartbeats and keepalives.
 pub struct HeartbeatSender {
     node: Arc<LocalMember>,
     /// The socket of each of this node's networks, while it is bound.
-    pub sockets: Vec<nonpoison::Mutex<Option<Arc<HeartbeatSocket>>>>,
+    pub sockets: Vec<nonpoison::Mutex<Option<Arc<DatagramSocket>>>>,
     /// The number of the latest heartbeat.
     pub(crate) sequence: std::sync::atomic::AtomicU64,
 }
@@ -80,17 +76,8 @@ pub(crate) fn send_heartbeats(
                     keepalives.iter().find(|(to, _)| to == member).map_or(&[][..], |(_, sealed)| &sealed[..]);
                 let length = SEALED_LEN + keepalive.len();
                 buffer[SEALED_LEN..length].copy_from_slice(keepalive);
-                // A send error is equivalent to a lost datagram, which the receiver detects.
-                let _ = socket.get_ref().send_to(&buffer[..length], endpoint.0);
+                socket.send_to(&buffer[..length], endpoint.0);
             }
         }
     }
-}
-
-/// Binds a heartbeat socket.
-#[expect(deprecated, reason = "the replacement is unsafe; the socket is owned, and never replaced")]
-pub fn bind_socket(endpoint: Endpoint) -> std::io::Result<HeartbeatSocket> {
-    let socket = UdpSocket::bind(endpoint.0)?;
-    socket.set_nonblocking(true)?;
-    AsyncFd::with_interest(socket, Interest::READABLE)
 }

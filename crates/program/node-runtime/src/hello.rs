@@ -43,6 +43,8 @@ pub struct Hellos {
     pub(crate) unanswered: watch::Sender<BTreeSet<NodeId>>,
     /// The logged findings about the hellos of each member.
     reported: Mutex<BTreeMap<NodeId, BTreeSet<String>>>,
+    /// The time of the latest accepted hello to each member, unless the member may need another.
+    accepted_at: Mutex<BTreeMap<NodeId, Instant>>,
     last_lookup: Mutex<Option<Instant>>,
     unknown_certificates: SourceRateLimiter,
 }
@@ -55,29 +57,55 @@ impl Hellos {
             wakeup: Notify::default(),
             unanswered: watch::Sender::default(),
             reported: Mutex::default(),
+            accepted_at: Mutex::default(),
             last_lookup: Mutex::default(),
             unknown_certificates: SourceRateLimiter::default(),
         })
+    }
+
+    /// Sends a hello to a member that may not have received one yet.
+    pub(crate) fn repeat_hello(&self, to: NodeId) {
+        self.accepted_at.lock().remove(&to);
+        self.wakeup.notify_one();
+    }
+
+    /// Whether a member gets a hello in this round. All distant peers together get as many as one other member. Only a
+    /// daemon that has restarted must announce itself to them at once, because they accept the first incarnation anyway.
+    fn is_due(&self, to: NodeId, has_restarted: bool) -> bool {
+        if !self.node.is_in_large_cluster() || !self.node.is_up(to) {
+            return true;
+        }
+        let distant: Vec<NodeId> = self.node.peers(|peers| peers.distant_peers().collect());
+        let turns = if distant.contains(&to) { u32::try_from(distant.len()).unwrap_or(1) } else { 1 };
+        let mut accepted_at = self.accepted_at.lock();
+        if distant.contains(&to) && !has_restarted {
+            accepted_at.entry(to).or_insert_with(Instant::now);
+        }
+        accepted_at.get(&to).is_none_or(|at| at.elapsed() >= HELLO_INTERVAL * turns)
     }
 }
 
 /// Sends hellos to all members periodically. Never returns.
 pub async fn send_hellos(hellos: Arc<Hellos>) {
     let node = &hellos.node;
-    let mut reported_versions = BTreeMap::new();
+    let (mut reported_versions, has_restarted) = (BTreeMap::new(), node.id().is_some());
     let mut identities = node.identity.subscribe();
     loop {
         if node.id().is_none() || matches!(*node.obstacle.borrow(), MembershipObstacle::Evicted { .. }) {
             let _ = identities.changed().await;
+            hellos.accepted_at.lock().clear();
             continue;
         }
         let mut all_accepted = true;
         let mut welcomed = false;
         let mut unanswered = BTreeSet::new();
-        for member in node.other_members() {
+        for member in
+            node.other_members().into_iter().filter(|member| hellos.is_due(member.id, has_restarted))
+        {
             match send_hello(node, &member, &mut reported_versions).await {
                 HelloOutcome::Accepted => {
                     welcomed = true;
+                    hellos.accepted_at.lock().insert(member.id, Instant::now());
                     node.confirmation.is_given.store(true, Ordering::Relaxed);
                 }
                 HelloOutcome::Rejected => all_accepted = false,
@@ -99,7 +127,7 @@ pub async fn send_hellos(hellos: Arc<Hellos>) {
         }
         tokio::select! {
             () = tokio::time::sleep(if all_accepted { HELLO_INTERVAL } else { RETRY_DELAY }) => {}
-            _ = identities.changed() => {}
+            _ = identities.changed() => hellos.accepted_at.lock().clear(),
             () = hellos.wakeup.notified() => {}
         }
     }
@@ -234,8 +262,8 @@ pub fn handle_hello(hellos: &Hellos, from: IpAddr, name: &NodeName, hello: &Hell
     if is_older_copy(hellos, &state, from, name, hello) {
         return HelloAnswer::Stale;
     }
-    if node.engine().is_none() {
-        // Without its database, this node cannot know whether the peer was evicted.
+    // Without its database, this node cannot know whether the peer was evicted.
+    if node.engine().is_none() || awaits_leader(node, &state, hello) {
         return HelloAnswer::Contested;
     }
     let now = clock::moment();
@@ -272,7 +300,7 @@ fn record_endpoints(hellos: &Hellos, hello: &Hello) {
     node.members.set_announced_endpoints(hello.node, &hello.endpoints);
     if has_moved {
         // If this node has moved too, the peer cannot reach it until it receives a hello.
-        hellos.wakeup.notify_one();
+        hellos.repeat_hello(hello.node);
     }
     node.sync_peer_table();
 }
@@ -337,4 +365,13 @@ pub fn look_up_certificate(hellos: &Arc<Hellos>, certificate: &str, from: IpAddr
             hellos.node.log.raise(events::UnknownCertificateRefused { from, fingerprint, reason });
         }
     });
+}
+
+/// A distant peer sends too few heartbeats to tell its restart from a clone. While it is up, a new incarnation is
+/// therefore accepted only once the leader has recorded it.
+fn awaits_leader(node: &LocalMember, state: &ClusterState, hello: &Hello) -> bool {
+    let is_other = |known: Option<model::Incarnation>| known.is_some_and(|known| known != hello.incarnation);
+    is_other(node.incarnations(|table| table.current(hello.node)))
+        && is_other(state.nodes.get(&hello.node).and_then(|record| record.incarnation))
+        && node.peers(|peers| peers.is_up(hello.node) && peers.distant_peers().any(|id| id == hello.node))
 }

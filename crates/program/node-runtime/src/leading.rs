@@ -37,9 +37,16 @@ use tokio::sync::{Semaphore, oneshot};
 /// The loop does not sleep after a poll this short, because the next step of a failover may be due.
 const SHORT_POLL_MAX: Duration = Duration::from_millis(2);
 
+/// The longest pause after a slow poll. A poll that was only preempted must not delay a takeover any further.
+const PAUSE_MAX: Duration = Duration::from_millis(400);
+
 /// The maximum number of concurrent order requests to one node. Each needs its own connection, and a new connection
 /// costs more than an order, so with hundreds of groups to start the requests queue for the open connections.
 const CONCURRENT_ORDERS_MAX: usize = 4;
+
+/// The maximum number of batches of new owners that are being written. A node applies all that are committed together
+/// without a pause for heartbeats.
+const CONCURRENT_ASSIGNMENTS_MAX: usize = 10;
 
 /// Makes and executes the leader's plans.
 pub struct PlanExecution {
@@ -54,6 +61,7 @@ pub struct PlanExecution {
     order_permits: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     /// Counts the steps that are being written into the database.
     writes_in_flight: AtomicUsize,
+    assignment_permits: Semaphore,
 }
 
 /// Runs the leader loop on its own thread. The loop is idle while this node is not the leader.
@@ -121,7 +129,7 @@ impl LeaderLoop {
             // that keep this node the leader, and to the services that it starts.
             let elapsed = clock::moment().since(woken);
             if elapsed > SHORT_POLL_MAX {
-                tokio::time::sleep(elapsed * 2).await;
+                tokio::time::sleep((elapsed * 2).min(PAUSE_MAX)).await;
             }
         }
     }
@@ -212,6 +220,7 @@ impl PlanExecution {
             overview: overview.clone(),
             order_permits: Mutex::default(),
             writes_in_flight: AtomicUsize::default(),
+            assignment_permits: Semaphore::new(CONCURRENT_ASSIGNMENTS_MAX),
         })
     }
 

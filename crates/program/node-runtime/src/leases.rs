@@ -12,9 +12,8 @@ use crate::running::LocalResources;
 use execution::leader::grants::Grantor;
 use execution::{Clock, takeover_wait};
 use lease::{PeerClocks, RoundMark, Voter, Wait};
-use membership::timers::Timers;
-use model::desired::Profile;
-use model::stored::{Actor, ClusterState, Command, Heartbeat, LeaseGrant, LeaseRequest};
+use membership::profile::ProfileSettlement;
+use model::stored::{Actor, ClusterState, Heartbeat, LeaseGrant, LeaseRequest};
 use model::{GroupName, Moment, NodeId};
 use node_data::clock;
 use nonpoison::Mutex;
@@ -24,9 +23,6 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use store::engine::{LeadingTerm, LeaseHooks};
 use tokio::sync::watch;
-
-/// How often the leader checks whether a change of profile is complete.
-const PROFILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The leases that this node grants while it leads, and its record of leaders as a voter.
 ///
@@ -234,22 +230,14 @@ pub async fn handle_lease_request(leases: &Arc<Leases>, request: LeaseRequest) -
 
 /// Completes a change of profile: once all leases of the former profile have expired, the waits of the new one apply.
 pub async fn settle_profile(node: Arc<LocalMember>) {
-    let mut since: Option<(Profile, Moment)> = None;
+    let mut settlement = ProfileSettlement::default();
     loop {
-        clock::next_tick(PROFILE_POLL_INTERVAL).await;
-        let state = node.state();
-        let Some(longest) = state.longest_profile.filter(|_| node.is_leader()) else {
-            since = None;
-            continue;
-        };
-        let now = clock::moment();
-        let (_, began) =
-            *since.insert(since.filter(|(known, _)| *known == longest).unwrap_or((longest, now)));
-        // Twice the lease, for clock drift and requests in flight.
-        if now.since(began) > Timers::for_profile(longest).lease * 2 {
+        clock::next_tick(ProfileSettlement::POLL_INTERVAL).await;
+        let (state, is_leader) = (node.state(), node.is_leader());
+        if let Some(command) = settlement.next_command(clock::moment(), &state, is_leader) {
             let actor = Actor::Node(node.name().clone());
             // A failed write is repeated at the next poll.
-            let _ = node.write(actor, Command::SettleProfile { profile: state.spec.profile }).await;
+            let _ = node.write(actor, command).await;
         }
     }
 }

@@ -17,6 +17,7 @@ pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("hello handshake", &all.hellos, hello::send_hellos);
     tasks.keep_running("member discovery", &all.hellos, hello::discovery::find_moved_members);
     tasks.keep_running("heartbeats", &all.heartbeats, heartbeat::run);
+    tasks.keep_running("lost nodes", &all.node, heartbeat::large_cluster::report_lost_nodes);
     tasks.keep_running("cluster membership", &all.reconciler, reconcile::reconcile_members);
     tasks.keep_running("node record", &all.node, reconcile::reconcile_own_record);
     tasks.keep_running("tiebreaker checks", &all.tiebreaker, tiebreaker::run_checks);
@@ -37,9 +38,6 @@ pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("tiebreaker updates", &all.node, liveness::update_record);
     tasks.keep_running("fence verification", &all.fences, fence_devices::records::maintain_boot_id);
     tasks.keep_running("forecast", &all.forecaster, forecast::run);
-    tasks.keep_running("drills", &all.drills, drills::run_due_drills);
-    tasks.keep_running("static checks", &all.drills, drills::checks::check_periodically);
-    tasks.keep_running("drilled files", &all.drills, drills::watch_footprints);
     tasks.keep_running("history recording", &all.outages, outages::recording::run);
     tasks.keep_running("history file", &all.outages, outages::saving::run);
     tasks.keep_running("history replication", &all.outages, outages::replication::run);
@@ -53,6 +51,9 @@ pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("profile changes", &all.node, leases::settle_profile);
     tasks.keep_running("profile requirements", &all.requirements, requirements::run);
     start_resource_tasks(tasks, &all.running);
+    if all.node.config.platform.owns_machine() {
+        start_machine_tasks(tasks, all);
+    }
 }
 
 /// Starts the tasks that run and protect this node's resources.
@@ -62,6 +63,15 @@ fn start_resource_tasks(tasks: &TaskDriver, running: &Arc<running::LocalResource
     tasks.keep_running("deferred probes", running, running::effects::drain_backlog);
     tasks.keep_running("status reports", running, running::reporting::run);
     tasks.keep_running("lease gate", running, running::gates::maintain_gates);
+}
+
+/// Starts the tasks that observe or change the machine or the whole process.
+fn start_machine_tasks(tasks: &TaskDriver, all: &Subsystems) {
+    let running = &all.running;
+    tasks.keep_running("free memory", &all.node, crate::memory::release_unused);
+    tasks.keep_running("drills", &all.drills, drills::run_due_drills);
+    tasks.keep_running("static checks", &all.drills, drills::checks::check_periodically);
+    tasks.keep_running("drilled files", &all.drills, drills::watch_footprints);
     tasks.keep_running("container images", running, running::images::watch_images);
     tasks.keep_running("interfaces", running, running::interfaces::watch_interfaces);
     tasks.keep_running("watchdog", running, running::watchdog::maintain_watchdog);
@@ -111,7 +121,9 @@ pub async fn stop(all: &Subsystems, reason: &str) {
     let left = running::shutdown::evacuate_groups(&all.running).await;
     hooks::transitions::finish(&all.group_hooks).await;
     running::watchdog::shut_down(&all.running).await;
-    running::tickle::flush_connections(&all.running).await;
+    if all.node.config.platform.owns_machine() {
+        running::tickle::flush_connections(&all.running).await;
+    }
     running::shutdown::peers::wait_for_evacuations(&all.running).await;
     outages::flush_history(&all.outages).await;
     all.shutdown.is_exiting.store(true, std::sync::atomic::Ordering::Relaxed);

@@ -19,7 +19,9 @@ use crate::vote_state::TiebreakerState;
 use membership::datagram::Key;
 use membership::incarnation::Incarnations;
 use membership::peers::PeerTable;
-use membership::timers::{TRANSITION_PERIOD, Timers};
+use membership::profile::TimerTransition;
+use membership::timers::Timers;
+use membership::topology::{DISTANT_PEERS_PROTOCOL, FULL_MESH_MEMBERS_MAX};
 use model::desired::Profile;
 use model::stored::{ClusterState, Identity, MemberHint};
 use model::{Incarnation, Moment, NodeId, NodeName};
@@ -81,7 +83,7 @@ pub struct LocalMember {
     incarnations: Mutex<Incarnations>,
     timers: RwLock<Timers>,
     /// The timers before the last profile change, and the time until which other members may still use them.
-    previous_timers: Mutex<Option<(Timers, Moment)>>,
+    previous_timers: Mutex<TimerTransition>,
     /// The cached heartbeat key, with the identity from which it was decoded.
     heartbeat_key: Mutex<Option<(Arc<Identity>, Key)>>,
 }
@@ -114,7 +116,11 @@ impl LocalMember {
             lease_expiry: Mutex::default(),
             listener: watch::Sender::new(listener),
             members: MemberDirectory::default(),
-            links: Links::new(config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect(), incarnation),
+            links: Links::new(
+                config.platform.peer_network(),
+                config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect(),
+                incarnation,
+            ),
             identity: watch::Sender::new(None),
             obstacle: watch::Sender::new(MembershipObstacle::default()),
             membership_lock: tokio::sync::Mutex::default(),
@@ -259,16 +265,15 @@ impl LocalMember {
     /// The timers for heartbeats and failure detection. They differ from [`Self::timers`] just after a profile change.
     pub fn heartbeat_timers(&self) -> Timers {
         let timers = self.timers();
-        let mut previous = self.previous_timers.lock();
-        previous.take_if(|(_, until)| *until <= node_data::clock::moment());
-        previous.map_or(timers, |(previous, _)| timers.during_transition_from(&previous))
+        self.previous_timers.lock().heartbeat_timers(node_data::clock::moment(), timers)
     }
 
     /// Sets the timers. `is_transition`: other members may still be using the current ones.
     pub fn set_timers(&self, timers: Timers, is_transition: bool) {
         let (previous, now) = (self.timers(), node_data::clock::moment());
         *self.timers.write() = timers;
-        *self.previous_timers.lock() = is_transition.then(|| (previous, now.plus(TRANSITION_PERIOD)));
+        *self.previous_timers.lock() =
+            if is_transition { TimerTransition::new(now, previous) } else { TimerTransition::default() };
         let silence = self.heartbeat_timers().silence;
         self.peers(|peers| {
             peers.set_silence(silence);
@@ -301,6 +306,13 @@ impl LocalMember {
     pub fn last_seen(&self, id: NodeId) -> Option<Duration> {
         let now = node_data::clock::moment();
         self.peers(|peers| peers.last_seen(now, id))
+    }
+
+    /// Whether the cluster is too large for all members to exchange heartbeats and requests at the full rate.
+    pub(crate) fn is_in_large_cluster(&self) -> bool {
+        let state = self.state();
+        state.nodes.len() + state.witnesses.len() > FULL_MESH_MEMBERS_MAX
+            && state.supports_protocol(DISTANT_PEERS_PROTOCOL)
     }
 
     pub fn other_nodes(&self) -> Vec<MemberHint> {

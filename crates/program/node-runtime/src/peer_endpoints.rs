@@ -13,6 +13,7 @@ use history::BatchAck;
 use model::stored::{LeaseGrant, LeaseRequest, Outcome, Proposal};
 use model::{Incarnation, NodeId, TypeName};
 use resource_api::{Note, TypeDescription};
+use std::collections::BTreeSet;
 use store::engine::LogSummary;
 
 pub use peer_network::peer_endpoints::*;
@@ -67,3 +68,6 @@ pub const HISTORY: PeerEndpoint<Peer, RawBody, BatchAck> = PeerEndpoint::new("/p
 
 /// Describes a resource type.
 pub const TYPE: PeerEndpoint<Peer, TypeName, TypeDescription> = PeerEndpoint::new("/peer/v1/type");
+
+/// Lists the learners from which the leader of a large cluster receives no heartbeats. Since protocol 4.
+pub const LOST_NODES: PeerEndpoint<Peer, BTreeSet<NodeId>, ()> = PeerEndpoint::new("/peer/v1/lost-nodes");

@@ -181,11 +181,7 @@ impl LocalResources {
             shutdown: shutdown.clone(),
             turns: turns.clone(),
             fences: fences.clone(),
-            inner: Mutex::new(Inner::new(Gates::new(
-                node.name().as_str(),
-                &node.config.socket,
-                tickles.clone(),
-            ))),
+            inner: Mutex::new(Inner::new(Gates::new(&node.config, tickles.clone()))),
             has_backlog: Notify::default(),
             changes: watch::Sender::default(),
             watchdog: Watchdog::new(node.config.watchdog.as_ref()),

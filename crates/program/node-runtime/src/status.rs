@@ -24,7 +24,7 @@ use model::NodeId;
 use model::stored::{ClusterState, NodeRecord, RolloutState, SoftwareVersion};
 use node_data::{clock, disk_space};
 use peer_network::links::source_address_for;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use store::engine::EngineStopReason;
@@ -79,6 +79,7 @@ pub fn status_with_groups(overview: &Arc<StatusSources>, known: groups::ClusterG
     let node = &overview.node;
     let state = node.state();
     let quorum = node.quorum();
+    let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
     let mut attributes = collect_agent_attributes(&overview.running);
     let name = |id: NodeId| node.members.name(id);
     let identity = node.identity.borrow().clone();
@@ -94,11 +95,9 @@ pub fn status_with_groups(overview: &Arc<StatusSources>, known: groups::ClusterG
         stopped: state.stopped,
         database: database_status(node),
         baseline: Baseline { generation: None, rollout: rollout_summary(&state) },
-        nodes: state
-            .nodes
-            .iter()
-            .map(|(id, record)| {
-                node_status(overview, &state, *id, record, attributes.remove(record.name.as_str()))
+        nodes: view::node_availabilities(&overview.planning, &state)
+            .map(|found| {
+                node_status(overview, &state, found, &voters, attributes.remove(found.1.name.as_str()))
             })
             .collect(),
         alarms: alarms::collect_alarms(overview, &state, &quorum, &known),
@@ -173,18 +172,17 @@ fn database_status(node: &LocalMember) -> Database {
 fn node_status(
     overview: &StatusSources,
     state: &ClusterState,
-    id: NodeId,
-    record: &NodeRecord,
+    (id, record, availability): (NodeId, &NodeRecord, planner::NodeAvailability),
+    voters: &BTreeSet<NodeId>,
     attributes: Option<BTreeMap<String, String>>,
 ) -> NodeStatus {
     let node = &overview.node;
     let is_local = node.id() == Some(id);
-    let raft_status = node.raft_status();
     NodeStatus {
         name: record.name.to_string(),
         id: id.0,
-        state: node_state(view::node_availability(&overview.planning, state, node.quorum().has, id, record)),
-        voter: raft_status.is_some_and(|raft_status| raft_status.voters.contains(&id)),
+        state: node_state(availability),
+        voter: voters.contains(&id),
         lease_remaining_ms: is_local
             .then(|| overview.running.lease_remaining())
             .flatten()

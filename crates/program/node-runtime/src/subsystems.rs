@@ -22,6 +22,7 @@ use crate::manual_fence::FenceTests;
 use crate::member::LocalMember;
 use crate::outages::OutageHistory;
 use crate::planning::Planning;
+use crate::platform::Platform;
 use crate::reachability::ReachabilityWatch;
 use crate::reconcile::Reconciler;
 use crate::requirements::RequirementWatch;
@@ -122,8 +123,17 @@ impl Subsystems {
 /// Creates the monitors. Their runtime directories use the first incarnation, a permanent ID of the data directory.
 fn create_monitors(config: &Config, history: &[Incarnation], log: EventLog) -> Monitors {
     let first = history.first().copied().unwrap_or(Incarnation([0; 8]));
-    let dirs = RuntimeDirs::of_node(config.node.as_str(), &config.socket, &first.to_string());
-    Monitors::new(dirs, Program::built_in(), Program::plugin_host(), move |event| {
+    let name = config.node.as_str();
+    let (dirs, program) = match &config.platform {
+        Platform::Machine => {
+            (RuntimeDirs::of_node(name, &config.socket, &first.to_string()), Program::built_in())
+        }
+        Platform::InProcess { program, .. } => (
+            RuntimeDirs::without_cgroups(name, config.socket.with_extension("run")),
+            Program::restricted_monitor(program),
+        ),
+    };
+    Monitors::new(dirs, program, Program::plugin_host(), move |event| {
         log.raise(event);
     })
 }

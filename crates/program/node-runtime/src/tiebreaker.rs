@@ -226,21 +226,15 @@ pub(crate) async fn prepare_voter_change(
     !regains_vote || raise_sequence_number(node, engine, (voter, place)).await
 }
 
-/// Whether a node responds to the leader promptly enough to remain a voter. With a storage tiebreaker, each lease
-/// renewal costs a storage access while the other node is absent, so an unresponsive node is removed sooner.
+/// Whether a node responds to the leader promptly enough to remain a voter.
 pub(crate) fn is_responsive(
     node: &LocalMember,
     raft_status: &RaftStatus,
     state: &ClusterState,
     id: NodeId,
 ) -> bool {
-    let costs_an_access = state.vote_place().is_some_and(|(_, place)| !is_fence(place));
-    let is_counted_on = !costs_an_access || id == raft_status.node || !state.nodes.contains_key(&id);
-    if is_counted_on {
-        return true;
-    }
     let age = raft_status.peers.get(&id).and_then(|peer| peer.response_age);
-    age.is_some_and(|age| age <= node.timers().election_max)
+    id == raft_status.node || membership::reconcile::is_responsive(state, &node.timers(), id, age)
 }
 
 /// The alarm for a witness whose heartbeats arrive but whose Raft responses are too late. Only the leader knows it.

@@ -5,6 +5,7 @@ pub(crate) mod health;
 
 use health::Health;
 use membership::fence_vote::FenceVote;
+pub(crate) use membership::fence_vote::{FENCE_LOCATION, is_fence};
 use model::NodeId;
 use model::stored::VotePlace;
 use nonpoison::Mutex;
@@ -14,14 +15,6 @@ use std::time::Duration;
 use store::engine::{BoxFuture, VotePlaceError, VotePlaces};
 use tokio::time::Instant;
 use vote_storage::{Probe, ReplaceOutcome, StorageError, Version, VoteLocation, VoteStorage};
-
-/// The tiebreaker location that selects the fence devices.
-pub(crate) const FENCE_LOCATION: &str = "fence";
-
-/// Whether the fence devices are the tiebreaker.
-pub(crate) fn is_fence(place: &VotePlace) -> bool {
-    place.at == FENCE_LOCATION
-}
 
 /// The vote, shared with the engine.
 #[derive(Default)]

@@ -1,5 +1,6 @@
 //! The client side of joining: requests admission from a member, with a join token.
 
+use crate::network::Network;
 use crate::tls::{self, TlsError, connect, verify, verify::Pin};
 use api::{Problem, ProblemKind};
 use bytes::Bytes;
@@ -57,12 +58,13 @@ impl From<TlsError> for AdmissionError {
 ///
 /// Fails if the member is unreachable, belongs to another cluster, rejects the request or sends an invalid response.
 pub async fn send_join_request(
+    network: &Network,
     address: Endpoint,
     token: &JoinToken,
     request: &JoinRequest,
 ) -> Result<JoinAnswer, AdmissionError> {
     let body = serde_json::to_vec(request)?;
-    let sent = tokio::time::timeout(JOIN_TIMEOUT, post(address, token.ca_pin, body.into())).await;
+    let sent = tokio::time::timeout(JOIN_TIMEOUT, post(network, address, token.ca_pin, body.into())).await;
     let sent = sent.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "request timed out")));
     let (status, body) = sent.map_err(|error| {
         if verify::is_foreign_cluster(&error) {
@@ -79,9 +81,9 @@ pub async fn send_join_request(
     Err(AdmissionError::Refused(problem))
 }
 
-async fn post(address: Endpoint, pin: [u8; 32], body: Bytes) -> io::Result<(u16, Bytes)> {
+async fn post(network: &Network, address: Endpoint, pin: [u8; 32], body: Bytes) -> io::Result<(u16, Bytes)> {
     let client = connect::pinned_config(Pin::Authority(pin)).map_err(io::Error::other)?;
-    let stream = connect::open(client, address, tls::SERVER_NAME, None, CONNECT_TIMEOUT).await?;
+    let stream = connect::open(network, client, address, tls::SERVER_NAME, None, CONNECT_TIMEOUT).await?;
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     let driver = tokio::spawn(connection);

@@ -1,5 +1,6 @@
 //! Communication between nodes.
 //!
+//! * [`network`]: streams and datagrams, through the kernel or in memory.
 //! * [`tls`]: certificates, the cluster CA and encrypted connections.
 //! * [`MemberDirectory`]: the members, with their addresses and certificates.
 //! * [`admission`]: the client side of a join request.
@@ -11,6 +12,7 @@
 pub mod admission;
 pub mod links;
 pub mod member_directory;
+pub mod network;
 pub mod peer_endpoints;
 pub mod tls;
 

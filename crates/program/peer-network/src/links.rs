@@ -11,6 +11,7 @@
 //! an id by which duplicates are detected.
 
 use super::peer_endpoints::{INCARNATION, MEMBERS, RAFT};
+use crate::network::Network;
 use crate::tls::{self, connect};
 use api::Problem;
 use api::endpoint::{EncodesAs, PeerEndpoint, PeerResponse};
@@ -51,6 +52,12 @@ const PROBE_DELAY: Duration = Duration::from_millis(500);
 
 /// The timeout of that probe, for all networks together.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The connection of a Raft message is kept if the response arrives within this multiple of its timeout.
+const LATE_RESPONSE_FACTOR: u32 = 8;
+
+/// The upper bound of that time.
+const LATE_RESPONSE_MAX: Duration = Duration::from_secs(1);
 
 /// The reason why a request to a peer failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -99,6 +106,7 @@ impl Membership {
 }
 
 struct Inner {
+    network: Network,
     /// This node's addresses. A request is sent from the address on the destination's network.
     local_ips: Vec<IpAddr>,
     incarnation: Incarnation,
@@ -117,8 +125,8 @@ impl std::fmt::Debug for Links {
 
 impl Links {
     /// Creates an empty pool. Requests fail until [`Self::become_member`] is called.
-    pub fn new(own: Vec<IpAddr>, incarnation: Incarnation) -> Self {
-        Self(Arc::new(Inner { local_ips: own, incarnation, membership: RwLock::default() }))
+    pub fn new(network: Network, own: Vec<IpAddr>, incarnation: Incarnation) -> Self {
+        Self(Arc::new(Inner { network, local_ips: own, incarnation, membership: RwLock::default() }))
     }
 
     /// Uses this identity for all further requests, and closes the open connections.
@@ -170,13 +178,24 @@ impl Links {
         let client = self.0.membership.read().client.clone();
         let (client, cluster) = client.ok_or_else(|| io::Error::other("this node is not a member yet"))?;
         let from = source_address_for(&self.0.local_ips, endpoint.0.ip());
-        let stream = match connect::open(client.clone(), endpoint, tls::SERVER_NAME, from, timeout).await {
-            // The TLS handshake failed. A witness presents its certificate only to clients that name their cluster.
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                connect::open(client, endpoint, &tls::witness_name(cluster), from, timeout).await
-            }
-            result => result,
-        };
+        let stream =
+            match connect::open(&self.0.network, client.clone(), endpoint, tls::SERVER_NAME, from, timeout)
+                .await
+            {
+                // The TLS handshake failed. A witness presents its certificate only to clients that name their cluster.
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    connect::open(
+                        &self.0.network,
+                        client,
+                        endpoint,
+                        &tls::witness_name(cluster),
+                        from,
+                        timeout,
+                    )
+                    .await
+                }
+                result => result,
+            };
         let certificate = connect::server_certificate(&stream?);
         Ok(tls::fingerprint(&certificate.ok_or_else(|| io::Error::other("the server has no certificate"))?))
     }
@@ -206,24 +225,46 @@ impl Links {
             }
             let paths_left = u32::try_from(paths.len() - tried).unwrap_or(1);
             let share = (left / paths_left).max(ATTEMPT_TIMEOUT_MIN).min(left);
-            let attempt = self.call_endpoint(&membership, to, *endpoint, path, body.clone(), left);
+            let keeps_connection = path == RAFT.path && share < LATE_RESPONSE_MAX;
+            let attempt = async {
+                match keeps_connection {
+                    true => self.call_detached(&membership, to, *endpoint, body.clone(), share).await,
+                    false => self.call_endpoint(&membership, to, *endpoint, path, body.clone(), left).await,
+                }
+            };
             let response = tokio::time::timeout(share, attempt).await;
             match response {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(refused @ CallError::Refused(_))) => return Err(refused),
                 Ok(Err(error)) => failure = error,
-                Err(_) => {
-                    failure = CallError::NoResponse(format!(
-                        "no response from {endpoint} within {}",
-                        model::HumanDuration(share)
-                    ));
-                }
+                Err(_) => failure = timeout_error(*endpoint, share),
             }
             membership.with_link((to.id, *endpoint), |link| {
-                *link = Link { idle: Vec::new(), suspect_until: Some(Instant::now() + SUSPECT_DURATION) };
+                link.idle.retain(|_| keeps_connection);
+                link.suspect_until = Some(Instant::now() + SUSPECT_DURATION);
             });
         }
         Err(failure)
+    }
+
+    /// Sends a Raft message in a task that outlives the caller's timeout, so that a late response keeps its connection.
+    /// Otherwise each late heartbeat would cost a TLS handshake, and a brief overload would sustain itself.
+    async fn call_detached(
+        &self,
+        membership: &Arc<Membership>,
+        to: &MemberHint,
+        endpoint: Endpoint,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
+        let (links, membership, to) = (self.clone(), membership.clone(), to.clone());
+        let limit = (timeout * LATE_RESPONSE_FACTOR).min(LATE_RESPONSE_MAX);
+        let task = tokio::spawn(async move {
+            let call = links.call_endpoint(&membership, &to, endpoint, RAFT.path, body, limit);
+            let response = tokio::time::timeout(limit, call).await;
+            response.inspect_err(|_| membership.with_link((to.id, endpoint), |link| link.idle.clear())).ok()
+        });
+        task.await.ok().flatten().unwrap_or_else(|| Err(timeout_error(endpoint, limit)))
     }
 
     async fn call_endpoint(
@@ -303,7 +344,7 @@ impl Links {
             true => tls::witness_name(cluster),
             false => tls::SERVER_NAME.to_owned(),
         };
-        let stream = connect::open(client, endpoint, &name, from, timeout).await?;
+        let stream = connect::open(&self.0.network, client, endpoint, &name, from, timeout).await?;
         let presented =
             connect::server_certificate(&stream).map(|certificate| tls::fingerprint(&certificate));
         if presented.as_deref() != Some(to.certificate.as_str()) {
@@ -332,6 +373,10 @@ pub fn source_address_for(own: &[IpAddr], remote: IpAddr) -> Option<IpAddr> {
         .filter(|ip| ip.is_ipv4() == remote.is_ipv4() && ip.is_loopback() == remote.is_loopback())
         .max_by_key(|ip| (bits(ip) ^ bits(&remote)).leading_zeros())
         .copied()
+}
+
+fn timeout_error(endpoint: Endpoint, timeout: Duration) -> CallError {
+    CallError::NoResponse(format!("no response from {endpoint} within {}", model::HumanDuration(timeout)))
 }
 
 #[cfg(test)]

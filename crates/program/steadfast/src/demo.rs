@@ -1,7 +1,7 @@
 //! `steadfast demo`: runs a three-node cluster on this machine and demonstrates failures on it.
 //!
-//! For root, the nodes are hosts made of namespaces (`demo/hosts.rs`). For other users, they are daemons on loopback
-//! addresses (`demo/loopback.rs`). A scenario runs real commands through a shell and prints their output. It verifies
+//! For root, the nodes are hosts made of namespaces. For other users, they are daemons on loopback
+//! addresses (`demo/machines.rs`). A scenario runs real commands through a shell and prints their output. It verifies
 //! every outcome that it reports, and the demo exits with 0 only if all checks passed.
 //!
 //! Everything that the demo creates is removed by `Drop`. Ctrl-C therefore only sets a flag (`demo/interrupt.rs`).
@@ -13,11 +13,9 @@ mod error;
 mod failover;
 mod form;
 mod forward;
-mod hosts;
 mod interrupt;
 mod keep;
 mod leader_loss;
-mod loopback;
 mod machines;
 mod narrator;
 mod network_cut;

@@ -13,6 +13,9 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     if let Some(name) = arguments.next() {
         lease_gate::run_holder_if_requested(&name);
+        if name == monitor_client::Program::RESTRICTED_MONITOR {
+            return resource_monitor(monitor::Registry::without_machine_access);
+        }
         // OCF agents call this program under the names of Pacemaker tools.
         if let Some(exit_code) = monitor::shim::run(&name, arguments) {
             return exit_code;
@@ -22,7 +25,7 @@ fn main() -> ExitCode {
         |args| daemon::run(&args.config),
         |args| witness::run(&args.config, args.default_data_dir, args.default_socket),
         |args| demo::run(&args),
-        resource_monitor,
+        || resource_monitor(monitor::Registry::for_this_machine),
         gate_keeper,
         trace,
         drbd_handler,
@@ -38,7 +41,7 @@ fn drbd_handler(handler: cli::DrbdHandler) -> ExitCode {
 }
 
 /// Runs the resource monitor. Its log lines have no timestamps, because the daemon adds them.
-fn resource_monitor() -> ExitCode {
+fn resource_monitor(registry: fn() -> monitor::Registry) -> ExitCode {
     use tracing_subscriber::filter::{LevelFilter, Targets};
     use tracing_subscriber::prelude::*;
     let default_filter = || Targets::new().with_default(LevelFilter::INFO);
@@ -48,7 +51,7 @@ fn resource_monitor() -> ExitCode {
     let log = tracing_subscriber::registry().with(lines).with(filter.unwrap_or_else(default_filter));
     // Fails only if a subscriber is already installed, and none is.
     let _ = log.try_init();
-    monitor::run()
+    monitor::run_with(registry)
 }
 
 /// Runs the process that owns the nftables table while the daemon does not. Its output is not read.

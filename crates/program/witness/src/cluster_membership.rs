@@ -103,7 +103,11 @@ impl ClusterMembership {
             (&identity.certificate, &identity.key, &identity.ca_certificate);
         let server = tls::serve::member_config(certificate, key, ca_certificate)?;
         let own_ips = witness.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
-        let links = Links::new(own_ips, incarnation_history.last().copied().unwrap_or(Incarnation([0; 8])));
+        let links = Links::new(
+            witness.config.platform.peer_network(),
+            own_ips,
+            incarnation_history.last().copied().unwrap_or(Incarnation([0; 8])),
+        );
         links.become_member(tls::connect::member_config(certificate, key, ca_certificate)?, identity.cluster);
         let directory = MemberDirectory::default();
         directory.reset(&identity.members);

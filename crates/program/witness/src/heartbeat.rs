@@ -7,11 +7,11 @@ use model::NodeId;
 use model::stored::Heartbeat;
 use node_data::{clock, disk_space};
 use peer_network::links::source_address_for;
+use peer_network::network::DatagramSocket;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use store::engine::{KEEPALIVE_LEN_MAX, ReceivedKeepalive};
-use tokio::net::UdpSocket;
 
 /// Sends heartbeats to every node on every network. Never returns.
 pub(crate) async fn run_sender(membership: Arc<ClusterMembership>) {
@@ -58,8 +58,7 @@ fn send_heartbeat(membership: &ClusterMembership, keepalives: &[(NodeId, Vec<u8>
             let datagram = [&sealed[..], keepalive.unwrap_or_default()].concat();
             for endpoint in &member.endpoints {
                 if source_address_for(&own_ips, endpoint.0.ip()) == Some(*own) {
-                    // A send error is equivalent to a lost datagram: the receiver detects the missing heartbeat.
-                    let _ = socket.try_send_to(&datagram, endpoint.0);
+                    socket.send_to(&datagram, endpoint.0);
                 }
             }
         }
@@ -67,7 +66,7 @@ fn send_heartbeat(membership: &ClusterMembership, keepalives: &[(NodeId, Vec<u8>
 }
 
 /// Receives heartbeats on one socket until it fails. They show which incarnation of each node is running.
-pub(crate) async fn listen(witness: &Witness, socket: &UdpSocket) -> std::io::Error {
+pub(crate) async fn listen(witness: &Witness, socket: &DatagramSocket) -> std::io::Error {
     let mut buffer = [0; SEALED_LEN + KEEPALIVE_LEN_MAX + 1];
     loop {
         let length = match socket.recv_from(&mut buffer).await {

@@ -52,9 +52,10 @@ pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Resul
         software: SoftwareVersion::current(),
         witness: true,
     };
-    let response = admission::send_join_request(address, &token, &request)
-        .await
-        .map_err(|error| admission_problem(error, address))?;
+    let response =
+        admission::send_join_request(&witness.config.platform.peer_network(), address, &token, &request)
+            .await
+            .map_err(|error| admission_problem(error, address))?;
     let identity = admission::build_identity(name, key, &token, &response)
         .map_err(|error| admission_problem(error, address))?;
     let membership = create_membership(witness, identity).await?;

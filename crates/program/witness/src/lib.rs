@@ -26,18 +26,19 @@ use node_data::data_dir::DataDirError;
 use node_data::{DataDir, clock, identity};
 use node_runtime::config::{Config, ConfigError, DefaultPaths};
 use nonpoison::Mutex;
+use peer_network::network::DatagramSocket;
 use peer_network::tls::{self, TlsError, authority};
 use rustls::ServerConfig;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::{Arc, MutexGuard};
-use tokio::net::UdpSocket;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
 
 /// A startup failure.
 #[derive(Debug, thiserror::Error)]
-enum StartError {
+pub enum StartError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error(transparent)]
@@ -70,7 +71,7 @@ pub(crate) struct Witness {
     /// Serializes joins.
     join_lock: tokio::sync::Mutex<()>,
     /// The heartbeat socket of each network. `None` while the address cannot be bound.
-    sockets: Vec<Mutex<Option<Arc<UdpSocket>>>>,
+    sockets: Vec<Mutex<Option<Arc<DatagramSocket>>>>,
 }
 
 impl Witness {
@@ -146,10 +147,7 @@ pub fn run(config_file: &Path, data_dir: &'static str, socket: &'static str) -> 
     api_server::init_logging();
     let started = Config::load_with_defaults(config_file, DefaultPaths { data_dir, socket })
         .map_err(StartError::from)
-        .and_then(|config| {
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
-            runtime.enable_all().max_blocking_threads(4).build()?.block_on(serve(config))
-        });
+        .and_then(|config| build_runtime()?.block_on(serve(config)));
     match started {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -159,13 +157,40 @@ pub fn run(config_file: &Path, data_dir: &'static str, socket: &'static str) -> 
     }
 }
 
+/// Runs a witness on its own runtime, without handling signals. A message on `stop` shuts it down gracefully. Dropping
+/// the sender cancels all tasks at once.
+pub fn run_in_process(config: Config, stop: oneshot::Receiver<()>) -> Result<(), StartError> {
+    build_runtime()?.block_on(async {
+        let witness = start_tasks(config)?;
+        if stop.await.is_ok() {
+            shut_down(&witness).await;
+        }
+        Ok(())
+    })
+}
+
+fn build_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(4).build()
+}
+
 async fn serve(config: Config) -> Result<(), StartError> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    let witness = start_tasks(config)?;
+    let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
+    shut_down(&witness).await;
+    Ok(())
+}
+
+fn start_tasks(config: Config) -> Result<Arc<Witness>, StartError> {
     let witness = Witness::new(config)?;
     let path = witness.config.socket.clone();
-    let socket =
-        api_server::local::bind(&path).map_err(|source| StartError::Socket { path: path.clone(), source })?;
+    let socket = api_server::local::bind(&path).map_err(|source| StartError::Socket { path, source })?;
     witness.restore_memberships()?;
     let probed = witness.clone();
     scheduling::spawn(async move { probed.write_probe.run(probed.dir.path()).await });
@@ -178,15 +203,12 @@ async fn serve(config: Config) -> Result<(), StartError> {
         witness.config.node,
         witness.lock_memberships().len()
     );
-    let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
-    let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
+    Ok(witness)
+}
+
+async fn shut_down(witness: &Witness) {
     for membership in witness.all_memberships() {
         membership.leave().await;
     }
-    let _ = std::fs::remove_file(path);
-    Ok(())
+    let _ = std::fs::remove_file(&witness.config.socket);
 }

@@ -21,13 +21,13 @@ use node_data::clock;
 use node_runtime::liveness::{HEARTBEAT_AGES, HeartbeatReport};
 use node_runtime::peer_endpoints::{HELLO, INCARNATION, RAFT, RETIRE};
 use peer_network::member_directory::CertificateOwner;
+use peer_network::network::{Stream, StreamListener};
 use peer_network::tls;
 use rustls::server::Acceptor;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use store::engine::MAX_MESSAGE_BYTES;
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio_rustls::LazyConfigAcceptor;
 
@@ -52,15 +52,12 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
         .method_not_allowed_fallback(api_server::problem::method_not_allowed)
         .layer(DefaultBodyLimit::max(MAX_MESSAGE_BYTES + (1 << 20)));
     loop {
-        let bound = async {
-            Ok::<_, io::Error>((TcpListener::bind(endpoint.0).await?, UdpSocket::bind(endpoint.0).await?))
-        };
-        let problem = match bound.await {
-            Ok((tcp, udp)) => {
+        let problem = match witness.config.platform.peer_network().bind_sockets(endpoint.0).await {
+            Ok((mut tcp, udp)) => {
                 let udp = Arc::new(udp);
                 *witness.sockets[index].lock() = Some(udp.clone());
                 tokio::select! {
-                    problem = accept_connections(&witness, &router, &tcp) => problem,
+                    problem = accept_connections(&witness, &router, &mut tcp) => problem,
                     problem = heartbeat::listen(&witness, &udp) => problem,
                 }
             }
@@ -79,7 +76,7 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
 async fn accept_connections(
     witness: &Arc<Witness>,
     router: &Router<Arc<ClusterMembership>>,
-    listener: &TcpListener,
+    listener: &mut StreamListener,
 ) -> io::Error {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
@@ -97,8 +94,8 @@ async fn accept_connections(
     }
 }
 
-async fn serve_connection(witness: &Witness, router: Router<Arc<ClusterMembership>>, stream: TcpStream) {
-    let _ = stream.set_nodelay(true);
+async fn serve_connection(witness: &Witness, router: Router<Arc<ClusterMembership>>, stream: Stream) {
+    let _ = stream.set_nodelay();
     let Ok(Some((membership, stream))) =
         tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(witness, stream)).await
     else {
@@ -132,8 +129,8 @@ async fn serve_connection(witness: &Witness, router: Router<Arc<ClusterMembershi
 /// with the join certificate and then disconnected.
 async fn handshake(
     witness: &Witness,
-    stream: TcpStream,
-) -> Option<(Arc<ClusterMembership>, tokio_rustls::server::TlsStream<TcpStream>)> {
+    stream: Stream,
+) -> Option<(Arc<ClusterMembership>, tokio_rustls::server::TlsStream<Stream>)> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await.ok()?;
     let name = start.client_hello().server_name().map(str::to_owned);
     let membership = witness

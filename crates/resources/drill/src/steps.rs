@@ -12,7 +12,7 @@ use monitor_client::{EventReceiver, Monitor, MonitorEvent, Program};
 use process::{Cgroup, Job, SEARCH_PATH, Termination};
 use resource_api::drill::{DrillFailure, DrillStep};
 use resource_api::message::MonitorEnvironment;
-use resource_api::{Failure, Instance, Outcome, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Instance, Outcome, Verb};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -54,7 +54,7 @@ pub(crate) fn run() -> Result<(), DrillError> {
         let failure = failed.map(|(step, outcome)| DrillFailure {
             step,
             reason: without_advice(&outcome.to_string()).to_owned(),
-            is_timeout: outcome.verdict == Verdict::Failed { failure: Failure::TimedOut },
+            is_timeout: outcome.verdict == CallVerdict::Failed { failure: Failure::TimedOut },
         });
         let finished = FromCopy::Finished { failure, has_refusals: has_refusals(), output };
         messages::send(&mut std::io::stdout(), &finished)?;
@@ -153,7 +153,7 @@ async fn start_and_check(monitor: &Monitor, instance: &Instance, timeout: Durati
         // Most types give up just before the timeout, and report their last error.
         let is_timeout = began.elapsed() + TIMEOUT_MARGIN.min(timeout / 2) >= timeout;
         let verdict =
-            if is_timeout { Verdict::Failed { failure: Failure::TimedOut } } else { started.verdict };
+            if is_timeout { CallVerdict::Failed { failure: Failure::TimedOut } } else { started.verdict };
         return Outcome { verdict, ..started };
     }
     monitor.watch(&instance.id, true);

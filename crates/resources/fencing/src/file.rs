@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn placeholder_of_an_import_is_rejected() {
-        let error = Device::parse("agent=fence_a\npassword=CHANGE-ME\n").unwrap_err();
+        let error = Device::parse("agent=fence_a\npassword=CHANGE-ME\n").unwrap_err().to_string();
         assert!(error.starts_with("`password` is still CHANGE-ME"), "{error}");
     }
 

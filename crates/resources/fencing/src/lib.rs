@@ -35,6 +35,11 @@ pub const DEFAULT_TIMEOUT: Duration = POWER_TIMEOUT.saturating_add(QUERY_TIMEOUT
 /// If the device file sets one of these options, the agent's own timeouts stay enabled.
 const TIMEOUT_OPTIONS: [&str; 4] = ["disable_timeout", "login_timeout", "power_timeout", "shell_timeout"];
 
+/// A problem in the contents of a device file. It never quotes an agent's option values, which may be passwords.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ParseDeviceError(String);
+
 /// An error in the configuration or operation of a fence device.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FenceError {
@@ -101,11 +106,8 @@ impl Device {
     }
 
     /// Parses the contents of a device file.
-    ///
-    /// # Errors
-    /// A description of the problem. It never quotes an agent's option values, which may be passwords.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        file::parse(text, Path::new(AGENT_DIR))
+    pub fn parse(text: &str) -> Result<Self, ParseDeviceError> {
+        file::parse(text, Path::new(AGENT_DIR)).map_err(ParseDeviceError)
     }
 
     /// Fences the node by powering it off or resetting it. Call [`Self::restore_power`] afterwards to let it boot.

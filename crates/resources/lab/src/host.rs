@@ -130,6 +130,20 @@ impl Host {
         Ok(())
     }
 
+    /// Like [`Host::kill`], but freezes the host first. The links are removed before the processes are killed, and a
+    /// running process could react to that.
+    pub fn freeze_and_kill(&self) -> Result<(), LabError> {
+        self.freeze()?;
+        self.kill()
+    }
+
+    /// Powers the host off, and boots it with another init process.
+    pub fn reboot_with(&self, init: Init) -> Result<(), LabError> {
+        self.kill()?;
+        self.set_init(init);
+        self.start()
+    }
+
     /// Freezes all processes of the host until [`Host::thaw`]. This machine's kernel keeps running, so it
     /// still responds to pings and accepts connections.
     pub fn freeze(&self) -> Result<(), LabError> {

@@ -24,5 +24,5 @@ mod program;
 
 pub use event_queue::{EventReceiver, EventSender, MonitorEvent, event_channel};
 pub use lifecycle::{MonitorExit, PluginLoadFailure};
-pub use monitor::{Monitor, MonitorLostError};
+pub use monitor::{Monitor, MonitorLostError, NoDescriptionError};
 pub use program::{Program, StartError};

@@ -21,6 +21,11 @@ use tokio::time::{timeout, timeout_at};
 #[error("the resource monitor {0}")]
 pub struct MonitorLostError(pub String);
 
+/// The monitor's reason why it has no description of a type.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct NoDescriptionError(pub String);
+
 /// A handle of a running monitor. Clones refer to the same process.
 #[derive(Clone)]
 pub struct Monitor(pub(crate) Arc<Inner>);
@@ -173,6 +178,11 @@ impl Monitor {
         self.0.send(ToMonitor::Renew { groups, until_boot_ns: boot_ns(until) });
     }
 
+    /// Extends the deadline of all leased groups.
+    pub fn renew_all(&self, until: Moment) {
+        self.0.send(ToMonitor::RenewAll { until_boot_ns: boot_ns(until) });
+    }
+
     /// Removes the deadline of a group that no longer runs on this node.
     pub fn unlease(&self, group: GroupName) {
         self.0.expiries().remove(&group);
@@ -233,7 +243,7 @@ impl Monitor {
         self.await_response(response, limit, "list its resource types").await
     }
 
-    /// Requests the description of a type. The inner error is the reason why there is none.
+    /// Requests the description of a type.
     ///
     /// # Errors
     /// [`MonitorLostError`] if the monitor has exited or does not respond within `limit`.
@@ -241,10 +251,12 @@ impl Monitor {
         &self,
         kind: &TypeName,
         limit: Duration,
-    ) -> Result<Result<TypeDescription, String>, MonitorLostError> {
+    ) -> Result<Result<TypeDescription, NoDescriptionError>, MonitorLostError> {
         let response = self.0.calls().register_describe(kind);
         self.0.send(ToMonitor::Describe { kind: kind.clone() });
-        self.await_response(response, limit, &format!("describe resource type {kind}")).await
+        let described =
+            self.await_response(response, limit, &format!("describe resource type {kind}")).await?;
+        Ok(described.map_err(NoDescriptionError))
     }
 
     async fn await_response<T>(

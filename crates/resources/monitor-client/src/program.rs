@@ -26,6 +26,9 @@ pub struct Program {
 }
 
 impl Program {
+    /// The name under which `steadfast` runs as [`Self::restricted_monitor`].
+    pub const RESTRICTED_MONITOR: &str = "steadfast-restricted-monitor";
+
     /// The running executable as the monitor of the built-in types, OCF agents and systemd units. `/proc/self/exe`
     /// refers to the running version even after its file has been replaced.
     pub fn built_in() -> Self {
@@ -35,6 +38,11 @@ impl Program {
             process_name: "steadfast".into(),
             args: vec!["monitor".into()],
         }
+    }
+
+    /// The program `steadfast` at `path`, as the monitor of the types that do not configure the machine.
+    pub fn restricted_monitor(path: &Path) -> Self {
+        Self { path: path.to_owned(), process_name: Self::RESTRICTED_MONITOR.into(), ..Self::built_in() }
     }
 
     /// The plug-in host: a small, dynamically linked executable that is installed with the running one. It takes a

@@ -4,7 +4,7 @@ use events::Draft;
 use model::TypeName;
 use model::catalogue::Feature;
 use resource_api::message::{DuplicateAddress, NoticedBy};
-use resource_api::{Failure, Outcome, ResourceId, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Outcome, ResourceId, Verb};
 
 /// Describes how a state change was detected, and how many earlier changes were suppressed.
 pub(super) fn describe_detection(by: NoticedBy, left_out: u64) -> String {
@@ -39,18 +39,20 @@ pub(super) fn failure_event(
     let output = Some(outcome.output.trim().to_owned()).filter(|output| !output.is_empty());
     let problem = outcome.to_string();
     Some(match outcome.verdict {
-        Verdict::Done | Verdict::Running { .. } => return None,
+        CallVerdict::Done | CallVerdict::Running { .. } => return None,
         // `NotLoadable` has its own event. The other two do not mean that anything failed.
-        Verdict::Failed { failure: Failure::NotLoadable | Failure::Cancelled | Failure::Unimplemented } => {
+        CallVerdict::Failed {
+            failure: Failure::NotLoadable | Failure::Cancelled | Failure::Unimplemented,
+        } => {
             return None;
         }
-        Verdict::Failed { failure: Failure::Conflict } if kind.has(Feature::VirtualIp) => {
+        CallVerdict::Failed { failure: Failure::Conflict } if kind.has(Feature::VirtualIp) => {
             events::AddressInUse { resource, kind, problem }.into()
         }
-        Verdict::Failed { failure: Failure::Corrupt } => {
+        CallVerdict::Failed { failure: Failure::Corrupt } => {
             events::DataDamaged { resource, kind, problem, output }.into()
         }
-        Verdict::NotRunning | Verdict::Failed { .. } => {
+        CallVerdict::NotRunning | CallVerdict::Failed { .. } => {
             let occasion = occasion.to_owned();
             events::ResourceFailed { resource, kind, occasion, problem, output }.into()
         }

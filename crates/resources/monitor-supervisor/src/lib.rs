@@ -28,6 +28,7 @@
 mod admission;
 mod availability;
 mod changes;
+mod error;
 mod failures;
 mod flapping;
 mod library;
@@ -39,10 +40,12 @@ mod subscribers;
 mod unavailable;
 
 pub use availability::{TypeAvailabilityMap, TypeProblem};
+pub use error::MonitorRequestError;
 pub use monitor_client::Program;
 pub use runtime_dirs::RuntimeDirs;
 pub use subscribers::Subscription;
 
+use crate::MonitorRequestError::NotRunning;
 use crate::registered::PluginRegistry;
 use crate::slot::Slot;
 use model::{AbsolutePath, GroupName, Moment, ResourceName, TypeName};
@@ -345,9 +348,9 @@ impl Monitors {
     }
 
     /// Lists the types on this node, including those of plug-ins.
-    pub async fn types(&self) -> Result<Vec<TypeAvailability>, String> {
-        let monitor = self.0.built_in.wait_for_monitor(LIST_TIMEOUT).await?;
-        let built_in = monitor.types(LIST_TIMEOUT).await.map_err(|lost| lost.to_string())?;
+    pub async fn types(&self) -> Result<Vec<TypeAvailability>, MonitorRequestError> {
+        let monitor = self.0.built_in.wait_for_monitor(LIST_TIMEOUT).await.map_err(NotRunning)?;
+        let built_in = monitor.types(LIST_TIMEOUT).await?;
         let mut types: BTreeMap<TypeName, Option<String>> =
             built_in.into_iter().map(|availability| (availability.name, availability.problem)).collect();
         for (name, availability) in self.registered().type_availability() {
@@ -361,9 +364,9 @@ impl Monitors {
     }
 
     /// The description of a type.
-    pub async fn describe(&self, kind: &TypeName) -> Result<TypeDescription, String> {
-        let monitor = self.slot_of(kind).wait_for_monitor(DESCRIBE_TIMEOUT).await?;
-        monitor.describe(kind, DESCRIBE_TIMEOUT).await.map_err(|lost| lost.to_string())?
+    pub async fn describe(&self, kind: &TypeName) -> Result<TypeDescription, MonitorRequestError> {
+        let monitor = self.slot_of(kind).wait_for_monitor(DESCRIBE_TIMEOUT).await.map_err(NotRunning)?;
+        Ok(monitor.describe(kind, DESCRIBE_TIMEOUT).await??)
     }
 
     /// Describes a type in the given library. If the library is not registered, a temporary monitor process is
@@ -372,16 +375,14 @@ impl Monitors {
         &self,
         kind: &TypeName,
         library: &AbsolutePath,
-    ) -> Result<TypeDescription, String> {
+    ) -> Result<TypeDescription, MonitorRequestError> {
         let known = self.registered().library(library);
         if let Some(slot) = known {
-            let monitor = slot.wait_for_monitor(DESCRIBE_TIMEOUT).await?;
-            return monitor.describe(kind, DESCRIBE_TIMEOUT).await.map_err(|lost| lost.to_string())?;
+            let monitor = slot.wait_for_monitor(DESCRIBE_TIMEOUT).await.map_err(NotRunning)?;
+            return Ok(monitor.describe(kind, DESCRIBE_TIMEOUT).await??);
         }
         let described = registered::describe_once(&self.0.host, &self.0.shared.dirs, kind, library);
-        timeout(DESCRIBE_TIMEOUT, described).await.unwrap_or_else(|_| {
-            Err(format!("the plug-in did not load within {} s", DESCRIBE_TIMEOUT.as_secs()))
-        })
+        timeout(DESCRIBE_TIMEOUT, described).await.unwrap_or(Err(MonitorRequestError::LoadTimeout))
     }
 
     /// Subscribes to future resource changes.
@@ -407,9 +408,9 @@ impl Monitors {
     ///
     /// # Errors
     /// That monitor does not run or respond, so it may not know the latest deadlines.
-    pub async fn detach(&self) -> Result<(), String> {
-        let monitor = self.0.built_in.wait_for_monitor(LIST_TIMEOUT).await?;
-        monitor.detach(LIST_TIMEOUT).await.map_err(|lost| lost.to_string())
+    pub async fn detach(&self) -> Result<(), MonitorRequestError> {
+        let monitor = self.0.built_in.wait_for_monitor(LIST_TIMEOUT).await.map_err(NotRunning)?;
+        Ok(monitor.detach(LIST_TIMEOUT).await?)
     }
 
     /// Asks all monitors to exit and waits for them. Resources keep running.

@@ -3,6 +3,7 @@
 use super::library::{self, Library};
 use super::slot::Slot;
 use super::{Monitors, Program, QUIT_TIMEOUT, RuntimeDirs, TypeAvailabilityMap, TypeProblem};
+use crate::MonitorRequestError::{self, NotRunning};
 use model::desired::TypeSpec;
 use model::{AbsolutePath, TypeName};
 use monitor_client::Monitor;
@@ -137,7 +138,7 @@ impl Monitors {
         let lost = |name: &TypeName, reason| (name.clone(), Err(TypeProblem { reason, event: None }));
         let listed = match self.types().await {
             Ok(listed) => listed,
-            Err(why) => return types.iter().map(|name| lost(name, why.clone())).collect(),
+            Err(why) => return types.iter().map(|name| lost(name, why.to_string())).collect(),
         };
         let problem_of: BTreeMap<_, _> =
             listed.into_iter().map(|entry| (entry.name, entry.problem)).collect();
@@ -147,7 +148,7 @@ impl Monitors {
                 Some(problem) => problem.clone(),
                 // The list is not exhaustive, because there are too many systemd units to list. Describing the type
                 // shows whether it exists, and if not, why.
-                None => self.describe(name).await.err(),
+                None => self.describe(name).await.err().map(|error| error.to_string()),
             };
             unusable.extend(problem.map(|reason| lost(name, reason)));
         }
@@ -161,21 +162,23 @@ pub(super) async fn describe_once(
     dirs: &RuntimeDirs,
     kind: &TypeName,
     library: &AbsolutePath,
-) -> Result<TypeDescription, String> {
+) -> Result<TypeDescription, MonitorRequestError> {
     let program = host.clone().with_library(library.as_path());
     let (path, with) = (library.to_path_buf(), program.path.clone());
     let checked = scheduling::run_at_normal_priority(move || library::check(&path, &with)).await;
-    checked.map_err(|error| error.to_string())??;
-    let place = dirs.create().map_err(|error| error.to_string())?;
+    checked.map_err(|error| NotRunning(error.to_string()))?.map_err(NotRunning)?;
+    let place = dirs.create().map_err(|error| NotRunning(error.to_string()))?;
     let (sender, _) = monitor_client::event_channel();
     let monitor = Monitor::start(&program, place, dirs.monitors_cgroup().as_deref(), sender).await;
-    let monitor = monitor.map_err(|error| error.to_string())?;
+    let monitor = monitor.map_err(|error| NotRunning(error.to_string()))?;
     let described = monitor.describe(kind, super::DESCRIBE_TIMEOUT).await;
     let Ok(described) = described else {
         let end = monitor.wait_for_exit().await;
         let why = end.load_failure.as_ref().map(|why| why.problems.join("; "));
-        return Err(why.unwrap_or_else(|| format!("the plug-in process {} while loading", end.reason)));
+        return Err(NotRunning(
+            why.unwrap_or_else(|| format!("the plug-in process {} while loading", end.reason)),
+        ));
     };
     monitor.quit(QUIT_TIMEOUT).await;
-    described
+    Ok(described?)
 }

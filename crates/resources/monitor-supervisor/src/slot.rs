@@ -239,19 +239,20 @@ impl Slot {
     pub(super) fn renew_leases(&self, groups: Vec<GroupName>, until: Moment, now: Moment) {
         let _lock = self.tracked();
         let mut leases = self.leases();
-        let is_due = groups
-            .iter()
-            .filter_map(|group| leases.get(group))
-            .any(|lease| must_send_renewal(lease.sent, until, now));
-        for group in &groups {
-            if let Some(lease) = leases.get_mut(group) {
-                lease.until = until;
-                lease.sent = if is_due { until } else { lease.sent };
-            }
+        let is_stale = |lease: &Lease| must_send_renewal(lease.sent, until, now);
+        let is_due = groups.iter().filter_map(|group| leases.get(group)).any(is_stale);
+        let extend =
+            |lease: &mut Lease| (lease.until, lease.sent) = (until, if is_due { until } else { lease.sent });
+        let are_all = leases.keys().eq(&groups);
+        match are_all {
+            true => leases.values_mut().for_each(extend),
+            false => groups.iter().for_each(|group| leases.get_mut(group).into_iter().for_each(extend)),
         }
         drop(leases);
-        if let Some(monitor) = self.running().filter(|_| is_due) {
-            monitor.renew(groups, until);
+        match self.running().filter(|_| is_due) {
+            Some(monitor) if are_all => monitor.renew_all(until),
+            Some(monitor) => monitor.renew(groups, until),
+            None => {}
         }
     }
 

@@ -110,6 +110,14 @@ impl Deadlines {
         self.lower_bound_ns = self.earliest_ns();
     }
 
+    /// As [`Self::renew`], for all groups.
+    pub(crate) fn renew_all(&mut self, until_ns: u64) {
+        self.lower_bound_ns = u64::MAX;
+        for deadline in self.groups.values_mut().filter(|deadline| !deadline.expired) {
+            (deadline.until_ns, self.lower_bound_ns) = (until_ns, until_ns);
+        }
+    }
+
     /// The earliest deadline that has yet to be enforced, or `u64::MAX`.
     fn earliest_ns(&self) -> u64 {
         let pending = self.groups.values().filter(|deadline| !deadline.expired);

@@ -4,10 +4,12 @@
 
 use resource_api::TypeDescription;
 
-/// Parses the metadata of the named agent.
-///
-/// # Errors
 /// The metadata is invalid. The message is the one that a request to describe the type would return.
-pub fn metadata(name: &str, text: &str) -> Result<TypeDescription, String> {
-    crate::types::ocf::parse_description(name, text)
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct MetadataError(pub String);
+
+/// Parses the metadata of the named agent.
+pub fn metadata(name: &str, text: &str) -> Result<TypeDescription, MetadataError> {
+    crate::types::ocf::parse_description(name, text).map_err(MetadataError)
 }

@@ -11,9 +11,9 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 /// A boxed future. Dropping it cancels its unfinished work, including any process that it started for that work.
-pub type Future<T> = Pin<Box<dyn std::future::Future<Output = T> + Send>>;
+pub(crate) type Future<T> = Pin<Box<dyn std::future::Future<Output = T> + Send>>;
 
-pub trait ResourceType: Send + Sync {
+pub(crate) trait ResourceType: Send + Sync {
     /// The reason why the type cannot be used on this node, if any. Must be cheap: it is called for each listed type.
     fn problem(&self) -> Option<String> {
         None
@@ -27,7 +27,7 @@ pub trait ResourceType: Send + Sync {
 }
 
 /// A set of types whose names share a prefix, such as `ocf` in `ocf:heartbeat:Dummy`.
-pub trait TypeFamily: Send + Sync {
+pub(crate) trait TypeFamily: Send + Sync {
     /// The type of this name, if there is one on this node.
     fn find(&self, kind: &TypeName) -> Option<Arc<dyn ResourceType>>;
 
@@ -39,7 +39,7 @@ pub trait TypeFamily: Send + Sync {
 }
 
 /// A resource. Calls never overlap, except that `terminate` may start while another call is being cancelled.
-pub trait Resource: Send + Sync {
+pub(crate) trait Resource: Send + Sync {
     /// Runs an operation. The caller enforces the deadline by dropping the future; the request includes the deadline
     /// for types that pass it on to an agent.
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome>;
@@ -63,20 +63,20 @@ pub trait Resource: Send + Sync {
 
 /// A call.
 #[derive(Debug, Clone)]
-pub struct Request {
+pub(crate) struct Request {
     /// The verb that is called.
-    pub verb: Verb,
+    pub(crate) verb: Verb,
     /// The timeout of the call.
-    pub deadline: Duration,
+    pub(crate) deadline: Duration,
     /// Additional arguments of the verb.
-    pub arguments: BTreeMap<String, String>,
+    pub(crate) arguments: BTreeMap<String, String>,
 }
 
 /// The context that all resources of a monitor share: its environment and the channel to the daemon.
 #[derive(Debug)]
-pub struct MonitorContext {
+pub(crate) struct MonitorContext {
     /// The node name, the runtime directory and the optional cgroup.
-    pub place: MonitorEnvironment,
+    pub(crate) place: MonitorEnvironment,
     pub(crate) outbox: Arc<Outbox>,
     /// The state received from the daemon, plus the notes that local agents have set since.
     pub(crate) facts: Mutex<ClusterFacts>,
@@ -137,7 +137,7 @@ impl MonitorContext {
     }
 
     /// Queues a message for the daemon.
-    pub fn send(&self, message: FromMonitor) {
+    pub(crate) fn send(&self, message: FromMonitor) {
         self.outbox.push(message);
     }
 }
@@ -150,7 +150,7 @@ impl Drop for MonitorContext {
 }
 
 /// The outcome for a verb that a type does not implement.
-pub fn unimplemented(verb: Verb) -> Outcome {
+pub(crate) fn unimplemented(verb: Verb) -> Outcome {
     let reason = format!("the resource type does not support `{verb}`");
     Outcome::failed(resource_api::Failure::Unimplemented, reason)
 }

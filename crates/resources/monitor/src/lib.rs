@@ -8,7 +8,7 @@
 //! * `deadlines` is the dead man's switch: it stops groups whose lease has expired, even without a daemon.
 //! * `resource` runs one resource: one call at a time, each with a deadline. While the resource is watched, it runs
 //!   periodic health checks and waits for kernel notifications where they are available.
-//! * [`kind`] defines the traits of a resource type; `types/` has one module for each type.
+//! * `kind` defines the traits of a resource type; `types/` has one module for each type.
 //! * [`shim`] is this program's behaviour when an OCF agent invokes it under the name of a Pacemaker tool.
 //!
 //! A monitor keeps no state across a restart. Its successor receives every resource again and probes it, so a type
@@ -22,7 +22,7 @@ pub mod fuzzing;
 #[path = "../../../core/model/tests/formats/mod.rs"]
 mod golden;
 mod inbox;
-pub mod kind;
+mod kind;
 mod outbox;
 mod resource;
 mod session;
@@ -43,6 +43,11 @@ use tokio::net::UnixStream;
 
 /// Serves the daemon on standard input until it disconnects or sends `Quit`.
 pub fn run() -> ExitCode {
+    run_with(Registry::for_this_machine)
+}
+
+/// Like [`run`], with the types of another registry.
+pub fn run_with(registry: fn() -> Registry) -> ExitCode {
     let served = || -> std::io::Result<()> {
         let socket = std::os::unix::net::UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
         socket.set_nonblocking(true)?;
@@ -52,8 +57,7 @@ pub fn run() -> ExitCode {
         make_real_time();
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().on_thread_start(make_real_time).build()?;
-        let served = runtime
-            .block_on(async { serve(UnixStream::from_std(socket)?, Registry::for_this_machine()).await });
+        let served = runtime.block_on(async { serve(UnixStream::from_std(socket)?, registry()).await });
         // Do not wait for threads that may be blocked on a dead disk.
         runtime.shutdown_background();
         served

@@ -9,7 +9,7 @@
 
 use crate::kind::{Future, MonitorContext, Request, Resource};
 use resource_api::message::NoticedBy;
-use resource_api::{Failure, FromMonitor, Instance, Outcome, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, FromMonitor, Instance, Outcome, Verb};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::pending;
 use std::sync::{Arc, LazyLock};
@@ -276,7 +276,7 @@ impl RunningResource {
         );
         let work: Future<Outcome> = Box::pin(async move {
             let mut outcome = graceful.await;
-            if !matches!(outcome.verdict, Verdict::Done | Verdict::NotRunning) {
+            if !matches!(outcome.verdict, CallVerdict::Done | CallVerdict::NotRunning) {
                 outcome = forced.await;
             }
             let _ = done.send(());
@@ -333,7 +333,7 @@ impl RunningResource {
     /// Schedules an immediate retry of a check that timed out for the first time. Returns whether it did.
     fn retry_timed_out_check(&mut self, verb: Verb, outcome: &Outcome) -> bool {
         let Some(watch) = &mut self.watched else { return false };
-        let has_response = outcome.verdict != Verdict::Failed { failure: Failure::TimedOut };
+        let has_response = outcome.verdict != CallVerdict::Failed { failure: Failure::TimedOut };
         if has_response || watch.last_timed_out {
             watch.last_timed_out = false;
             return false;

@@ -95,7 +95,7 @@ impl ResourceTable {
                 () = &mut poll, if !self.deadlines.is_empty() => {}
                 message = inbox.next() => {
                     let Some(message) = message? else { return Ok(SessionEnd::Disconnected) };
-                    let sets_deadline = matches!(message, ToMonitor::Lease { .. } | ToMonitor::Renew { .. });
+                    let sets_deadline = matches!(message, ToMonitor::Lease { .. } | ToMonitor::Renew { .. } | ToMonitor::RenewAll { .. });
                     if let ToMonitor::Call { id, verb, .. } = &message
                         && !verb.is_read_only()
                         && self.deadlines.has_passed(&id.group, deadlines::now())
@@ -234,6 +234,7 @@ impl ResourceTable {
                 self.deadlines.set_lease(group, until_boot_ns, StopPlan { kills, stops });
             }
             ToMonitor::Renew { groups, until_boot_ns } => self.deadlines.renew(&groups, until_boot_ns),
+            ToMonitor::RenewAll { until_boot_ns } => self.deadlines.renew_all(until_boot_ns),
             ToMonitor::Unlease { group } => {
                 self.end_expiry_stop(&group);
                 self.deadlines.remove_lease(&group);

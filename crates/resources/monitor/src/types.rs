@@ -54,6 +54,14 @@ impl Registry {
         .with_family("systemd", Arc::new(systemd::Systemd::for_this_machine()))
     }
 
+    /// Creates the registry of the types that do not configure the machine, for nodes that share a process.
+    pub fn without_machine_access() -> Self {
+        Self::with_types([
+            ("dummy", Arc::new(dummy::Dummy) as Arc<dyn ResourceType>),
+            ("process", Arc::new(process::Process::default())),
+        ])
+    }
+
     /// Creates a registry that contains only `types`.
     pub(crate) fn with_types<const N: usize>(types: [(&str, Arc<dyn ResourceType>); N]) -> Self {
         let named = types.map(|(name, kind)| (name.parse().expect("built-in type names are valid"), kind));

@@ -254,7 +254,8 @@ impl MainLoop {
             // Native types neither query the cluster nor store notes in it.
             // The daemon sends leases only to the monitor that runs agents, because plug-in code may block for
             // an unlimited time.
-            ToMonitor::Lease { .. } | ToMonitor::Renew { .. } | ToMonitor::Unlease { .. } => {}
+            ToMonitor::Lease { .. } | ToMonitor::Unlease { .. } => {}
+            ToMonitor::Renew { .. } | ToMonitor::RenewAll { .. } => {}
             ToMonitor::Note { .. } | ToMonitor::Cluster { .. } => {}
             ToMonitor::Hello { .. } | ToMonitor::Ping { .. } | ToMonitor::Quit => {}
         }

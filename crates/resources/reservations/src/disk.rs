@@ -49,7 +49,7 @@ impl SharedDisk {
     /// [`ReservationError::Unsupported`] if no single disk is behind the device.
     pub fn open(device: &Path) -> Result<Self, ReservationError> {
         let unsupported = |why| ReservationError::Unsupported { device: device.to_owned(), why };
-        Ok(Self::new(&LogicalUnit::of(device).map_err(unsupported)?))
+        Ok(Self::new(&LogicalUnit::of(device).map_err(|error| unsupported(error.to_string()))?))
     }
 
     /// Finds the current paths of a disk. Sends no command.

@@ -34,4 +34,4 @@ pub use disk::{KnownPaths, SharedDisk};
 pub use error::ReservationError;
 pub use key::Key;
 pub use protocol::{Registrations, ReservationHolder};
-pub use unit::{LogicalUnit, mapped_physical_volumes};
+pub use unit::{LogicalUnit, LogicalUnitError, mapped_physical_volumes};

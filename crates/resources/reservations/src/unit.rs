@@ -26,6 +26,19 @@ pub struct LogicalUnit {
     multipath_wwid: Option<String>,
 }
 
+/// The reason why a device does not resolve to a single disk.
+#[derive(Debug, thiserror::Error)]
+pub enum LogicalUnitError {
+    #[error("could not inspect the device: {0}")]
+    Unreadable(io::Error),
+    #[error("the path is not a block device")]
+    NotBlockDevice,
+    #[error("the device is a logical volume, and `volume_group` is not set")]
+    LogicalVolume,
+    #[error("the device is a device-mapper volume other than a multipath device")]
+    MappedVolume,
+}
+
 /// One way to reach a disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PathDevice {
@@ -36,11 +49,11 @@ pub(crate) struct PathDevice {
 
 impl LogicalUnit {
     /// Returns the disk of a block device, which is the device itself unless it is a partition.
-    pub fn of(device: &Path) -> Result<Self, String> {
+    pub fn of(device: &Path) -> Result<Self, LogicalUnitError> {
         Self::of_entry(&sysfs_entry(device)?)
     }
 
-    fn of_entry(entry: &Path) -> Result<Self, String> {
+    fn of_entry(entry: &Path) -> Result<Self, LogicalUnitError> {
         if let Some(disk) = entry.parent().filter(|_| entry.join("partition").exists()) {
             return Self::of_entry(disk);
         }
@@ -54,10 +67,8 @@ impl LogicalUnit {
         }
         match linked_entries(&entry.join("slaves")).as_slice() {
             [disk] if is_mapped_partition(entry) => Self::of_entry(disk),
-            _ if is_logical_volume(entry) => {
-                Err("the device is a logical volume, and `volume_group` is not set".to_owned())
-            }
-            _ => Err("the device is a device-mapper volume other than a multipath device".to_owned()),
+            _ if is_logical_volume(entry) => Err(LogicalUnitError::LogicalVolume),
+            _ => Err(LogicalUnitError::MappedVolume),
         }
     }
 
@@ -159,7 +170,7 @@ pub(crate) struct Extent {
 
 /// Returns the whole disk of a device and the device's extent on it. The error explains why the device is unusable.
 pub(crate) fn disk_extent(device: &Path) -> Result<(LogicalUnit, Extent), String> {
-    read_extent(&sysfs_entry(device)?)
+    read_extent(&sysfs_entry(device).map_err(|error| error.to_string())?)
 }
 
 fn read_extent(entry: &Path) -> Result<(LogicalUnit, Extent), String> {
@@ -179,15 +190,14 @@ fn read_extent(entry: &Path) -> Result<(LogicalUnit, Extent), String> {
 }
 
 /// The sysfs directory of a block device.
-fn sysfs_entry(device: &Path) -> Result<PathBuf, String> {
-    let unreadable = |error: io::Error| format!("could not inspect the device: {error}");
-    let metadata = fs::metadata(device).map_err(unreadable)?;
+fn sysfs_entry(device: &Path) -> Result<PathBuf, LogicalUnitError> {
+    let metadata = fs::metadata(device).map_err(LogicalUnitError::Unreadable)?;
     if !metadata.file_type().is_block_device() {
-        return Err("the path is not a block device".to_owned());
+        return Err(LogicalUnitError::NotBlockDevice);
     }
     let number = metadata.rdev();
     let number = format!("{}:{}", libc::major(number), libc::minor(number));
-    fs::canonicalize(Path::new("/sys/dev/block").join(number)).map_err(unreadable)
+    fs::canonicalize(Path::new("/sys/dev/block").join(number)).map_err(LogicalUnitError::Unreadable)
 }
 
 /// The device node that belongs to a sysfs directory.

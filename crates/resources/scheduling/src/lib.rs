@@ -13,13 +13,16 @@
 //!
 //! It is not fatal if the kernel denies real-time scheduling: everything still works unless the machine is overloaded.
 
+mod heap;
 mod policy;
 mod spawn;
 
+pub use heap::release_free_memory;
 pub use spawn::{BoxedTask, spawn, spawn_blocking};
 
 use policy::Policy;
 use std::io;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 
 /// Gives the calling thread real-time priority.
@@ -53,6 +56,18 @@ pub fn run_at_normal_priority<T: Send + 'static>(work: impl FnOnce() -> T + Send
 /// work such as planning, which the cluster waits for but which is less urgent than heartbeats.
 pub fn run_at_low_real_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     run_with_policy(Policy::LowRealTime, work)
+}
+
+/// As [`run_at_low_real_time`], for work that borrows from its task. The other tasks move to another thread meanwhile.
+pub fn run_in_place_at_low_real_time(work: &mut dyn FnMut()) {
+    if Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) {
+        tokio::task::block_in_place(|| {
+            let _lowered = LoweredPriorityGuard::new(Policy::LowRealTime);
+            work();
+        });
+    } else {
+        work();
+    }
 }
 
 fn run_with_policy<T: Send + 'static>(
@@ -140,5 +155,18 @@ mod tests {
         });
         assert!(!work && failed);
         assert!(after);
+    }
+
+    #[test]
+    fn other_tasks_of_a_single_worker_run_during_work_in_place() {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let task = runtime.spawn(async {
+            let (sender, receiver) = std::sync::mpsc::channel();
+            spawn(async move { sender.send(()) });
+            run_in_place_at_low_real_time(&mut || {
+                receiver.recv_timeout(std::time::Duration::from_secs(60)).unwrap();
+            });
+        });
+        runtime.block_on(task).unwrap();
     }
 }

@@ -1,12 +1,13 @@
 //! A cluster of real daemons on the loopback network.
+//!
+//! It is formed and polled through the API, so that the measured times do not include the start of client processes.
 
 use crate::daemon::Daemon;
-use crate::keeper::Keeper;
 use crate::problem::{BenchError, ErrorContext as _};
 use api::{ApplyRequest, InitRequest, JoinCommand, NodeState, Status, TokenRequest};
-use rustix::process::Signal;
-use std::net::TcpListener;
+use cluster_driver::{Installation, LoopbackNode};
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -44,10 +45,8 @@ impl BenchSettings {
 pub(crate) struct Cluster {
     /// `n1`, `n2`, `n3`.
     pub(crate) daemons: Vec<Daemon>,
-    binary: PathBuf,
     /// Parent of the nodes' directories.
     pub(crate) dir: PathBuf,
-    keeper: Keeper,
 }
 
 impl Cluster {
@@ -58,16 +57,13 @@ impl Cluster {
         let dir = place.dir.join(&own);
         // A socket path is limited to 107 bytes, which the build directory alone may exceed.
         let sockets = std::env::temp_dir().join(format!("steadfast-{own}"));
-        let keeper = Keeper::new([&dir, &sockets])?;
-        for path in [&dir, &sockets] {
-            std::fs::create_dir_all(path).with_context(|| format!("make {}", path.display()))?;
-        }
+        std::fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
         let dir = dir.canonicalize().with_context(|| format!("find {}", dir.display()))?;
-        let port = free_port()?;
-        let daemons: Result<_, _> =
-            (1..=nodes).map(|number| Daemon::prepare(&dir, &sockets, number, port)).collect();
-        let binary = place.binary.clone();
-        let mut cluster = Self { daemons: daemons?, binary, dir, keeper };
+        let nodes = LoopbackNode::create_all(nodes, &[&dir, &sockets], |name| {
+            let socket = format!("{}/{name}.sock", sockets.display());
+            Installation::in_dir(&place.binary, &format!("{}/{name}", dir.display()), &socket)
+        })?;
+        let mut cluster = Self { daemons: nodes.into_iter().map(Daemon::new).collect(), dir };
         cluster.spawn_all()?;
         Ok(cluster)
     }
@@ -100,7 +96,7 @@ impl Cluster {
             let made =
                 first.token_create(&request).await.with_context(|| "making a join token".to_owned())?;
             let request = JoinCommand {
-                address: cluster.daemons[0].address.clone(),
+                address: cluster.daemons[0].node.config().address().to_string(),
                 token: made.token,
                 if_not_member: false,
             };
@@ -123,27 +119,18 @@ impl Cluster {
 
     /// Starts one daemon.
     pub(crate) fn spawn(&mut self, index: usize) -> Result<(), BenchError> {
-        let pid = self.daemons[index].spawn(&self.binary)?;
-        self.keeper.register(pid)
+        Ok(self.daemons[index].node.start(Command::env_clear)?)
     }
 
     /// Kills one daemon with SIGKILL.
     pub(crate) fn kill(&mut self, index: usize) -> Result<(), BenchError> {
-        self.daemons[index].signal(Signal::KILL)?;
-        self.reap(index)
+        Ok(self.daemons[index].node.kill()?)
     }
 
     /// Shuts down all daemons gracefully.
     pub(crate) fn stop_all(&mut self) -> Result<(), BenchError> {
-        for daemon in &self.daemons {
-            daemon.signal(Signal::TERM)?;
-        }
-        (0..self.daemons.len()).try_for_each(|index| self.reap(index))
-    }
-
-    fn reap(&mut self, index: usize) -> Result<(), BenchError> {
-        let buried = self.daemons[index].reap()?;
-        buried.map_or(Ok(()), |pid| self.keeper.unregister(pid))
+        self.daemons.iter().try_for_each(|daemon| daemon.node.terminate())?;
+        Ok(self.daemons.iter_mut().try_for_each(|daemon| daemon.node.wait())?)
     }
 
     /// Polls one daemon until its status satisfies `wanted`.
@@ -197,20 +184,4 @@ impl Cluster {
             }
         }
     }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        // The keeper would kill the daemons too, but it cannot reap them.
-        for index in 0..self.daemons.len() {
-            let _ = self.kill(index);
-        }
-    }
-}
-
-/// Returns a port that is free on every address. If another program binds it first, the daemon logs
-/// the error and the cluster does not form.
-fn free_port() -> Result<u16, BenchError> {
-    let listener = TcpListener::bind("0.0.0.0:0").with_context(|| "find a free port".to_owned())?;
-    Ok(listener.local_addr().with_context(|| "find a free port".to_owned())?.port())
 }

@@ -8,12 +8,11 @@
 use crate::problem::{BenchError, ErrorContext as _};
 use api::Status;
 use api::client::Client;
+use cluster_driver::{Installation, Node, SOCKET};
 use lab::{Host, Lab, Network, Referee, WatchdogModel};
 use std::fs;
-use std::io::Write as _;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The address that clients use.
@@ -32,10 +31,7 @@ const STABLE_PERIOD: Duration = Duration::from_millis(700);
 /// Timeout of a status request, because a frozen daemon does not respond.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-const CONFIG: &str = "/steadfast/steadfast.toml";
-const SOCKET: &str = "/run/steadfast/steadfast.sock";
 const WATCHDOG: &str = "/run/watchdog";
-const PORT: u16 = 7400;
 
 /// The tiebreaker that joins the first two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +46,7 @@ pub(crate) enum Tiebreaker {
 /// The member hosts and a client host. Dropping this destroys them.
 pub(crate) struct Hosts {
     lab: Lab,
-    binary: PathBuf,
+    installation: Installation,
     third: Tiebreaker,
     members: usize,
 }
@@ -74,7 +70,7 @@ impl Hosts {
         members: usize,
     ) -> Result<Self, BenchError> {
         let hosts = Self::form_empty(binary, third, members).await?;
-        hosts.run(0, &["apply", "--file", "-"], file)?;
+        hosts.node(0).apply(file)?.checked()?;
         hosts.wait_until_stable().await?;
         Ok(hosts)
     }
@@ -85,23 +81,20 @@ impl Hosts {
         third: Tiebreaker,
         members: usize,
     ) -> Result<Self, BenchError> {
-        let hosts = Self { lab: Lab::new(members + 1)?, binary: binary.to_owned(), third, members };
+        let installation = Installation::in_dir(binary, "/steadfast", SOCKET);
+        let hosts = Self { lab: Lab::new(members + 1)?, installation, third, members };
         let programs = if third == Tiebreaker::Directory { members - 1 } else { members };
         for index in 0..programs {
-            hosts.configure(index)?;
+            let node = hosts.node(index);
+            node.configure(&node.config().to_string())?;
             hosts.start(index)?;
         }
         hosts
             .wait_until("all daemons to respond", |all| all.iter().all(Option::is_some).then_some(()))
             .await?;
-        hosts.run(0, &["init", "--name", "bench"], "")?;
-        for index in 1..programs {
-            let token = match index < hosts.nodes() {
-                true => hosts.run(0, &["token", "create"], "")?,
-                false => hosts.run(0, &["token", "create", "--witness"], "")?,
-            };
-            let address = format!("{}:{PORT}", hosts.host(0).ipv4(Network::First));
-            hosts.run(index, &["join", &address, "--token", "-"], token.trim())?;
+        hosts.node(0).form("bench", (1..hosts.nodes()).map(|index| hosts.node(index)))?;
+        if third == Tiebreaker::Witness {
+            hosts.node(members - 1).join(hosts.node(0), &["--witness"])?;
         }
         if third == Tiebreaker::Directory {
             hosts.run(0, &["quorum", "set", "dir:/srv/shared"], "")?;
@@ -125,41 +118,36 @@ impl Hosts {
         &self.lab.hosts()[index]
     }
 
-    fn configure(&self, index: usize) -> Result<(), BenchError> {
-        let host = self.host(index);
-        let [first, second] = Network::ALL.map(|network| host.ipv4(network));
-        let text = format!(
-            "node = {:?}\ndata_dir = \"/steadfast/data\"\nsocket = {SOCKET:?}\n\
-             listen = \"{first}:{PORT}\"\nnetworks = [\"{first}\", \"{second}\"]\n",
-            host.name()
-        );
-        let written = host.within(|| fs::create_dir_all("/steadfast").and_then(|()| fs::write(CONFIG, text)));
-        written?.with_context(|| format!("write {CONFIG} on {}", host.name()))
+    fn node(&self, index: usize) -> Node<'_> {
+        Node::new(self.host(index), &self.installation)
     }
 
     /// Adds a watchdog to a running host, and configures the daemon to arm it on its next start.
     pub(crate) fn use_watchdog(&self, index: usize) -> Result<(), BenchError> {
         let host = self.host(index);
         host.watchdog(WATCHDOG, WatchdogModel::default())?;
+        let path = self.installation.config_path();
         let add = || {
-            let text = fs::read_to_string(CONFIG)?;
+            let text = fs::read_to_string(&path)?;
             let line = format!("watchdog = {WATCHDOG:?}\n");
-            if text.contains(&line) { Ok(()) } else { fs::write(CONFIG, text + &line) }
+            if text.contains(&line) { Ok(()) } else { fs::write(&path, text + &line) }
         };
-        host.within(add)?.with_context(|| format!("write {CONFIG} on {}", host.name()))
+        host.within(add)?.with_context(|| format!("write {path} on {}", host.name()))
     }
 
     /// Starts a member's daemon without waiting for it.
     pub(crate) fn start(&self, index: usize) -> Result<(), BenchError> {
-        let command = self.host(index).command(&self.binary);
-        let what: &[&str] = if index < self.nodes() { &["run"] } else { &["witness", "run"] };
-        command.args(["--config", CONFIG]).args(what).start_daemon("steadfast")?;
+        if index < self.nodes() {
+            self.node(index).start()?;
+        } else {
+            self.node(index).start_witness()?;
+        }
         Ok(())
     }
 
     /// `kill -9` of its daemon.
     pub(crate) fn kill_daemon(&self, index: usize) -> Result<(), BenchError> {
-        if let Some(daemon) = self.host(index).daemon("steadfast") {
+        if let Some(daemon) = self.node(index).daemon() {
             daemon.kill()?;
         }
         Ok(())
@@ -167,28 +155,14 @@ impl Hosts {
 
     /// Runs the command line on a member.
     pub(crate) fn run(&self, index: usize, arguments: &[&str], input: &str) -> Result<String, BenchError> {
-        let host = self.host(index);
-        let what = || format!("{}$ steadfast {}", host.name(), arguments.join(" "));
-        let command = host.command(&self.binary).env("STEADFAST_CONFIG", CONFIG).args(arguments);
-        let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = piped.spawn()?;
-        if let Some(mut stdin) = child.stdin.take() {
-            // A command that does not read its input may have ended already.
-            let _ = stdin.write_all(input.as_bytes());
-        }
-        let output = child.wait_with_output().with_context(what)?;
-        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-        match output.status.success() {
-            true => Ok(text(&output.stdout)),
-            false => Err(BenchError::Command { command: what(), why: text(&output.stderr) }),
-        }
+        Ok(self.node(index).run(arguments, input)?.checked()?)
     }
 
     /// Starts a shell on a member that repeats a command until it is killed.
     pub(crate) fn repeat(&self, index: usize, arguments: &[&str]) -> Result<std::process::Child, BenchError> {
-        let shell = self.host(index).command("sh").env("STEADFAST_CONFIG", CONFIG);
+        let shell = self.node(index).client_command("sh");
         let shell = shell.args(["-c", "while :; do \"$@\" >/dev/null 2>&1; done", "sh"]);
-        Ok(shell.arg(&self.binary).args(arguments).spawn()?)
+        Ok(shell.arg(&self.installation.program).args(arguments).spawn()?)
     }
 
     /// Moves the group to this member.
@@ -214,7 +188,7 @@ impl Hosts {
 
     /// Counts the occurrences of `text` in a member's log.
     pub(crate) fn count_in_log(&self, index: usize, text: &str) -> usize {
-        self.host(index).daemon("steadfast").map_or(0, |daemon| daemon.log().matches(text).count())
+        self.node(index).log().matches(text).count()
     }
 
     /// Reads a member's file without starting a process; `None` if it does not exist.

@@ -1,7 +1,7 @@
 //! Runs the Steadfast benchmarks and prints each result with its target.
 //!
 //! The real binary runs as three daemons on two loopback networks, with real fsync on the disk of the build
-//! directory. This needs no root and leaves nothing behind, however this program exits (`keeper`). Failover
+//! directory. This needs no root and leaves nothing behind, however this program exits. Failover
 //! benchmarks need lab hosts (`hosts`) and therefore root; without them, they are skipped with the reason.
 //! A missed target is a result, not an error: the exit code is 0 unless a benchmark fails to run.
 //!
@@ -18,7 +18,6 @@ mod cluster;
 mod daemon;
 mod figures;
 mod hosts;
-mod keeper;
 mod load;
 mod machine;
 mod monitor;

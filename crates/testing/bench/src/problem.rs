@@ -29,6 +29,9 @@ pub(crate) enum BenchError {
     /// A lab operation failed.
     #[error(transparent)]
     Lab(#[from] lab::LabError),
+    /// An operation on a node failed.
+    #[error(transparent)]
+    Driver(#[from] cluster_driver::DriverError),
     /// A command failed.
     #[error("`{command}` failed: {why}")]
     Command { command: String, why: String },

@@ -3,17 +3,16 @@
 //! Members run the packaged units under a real systemd.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use lab::{Host, Init, Lab, Network};
+use cluster_driver::{DriverError, Installation, Node};
+use lab::{Host, Init, Lab};
 
 use crate::configuration::PLUGIN_LIBRARY;
 use crate::data_disk::DataDisk;
 use crate::error::{Context as _, Error};
 use crate::programs::Programs;
-use crate::record_store::successful_body;
 use crate::status::Status;
 use crate::storage::Storage;
 use crate::topology::{CLIENT_HOST, Gate, HostId, MEMBERS, Topology};
@@ -22,15 +21,23 @@ use crate::workload::{Workload, source_path};
 /// A directory that all lab hosts share.
 const SHARED_DIR: &str = "/srv/shared";
 
-/// The timeouts of commands, in seconds.
-const STATUS_TIMEOUT: u32 = 3;
-const COMMAND_TIMEOUT: u32 = 10;
-const SETUP_TIMEOUT: u32 = 60;
+/// The timeouts of commands.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A command that failed or timed out. A change that it requested may have been made nevertheless.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct CommandError(String);
+
+impl From<DriverError> for CommandError {
+    /// Reduces the error to one line of the timeline.
+    fn from(error: DriverError) -> Self {
+        let DriverError::Command { status, stderr, .. } = error else { return Self(error.to_string()) };
+        Self(format!("{status}: {}", stderr.split_whitespace().collect::<Vec<_>>().join(" ")))
+    }
+}
 
 pub(crate) struct Cluster<'lab> {
     pub(crate) lab: &'lab Lab,
@@ -39,6 +46,7 @@ pub(crate) struct Cluster<'lab> {
     pub(crate) workload: &'static Workload,
     /// Whether the nodes have the plug-in host and the example plug-in.
     pub(crate) has_plugin: bool,
+    installation: Installation,
     data_disks: Vec<DataDisk<'lab>>,
 }
 
@@ -65,14 +73,13 @@ impl<'lab> Cluster<'lab> {
             gate,
             workload,
             has_plugin,
+            installation: Installation::packaged("steadfast"),
             data_disks: data_disks.collect::<Result<_, _>>()?,
         };
         for member in MEMBERS {
             let host = cluster.host(member);
             if !host.has_own_kernel() {
-                host.kill()?;
-                host.set_init(Init::Systemd);
-                host.start()?;
+                host.reboot_with(Init::Systemd)?;
             }
             cluster.install_daemon(member)?;
             if !topology.is_witness(member) {
@@ -104,9 +111,7 @@ impl<'lab> Cluster<'lab> {
             let without_ebpf = b"[Service]\nCapabilityBoundingSet=~CAP_BPF CAP_PERFMON CAP_SYS_ADMIN\n";
             self.write_file(member, &format!("{units}/{unit}.d/gate.conf"), without_ebpf)?;
         }
-        let [first, second] = Network::ALL.map(|network| network.ipv4(member.0));
-        let mut config =
-            format!("node = '{member}'\nlisten = '{first}:7400'\nnetworks = ['{first}', '{second}']\n");
+        let mut config = self.node(member).config().to_string();
         if self.workload.storage == Some(Storage::Drbd) && !self.topology.is_witness(member) {
             config += "watchdog = '/dev/watchdog1'\n";
         } else if !self.topology.is_witness(member) {
@@ -116,7 +121,7 @@ impl<'lab> Cluster<'lab> {
         if self.topology.is_witness(member) {
             config = self.configure_witness(member, &config)?;
         }
-        self.write_file(member, "/etc/steadfast/steadfast.toml", config.as_bytes())?;
+        self.node(member).configure(&config)?;
         let mut script = format!(
             "rm -rf /usr/bin/steadfast /var/lib/steadfast /etc/default/steadfast
              install {SHARED_DIR}/steadfast /usr/bin/steadfast
@@ -180,7 +185,7 @@ impl<'lab> Cluster<'lab> {
     pub(crate) fn form(&self) -> Result<(), Error> {
         let [first, others @ ..] = MEMBERS;
         self.await_daemon(first)?;
-        self.shell(first, "steadfast init --name shop").context("form the cluster")?;
+        self.node(first).form("shop", []).context("form the cluster")?;
         for member in others {
             self.await_daemon(member)?;
             self.join(member, first).context(format!("join {member}"))?;
@@ -195,20 +200,14 @@ impl<'lab> Cluster<'lab> {
 
     /// Joins `member`, whose daemon runs, with a new token from `sponsor`.
     pub(crate) fn join(&self, member: HostId, sponsor: HostId) -> Result<String, CommandError> {
-        let scope = if self.topology.is_witness(member) {
-            "--witness".to_owned()
-        } else {
-            format!("--node {member}")
-        };
-        let token = self.steadfast(sponsor, &format!("token create {scope}"))?;
-        let address = sponsor.address();
-        self.shell(member, &format!("echo {} | steadfast join {address}:7400 --token -", token.trim()))
+        let name = member.to_string();
+        let scope: &[&str] =
+            if self.topology.is_witness(member) { &["--witness"] } else { &["--node", &name] };
+        Ok(self.node(member).join(self.node(sponsor).with_timeout(COMMAND_TIMEOUT), scope)?)
     }
 
     pub(crate) fn power_off(&self, member: HostId) -> Result<(), Error> {
-        // The lab removes the links one by one before it kills the processes. A daemon must not react to that.
-        self.host(member).freeze()?;
-        Ok(self.host(member).kill()?)
+        Ok(self.host(member).freeze_and_kill()?)
     }
 
     /// Powers `member` on. Its daemon starts in the background, as an enabled unit does.
@@ -264,6 +263,10 @@ impl<'lab> Cluster<'lab> {
         &self.lab.hosts()[id.index()]
     }
 
+    fn node(&self, id: HostId) -> Node<'_> {
+        Node::new(self.host(id), &self.installation).with_timeout(SETUP_TIMEOUT)
+    }
+
     fn unit(&self, member: HostId) -> &'static str {
         if self.topology.is_witness(member) { "steadfast-witness.service" } else { "steadfast.service" }
     }
@@ -276,7 +279,8 @@ impl<'lab> Cluster<'lab> {
     /// `None` if the node does not respond.
     pub(crate) fn status(&self, node: HostId) -> Result<Option<Status>, Error> {
         let output = if self.host(node).has_own_kernel() {
-            self.request_status(node)
+            // A process for each poll would starve such a host.
+            self.node(node).get("/v1/status", STATUS_TIMEOUT)
         } else {
             self.run(node, STATUS_TIMEOUT, "exec steadfast status --json").ok()
         };
@@ -284,16 +288,6 @@ impl<'lab> Cluster<'lab> {
             .map(|json| serde_json::from_str(&json))
             .transpose()
             .context(format!("parse the status of {node}"))
-    }
-
-    /// Asks the daemon directly, because a process for each poll would starve a host with its own kernel.
-    fn request_status(&self, node: HostId) -> Option<String> {
-        let timeout = Duration::from_secs(STATUS_TIMEOUT.into());
-        let mut socket = self.host(node).connect_unix("/run/steadfast/steadfast.sock", timeout).ok()?;
-        socket.write_all(b"GET /v1/status HTTP/1.1\r\nhost: steadfast\r\nconnection: close\r\n\r\n").ok()?;
-        let mut response = String::new();
-        socket.read_to_string(&mut response).ok()?;
-        successful_body(&response).map(str::to_owned)
     }
 
     /// Runs `steadfast ARGS`, in the syntax of the shell, and returns its standard output.
@@ -305,19 +299,8 @@ impl<'lab> Cluster<'lab> {
         self.run(host, SETUP_TIMEOUT, script)
     }
 
-    fn run(&self, host: HostId, timeout_seconds: u32, script: &str) -> Result<String, CommandError> {
-        let command =
-            self.host(host).command("timeout").arg(timeout_seconds.to_string()).args(["sh", "-ec", script]);
-        let output = command.output().map_err(|error| CommandError(error.to_string()))?;
-        if output.status.success() {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-        }
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        Err(CommandError(format!(
-            "{}: {}",
-            output.status,
-            stderr.split_whitespace().collect::<Vec<_>>().join(" ")
-        )))
+    fn run(&self, host: HostId, timeout: Duration, script: &str) -> Result<String, CommandError> {
+        Ok(self.node(host).with_timeout(timeout).shell(script)?.checked()?)
     }
 
     fn write_file(&self, host: HostId, path: &str, contents: &[u8]) -> Result<(), Error> {

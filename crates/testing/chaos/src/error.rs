@@ -10,6 +10,8 @@ pub(crate) enum Error {
     Violation(#[from] Violation),
     #[error(transparent)]
     Lab(#[from] lab::LabError),
+    #[error(transparent)]
+    Driver(#[from] cluster_driver::DriverError),
     #[error("could not {action}: {cause}")]
     Setup { action: String, cause: String },
 }

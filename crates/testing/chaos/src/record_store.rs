@@ -9,6 +9,7 @@
 //! The store also records the order in which instances reach it. One thread reads the connections in the order
 //! in which they were accepted, so that scheduling delays cannot reorder requests.
 
+use cluster_driver::successful_body;
 use nonpoison::Mutex;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -128,14 +129,6 @@ impl StoreProxy {
         stream.read_to_string(&mut response)?;
         successful_body(&response).map(str::to_owned).ok_or_else(|| io::Error::other(response.clone()))
     }
-}
-
-/// The body of a complete response with status 200.
-pub(crate) fn successful_body(response: &str) -> Option<&str> {
-    let (head, body) = response.split_once("\r\n\r\n")?;
-    let length = format!("content-length: {}", body.len());
-    let is_complete = head.lines().any(|line| line.eq_ignore_ascii_case(&length));
-    (head.split(' ').nth(1) == Some("200") && is_complete).then_some(body)
 }
 
 impl Service for StoreProxy {

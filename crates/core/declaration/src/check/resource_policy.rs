@@ -3,7 +3,6 @@
 use crate::findings::Findings;
 use crate::place::Located;
 use crate::read::{LocatedGroup, LocatedResource};
-use crate::types;
 use model::ResourceName;
 use model::desired::{AnyOf, OnFail};
 use std::collections::BTreeSet;
@@ -79,7 +78,7 @@ fn check_live_migration(group: &LocatedGroup, resource: &LocatedResource, findin
         );
         findings.error(span, message);
     } else if let Some(spec) = &resource.spec
-        && (types::resource_type(spec.kind.as_str()).is_some() || spec.kind.unit().is_some())
+        && (spec.kind.built_in().is_some() || spec.kind.unit().is_some())
     {
         let message = format!(
             "{label} cannot use live migration: type `{}` does not support it; use an agent that implements \

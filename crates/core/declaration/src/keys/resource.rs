@@ -2,7 +2,7 @@
 
 use super::ValueKind::{self, Alternatives, Either, OneOf, Text};
 use super::{Entries, FLAG, Key, Keyword, Table, duration_in, field};
-use crate::types::{resource_type, types};
+use crate::types::types;
 use model::desired::{Exclusive, OnFail, ResourcePolicy, ResourceSpec};
 
 /// A health check interval: from 100 ms (below that, a node would do nothing but run checks) to one hour (above that,
@@ -113,7 +113,7 @@ pub(crate) const PARAMETERS: Key =
     Key::new("parameters", ValueKind::Parameters, "The parameters of an OCF agent or plug-in.");
 
 fn parameter_entries(resource: &ResourceSpec, key: &Key) -> Entries {
-    let is_built_in = resource_type(resource.kind.as_str()).is_some();
+    let is_built_in = resource.kind.built_in().is_some();
     let prefix = if is_built_in { String::new() } else { format!("{}.", key.name) };
     resource.parameters.iter().map(|(name, value)| (format!("{prefix}{name}"), value.to_string())).collect()
 }

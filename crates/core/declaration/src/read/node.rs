@@ -5,7 +5,7 @@ use super::initial_attributes::read_initial_attributes;
 use super::values::{CustomName, read_custom_value};
 use crate::findings::Findings;
 use crate::keys::{AMOUNT_RANGE, NODE};
-use crate::parse::NODES_MAX;
+use crate::parse::{NODES_MAX, TESTED_NODES_MAX};
 use crate::place::{Located, excerpt};
 use model::desired::{Condition, InitialAttribute, NodeSpec};
 use model::{AbsolutePath, NodeName};
@@ -32,6 +32,11 @@ pub(crate) fn nodes(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Loca
         let count = tables.len();
         findings.error(span, format!("the file has {count} nodes; the maximum is {NODES_MAX}"));
         return Vec::new();
+    }
+    if let Some((_, span)) = tables.get(TESTED_NODES_MAX) {
+        let count = tables.len();
+        findings
+            .warning(span, format!("the file has {count} nodes; more than {TESTED_NODES_MAX} are untested"));
     }
     let sections = tables.into_iter().map(|(table, span)| Section::named(table, span, "node"));
     sections.filter_map(|section| read_node(&section, findings)).collect()

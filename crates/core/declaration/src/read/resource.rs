@@ -110,7 +110,7 @@ fn read_resource(
     let exclusive = section.one_of("exclusive", &Exclusive::keyword_values(), findings);
     let (parameters, agent) = match &kind {
         None => (None, None),
-        Some(kind) => match types::resource_type(kind.value.as_str()) {
+        Some(kind) => match kind.value.built_in() {
             Some(builtin) => (Some(parameters::read_builtin(section, builtin, findings)), None),
             None => {
                 let free = parameters::read_agent(section, &kind.value, findings);
@@ -123,7 +123,7 @@ fn read_resource(
         },
     };
     let kind = kind.map(|kind| kind.value);
-    let usual = kind.as_ref().map(Exclusive::default_for);
+    let usual = kind.as_ref().map(|kind| kind.facts().default_exclusive);
     care.value.default_exclusive = exclusive.is_none() && usual == Some(Exclusive::Process);
     if let (Some(kind), Some(Exclusive::None)) = (&kind, exclusive) {
         warn_of_non_exclusive(section, kind, findings);
@@ -132,7 +132,7 @@ fn read_resource(
         name: name.value.clone(),
         depends_on: depends_on.iter().map(strip_spans).collect(),
         policy: care.value.clone(),
-        exclusive: exclusive.unwrap_or_else(|| Exclusive::default_for(&kind)),
+        exclusive: exclusive.unwrap_or_else(|| kind.facts().default_exclusive),
         parameters: parameters.iter().flatten().map(|(key, at)| (key.clone(), at.value.clone())).collect(),
         kind,
     });
@@ -149,9 +149,7 @@ fn resolve_type(
     findings: &mut Findings<'_>,
 ) -> Option<TypeName> {
     let is_known = |kind: &TypeName| {
-        kind.as_str().contains(':')
-            || types::resource_type(kind.as_str()).is_some()
-            || registered.contains(kind)
+        kind.is_agent() || kind.unit().is_some() || kind.built_in().is_some() || registered.contains(kind)
     };
     let kind = TypeName::new(given.value).ok().filter(is_known);
     if kind.is_none() {

@@ -29,7 +29,7 @@ catalogue! {
         by: String,
     } => "Node {node} was evicted from the cluster by {by}."
     cause: "`steadfast node evict` was run. The node's certificate is now permanently rejected.",
-    remedy: "No action is needed if this was intended. To add the machine again, empty its `data_dir`, start its \
+    remedy: "No action is needed if this was intended. To add the machine again, start its \
              daemon, and join it with a new token from `steadfast token create`.";
 
     1093 NotAMember "NOT_A_MEMBER" Critical {

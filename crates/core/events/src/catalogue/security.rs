@@ -70,7 +70,7 @@ catalogue! {
         from: String,
     } => "The certificate of evicted node {node} was refused (from {from})."
     cause: "An evicted node is still running and trying to connect.",
-    remedy: "Stop its daemon. To add the node again, empty its `data_dir`, start the daemon, and join it with a new \
+    remedy: "Stop its daemon. To add the node again, start the daemon and join it with a new \
              token from `steadfast token create`.";
 
     20507 UnknownCertificateRefused "UNKNOWN_CERTIFICATE_REFUSED" Warning {

@@ -3,7 +3,7 @@
 use super::faults::{Fault, Faults};
 use super::plan::{check_drillable, definition_hash};
 use super::verdict::{Comparison, Progress};
-use super::{Finding, StandbyReport, Verdict};
+use super::{Finding, StandbyReport, StandbyVerdict};
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::ClusterState;
 use model::{GroupName, Moment, NodeId, Timestamp};
@@ -247,7 +247,7 @@ impl Ledger {
     ) -> Option<Comparison> {
         let entry = self.entry(group).filter(|entry| entry.current.is_some())?;
         let (at, compared, comparison) = entry.comparison.as_ref()?;
-        let is_valid = now.since(*at) < COMPARISON_AGE_MAX && comparison.verdict == Verdict::Failed;
+        let is_valid = now.since(*at) < COMPARISON_AGE_MAX && comparison.verdict == StandbyVerdict::Failed;
         (is_valid && *compared == progress).then(|| comparison.clone())
     }
 
@@ -271,7 +271,7 @@ impl Ledger {
         group: &GroupSpec,
         finding: Finding,
         completed: Option<Completed>,
-    ) -> Option<Verdict> {
+    ) -> Option<StandbyVerdict> {
         let entry = self.entry(group)?;
         let progress = completed.as_ref().map(|completed| completed.progress);
         // Of equal results the later is kept, because its refusals are the current ones.
@@ -279,13 +279,13 @@ impl Ledger {
         let passed_steps = progress.map_or(0, |progress| progress.steps);
         entry.accept(|fault| fault.step.is_some_and(|step| step < passed_steps));
         entry.faults.report_now();
-        let is_unproven = matches!(finding.verdict, Verdict::Inconclusive | Verdict::Partial);
+        let is_unproven = matches!(finding.verdict, StandbyVerdict::Inconclusive | StandbyVerdict::Partial);
         let interval = match finding.verdict {
-            Verdict::Failed => FAILED_INTERVAL,
+            StandbyVerdict::Failed => FAILED_INTERVAL,
             _ if is_unproven => (UNPROVEN_INTERVAL * (1 << entry.unproven_streak.min(16))).min(INTERVAL),
             _ => INTERVAL,
         };
-        entry.is_hung &= finding.verdict == Verdict::Failed;
+        entry.is_hung &= finding.verdict == StandbyVerdict::Failed;
         entry.unproven_streak = if is_unproven { entry.unproven_streak + 1 } else { 0 };
         entry.due = entry.due.map(|_| now.plus(interval));
         (entry.drilled, entry.current, entry.changed) = (now, completed, None);
@@ -410,10 +410,12 @@ impl Entry {
         self.due = self.due.map(|known| known.min(due));
         self.changed.get_or_insert(due);
         self.is_hung = false;
-        if let Some(pass) =
-            self.finding.as_mut().filter(|it| matches!(it.verdict, Verdict::Passed | Verdict::Partial))
+        if let Some(pass) = self
+            .finding
+            .as_mut()
+            .filter(|it| matches!(it.verdict, StandbyVerdict::Passed | StandbyVerdict::Partial))
         {
-            pass.verdict = Verdict::Outdated;
+            pass.verdict = StandbyVerdict::Outdated;
         }
     }
 }

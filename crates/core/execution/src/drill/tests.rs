@@ -5,7 +5,7 @@ use super::ledger::{Completed, Ledger};
 use super::plan::{Undrillable, check_drillable, definition_hash, plan_drill};
 use super::requirements::GroupChecks;
 use super::verdict::{Control, FailedDrill, Progress, quote_error};
-use super::{Finding, Verdict};
+use super::{Finding, StandbyVerdict};
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::{ClusterState, OwnershipRecord, OwnershipStage};
 use model::{Generation, Moment, NodeId, Timestamp};
@@ -69,13 +69,13 @@ fn failure_counts_only_if_a_control_or_an_earlier_drill_came_further() {
             .judge(|_| true)
             .verdict
     };
-    assert_eq!(judge(progress(0, true), Some(1), None), Verdict::Failed);
-    assert_eq!(judge(progress(0, false), Some(0), None), Verdict::Inconclusive);
-    assert_eq!(judge(progress(0, false), None, None), Verdict::Inconclusive);
-    assert_eq!(judge(progress(1, true), Some(1), Some(progress(1, true))), Verdict::Partial);
-    assert_eq!(judge(progress(0, false), Some(0), Some(progress(1, true))), Verdict::Failed);
-    assert_eq!(judge(progress(0, false), None, Some(progress(1, false))), Verdict::Failed);
-    assert_eq!(judge(progress(0, true), Some(0), Some(progress(1, false))), Verdict::Inconclusive);
+    assert_eq!(judge(progress(0, true), Some(1), None), StandbyVerdict::Failed);
+    assert_eq!(judge(progress(0, false), Some(0), None), StandbyVerdict::Inconclusive);
+    assert_eq!(judge(progress(0, false), None, None), StandbyVerdict::Inconclusive);
+    assert_eq!(judge(progress(1, true), Some(1), Some(progress(1, true))), StandbyVerdict::Partial);
+    assert_eq!(judge(progress(0, false), Some(0), Some(progress(1, true))), StandbyVerdict::Failed);
+    assert_eq!(judge(progress(0, false), None, Some(progress(1, false))), StandbyVerdict::Failed);
+    assert_eq!(judge(progress(0, true), Some(0), Some(progress(1, false))), StandbyVerdict::Inconclusive);
 }
 
 #[test]
@@ -118,7 +118,7 @@ impl Standby {
         self.ledger.follow(at(second), &self.state, STANDBY, |_| true);
     }
 
-    fn record(&mut self, second: u64, verdict: Verdict) -> Arc<Footprint> {
+    fn record(&mut self, second: u64, verdict: StandbyVerdict) -> Arc<Footprint> {
         let completed = Completed { progress: progress(1, false), footprint: Arc::default() };
         let finding = Finding { verdict, at: Timestamp::default(), reason: String::new() };
         self.ledger.record(at(second), &self.web, finding, Some(completed.clone()));
@@ -137,7 +137,7 @@ impl Standby {
         (0..100_000).find(|second| self.ledger.next_due(at(*second)).is_some())
     }
 
-    fn verdict(&self) -> Option<Verdict> {
+    fn verdict(&self) -> Option<StandbyVerdict> {
         Some(self.ledger.reports().next()?.1?.finding?.verdict)
     }
 }
@@ -150,12 +150,12 @@ fn at(second: u64) -> Moment {
 fn pass_lasts_a_day_unless_a_file_changes_and_a_failure_is_retried_soon() {
     let mut standby = Standby::new();
     assert_eq!(standby.due_second(), Some(10));
-    let footprint = standby.record(10, Verdict::Passed);
+    let footprint = standby.record(10, StandbyVerdict::Passed);
     standby.ledger.observe(at(100), &standby.web.name, &footprint, footprint.stamp);
-    assert_eq!((standby.verdict(), standby.due_second()), (Some(Verdict::Passed), Some(86_410)));
+    assert_eq!((standby.verdict(), standby.due_second()), (Some(StandbyVerdict::Passed), Some(86_410)));
     standby.ledger.observe(at(200), &standby.web.name, &footprint, !footprint.stamp);
-    assert_eq!((standby.verdict(), standby.due_second()), (Some(Verdict::Outdated), Some(202)));
-    standby.record(203, Verdict::Failed);
+    assert_eq!((standby.verdict(), standby.due_second()), (Some(StandbyVerdict::Outdated), Some(202)));
+    standby.record(203, StandbyVerdict::Failed);
     assert_eq!(standby.due_second(), Some(233));
 }
 
@@ -163,7 +163,7 @@ fn pass_lasts_a_day_unless_a_file_changes_and_a_failure_is_retried_soon() {
 fn file_that_changes_all_the_time_causes_no_loop() {
     let (mut standby, mut second, mut drills) = (Standby::new(), 10, 0);
     while second < 3_600 {
-        let footprint = standby.record(second, Verdict::Passed);
+        let footprint = standby.record(second, StandbyVerdict::Passed);
         standby.ledger.observe(at(second + 5), &standby.web.name, &footprint, !footprint.stamp);
         (second, drills) = (standby.due_second().unwrap(), drills + 1);
     }
@@ -175,7 +175,7 @@ fn drills_wait_once_they_have_used_their_share_of_the_cpu() {
     let mut standby = Standby::new();
     standby.ledger.charge(at(0), Duration::from_secs(30));
     assert_eq!(standby.due_second(), Some(331));
-    let footprint = standby.record(20, Verdict::Failed);
+    let footprint = standby.record(20, StandbyVerdict::Failed);
     standby.ledger.observe(at(25), &standby.web.name, &footprint, 1);
     assert_eq!(standby.due_second(), Some(27), "a change may use the reserve");
 }
@@ -194,7 +194,7 @@ fn processing_the_results_of_many_groups_counts_against_the_budget() {
 #[test]
 fn real_start_replaces_the_verdict_and_maintenance_mode_suspends_drills() {
     let mut standby = Standby::new();
-    standby.record(10, Verdict::Failed);
+    standby.record(10, StandbyVerdict::Failed);
     standby.set_owner(20, STANDBY);
     assert_eq!(standby.due_second(), None);
     standby.set_owner(30, OWNER);
@@ -210,7 +210,7 @@ fn fault_is_reported_from_the_second_check_until_it_is_gone() {
     let mut standby = Standby::new();
     assert_eq!(standby.check(6, &["a", "b"], None), None);
     assert_eq!(standby.check(12, &["a", "b"], None).unwrap(), "app: a (and 1 more)");
-    standby.record(13, Verdict::Passed);
+    standby.record(13, StandbyVerdict::Passed);
     assert_eq!(standby.check(18, &["b"], None).unwrap(), "app: b", "the drill does not cover it");
     assert_eq!(standby.check(24, &[], None), None);
 }
@@ -218,15 +218,15 @@ fn fault_is_reported_from_the_second_check_until_it_is_gone() {
 #[test]
 fn new_fault_voids_a_pass_and_only_a_later_pass_of_its_step_accepts_it() {
     let mut standby = Standby::new();
-    standby.record(10, Verdict::Passed);
+    standby.record(10, StandbyVerdict::Passed);
     assert_eq!(standby.check(12, &["older"], Some(0)), None);
-    assert_eq!((standby.verdict(), standby.due_second()), (Some(Verdict::Outdated), Some(14)));
+    assert_eq!((standby.verdict(), standby.due_second()), (Some(StandbyVerdict::Outdated), Some(14)));
     assert!(standby.check(42, &["older"], Some(0)).is_some());
-    standby.record(43, Verdict::Passed);
+    standby.record(43, StandbyVerdict::Passed);
     assert_eq!(standby.check(48, &["older"], Some(0)), None);
     assert_eq!(standby.ledger.accepted_faults(), ["older".to_owned()].into());
     standby.check(54, &["second step"], Some(1));
-    standby.record(55, Verdict::Partial);
+    standby.record(55, StandbyVerdict::Partial);
     assert!(standby.check(60, &["second step"], Some(1)).is_some());
 }
 
@@ -303,7 +303,7 @@ fn start_does_not_excuse_a_fault_that_is_first_found_after_the_group_has_left() 
 fn start_that_hung_gets_its_whole_timeout_again_after_a_change() {
     let mut standby = Standby::new();
     standby.ledger.record_long_start(&standby.web, false);
-    let footprint = standby.record(200, Verdict::Failed);
+    let footprint = standby.record(200, StandbyVerdict::Failed);
     assert!(standby.ledger.is_hung(&standby.web));
     standby.ledger.observe(at(210), &standby.web.name, &footprint, 1);
     assert!(!standby.ledger.is_hung(&standby.web));

@@ -1,6 +1,6 @@
 //! Decides what a failed drill means. The isolation itself can cause a failure, so a result is compared with a control.
 
-use super::Verdict;
+use super::StandbyVerdict;
 use resource_api::drill::{DrillPlan, DrillResult};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ pub struct Control {
 /// The verdict on a failed step, and the clause that justifies it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Comparison {
-    pub verdict: Verdict,
+    pub verdict: StandbyVerdict,
     pub clause: String,
 }
 
@@ -68,18 +68,19 @@ pub struct FailedDrill<'a> {
 impl FailedDrill<'_> {
     /// Judges the failure. `exists` tells whether this node has a file.
     pub fn judge(self, exists: impl Fn(&Path) -> bool) -> Comparison {
-        let unproven = if self.progress.steps > 0 { Verdict::Partial } else { Verdict::Inconclusive };
+        let unproven =
+            if self.progress.steps > 0 { StandbyVerdict::Partial } else { StandbyVerdict::Inconclusive };
         let has_regressed = self.best.is_some_and(|best| self.progress.is_regression_from(best));
         let (verdict, clause) = match self.control {
             Some(control) if control.steps > self.progress.steps => (
-                Verdict::Failed,
+                StandbyVerdict::Failed,
                 format!("it starts on {}{}", control.node, self.differences(control, exists)),
             ),
             Some(control) if has_regressed => (
-                Verdict::Failed,
+                StandbyVerdict::Failed,
                 format!("it started in an earlier drill, and would now not start on {} either", control.node),
             ),
-            None if has_regressed => (Verdict::Failed, "it started in an earlier drill".to_owned()),
+            None if has_regressed => (StandbyVerdict::Failed, "it started in an earlier drill".to_owned()),
             Some(control) => {
                 (unproven, format!("it fails on {} too, so the isolation may be the cause", control.node))
             }

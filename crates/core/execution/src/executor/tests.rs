@@ -1,7 +1,7 @@
 //! Tests of the executor: which requests it dispatches, and that it dispatches each only once.
 
 use super::*;
-use crate::order::{CopyReport, Report, ResourceReport};
+use crate::order::{InstanceReport, Report, ResourceReport};
 use model::Timestamp;
 use model::desired::{ClusterSpec, Exclusive, GroupSpec, ResourceSpec};
 use model::stored::{NodeRecord, OwnershipRecord, PROTOCOL, SoftwareVersion};
@@ -112,7 +112,7 @@ fn dispatched_with_reports(
 
 #[test]
 fn revoked_ownership_is_released_when_returned_node_reports_nothing_running() {
-    let run_with_report = |revision: Revision, copy: CopyReport| {
+    let run_with_report = |revision: Revision, copy: InstanceReport| {
         let groups = BTreeMap::from([("web".parse().unwrap(), copy)]);
         let (node, incarnation) = (NodeId(1), Incarnation([1; 8]));
         let mut reports = Reports::default();
@@ -121,14 +121,17 @@ fn revoked_ownership_is_released_when_returned_node_reports_nothing_running() {
     };
     let resource = |state| {
         let report = ResourceReport { state, text: "it ended".to_owned() };
-        CopyReport { resources: BTreeMap::from([("d".parse().unwrap(), report)]), ..CopyReport::default() }
+        InstanceReport {
+            resources: BTreeMap::from([("d".parse().unwrap(), report)]),
+            ..InstanceReport::default()
+        }
     };
     let free =
         [Dispatch::Free { node: NodeId(1), ownerships: vec![("web".parse().unwrap(), Generation(3))] }];
-    assert_eq!(run_with_report(REVOKED, CopyReport::default()), free);
+    assert_eq!(run_with_report(REVOKED, InstanceReport::default()), free);
     assert_eq!(run_with_report(REVOKED, resource(State::Offline)), free);
     assert_eq!(
-        run_with_report(Revision(6), CopyReport::default()),
+        run_with_report(Revision(6), InstanceReport::default()),
         [],
         "the revocation may not be applied yet"
     );
@@ -137,7 +140,7 @@ fn revoked_ownership_is_released_when_returned_node_reports_nothing_running() {
         [],
         "the resource has not been probed yet"
     );
-    let open = CopyReport { open: Some(Generation(3)), ..CopyReport::default() };
+    let open = InstanceReport { open: Some(Generation(3)), ..InstanceReport::default() };
     assert_eq!(run_with_report(REVOKED, open), [], "the node closes the group itself");
 }
 
@@ -188,7 +191,7 @@ impl PromotionFixture {
 
     /// Receives a node's report with its promotion score and its role (`primary`, `promoting` or empty).
     fn receive_report(&mut self, node: u64, number: u64, score: &str, role: &str) {
-        let copy = crate::order::CopyReport {
+        let copy = crate::order::InstanceReport {
             open: Some(Generation(3)),
             primary: role == "primary",
             promoting: role == "promoting",

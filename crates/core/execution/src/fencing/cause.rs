@@ -136,7 +136,7 @@ fn planned_starts(plan: &Plan) -> BTreeSet<(Action, GroupName)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::order::{CopyReport, Reports, ResourceReport};
+    use crate::order::{InstanceReport, Reports, ResourceReport};
     use model::desired::{Clones, ClusterSpec};
     use model::stored::{GroupRecord, OwnershipStage};
     use model::{Generation, Incarnation, Revision};
@@ -181,7 +181,7 @@ mod tests {
 
     fn report(node: NodeId, state: State) -> Report {
         let resources = [("d".parse().unwrap(), ResourceReport { state, text: String::new() })].into();
-        let groups = [(web(), CopyReport { resources, ..CopyReport::default() })].into();
+        let groups = [(web(), InstanceReport { resources, ..InstanceReport::default() })].into();
         let (incarnation, revision) = (Incarnation([1; 8]), Revision(1));
         Report { node, incarnation, number: 1, since: 0, revision, leaving: false, groups }
     }

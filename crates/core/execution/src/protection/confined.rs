@@ -4,7 +4,7 @@
 //! starts on the resource's behalf, such as a Docker container or a login session, because that process is in another cgroup.
 //! With `exclusive = "gate"`, the administrator declares that there is no such process.
 
-use model::catalogue::Confinement;
+use model::catalogue::{Confinement, ProgramName};
 use model::desired::{ResourceSpec, Value, Volume, programs_of_command};
 use std::fmt;
 
@@ -13,42 +13,6 @@ use std::fmt;
 pub fn needs_confirmation(spec: &ResourceSpec) -> bool {
     spec.kind.facts().confinement == Confinement::NeedsConfirmation
 }
-
-/// Programs that run their workload elsewhere: in containers, virtual machines, login sessions or on other machines.
-const LAUNCHERS: [&str; 28] = [
-    "at",
-    "batch",
-    "cgexec",
-    "crictl",
-    "ctr",
-    "docker",
-    "docker-compose",
-    "doas",
-    "flatpak",
-    "kubectl",
-    "kvm",
-    "login",
-    "lxc",
-    "lxc-start",
-    "machinectl",
-    "nerdctl",
-    "podman",
-    "runuser",
-    "service",
-    "snap",
-    "ssh",
-    "su",
-    "sudo",
-    "supervisorctl",
-    "systemctl",
-    "systemd-nspawn",
-    "systemd-run",
-    "virsh",
-];
-
-/// Name prefixes of the systemd units that do the same.
-const LAUNCHER_UNIT_PREFIXES: [&str; 9] =
-    ["containerd", "cron", "docker", "libvirt", "lxc", "podman", "snapd", "supervisor", "systemd-"];
 
 /// The reason why the process gate of a resource is not sufficient.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -128,8 +92,7 @@ fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {
             .find(Volume::exposes_host)
             .map(|volume| GateGap::Volume(volume.to_string())),
         Confinement::DependsOnUnit => {
-            let is_launcher =
-                |unit: &&str| LAUNCHER_UNIT_PREFIXES.iter().any(|prefix| unit.starts_with(prefix));
+            let is_launcher = |unit: &&str| ProgramName(unit).is_launcher_unit();
             spec.kind.unit().filter(is_launcher).map(|unit| GateGap::Launcher(unit.to_owned()))
         }
         Confinement::Confined | Confinement::NeedsConfirmation => None,
@@ -138,8 +101,7 @@ fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {
 }
 
 fn gap_of_command(command: &[String]) -> Option<GateGap> {
-    let is_launcher = |program: &&str| program.starts_with("qemu-system") || LAUNCHERS.contains(program);
-    let launcher = programs_of_command(command).find(is_launcher);
+    let launcher = programs_of_command(command).find(|program| ProgramName(program).is_launcher());
     launcher.map(|program| GateGap::Launcher(program.to_owned()))
 }
 

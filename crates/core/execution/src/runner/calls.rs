@@ -14,7 +14,7 @@ use lease::GroupGeneration;
 use model::desired::ResourceSpec;
 use model::{GroupName, ResourceName, Timestamp};
 use planner::State;
-use resource_api::outcome::{Role, Verdict};
+use resource_api::outcome::{CallVerdict, Role};
 use resource_api::{Checks, Outcome, ResourceId, Verb};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -309,22 +309,22 @@ impl Runner {
             resource.fail_probation(clock.boot);
         }
         match (resource.state, outcome.verdict) {
-            (State::Online | State::Changed, Verdict::Running { role }) => {
+            (State::Online | State::Changed, CallVerdict::Running { role }) => {
                 let local = self.groups.get_mut(group);
                 if let Some(local) = local.filter(|_| role != Role::Started) {
                     local.primary = role == Role::Primary;
                 }
             }
             // During a system shutdown, services and this daemon are stopped at the same time.
-            (State::Online | State::Changed, Verdict::NotRunning) if is_leaving => {
+            (State::Online | State::Changed, CallVerdict::NotRunning) if is_leaving => {
                 resource.record_stop_reason("the resource exited while the daemon was shutting down");
                 self.effects.push(Effect::SetHealthChecks(id.clone(), false));
                 self.mark_offline(group, name);
             }
-            (State::Online | State::Changed, Verdict::NotRunning) => {
+            (State::Online | State::Changed, CallVerdict::NotRunning) => {
                 self.mark_failed(clock, group, name, false, exit_reason(outcome));
             }
-            (State::Online | State::Changed, Verdict::Failed { failure }) => {
+            (State::Online | State::Changed, CallVerdict::Failed { failure }) => {
                 self.note_failure_in_role(group, name, failure);
                 self.diagnose_failure(clock, group, name, false, outcome);
             }
@@ -371,25 +371,25 @@ impl Runner {
         }
         let Ok(resource) = self.resource_mut(group, name) else { return };
         match outcome.verdict {
-            Verdict::Running { .. } | Verdict::Done if resource.state == State::StopFailed => {}
-            Verdict::Running { role } => self.mark_online(group, name, Some(role), outcome),
-            Verdict::Done => self.mark_online(group, name, None, outcome),
-            Verdict::NotRunning if resource.state.is_serving() => {
+            CallVerdict::Running { .. } | CallVerdict::Done if resource.state == State::StopFailed => {}
+            CallVerdict::Running { role } => self.mark_online(group, name, Some(role), outcome),
+            CallVerdict::Done => self.mark_online(group, name, None, outcome),
+            CallVerdict::NotRunning if resource.state.is_serving() => {
                 self.mark_failed(clock, group, name, false, exit_reason(outcome));
             }
-            Verdict::NotRunning => {
+            CallVerdict::NotRunning => {
                 if resource.state == State::Unknown && resource.has_start_note {
                     self.effects.push(Effect::Notify(Notice::StoppedWithoutDaemon(resource_id(group, name))));
                 }
                 self.mark_offline(group, name);
             }
             // A resource that cannot run on this node at all counts as stopped, unless it has a start note.
-            Verdict::Failed { failure } if failure.is_permanent_here() && !resource.has_start_note => {
+            CallVerdict::Failed { failure } if failure.is_permanent_here() && !resource.has_start_note => {
                 self.mark_offline(group, name);
                 self.on_probe_rejected(clock, group, name, outcome);
             }
-            Verdict::Failed { .. } if resource.state == State::StopFailed => {}
-            Verdict::Failed { .. } => {
+            CallVerdict::Failed { .. } if resource.state == State::StopFailed => {}
+            CallVerdict::Failed { .. } => {
                 resource.state = State::Failed;
                 resource.text = outcome_text(outcome);
             }
@@ -501,7 +501,7 @@ impl Runner {
         outcome: &Outcome,
     ) {
         let is_unsupported =
-            matches!(outcome.verdict, Verdict::Failed { failure: resource_api::Failure::Unimplemented });
+            matches!(outcome.verdict, CallVerdict::Failed { failure: resource_api::Failure::Unimplemented });
         if !outcome.is_success() && !is_unsupported {
             self.mark_failed(clock, group, name, false, outcome_text(outcome));
             return;
@@ -543,7 +543,7 @@ pub(super) fn resource_id(group: &GroupName, resource: &ResourceName) -> Resourc
 }
 
 pub(super) fn is_stopped(outcome: &Outcome) -> bool {
-    matches!(outcome.verdict, Verdict::Done | Verdict::NotRunning)
+    matches!(outcome.verdict, CallVerdict::Done | CallVerdict::NotRunning)
 }
 
 pub(super) fn outcome_text(outcome: &Outcome) -> String {

@@ -2,7 +2,7 @@
 
 use super::Runner;
 use super::local::{LocalGroup, LocalResource};
-use crate::protection::{GateScope, gate_scope};
+use crate::protection::GateScope;
 use model::{GroupName, TypeName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -15,6 +15,8 @@ pub(super) struct Indexes {
     pub(super) polled: BTreeSet<GroupName>,
     /// Exactly the groups that are open.
     pub(super) open: BTreeSet<GroupName>,
+    /// Open groups that are known to need only a new deadline in the monitors at each renewal.
+    pub(super) ungated: BTreeSet<GroupName>,
     /// Includes every group that has a virtual IP.
     with_addresses: BTreeSet<GroupName>,
     /// Includes every group that has a service or a systemd unit.
@@ -25,7 +27,7 @@ impl Indexes {
     /// Must be called whenever a group gains a resource, or the type of one changes.
     pub(super) fn add_resource(&mut self, group: &GroupName, kind: &TypeName) {
         self.polled.insert(group.clone());
-        if gate_scope(kind) == GateScope::Address {
+        if kind.facts().gate == GateScope::Address {
             self.with_addresses.insert(group.clone());
         }
         if kind.facts().is_service || kind.unit().is_some() {
@@ -35,6 +37,14 @@ impl Indexes {
 }
 
 impl LocalGroup {
+    /// Whether the group is open, has no gate, and cannot get one without a new configuration.
+    pub(super) fn is_open_without_gates(&self) -> bool {
+        self.opened.is_some()
+            && !self.is_stop_order_outdated
+            && !self.has_pending_spec()
+            && self.gates().next().is_none()
+    }
+
     /// Whether the group may await a retry, a periodic check or its adoption.
     pub(super) fn needs_polling(&self) -> bool {
         let is_waiting = |resource: &LocalResource| {
@@ -53,6 +63,7 @@ impl Runner {
     pub(super) fn mark_changed(&mut self, group: &GroupName) {
         self.checker.record_change(group);
         self.report_number += 1;
+        self.indexes.ungated.remove(group);
         if let Some(local) = self.groups.get_mut(group) {
             let previous = std::mem::replace(&mut local.changed_at_report, self.report_number);
             self.indexes.by_change.remove(&previous);

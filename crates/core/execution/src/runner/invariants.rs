@@ -130,6 +130,9 @@ impl Runner {
         if local.opened.is_some() != self.indexes.open.contains(group) {
             return Err(format!("the index of open groups is outdated for group {group}"));
         }
+        if self.indexes.ungated.contains(group) && !local.is_open_without_gates() {
+            return Err(format!("the index of ungated groups is outdated for group {group}"));
+        }
         if local.needs_polling() && !self.indexes.polled.contains(group) {
             return Err(format!("group {group} has periodic work, but is not polled"));
         }

@@ -1,7 +1,7 @@
 //! The state of one group and its resources on this node.
 
-use crate::order::{CopyReport, ObservedFailure, ResourceReport};
-use crate::protection::{GateScope, gate_scope, is_gated};
+use crate::order::{InstanceReport, ObservedFailure, ResourceReport};
+use crate::protection::{GateScope, is_gated};
 use crate::runner::Target;
 use crate::runner::enforcement::EnforcementLog;
 use crate::runner::newcomers::Newcomer;
@@ -9,12 +9,13 @@ use crate::runner::obstacles::{Obstacle, PendingFailure};
 use crate::runner::resource_map::ResourceMap;
 use crate::runner::role_recovery::Recovery;
 use model::catalogue::ClaimRule;
-use model::desired::{GroupSpec, ResourceSpec, Value};
+use model::desired::{ClusterSpec, GroupSpec, ResourceSpec, Value};
 use model::stored::ReplicationReport;
 use model::{Generation, GroupName, Moment, ResourceName};
 use planner::State;
 use resource_api::{Instance, ResourceId, Verb};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The state of a group on this node.
@@ -22,7 +23,7 @@ use std::time::Duration;
 pub(super) struct LocalGroup {
     pub(super) name: GroupName,
     /// The group's configuration. `None` if the group was removed, in which case its resources are stopped.
-    pub(super) spec: Option<GroupSpec>,
+    pub(super) spec: Option<SharedGroupSpec>,
     pub(super) opened: Option<OpenOwnership>,
     pub(super) resources: ResourceMap,
     /// The resources to start as soon as the gates are open.
@@ -37,6 +38,24 @@ pub(super) struct LocalGroup {
     /// The resources have changed since the monitors received the stop order.
     pub(super) is_stop_order_outdated: bool,
     pub(super) enforcement: EnforcementLog,
+}
+
+/// A group within its cluster configuration. Copies of thousands of groups would delay heartbeats.
+#[derive(Debug, Clone)]
+pub(super) struct SharedGroupSpec(Arc<ClusterSpec>, usize);
+
+impl SharedGroupSpec {
+    pub(super) fn all_of(spec: &Arc<ClusterSpec>) -> impl Iterator<Item = Self> {
+        (0..spec.groups.len()).map(|index| Self(Arc::clone(spec), index))
+    }
+}
+
+impl std::ops::Deref for SharedGroupSpec {
+    type Target = GroupSpec;
+
+    fn deref(&self) -> &GroupSpec {
+        &self.0.groups[self.1]
+    }
 }
 
 /// An ownership that is open on this node, and so may have effects.
@@ -187,7 +206,7 @@ impl LocalGroup {
     }
 
     pub(super) fn has_spec(&self, spec: &GroupSpec) -> bool {
-        self.spec.as_ref() == Some(spec)
+        self.spec.as_deref() == Some(spec)
     }
 
     pub(super) fn has_pending_spec(&self) -> bool {
@@ -286,7 +305,7 @@ impl LocalGroup {
         }
     }
 
-    pub(super) fn report(&self) -> CopyReport {
+    pub(super) fn report(&self) -> InstanceReport {
         let reported = self
             .resources
             .iter()
@@ -296,7 +315,7 @@ impl LocalGroup {
             (name.clone(), ResourceReport { state, text: resource.text.clone() })
         };
         let added = self.resources.iter().filter(|(_, resource)| resource.is_added && self.opened.is_some());
-        CopyReport {
+        InstanceReport {
             open: self.opened.map(|opened| opened.generation),
             primary: self.primary,
             promoting: self
@@ -316,7 +335,7 @@ impl LocalGroup {
 
 /// The gate target of a resource: its address if it is a virtual IP, otherwise its processes or its systemd unit.
 pub(crate) fn gate_target(group: &GroupName, spec: &ResourceSpec) -> Option<Target> {
-    let parameter = match (gate_scope(&spec.kind), spec.kind.facts().claim) {
+    let parameter = match (spec.kind.facts().gate, spec.kind.facts().claim) {
         (GateScope::Address, Some(ClaimRule::Address(parameter))) => parameter,
         (GateScope::Processes, _) => {
             let id = ResourceId { group: group.clone(), resource: spec.name.clone() };

@@ -14,7 +14,7 @@ use lease::GroupGeneration;
 use model::stored::{ClusterState, Command, MigrationRecord, MigrationResult, MigrationStage};
 use model::{Generation, GroupName, Moment, NodeName};
 use planner::State;
-use resource_api::{Failure, Outcome, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Outcome, Verb};
 use std::time::Duration;
 
 /// A result that is not in the database after this time is proposed again.
@@ -71,7 +71,7 @@ fn is_reported_error(outcome: &Outcome) -> bool {
     use Failure::{Arguments, Generic, NotConfigured, NotInstalled, Permission, Unimplemented};
     matches!(
         outcome.verdict,
-        Verdict::Failed {
+        CallVerdict::Failed {
             failure: Generic | Arguments | Unimplemented | Permission | NotInstalled | NotConfigured
         }
     )
@@ -313,7 +313,7 @@ impl Runner {
     fn evaluate_call(&mut self, group: &GroupName, verb: Verb, outcome: &Outcome) -> Option<MigrationResult> {
         let name = self.migrations.get(group)?.record.resource.clone();
         let is_open = self.held.get(group).is_some_and(|generation| self.is_open(group, *generation));
-        let is_unimplemented = outcome.verdict == Verdict::Failed { failure: Failure::Unimplemented };
+        let is_unimplemented = outcome.verdict == CallVerdict::Failed { failure: Failure::Unimplemented };
         Some(match verb {
             Verb::Validate if is_open && (outcome.is_success() || is_unimplemented) => {
                 self.resource_mut(group, &name).ok()?.state = State::Starting;
@@ -334,7 +334,7 @@ impl Runner {
                 self.mark_migrated_online(group, outcome);
                 MigrationResult::Received
             }
-            Verb::Probe if outcome.verdict == Verdict::NotRunning => MigrationResult::Reverted,
+            Verb::Probe if outcome.verdict == CallVerdict::NotRunning => MigrationResult::Reverted,
             Verb::Probe => MigrationResult::Abort(
                 "`migrate_to` failed, but the resource may run on the target".to_owned(),
             ),
@@ -375,12 +375,12 @@ impl Runner {
         let Progress::Finished(result, due) = &mut local.progress else { return };
         if !has_ended && *due <= clock.boot {
             *due = clock.boot.plus(PROPOSAL_RETRY_DELAY);
-            self.effects.push(Effect::Propose(Command::AdvanceMigration {
+            self.effects.push(Effect::Propose(Box::new(Command::AdvanceMigration {
                 group: group.clone(),
                 node: self.me,
                 generation: local.record.generation,
                 result: result.clone(),
-            }));
+            })));
         }
     }
 

@@ -7,7 +7,7 @@
 use super::calls::resource_id;
 use super::local::{LocalGroup, LocalResource};
 use super::{Effect, Runner};
-use crate::order::{CopyReport, ResourceReport};
+use crate::order::{InstanceReport, ResourceReport};
 use crate::protection::is_gated;
 use model::desired::ResourceSpec;
 use model::{GroupName, ResourceName};
@@ -49,7 +49,7 @@ impl Runner {
     /// running, and a report without them would state that they have stopped.
     pub(super) fn report_unprobed_orphans(
         &self,
-        groups: &mut BTreeMap<GroupName, CopyReport>,
+        groups: &mut BTreeMap<GroupName, InstanceReport>,
         is_full: bool,
     ) {
         for id in self.start_notes.keys() {
@@ -110,7 +110,7 @@ impl Runner {
         let Ok(resource) = self.resource_mut(group, name) else { return };
         resource.has_start_note = true;
         let spec = resource.spec.clone();
-        self.effects.push(Effect::SaveStartNote(resource_id(group, name), spec));
+        self.effects.push(Effect::SaveStartNote(resource_id(group, name), spec.into()));
     }
 
     /// Deletes the start note of a resource that is confirmed stopped.

@@ -21,7 +21,7 @@ use model::catalogue::Feature;
 use model::desired::Value;
 use model::{GroupName, Moment, ResourceName};
 use planner::State;
-use resource_api::{Failure, Outcome, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Outcome, Verb};
 use std::time::Duration;
 
 /// An external cause that keeps a resource from running on this node.
@@ -59,7 +59,7 @@ const STANDBY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 fn may_be_external(outcome: &Outcome) -> bool {
     matches!(
         outcome.verdict,
-        Verdict::Failed {
+        CallVerdict::Failed {
             failure: Failure::Generic
                 | Failure::Arguments
                 | Failure::Permission
@@ -72,14 +72,14 @@ fn may_be_external(outcome: &Outcome) -> bool {
 
 /// Whether the resource type rejected the call outright, in which case it would reject every other call too.
 fn is_rejection(outcome: &Outcome) -> bool {
-    matches!(outcome.verdict, Verdict::Failed { failure }
+    matches!(outcome.verdict, CallVerdict::Failed { failure }
         if failure.is_permanent_here() && !matches!(failure, Failure::Corrupt | Failure::Unimplemented))
 }
 
 /// Whether the outcome of a check shows no obstacle. A type that does not implement the check reports none.
 fn shows_no_obstacle(outcome: &Outcome) -> bool {
-    let unsupported = Verdict::Failed { failure: Failure::Unimplemented };
-    outcome.is_success() || outcome.verdict == Verdict::NotRunning || outcome.verdict == unsupported
+    let unsupported = CallVerdict::Failed { failure: Failure::Unimplemented };
+    outcome.is_success() || outcome.verdict == CallVerdict::NotRunning || outcome.verdict == unsupported
 }
 
 impl Runner {
@@ -116,7 +116,7 @@ impl Runner {
         outcome: &Outcome,
     ) {
         let is_standby = self.groups.get(group).is_some_and(|local| local.is_checked_on_standby(name));
-        let is_generic = outcome.verdict == Verdict::Failed { failure: Failure::Generic };
+        let is_generic = outcome.verdict == CallVerdict::Failed { failure: Failure::Generic };
         let lacks_files = may_be_external(outcome) && !is_generic && self.is_standby_service(group, name);
         let Ok(resource) = self.resource_mut(group, name) else { return };
         let Some(failure) = resource.pending_failure.take() else {
@@ -323,7 +323,7 @@ impl Runner {
         let Ok(resource) = self.resource_mut(group, name) else { return false };
         let is_recheck = resource.state == State::Offline
             && resource.obstacle.as_ref().is_some_and(|obstacle| obstacle.detected_by == Verb::Probe);
-        let is_conclusive = is_rejection(outcome) || outcome.verdict == Verdict::NotRunning;
+        let is_conclusive = is_rejection(outcome) || outcome.verdict == CallVerdict::NotRunning;
         if is_recheck && is_conclusive {
             self.on_recheck_result(clock, group, name, outcome);
         }

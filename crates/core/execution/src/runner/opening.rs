@@ -30,6 +30,9 @@ impl Runner {
             let is_active = |local: &LocalGroup| local.opened.is_some() || local.may_run();
             is_released && !is_pending && !self.groups.get(*group).is_some_and(is_active)
         };
+        if self.released_generations.is_empty() {
+            return;
+        }
         let to_release: Vec<GroupGeneration> =
             self.held.iter().filter(needs_release).map(to_ownership).collect();
         for ownership in to_release {
@@ -72,18 +75,30 @@ impl Runner {
 
     pub(super) fn write_deadlines(&mut self, clock: Clock) {
         self.has_written_deadlines = true;
-        for (ownership, until) in self.holder.extend_deadlines(clock.boot) {
+        let extended = self.holder.extend_deadlines(clock.boot);
+        self.effects.reserve(extended.len());
+        // Both are in ascending order. Reading thousands of groups at each renewal would cost mostly cache misses.
+        let (mut ungated, mut found_ungated) = (self.indexes.ungated.iter().peekable(), Vec::new());
+        for (ownership, until) in extended {
             // An adopted deadline may include a grace period that has ended since.
             let lease = self.holder.lease_expiry().filter(|lease| *lease < until);
             let until =
                 lease.map_or(until, |lease| until.min(lease.plus(self.restart_grace(&ownership.group))));
             let group = ownership.group;
+            while ungated.next_if(|name| **name < group).is_some() {}
+            if ungated.next_if_eq(&&group).is_some() {
+                let (targets, addresses_up) = Default::default();
+                self.effects.push(Effect::ExtendDeadline { group, targets, addresses_up, until });
+                continue;
+            }
             let Some(local) = self.groups.get(&group) else { continue };
             // The group may have been adopted before this node learned that it must be a replica.
             if self.awaits_role(local) {
                 continue;
             }
             let (targets, addresses_up) = (self.gate_targets_of(local), local.addresses_up());
+            found_ungated
+                .extend((targets.is_empty() && local.is_open_without_gates()).then(|| group.clone()));
             if local.opened.is_some()
                 && local.is_stop_order_outdated
                 && let Some(local) = self.groups.get_mut(&group)
@@ -97,6 +112,7 @@ impl Runner {
             }
             self.effects.push(Effect::ExtendDeadline { group, targets, addresses_up, until });
         }
+        self.indexes.ungated.extend(found_ungated);
     }
 
     fn is_found_running(&self, name: &GroupName) -> bool {

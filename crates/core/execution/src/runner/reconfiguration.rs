@@ -3,7 +3,7 @@
 //! A resource keeps the type and parameters of its start until it is stopped. All other settings apply immediately.
 
 use super::calls::resource_id;
-use super::local::{LocalGroup, LocalResource, Phase};
+use super::local::{LocalGroup, LocalResource, Phase, SharedGroupSpec};
 use super::newcomers::Newcomer;
 use super::{Effect, Runner};
 use crate::protection::is_gated;
@@ -18,9 +18,13 @@ impl Runner {
     pub(super) fn apply_configuration(&mut self, spec: &Arc<ClusterSpec>) {
         let before = std::mem::replace(&mut self.spec, Arc::clone(spec));
         self.has_storage = spec.groups.iter().any(super::standby_services::provides_storage);
-        for group in &spec.groups {
-            if self.groups.get(&group.name).is_none_or(|local| !local.has_spec(group)) {
-                self.configure_group(group, &before);
+        self.watchdog_groups = None;
+        self.indexes.ungated.clear();
+        for group in SharedGroupSpec::all_of(spec) {
+            match self.groups.get_mut(&group.name).filter(|local| local.has_spec(&group)) {
+                // This releases the previous configuration.
+                Some(local) => local.spec = Some(group),
+                None => self.configure_group(&group, &before),
             }
         }
         let known: BTreeSet<&GroupName> = spec.groups.iter().map(|group| &group.name).collect();
@@ -35,7 +39,7 @@ impl Runner {
     }
 
     /// Applies the configuration of a new or changed group. `before` is the previous cluster configuration.
-    fn configure_group(&mut self, spec: &GroupSpec, before: &ClusterSpec) {
+    fn configure_group(&mut self, spec: &SharedGroupSpec, before: &ClusterSpec) {
         let gates = self.installed_gates(&spec.name);
         let local =
             self.groups.entry(spec.name.clone()).or_insert_with(|| LocalGroup::new(spec.name.clone()));
@@ -169,8 +173,10 @@ pub(super) fn apply_pending_spec(
         resource.keeps_gate |= was_gated && resource.state != State::Offline;
         if resource.has_start_note && !was_gated && is_gated(&resource.spec) {
             // The next incarnation must renew this gate, even if the configuration has dropped it by then.
-            effects
-                .push(Effect::SaveStartNote(resource_id(group, &resource.spec.name), resource.spec.clone()));
+            effects.push(Effect::SaveStartNote(
+                resource_id(group, &resource.spec.name),
+                resource.spec.clone().into(),
+            ));
         }
         resource.pending_spec = None;
         if resource.state == State::Changed {

@@ -115,7 +115,7 @@ impl Runner {
         let end = (!groups.is_empty()).then_some(Command::EndRestartGrace { node, groups });
         for command in confirm.into_iter().chain(end).chain(self.stop_confirmation()) {
             self.records.next_proposal = clock.boot.plus(PROPOSAL_RETRY_DELAY);
-            self.effects.push(Effect::Propose(command));
+            self.effects.push(Effect::Propose(command.into()));
         }
     }
 

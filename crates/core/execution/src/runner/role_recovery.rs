@@ -48,7 +48,7 @@ impl LocalResource {
 
 impl LocalGroup {
     pub(super) fn is_promotable_agent(&self, name: &ResourceName) -> bool {
-        self.spec.as_ref().is_some_and(GroupSpec::has_primaries)
+        self.spec.as_deref().is_some_and(GroupSpec::has_primaries)
             && self.resources.get(name).is_some_and(|resource| resource.spec.kind.is_agent())
     }
 }

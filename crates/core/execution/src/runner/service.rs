@@ -90,7 +90,7 @@ impl Runner {
     }
 
     fn service_status(&self, clock: Clock, local: &LocalGroup) -> ServiceStatus {
-        let needs_primary = local.spec.as_ref().is_some_and(GroupSpec::has_primaries);
+        let needs_primary = local.spec.as_deref().is_some_and(GroupSpec::has_primaries);
         let interruption = self.find_interruption(clock, local);
         let is_serving = interruption.is_none()
             && (local.primary || !needs_primary)

@@ -56,7 +56,7 @@ fn spec(kinds: &[(&str, &str)]) -> ClusterSpec {
         };
         let depends_on = before.take().into_iter().map(model::desired::AnyOf::One).collect();
         before = Some(resource(name));
-        let (exclusive, policy) = (Exclusive::default_for(&kind), Default::default());
+        let (exclusive, policy) = (kind.facts().default_exclusive, Default::default());
         resources.push(ResourceSpec {
             name: resource(name),
             kind,
@@ -178,7 +178,7 @@ impl TestNode {
                     Effect::RegisterResource(instance) => {
                         drop(self.registered.insert(instance.id.clone(), instance));
                     }
-                    Effect::SaveStartNote(id, spec) => drop(self.notes.insert(id, spec)),
+                    Effect::SaveStartNote(id, spec) => drop(self.notes.insert(id, *spec)),
                     Effect::DeleteStartNote(id) => drop(self.notes.remove(&id)),
                     Effect::StrayAddress(id, address) => self.actions.push(format!("{id} has {address}")),
                     _ => {}

@@ -2,7 +2,7 @@
 
 use super::local::{LocalGroup, LocalResource, Phase, gate_target};
 use super::{Runner, Target};
-use crate::protection::{GateScope, gate_scope};
+use crate::protection::GateScope;
 use model::desired::Exclusive;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -25,7 +25,7 @@ impl Runner {
         for (_, local) in self.groups_with_addresses() {
             let is_clone = local.spec.as_ref().is_some_and(|spec| spec.policy.clones.is_some());
             for resource in local.resources.values() {
-                if gate_scope(&resource.spec.kind) == GateScope::Address
+                if resource.spec.kind.facts().gate == GateScope::Address
                     && !(is_clone && resource.spec.exclusive == Exclusive::None)
                     && let Some(Target::Address(address)) = gate_target(&local.name, &resource.spec)
                 {

@@ -17,6 +17,7 @@ use model::desired::ResourceSpec;
 use model::stored::NodeCapabilities;
 use model::{GroupName, Moment};
 use resource_api::ResourceId;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The time until which the watchdog may be fed, and the group that imposes it.
@@ -35,6 +36,15 @@ impl WatchdogDeadline {
 
     /// The groups on this node are not known yet, so the watchdog must not be fed.
     pub const UNKNOWN: Self = Self { until: Moment(Duration::ZERO), group: None };
+}
+
+/// The groups that only the watchdog protects, with the inputs from which they were determined.
+#[derive(Debug)]
+pub(super) struct WatchdogGroups {
+    capabilities: NodeCapabilities,
+    is_own: bool,
+    report_number: u64,
+    names: BTreeSet<GroupName>,
 }
 
 impl Runner {
@@ -75,16 +85,18 @@ impl Runner {
 
     /// The time until which the watchdog may be fed, given this node's gates.
     pub fn watchdog_deadline(&mut self, capabilities: &NodeCapabilities) -> WatchdogDeadline {
+        self.update_watchdog_groups(capabilities);
         let Some(inherited) = &self.inherited else { return WatchdogDeadline::UNKNOWN };
         let mut earliest = WatchdogDeadline::UNLIMITED;
         let mut is_resolved = true;
-        let is_own = self.has_own_storage;
-        for (name, local) in
-            self.groups.iter().filter(|(_, local)| local.needs_watchdog(capabilities, is_own))
-        {
+        for name in self.watchdog_groups.iter().flat_map(|known| &known.names) {
             let until = match self.holder.deadline(name) {
                 Some(until) => until,
-                None if self.is_inheritance_resolved || !local.may_run() => continue,
+                None if self.is_inheritance_resolved
+                    || !self.groups.get(name).is_some_and(LocalGroup::may_run) =>
+                {
+                    continue;
+                }
                 None => {
                     is_resolved = false;
                     let lease = self.holder.lease_expiry().filter(|_| inherited.contains_key(name));
@@ -97,6 +109,35 @@ impl Runner {
         }
         self.is_inheritance_resolved |= is_resolved;
         earliest
+    }
+
+    /// Evaluates the groups that have changed since the last call, or all if the protection of this node has changed.
+    fn update_watchdog_groups(&mut self, capabilities: &NodeCapabilities) {
+        let is_own = self.has_own_storage;
+        let all = || {
+            self.groups
+                .values()
+                .filter(|local| local.needs_watchdog(capabilities, is_own))
+                .map(|local| &local.name)
+        };
+        let known = self
+            .watchdog_groups
+            .take()
+            .filter(|known| known.is_own == is_own && known.capabilities == *capabilities);
+        let mut known = known.unwrap_or_else(|| WatchdogGroups {
+            capabilities: capabilities.clone(),
+            is_own,
+            report_number: self.report_number,
+            names: all().cloned().collect(),
+        });
+        for local in self.changed_groups(std::mem::replace(&mut known.report_number, self.report_number)) {
+            match local.needs_watchdog(capabilities, is_own) {
+                true => known.names.insert(local.name.clone()),
+                false => known.names.remove(&local.name),
+            };
+        }
+        debug_assert!(all().eq(&known.names), "the groups that need the watchdog are outdated");
+        self.watchdog_groups = Some(known);
     }
 }
 

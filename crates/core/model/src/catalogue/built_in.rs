@@ -212,6 +212,8 @@ pub(super) static TYPES: &[ResourceType] = &[
             required("server", Kind::Endpoint, "The zone's primary DNS server, which accepts updates."),
             required("key_file", Kind::Path, "The TSIG key file, in tsig-keygen format."),
             optional("zone", Kind::HostName, "from the server", "The zone that contains the name."),
+            // The address moves with the group, so the record is rarely wrong. One minute limits how long clients use
+            // the old address after a configuration change, and costs at most one query per minute from each resolver.
             optional(
                 "ttl",
                 Kind::Duration { min_ms: 1_000, max_ms: 86_400_000 },

@@ -67,6 +67,11 @@ pub(super) const fn optional_without_default(
 }
 
 impl Parameter {
+    /// The default as a number or a flag; `None` if it is absent or a description.
+    pub fn parse_default<T: std::str::FromStr>(&self) -> Option<T> {
+        self.default?.parse().ok()
+    }
+
     pub(super) const fn unique(self) -> Self {
         Self { is_unique: true, ..self }
     }

@@ -208,11 +208,6 @@ impl Exclusive {
             Self::None => "none",
         }
     }
-
-    /// The default for a resource type if the cluster configuration omits `exclusive`.
-    pub fn default_for(kind: &TypeName) -> Self {
-        kind.facts().default_exclusive
-    }
 }
 
 /// The value of a parameter.

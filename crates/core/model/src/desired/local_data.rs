@@ -4,40 +4,12 @@
 //! data, and only an administrator can move it.
 
 use super::{GroupSpec, ResourceSpec, Value};
-
-/// Name prefixes of database programs and systemd units.
-const DATABASE_PROGRAMS: [&str; 25] = [
-    "arangod",
-    "cassandra",
-    "clickhouse",
-    "couchdb",
-    "elasticsearch",
-    "etcd",
-    "influxd",
-    "keydb",
-    "mariadb",
-    "minio",
-    "mongod",
-    "mssql-server",
-    "mysql",
-    "neo4j",
-    "opensearch",
-    "postgres",
-    "prometheus",
-    "rabbitmq-server",
-    "redis-server",
-    "redis.service",
-    "redis@",
-    "slapd",
-    "valkey-server",
-    "victoria",
-    "zookeeper",
-];
+use crate::catalogue::ProgramName;
 
 impl ResourceSpec {
     /// Whether the resource is a known database or a container with a writable volume, and so stores data written by clients.
     pub fn is_database(&self) -> bool {
-        let is_program = |name: &str| DATABASE_PROGRAMS.iter().any(|program| name.starts_with(program));
+        let is_program = |name: &str| ProgramName(name).is_database();
         match (self.kind.unit(), self.kind.agent()) {
             (Some(unit), _) => is_program(unit),
             (_, Some((_, agent))) => agent.is_database(),

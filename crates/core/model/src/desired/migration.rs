@@ -14,8 +14,7 @@ impl GroupSpec {
     /// A disk or volume of the group that only one node can write to at a time.
     fn single_node_storage(&self) -> Option<&ResourceSpec> {
         let is_single = self.policy.clones.is_none_or(|clones| clones.primaries == 1);
-        let is_storage =
-            |resource: &&ResourceSpec| resource.is_disk() || resource.kind.as_str().ends_with(":drbd");
+        let is_storage = |resource: &&ResourceSpec| resource.is_disk() || resource.kind.manages_drbd();
         self.resources.iter().find(is_storage).filter(|_| is_single)
     }
 }

@@ -4,6 +4,7 @@
 //! disk, so it cannot protect these resources.
 
 use super::{ClusterSpec, Exclusive, GroupSpec, ResourceSpec, Value};
+use crate::catalogue::ProgramName;
 use std::fmt;
 
 /// The way in which a resource writes to disks.
@@ -15,67 +16,6 @@ pub enum StorageAccess {
     VirtualMachine,
     /// It runs a container, which writes to its volumes.
     Container,
-}
-
-/// Names of programs and systemd units. A name also matches if `-`, `@` or `.` and more text follow it.
-const STORAGE_PROGRAMS: [&str; 22] = [
-    "cryptsetup",
-    "drbd",
-    "drbdadm",
-    "exportfs",
-    "iscsi",
-    "iscsiadm",
-    "lvchange",
-    "lvm2",
-    "mdadm",
-    "mount",
-    "nfs-kernel-server",
-    "nfs-server",
-    "nvmet",
-    "open-iscsi",
-    "rbdmap",
-    "rtslib-fb-targetctl",
-    "systemd-cryptsetup",
-    "targetcli",
-    "tgt",
-    "vgchange",
-    "zfs",
-    "zpool",
-];
-const VIRTUAL_MACHINE_PROGRAMS: [&str; 9] = [
-    "cloud-hypervisor",
-    "firecracker",
-    "kvm",
-    "libvirt-guests",
-    "libvirtd",
-    "qemu-kvm",
-    "qemu-system",
-    "virsh",
-    "xendomains",
-];
-const CONTAINER_PROGRAMS: [&str; 9] = [
-    "container",
-    "containerd",
-    "docker",
-    "incus",
-    "lxc",
-    "machinectl",
-    "nerdctl",
-    "podman",
-    "systemd-nspawn",
-];
-
-fn access_of_program(program: &str) -> Option<StorageAccess> {
-    let is_in = |names: &[&str]| {
-        let mut suffixes = names.iter().filter_map(|name| program.strip_prefix(name));
-        suffixes.any(|suffix| suffix.is_empty() || suffix.starts_with(['-', '@', '.']))
-    };
-    match program {
-        _ if is_in(&STORAGE_PROGRAMS) => Some(StorageAccess::Storage),
-        _ if is_in(&VIRTUAL_MACHINE_PROGRAMS) => Some(StorageAccess::VirtualMachine),
-        _ if is_in(&CONTAINER_PROGRAMS) => Some(StorageAccess::Container),
-        _ => None,
-    }
 }
 
 /// The base names of all words of a command. Arguments count, because they can be commands: `sh -c "docker run …"`.
@@ -97,13 +37,13 @@ impl ResourceSpec {
             return agent.storage_access().or(migrated);
         }
         match (self.kind.unit(), self.parameters.get("command")) {
-            (Some(unit), _) => access_of_program(unit),
+            (Some(unit), _) => ProgramName(unit).storage_access(),
             // The processes of the built-in type stay in its cgroup, and cannot mount or activate storage.
             (None, _) if self.is_container() => None,
             // A word with a dot is more likely a file, such as `zfs.conf`, than a program.
-            (None, Some(Value::List(command))) => {
-                programs_of_command(command).filter(|word| !word.contains('.')).find_map(access_of_program)
-            }
+            (None, Some(Value::List(command))) => programs_of_command(command)
+                .filter(|word| !word.contains('.'))
+                .find_map(|word| ProgramName(word).storage_access()),
             (None, _) => None,
         }
     }

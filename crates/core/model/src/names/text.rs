@@ -23,6 +23,7 @@ impl NameText {
         Self { prefix: u64::from_be_bytes(bytes), text: text.into() }
     }
 
+    #[inline]
     fn cmp_after_prefix(&self, other: &Self) -> Ordering {
         match self.len().min(other.len()) <= PREFIX_BYTES || Arc::ptr_eq(&self.text, &other.text) {
             true => self.len().cmp(&other.len()),

@@ -24,13 +24,14 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Defines the golden test of some types: `crate::golden::formats!("order": Order, Report);`.
+/// Defines the golden test of some types: `crate::golden::formats!("order": Order, Report);`. A renamed type keeps
+/// its key in the golden file: `NewName as "OldName"`.
 macro_rules! formats {
-    ($file:literal: $($type:ty),+ $(,)?) => {
+    ($file:literal: $($type:ty $(as $key:literal)?),+ $(,)?) => {
         #[test]
         fn formats_match_golden_file() {
             let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/", $file, ".v1.json");
-            $crate::golden::check_file(path, &[$((stringify!($type), $crate::golden::check_samples::<$type>)),+]);
+            $crate::golden::check_file(path, &[$(([$($key,)? stringify!($type)][0], $crate::golden::check_samples::<$type>)),+]);
         }
     };
 }

@@ -2,7 +2,7 @@
 
 use super::acknowledged::{AckTracker, Position};
 use super::disk::{Disk, Write};
-use super::executor::DiskExecutor;
+use super::executor::{DiskExecutor, configuration_bytes, run_sized};
 use super::lease_hooks::{LeaseHooks, NoLeases};
 use super::log::LogStore;
 use super::machine_store::{AppliedState, LatestSnapshot, MachineStore, NoticeSink};
@@ -39,6 +39,7 @@ type WriteError<R> = RaftError<Types<R>, ClientWriteError<Types<R>>>;
 pub struct Engine<R: AsyncRuntime>(pub(super) Arc<Shared<R>>);
 
 pub(super) struct Shared<R: AsyncRuntime> {
+    pub(super) executor: Arc<dyn DiskExecutor>,
     pub(super) node: NodeId,
     pub(super) settings: EngineSettings,
     pub(super) raft: Raft<R>,
@@ -159,6 +160,7 @@ impl<R: AsyncRuntime> Engine<R> {
         let fetched = is_witness.then(LatestSnapshot::default);
         let machine = MachineStore::<R>::new(node, Arc::clone(&disk), snapshot, readers, sink)
             .with_format(format)
+            .with_executor(Arc::clone(&executor))
             .with_sealing(sealing.clone(), fetched.clone());
         let logs = LogStore::new(Arc::clone(&disk), log, acknowledged, sealing.clone());
         let audience = SealingPolicy { sealing, is_witness, states: states.clone() };
@@ -169,7 +171,9 @@ impl<R: AsyncRuntime> Engine<R> {
                 let ended = Arc::new(AtomicBool::new(false));
                 let _exit_watcher = R::spawn(watch_core_exit::<R>(raft.server_metrics(), Arc::clone(&ended)));
                 let base = <InstantOf<Types<R>> as Instant>::now();
-                Ok(Self(Arc::new(Shared { node, settings, raft, ended, disk, states, base, peers, fetched })))
+                let shared =
+                    Shared { node, settings, raft, ended, disk, states, base, peers, fetched, executor };
+                Ok(Self(Arc::new(shared)))
             }
             Err(error) => {
                 disk.close().await;
@@ -201,7 +205,8 @@ impl<R: AsyncRuntime> Engine<R> {
     /// [`ProposeError`]. A change that the state machine rejects is an [`Outcome`], not an error.
     pub async fn propose(&self, proposal: Proposal, timeout: Duration) -> Result<Outcome, ProposeError> {
         let proposal = super::shared_proposal::SharedProposal::from(proposal);
-        let bytes = Versioned::encode(&proposal).len();
+        let size = configuration_bytes(&proposal.command);
+        let bytes = run_sized(&*self.0.executor, size, || Versioned::encode(&proposal).len());
         // A restore contains a whole state. Like a snapshot, it is limited only by the message size.
         let is_restore = matches!(proposal.command, model::stored::Command::Restore { .. });
         if bytes > MAX_PROPOSAL_BYTES && !is_restore {

@@ -6,6 +6,7 @@
 
 use super::BoxFuture;
 use super::disk::{Disk, Write};
+use super::executor::{DedicatedThread, DiskExecutor, configuration_bytes, run_sized};
 use super::open::{INITIAL_FORMAT, Marker};
 use super::record::{self, RecordName};
 use super::sealing::Sealing;
@@ -67,6 +68,7 @@ pub(crate) struct MachineStore<R: AsyncRuntime> {
     sink: Arc<dyn NoticeSink>,
     disk: Arc<Disk>,
     newest: LatestSnapshot,
+    executor: Arc<dyn DiskExecutor>,
     sealing: Sealing,
     /// On a witness, the snapshot most recently fetched from a data node. A witness applies no commands, so it cannot
     /// build a snapshot itself.
@@ -95,12 +97,17 @@ impl<R: AsyncRuntime> MachineStore<R> {
             newest: Arc::new(Mutex::new(snapshot)),
             sealing: Sealing::default(),
             fetched: None,
+            executor: Arc::new(DedicatedThread),
         }
     }
 
     /// Sets the format that the file is marked with, so that replaying older entries does not lower the marker.
     pub(crate) fn with_format(self, format: u32) -> Self {
         Self { format, ..self }
+    }
+
+    pub(crate) fn with_executor(self, executor: Arc<dyn DiskExecutor>) -> Self {
+        Self { executor, ..self }
     }
 
     /// Sets the shared sealing key. `fetched` is `Some` only on a witness.
@@ -151,7 +158,9 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for MachineStore<R> {
                 EntryPayload::Normal(_) if self.fetched.is_some() => Outcome::Nothing,
                 EntryPayload::Normal(proposal) => {
                     let state = Arc::make_mut(&mut self.state);
-                    let (outcome, notices) = machine::apply(state, &proposal);
+                    let size = configuration_bytes(&proposal.command);
+                    let (outcome, notices) =
+                        run_sized(&*self.executor, size, || machine::apply(state, &proposal));
                     if !notices.is_empty() {
                         let with_revision = |draft: Draft| draft.at_revision(state.revision);
                         self.sink.deliver(
@@ -190,12 +199,13 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for MachineStore<R> {
             sink: Arc::clone(&self.sink),
             disk: Arc::clone(&self.disk),
             newest: Arc::clone(&self.newest),
+            executor: Arc::clone(&self.executor),
         }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, state: SnapshotData) -> io::Result<()> {
         self.sealing.derive_keys_from_state(&state);
-        write_snapshot(&self.disk, &self.newest, meta, &state).await?;
+        write_snapshot(&*self.executor, &self.disk, &self.newest, meta, &state).await?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.state = state;
@@ -217,6 +227,7 @@ pub(crate) struct SnapshotBuilder {
     sink: Arc<dyn NoticeSink>,
     disk: Arc<Disk>,
     newest: LatestSnapshot,
+    executor: Arc<dyn DiskExecutor>,
 }
 
 impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for SnapshotBuilder {
@@ -224,7 +235,7 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         self.sink.wait_until_durable().await;
-        write_snapshot(&self.disk, &self.newest, &self.meta, &self.state).await?;
+        write_snapshot(&*self.executor, &self.disk, &self.newest, &self.meta, &self.state).await?;
         Ok(Snapshot { meta: self.meta.clone(), snapshot: Arc::clone(&self.state) })
     }
 }
@@ -232,11 +243,15 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for SnapshotBuilder {
 /// Writes a snapshot unless an equal or newer one exists. If a snapshot from the leader is installed while a local one
 /// is being built, the local one must not restore a state whose subsequent log entries have been purged.
 async fn write_snapshot(
+    executor: &dyn DiskExecutor,
     disk: &Disk,
     newest: &LatestSnapshot,
     meta: &SnapshotMeta,
     state: &SnapshotData,
 ) -> io::Result<()> {
+    let document = StoredSnapshot { meta: meta.clone(), state: state.as_ref() };
+    let bytes =
+        run_sized(executor, state.declaration.len(), || record::encode(RecordName::Snapshot, &document));
     let written = {
         // Compare and queue under one lock, so that snapshots are queued in log order.
         let mut newest = newest.lock();
@@ -244,8 +259,7 @@ async fn write_snapshot(
             return Ok(());
         }
         *newest = Some((meta.clone(), Arc::clone(state)));
-        let document = StoredSnapshot { meta: meta.clone(), state: state.as_ref() };
-        disk.write(vec![Write::Single(RecordName::Snapshot, record::encode(RecordName::Snapshot, &document))])
+        disk.write(vec![Write::Single(RecordName::Snapshot, bytes)])
     };
     Ok(written.await?)
 }

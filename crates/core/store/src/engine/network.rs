@@ -4,6 +4,7 @@ use super::BoxFuture;
 use super::acknowledged::LOST_ENTRIES_REASON;
 use super::campaigns::CAMPAIGN_IN_PROGRESS_REASON;
 use super::keepalive::SessionKey;
+use super::learner_heartbeats::HeartbeatFilter;
 use super::lease_hooks::LeaseHooks;
 use super::log::LogStore;
 use super::message::{PeerReply, PeerRequest, PeerResponse, decode, encode};
@@ -37,6 +38,11 @@ pub trait Transport: Send + Sync + 'static {
         message: Vec<u8>,
         timeout: Duration,
     ) -> BoxFuture<Result<Vec<u8>, TransportError>>;
+
+    /// Whether learners need only every fourth Raft heartbeat.
+    fn allows_sparse_heartbeats(&self) -> bool {
+        false
+    }
 }
 
 /// An error that prevented the transport from returning a response.
@@ -109,7 +115,16 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Peers<R> {
 
     async fn new_client(&mut self, target: NodeId, _node: &()) -> Link<R> {
         let Self { transport, quorum, hooks, logs, audience, places } = self.clone();
-        Link { target, transport, quorum, hooks, logs, audience, places }
+        Link {
+            target,
+            transport,
+            quorum,
+            hooks,
+            logs,
+            audience,
+            places,
+            heartbeats: HeartbeatFilter::default(),
+        }
     }
 }
 
@@ -125,6 +140,7 @@ pub(crate) struct Link<R: AsyncRuntime> {
     hooks: Arc<dyn LeaseHooks>,
     logs: LogStore,
     audience: SealingPolicy<R>,
+    heartbeats: HeartbeatFilter,
     /// Computes the responses of a passive tiebreaker.
     places: Arc<PlaceVoter<R>>,
 }
@@ -235,6 +251,14 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
             self.audience.sealing.seal_entries(&mut request.entries).map_err(network_error)?;
         }
         let (term, before) = (request.vote.leader_id.term, request.prev_log_id);
+        let content = (term, before, request.leader_commit);
+        let is_sparse = is_heartbeat
+            && self.quorum.is_learner(self.target)
+            && !self.quorum.keepalives.is_quiescent()
+            && self.transport.allows_sparse_heartbeats();
+        if is_sparse && self.heartbeats.should_omit(content) {
+            return Err(network_error("the heartbeat was omitted"));
+        }
         let acknowledged = self.logs.acknowledged.peer_last_entry(self.target, term);
         let offer = is_heartbeat.then(|| self.quorum.keepalives.offer_key(term, self.target)).flatten();
         let (message, sent) =
@@ -245,6 +269,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         let PeerReply::Append(reply) = response.reply else { return Err(unexpected_response()) };
         if let Some(offer) = offer.filter(|_| response.accepts_keepalives) {
             self.quorum.keepalives.record_acceptance(&offer);
+        }
+        if is_sparse && matches!(reply, AppendEntriesResponse::Success) {
+            self.heartbeats.record_success(content);
         }
         self.track_peer_position(term, before, acknowledged, sent, &reply);
         match reply {

@@ -79,6 +79,12 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
         let _ = self.metrics.set(metrics);
     }
 
+    pub(crate) fn is_learner(&self, id: NodeId) -> bool {
+        self.metrics.get().is_some_and(|metrics| {
+            metrics.borrow_watched().membership_config.voter_ids().all(|voter| voter != id)
+        })
+    }
+
     /// Returns whether this leader needs the vote of the passive tiebreaker `place`. It does not while the other
     /// responsive voters form a majority without it and entries are being committed.
     pub(crate) fn needs_tiebreaker(&self, place: NodeId) -> bool {

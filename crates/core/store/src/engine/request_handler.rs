@@ -2,6 +2,7 @@
 
 use super::acknowledged::LOST_ENTRIES_REASON;
 use super::campaigns::{CAMPAIGN_IN_PROGRESS_REASON, UNREACHABLE_CANDIDATE_REASON};
+use super::executor::run_sized;
 use super::handle::Engine;
 use super::message::{PeerReply, PeerRequest, PeerResponse, RefusedMessage, decode, encode};
 use super::quorum::ELECTIONS_DEFERRED_REASON;
@@ -18,6 +19,9 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use std::pin::pin;
 use std::time::Duration;
 
+/// The JSON of a configuration is at least this many times as long as its text.
+const JSON_PER_TEXT: usize = 4;
+
 impl<R: AsyncRuntime> Engine<R> {
     /// Decodes a request, and verifies that it names `from` as its sender and is internally consistent.
     fn decode_request(from: NodeId, message: &[u8]) -> Result<PeerRequest<R>, RefusedMessage> {
@@ -29,6 +33,14 @@ impl<R: AsyncRuntime> Engine<R> {
         if !request.is_consistent() {
             return Err(RefusedMessage::Inconsistent(from));
         }
+        if let PeerRequest::Append { request, .. } = &request {
+            // Otherwise openraft's main task would encode the entries for the log, and delay the heartbeats.
+            for entry in &request.entries {
+                if let openraft::EntryPayload::Normal(proposal) = &entry.payload {
+                    proposal.to_json();
+                }
+            }
+        }
         Ok(request)
     }
 
@@ -37,7 +49,10 @@ impl<R: AsyncRuntime> Engine<R> {
     /// # Errors
     /// [`RefusedMessage`] if the message was rejected without being processed.
     pub async fn handle(&self, from: NodeId, message: &[u8]) -> Result<Vec<u8>, RefusedMessage> {
-        let request = self.unseal_request(Self::decode_request(from, message)?)?;
+        let request = run_sized(&*self.0.executor, message.len() / JSON_PER_TEXT, || {
+            Self::decode_request(from, message)
+        })?;
+        let request = self.unseal_request(request)?;
         let raft = &self.0.raft;
         let leader_term = request.leader_term();
         if let Some(reason) = self.rejection_reason(&request) {

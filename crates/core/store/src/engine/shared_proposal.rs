@@ -15,6 +15,13 @@ pub(crate) struct SharedProposal {
     json: Arc<OnceLock<Box<RawValue>>>,
 }
 
+impl SharedProposal {
+    /// The encoding, which is computed by the first call.
+    pub(crate) fn to_json(&self) -> &RawValue {
+        self.json.get_or_init(|| to_raw_value(&self.proposal).expect("stored types are JSON"))
+    }
+}
+
 impl From<Proposal> for SharedProposal {
     fn from(proposal: Proposal) -> Self {
         Self { proposal: Arc::new(proposal), json: Arc::default() }
@@ -38,8 +45,7 @@ impl DerefMut for SharedProposal {
 
 impl Serialize for SharedProposal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let encode = || to_raw_value(&self.proposal).expect("stored types are JSON");
-        self.json.get_or_init(encode).serialize(serializer)
+        self.to_json().serialize(serializer)
     }
 }
 

@@ -107,7 +107,7 @@ pub(crate) enum Command {
     /// Permanently remove a node from the cluster
     ///
     /// An evicted node can neither vote nor run groups, and its certificate is permanently rejected. To rejoin, it
-    /// needs an empty data directory and a new join token.
+    /// needs a new join token; `steadfast join` moves its old files aside.
     Evict {
         /// Node name
         #[arg(value_name = "NODE")]

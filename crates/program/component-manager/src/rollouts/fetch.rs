@@ -3,7 +3,7 @@
 use super::{open_store, retention};
 use crate::{Node, peer_endpoints};
 use bytes::Bytes;
-use file_store::Store;
+use file_store::{Store, StoreError};
 use model::{ContentHash, NodeId};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
@@ -84,18 +84,27 @@ impl Read for RemoteReader {
     }
 }
 
+/// The reason why a node cannot serve a chunk.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadChunkError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Read(#[from] io::Error),
+}
+
 /// Reads one chunk of a file that this node retains or is about to retain. The chunk is empty at the end of the file.
-pub fn read_chunk(node: &Node, request: &ChunkRequest) -> Result<Vec<u8>, String> {
-    let store = open_store(node).map_err(|error| error.to_string())?;
+pub fn read_chunk(node: &Node, request: &ChunkRequest) -> Result<Vec<u8>, ReadChunkError> {
+    let store = open_store(node)?;
     retention::copy_now(node, &store, &request.content);
-    let file = store.open_file(&request.content).map_err(|error| error.to_string())?;
+    let file = store.open_file(&request.content)?;
     let (mut chunk, mut length) = (vec![0; CHUNK_BYTES], 0);
     while length < CHUNK_BYTES {
         match file.read_at(&mut chunk[length..], request.offset + length as u64) {
             Ok(0) => break,
             Ok(read) => length += read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.into()),
         }
     }
     chunk.truncate(length);

@@ -6,7 +6,7 @@
 
 use super::{fetch, open_store, package_files};
 use crate::{Node, peer_endpoints};
-use file_store::EntryContent;
+use file_store::{EntryContent, StoreError};
 use model::stored::{BundledPackage, PackageScheme, PackageVersion, RolloutPurpose};
 use model::{ContentHash, RolloutId};
 use packages::archive::{Archive, file_name};
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The interval between checks for a bundle rollout.
@@ -36,6 +36,33 @@ pub struct Provision {
     pub schemes: BTreeSet<PackageScheme>,
 }
 
+/// The reason why a node cannot obtain a [`Provision`].
+#[derive(Debug, thiserror::Error)]
+pub enum ProvisionError {
+    /// The node cannot install packages in one of the formats.
+    #[error("{0}")]
+    UnsupportedFormat(String),
+    /// A file could not be fetched.
+    #[error("{0}")]
+    File(String),
+    #[error("could not fetch package {package}: {why}")]
+    Package { package: String, why: String },
+    /// The task that stores a package did not finish.
+    #[error("{0}")]
+    Interrupted(String),
+}
+
+/// The reason why a node cannot offer a package file to other nodes.
+#[derive(Debug, thiserror::Error)]
+pub enum SharePackageError {
+    #[error("the package file is not stored")]
+    NotStored,
+    #[error("{}: {why}", path.display())]
+    File { path: PathBuf, why: String },
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
 /// Checks that this node can install packages in these formats.
 ///
 /// # Errors
@@ -54,33 +81,38 @@ pub(crate) fn check_package_managers(schemes: impl IntoIterator<Item = PackageSc
 }
 
 /// Fetches missing files and packages, and retains the packages together with the validated ones.
-pub async fn provide(node: &Node, provision: &Provision) -> Result<(), String> {
+pub async fn provide(node: &Node, provision: &Provision) -> Result<(), ProvisionError> {
     check_package_managers(
         provision.schemes.iter().copied().chain(provision.packages.iter().map(|package| package.scheme)),
-    )?;
+    )
+    .map_err(ProvisionError::UnsupportedFormat)?;
     for content in &provision.contents {
-        fetch::fetch_content(node, *content).await?;
+        fetch::fetch_content(node, *content).await.map_err(ProvisionError::File)?;
     }
     for package in &provision.packages {
-        let lacking = |why| format!("could not fetch package {} {}: {why}", package.name, package.version);
+        let lacking =
+            |why| ProvisionError::Package { package: format!("{} {}", package.name, package.version), why };
         fetch::fetch_content(node, package.blake3).await.map_err(lacking)?;
         let (here, bundled) = (node.clone(), package.clone());
         let stored = scheduling::run_at_normal_priority(move || save_bundled_package(&here, &bundled)).await;
-        stored.map_err(|error| error.to_string())?.map_err(lacking)?;
+        stored.map_err(|error| ProvisionError::Interrupted(error.to_string()))?.map_err(lacking)?;
     }
     Ok(())
 }
 
 /// Adds a retained package file to the file store, so that other nodes can fetch it. Returns its content hash.
-pub fn share_package(node: &Node, requested: &PackageVersion) -> Result<ContentHash, String> {
-    let path = package_files::file_of(node.dir.path(), requested).ok_or("the package file is not stored")?;
-    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+pub fn share_package(node: &Node, requested: &PackageVersion) -> Result<ContentHash, SharePackageError> {
+    let path = package_files::file_of(node.dir.path(), requested).ok_or(SharePackageError::NotStored)?;
+    let with_path = |error: &dyn std::fmt::Display| SharePackageError::File {
+        path: path.clone(),
+        why: error.to_string(),
+    };
     let EntryContent::File(hash) =
         file_store::read_path_state(&path).map_err(|error| with_path(&error))?.content
     else {
         return Err(with_path(&"not a regular file"));
     };
-    let store = open_store(node).map_err(|error| error.to_string())?;
+    let store = open_store(node)?;
     if !store.has(&hash) {
         let mut file = File::open(&path).map_err(|error| with_path(&error))?;
         store.put(&hash, &mut file).map_err(|error| with_path(&error))?;
@@ -96,7 +128,9 @@ pub(super) async fn fetch_package(node: &Node, package: &PackageVersion) -> Resu
             Ok(blake3) => {
                 let PackageVersion { name, version, scheme } = package.clone();
                 let packages = vec![BundledPackage { name, version, scheme, blake3 }];
-                return provide(node, &Provision { packages, ..Provision::default() }).await;
+                return provide(node, &Provision { packages, ..Provision::default() })
+                    .await
+                    .map_err(|error| error.to_string());
             }
             Err(error) => errors.push(format!("{}: {error}", other.name)),
         }

@@ -15,6 +15,21 @@ const PATH: &str = "/console/configuration/service";
 /// The virtual IP in the examples and their scripts.
 const EXAMPLE_ADDRESS: &str = "10.0.0.100";
 
+/// The reason why a submitted form cannot add its service.
+#[derive(Debug, thiserror::Error)]
+pub enum AddServiceError {
+    #[error("`{0}` is required")]
+    MissingField(String),
+    #[error("the form is incomplete")]
+    IncompleteForm,
+    #[error(transparent)]
+    InvalidName(#[from] model::names::ParseNameError),
+    #[error("group `{0}` already exists; choose another name")]
+    GroupExists(GroupName),
+    #[error(transparent)]
+    Syntax(#[from] edit::SyntaxError),
+}
+
 /// A service that a form can add.
 #[derive(Debug)]
 pub struct Service {
@@ -278,20 +293,22 @@ impl Service {
         text: &str,
         spec: &ClusterSpec,
         sent: &BTreeMap<String, String>,
-    ) -> Result<String, String> {
+    ) -> Result<String, AddServiceError> {
         let fields = self.form_fields(sent);
         if let Some(empty) = fields.iter().find(|field| field.is_required && field.value.trim().is_empty()) {
-            return Err(format!("`{}` is required", empty.key.trim_start_matches("parameters.")));
+            return Err(AddServiceError::MissingField(
+                empty.key.trim_start_matches("parameters.").to_owned(),
+            ));
         }
         let [name, address, settings @ ..] = &fields[..] else {
-            return Err("the form is incomplete".to_owned());
+            return Err(AddServiceError::IncompleteForm);
         };
-        let name = name.value.trim().parse::<GroupName>().map_err(|error| error.to_string())?.to_string();
+        let name = name.value.trim().parse::<GroupName>()?.to_string();
         let (example, address_group) = self.renamed_example(&name);
         if let Some(used) =
             spec.groups.iter().find(|group| [&*name, &*address_group].contains(&group.name.as_str()))
         {
-            return Err(format!("group `{}` already exists; choose another name", used.name));
+            return Err(AddServiceError::GroupExists(used.name.clone()));
         }
         let (mut added, resource) =
             (Document::parse(&example)?, edit::Section::Resource(&name, self.resource.1));
@@ -337,7 +354,10 @@ mod tests {
         let given =
             [("name", "new"), ("address", "192.0.2.7/25"), ("command", "/bin/a"), (NODE_LIST_KEY, "a  b")];
         let sent = given.iter().chain(values).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        Service::find(service).unwrap().add_to(FILE, &declaration::parse(FILE).unwrap().spec, &sent.collect())
+        Service::find(service)
+            .unwrap()
+            .add_to(FILE, &declaration::parse(FILE).unwrap().spec, &sent.collect())
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -8,18 +8,18 @@ use api_server::Connection;
 use axum::Router;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use model::Endpoint;
 use node_runtime::heartbeat;
-use node_runtime::heartbeat_sender::{HeartbeatSender, HeartbeatSocket, bind_socket};
+use node_runtime::heartbeat_sender::HeartbeatSender;
 use node_runtime::member::LocalMember;
 use node_runtime::rate_limit::SourceRateLimiter;
 use peer_network::member_directory::CertificateOwner;
+use peer_network::network::{Stream, StreamListener};
 use peer_network::tls;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -47,15 +47,15 @@ pub(crate) async fn run(Listener { node, heartbeats, sender, router, limiter }: 
     let endpoint = node.config.endpoints[index];
     let mut last_reported: Option<String> = None;
     loop {
-        let problem = match bind(endpoint).await {
-            Ok((tcp, udp)) => {
+        let problem = match node.config.platform.peer_network().bind_sockets(endpoint.0).await {
+            Ok((mut tcp, udp)) => {
                 if last_reported.take().is_some() {
                     node.log.raise(events::InterfaceServed { address: endpoint });
                 }
                 let udp = Arc::new(udp);
                 *sender.sockets[index].lock() = Some(udp.clone());
                 let problem = tokio::select! {
-                    problem = accept_connections(&node, &router, &limiter, &tcp) => problem,
+                    problem = accept_connections(&node, &router, &limiter, &mut tcp) => problem,
                     problem = heartbeat::receive_heartbeats(heartbeats.clone(), udp) => problem,
                 };
                 *sender.sockets[index].lock() = None;
@@ -71,15 +71,11 @@ pub(crate) async fn run(Listener { node, heartbeats, sender, router, limiter }: 
     }
 }
 
-async fn bind(endpoint: Endpoint) -> io::Result<(TcpListener, HeartbeatSocket)> {
-    Ok((TcpListener::bind(endpoint.0).await?, bind_socket(endpoint)?))
-}
-
 async fn accept_connections(
     node: &Arc<LocalMember>,
     router: &Router,
     limiter: &ConnectionLimiter,
-    listener: &TcpListener,
+    listener: &mut StreamListener,
 ) -> io::Error {
     let evictions = SourceRateLimiter::default();
     loop {
@@ -111,7 +107,7 @@ async fn accept_connections(
     }
 }
 
-async fn handshake(node: &Arc<LocalMember>, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+async fn handshake(node: &Arc<LocalMember>, stream: Stream) -> io::Result<TlsStream<Stream>> {
     let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
     let is_browser =
         start.client_hello().server_name().is_none_or(|name| !name.ends_with(".steadfast.internal"));
@@ -124,12 +120,14 @@ async fn handshake(node: &Arc<LocalMember>, stream: TcpStream) -> io::Result<Tls
 async fn serve_connection(
     node: Arc<LocalMember>,
     router: Router,
-    stream: TcpStream,
+    stream: Stream,
     from: SocketAddr,
     slot: Arc<ConnectionSlot>,
 ) {
-    let _ = stream.set_nodelay(true);
-    enable_keepalive(&stream);
+    let _ = stream.set_nodelay();
+    if let Stream::Kernel(tcp) = &stream {
+        enable_keepalive(tcp);
+    }
     let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(&node, stream)).await else {
         return;
     };

@@ -103,7 +103,7 @@ async fn sequence_numbers_continue_after_restart() {
     record.add(sample_plan("c", &["a"]));
     record.flush();
     *record.disk.lock() = Err("closed".to_owned());
-    assert!(record.latest(1).unwrap_err().contains("closed"));
+    assert!(record.latest(1).unwrap_err().to_string().contains("closed"));
     drop(record);
     let record = fixture.open(SMALL);
     record.add(sample_plan("c", &["a"]));

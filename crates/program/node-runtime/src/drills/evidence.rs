@@ -4,7 +4,7 @@ use api::{Alarm, Evidence, EvidenceBasis};
 use execution::Report;
 use execution::drill::ledger::is_possible_owner;
 use execution::drill::plan::check_drillable;
-use execution::drill::{DRILL_PROTOCOL, Doubt, StandbyReport, Verdict, doubted_groups};
+use execution::drill::{DRILL_PROTOCOL, Doubt, StandbyReport, StandbyVerdict, doubted_groups};
 use model::NodeId;
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
@@ -57,13 +57,13 @@ fn evidence_of(state: &ClusterState, report: &Report, group: &GroupSpec) -> Opti
                 only_static("drills begin with `steadfast cluster upgrade`")
             }
             (None, _) => only_static("the first drill is pending"),
-            (Some((Verdict::Passed, _)), _) => (EvidenceBasis::Drill, String::new()),
-            (Some((Verdict::Partial, reason)), _) => (EvidenceBasis::PartialDrill, reason.clone()),
-            (Some((Verdict::Failed, reason)), _) => (EvidenceBasis::FailedDrill, reason.clone()),
-            (Some((Verdict::Inconclusive, reason)), _) => {
+            (Some((StandbyVerdict::Passed, _)), _) => (EvidenceBasis::Drill, String::new()),
+            (Some((StandbyVerdict::Partial, reason)), _) => (EvidenceBasis::PartialDrill, reason.clone()),
+            (Some((StandbyVerdict::Failed, reason)), _) => (EvidenceBasis::FailedDrill, reason.clone()),
+            (Some((StandbyVerdict::Inconclusive, reason)), _) => {
                 only_static(&format!("the drill is inconclusive: {reason}"))
             }
-            (Some((Verdict::Outdated, _)), _) => {
+            (Some((StandbyVerdict::Outdated, _)), _) => {
                 only_static("files have changed, and the next drill is pending")
             }
         };

@@ -9,7 +9,7 @@ use drill::DrillError;
 use execution::drill::ledger::Completed;
 use execution::drill::plan::{Undrillable, definition_hash, plan_drill, with_timeout_limit};
 use execution::drill::verdict::{Comparison, FailedDrill, Progress, quote_error};
-use execution::drill::{Finding, Verdict};
+use execution::drill::{Finding, StandbyVerdict};
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
 use model::{GroupName, NodeId};
@@ -138,18 +138,19 @@ pub async fn examine_now(drills: &Arc<Drills>, request: ExaminationRequest) -> O
             finding.reason = format!("{}accepted: {reason}", others.unwrap_or_default());
             node.log.raise(events::StandbyCheckAccepted { group, reason, by });
         }
-        (Some(reason), None) if finding.verdict != Verdict::Failed => {
-            (finding.verdict, finding.reason) = (Verdict::Failed, format!("a static check failed: {reason}"));
+        (Some(reason), None) if finding.verdict != StandbyVerdict::Failed => {
+            (finding.verdict, finding.reason) =
+                (StandbyVerdict::Failed, format!("a static check failed: {reason}"));
             if !was_reported {
                 node.log.raise(events::StandbyCheckFailed { group, reason });
             }
         }
         _ => {}
     }
-    if finding.verdict != Verdict::Failed
+    if finding.verdict != StandbyVerdict::Failed
         && let Some(reason) = find_wrong_image(node, &request.group)
     {
-        (finding.verdict, finding.reason) = (Verdict::Failed, reason);
+        (finding.verdict, finding.reason) = (StandbyVerdict::Failed, reason);
     }
     Some(examination)
 }
@@ -166,7 +167,9 @@ fn find_wrong_image(node: &LocalMember, group: &GroupName) -> Option<String> {
 pub(super) async fn examine(drills: &Arc<Drills>, group: &GroupSpec, urgency: Urgency) -> Examination {
     let plan = match local_plan(drills, &drills.node.runtime_state(), group) {
         Ok(plan) => plan,
-        Err(refusal) => return Examination::new(Verdict::Inconclusive, refusal.to_string(), String::new()),
+        Err(refusal) => {
+            return Examination::new(StandbyVerdict::Inconclusive, refusal.to_string(), String::new());
+        }
     };
     let is_slow = open_books(drills).await.ledger.history_of(group).is_some_and(|history| history.is_slow);
     let short = with_timeout_limit(plan.clone(), if is_slow { u64::MAX } else { FIRST_ATTEMPT_MS });
@@ -179,7 +182,7 @@ pub(super) async fn examine(drills: &Arc<Drills>, group: &GroupSpec, urgency: Ur
     };
     // If the service starts quickly elsewhere, the alarm does not wait for the whole timeout.
     let early = drill.judge(first, QUICK_CONTROL_MS).await;
-    let early = match early.as_ref().is_some_and(|(it, _)| it.finding.verdict == Verdict::Failed) {
+    let early = match early.as_ref().is_some_and(|(it, _)| it.finding.verdict == StandbyVerdict::Failed) {
         true => Some(drill.record(early).await),
         false => None,
     };
@@ -203,7 +206,7 @@ pub(super) async fn examine(drills: &Arc<Drills>, group: &GroupSpec, urgency: Ur
 }
 
 impl Examination {
-    fn new(verdict: Verdict, reason: String, output: String) -> Self {
+    fn new(verdict: StandbyVerdict, reason: String, output: String) -> Self {
         Self { finding: Finding { verdict, at: clock::wall(), reason }, output }
     }
 }
@@ -228,15 +231,15 @@ impl Drill<'_> {
             Err(DrillError::Interrupted) => return None,
             Err(error) => {
                 return Some((
-                    Examination::new(Verdict::Inconclusive, error.to_string(), String::new()),
+                    Examination::new(StandbyVerdict::Inconclusive, error.to_string(), String::new()),
                     None,
                 ));
             }
         };
         let progress = Progress::of(self.plan, &result);
         let (verdict, reason) = match (&result.hidden_obstacle, &result.failure) {
-            (Some(obstacle), _) => (Verdict::Failed, obstacle.clone()),
-            (None, None) => (Verdict::Passed, String::new()),
+            (Some(obstacle), _) => (StandbyVerdict::Failed, obstacle.clone()),
+            (None, None) => (StandbyVerdict::Passed, String::new()),
             (None, Some(_)) => {
                 let comparison = self.compare(progress, &result, control_ms).await;
                 let error =
@@ -251,14 +254,14 @@ impl Drill<'_> {
     async fn record(self, judged: Judged) -> Examination {
         let Self { drills, group, plan, .. } = self;
         // An update that began during the drill may have caused its failure.
-        let has_failed = judged.as_ref().is_some_and(|(it, _)| it.finding.verdict == Verdict::Failed);
+        let has_failed = judged.as_ref().is_some_and(|(it, _)| it.finding.verdict == StandbyVerdict::Failed);
         let is_void =
             has_failed && self.urgency == Urgency::Background && super::is_being_changed(drills).await;
         let mut books = open_books(drills).await;
         let Some((examination, completed)) = judged.filter(|_| !is_void) else {
             books.ledger.postpone(clock::moment(), &group.name);
             return Examination::new(
-                Verdict::Inconclusive,
+                StandbyVerdict::Inconclusive,
                 DrillError::Interrupted.to_string(),
                 String::new(),
             );
@@ -317,13 +320,20 @@ fn without_middle(reason: &str) -> String {
     }
 }
 
-fn log_transition(node: &LocalMember, group: &GroupName, previous: Option<Verdict>, finding: &Finding) {
+fn log_transition(
+    node: &LocalMember,
+    group: &GroupName,
+    previous: Option<StandbyVerdict>,
+    finding: &Finding,
+) {
     let group = node.state().runtime_names.configured_group(group).clone();
-    match (previous == Some(Verdict::Failed), finding.verdict) {
-        (false, Verdict::Failed) => {
+    match (previous == Some(StandbyVerdict::Failed), finding.verdict) {
+        (false, StandbyVerdict::Failed) => {
             node.log.raise(events::DrillFailed { group, reason: without_middle(&finding.reason) });
         }
-        (true, Verdict::Passed | Verdict::Partial) => node.log.raise(events::DrillPassedAgain { group }),
+        (true, StandbyVerdict::Passed | StandbyVerdict::Partial) => {
+            node.log.raise(events::DrillPassedAgain { group });
+        }
         _ => {}
     }
 }

@@ -15,6 +15,9 @@ pub(super) async fn run_drill(
     mut plan: DrillPlan,
     urgency: Urgency,
 ) -> Result<DrillResult, DrillError> {
+    if !drills.node.config.platform.owns_machine() {
+        return Err(DrillError::Isolation("it shares its process with other nodes".to_owned()));
+    }
     let _request = (urgency == Urgency::Requested).then(|| Claim::new(&drills.turns, |it| &mut it.requests));
     for step in &mut plan.steps {
         if let DrillStep::Resource { instance, .. } = step {

@@ -17,6 +17,7 @@ use model::{Endpoint, RequestId, Timestamp};
 use node_data::clock;
 use peer_network::links::source_address_for;
 use peer_network::member_directory::members_of;
+use peer_network::network::Network;
 use peer_network::tls::authority::{self, CertificateAndKey, SigningRequest};
 use peer_network::tls::verify::{self, Pin};
 use peer_network::tls::{self, connect, secret_hash};
@@ -58,7 +59,7 @@ pub async fn admit(
         let text = "a witness cannot join until all nodes of the cluster are upgraded";
         return Err(Problem::new(ProblemKind::Conflict, text).next("on a member: steadfast cluster upgrade"));
     }
-    warnings.extend(virtual_ip_warnings(&state, &request));
+    warnings.extend(virtual_ip_warnings(&state, &request).into_iter().chain(size_warning(&state, &request)));
     let ca = CertificateAndKey { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() };
     let tls_error = |error: tls::TlsError| internal("cannot issue a certificate", &error);
     let certificate = authority::issue_node(&ca, &request.node, &csr, request.witness.then_some(cluster.id))
@@ -161,7 +162,9 @@ async fn check_reachability(
     csr: &SigningRequest,
 ) -> Result<Vec<String>, Problem> {
     let own: Vec<IpAddr> = bootstrap.node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
-    let attempts = request.endpoints.iter().map(|endpoint| call_back(&own, *endpoint, csr.public_key()));
+    let network = bootstrap.node.config.platform.peer_network();
+    let attempts =
+        request.endpoints.iter().map(|endpoint| call_back(&network, &own, *endpoint, csr.public_key()));
     let results = futures::future::join_all(attempts).await;
     let failures: Vec<String> =
         results.iter().filter_map(|result| result.as_ref().err().map(ToString::to_string)).collect();
@@ -190,10 +193,15 @@ enum CallBackError {
     Connect { endpoint: Endpoint, source: std::io::Error },
 }
 
-async fn call_back(own: &[IpAddr], endpoint: Endpoint, public_key: Vec<u8>) -> Result<(), CallBackError> {
+async fn call_back(
+    network: &Network,
+    own: &[IpAddr],
+    endpoint: Endpoint,
+    public_key: Vec<u8>,
+) -> Result<(), CallBackError> {
     let client = connect::pinned_config(Pin::PublicKey(public_key))?;
     let from = source_address_for(own, endpoint.0.ip());
-    connect::open(client, endpoint, tls::SERVER_NAME, from, CALLBACK_TIMEOUT)
+    connect::open(network, client, endpoint, tls::SERVER_NAME, from, CALLBACK_TIMEOUT)
         .await
         .map(drop)
         .map_err(|source| CallBackError::Connect { endpoint, source })
@@ -252,4 +260,9 @@ fn raise_rate_limited(bootstrap: &Bootstrap, from: SocketAddr, event: impl Into<
         drop(limiters);
         bootstrap.node.log.raise(event);
     }
+}
+
+fn size_warning(state: &ClusterState, request: &JoinRequest) -> Option<String> {
+    let (nodes, tested) = (state.nodes.len() + usize::from(!request.witness), declaration::TESTED_NODES_MAX);
+    (nodes > tested).then(|| format!("the cluster now has {nodes} nodes; more than {tested} are untested"))
 }

@@ -95,17 +95,19 @@ async fn send_request(
         software: SoftwareVersion::current(),
         witness: false,
     };
-    admission::send_join_request(address, token, &request).await.map_err(|error| {
-        match &error {
-            AdmissionError::ForeignCluster(_) => {
-                node.log.raise(events::JoinTokenForeign { address, token: token.id });
+    admission::send_join_request(&node.config.platform.peer_network(), address, token, &request)
+        .await
+        .map_err(|error| {
+            match &error {
+                AdmissionError::ForeignCluster(_) => {
+                    node.log.raise(events::JoinTokenForeign { address, token: token.id });
+                }
+                other => {
+                    node.log.raise(events::JoinFailed { address, problem: other.to_string() });
+                }
             }
-            other => {
-                node.log.raise(events::JoinFailed { address, problem: other.to_string() });
-            }
-        }
-        admission_problem(error, address)
-    })
+            admission_problem(error, address)
+        })
 }
 
 /// Converts a failed join into the problem that is shown to the administrator, with the next command.

@@ -1,4 +1,4 @@
-//! Finds the lost and the surviving nodes of `quorum force`, and compares the logs of the survivors.
+//! Compares the logs of the nodes that survive `quorum force`, and explains a wrong list of lost nodes.
 //!
 //! `membership::force` has the rules.
 
@@ -6,6 +6,7 @@ use super::QuorumForcing;
 use crate::member::LocalMember;
 use crate::peer_endpoints;
 use api::{Problem, ProblemKind};
+use membership::force::procedure::{LostListError, OtherNodes};
 use membership::force::{self, ForceQuorumError, Survivor};
 use model::{NodeId, NodeName};
 use std::time::Duration;
@@ -13,13 +14,6 @@ use store::engine::LogSummary;
 
 /// The timeout for a survivor's response.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The other nodes of the cluster.
-#[derive(Debug)]
-pub(super) struct OtherNodes {
-    pub(super) lost: Vec<(NodeId, NodeName)>,
-    pub(super) survivors: Vec<(NodeId, NodeName)>,
-}
 
 fn conflict_problem(text: impl Into<String>) -> Problem {
     Problem::new(ProblemKind::Conflict, text)
@@ -30,75 +24,67 @@ pub(super) fn comma_separated(nodes: &[(NodeId, NodeName)]) -> String {
     nodes.iter().map(|(_, name)| name.as_str()).collect::<Vec<_>>().join(",")
 }
 
-impl OtherNodes {
-    /// Partitions the other nodes into lost nodes and survivors. `named` must be exactly those that are not up.
-    pub(super) fn partition(
-        others: Vec<(NodeId, NodeName)>,
-        is_up: impl Fn(NodeId) -> bool,
-        named: &[String],
-    ) -> Result<Self, Problem> {
-        let (survivors, lost): (Vec<_>, Vec<_>) = others.into_iter().partition(|(id, _)| is_up(*id));
-        let is_among = |nodes: &[(NodeId, NodeName)], name: &str| {
-            nodes.iter().any(|(_, member)| member.as_str() == name)
-        };
-        if let Some(up) = named.iter().find(|name| is_among(&survivors, name)) {
-            return Err(conflict_problem(format!("node {up} is not lost: it is up")).next("steadfast status"));
+pub(super) fn lost_list_problem(nodes: &OtherNodes, error: LostListError) -> Problem {
+    let lost = comma_separated(&nodes.lost);
+    let command = format!("steadfast quorum force --lost {lost}");
+    match error {
+        LostListError::NodeIsUp(up) => {
+            conflict_problem(format!("node {up} is not lost: it is up")).next("steadfast status")
         }
-        if lost.is_empty() && !survivors.is_empty() {
-            return Err(conflict_problem("no node is lost: all nodes are up").next("steadfast status"));
+        LostListError::AllNodesAreUp => {
+            conflict_problem("no node is lost: all nodes are up").next("steadfast status")
         }
-        let command = format!("steadfast quorum force --lost {}", comma_separated(&lost));
-        if let Some(unknown) = named.iter().find(|name| !is_among(&lost, name)) {
+        LostListError::UnknownNode(unknown) => {
             let text = format!("`{unknown}` is not another node of this cluster; do not list witnesses");
-            return Err(conflict_problem(text).next(command.trim_end_matches(" --lost ")));
+            conflict_problem(text).next(command.trim_end_matches(" --lost "))
         }
-        if lost.iter().any(|(_, name)| !named.iter().any(|listed| listed == name.as_str())) {
+        LostListError::Incomplete => {
             let text = format!(
-                "forcing quorum evicts the unreachable nodes ({}) and discards changes that only they have. Start \
-                 those that survive, and list each node that is permanently lost and powered off in --lost",
-                comma_separated(&lost)
+                "forcing quorum evicts the unreachable nodes ({lost}) and discards changes that only they have. Start \
+                 those that survive, and list each node that is permanently lost and powered off in --lost"
             );
-            return Err(conflict_problem(text).next(command));
+            conflict_problem(text).next(command)
         }
-        Ok(Self { lost, survivors })
     }
+}
 
-    /// Checks that quorum may be forced on this node. The caller holds `Bootstrap::lock` until the database is
-    /// rewritten. `witness` is a tiebreaker that may still vote.
-    pub(super) async fn check_survivors(
-        &self,
-        node: &LocalMember,
-        witness: Option<NodeId>,
-    ) -> Result<(), Problem> {
-        let lost: Vec<NodeId> = self.lost.iter().map(|(id, _)| *id).collect();
-        let mut others = Vec::new();
-        for (id, name) in &self.survivors {
-            let summary = node.call(*id, peer_endpoints::LOG_SUMMARY, &lost, QUERY_TIMEOUT).await.map_err(|error| {
-                let text = format!("quorum was not forced because the log of {name} cannot be compared: {error}");
-                conflict_problem(text).next(format!(
-                    "on {name}: steadfast status. If {name} runs an older release, upgrade and restart it. To continue \
-                     without it, power it off and add it to --lost"
-                ))
-            })?;
-            others.push(survivor(*id, summary));
-        }
-        let own = survivor(node.member_id()?, own_summary(node)?);
-        force::check(&own, &others, witness).map_err(|refusal| match refusal {
-            ForceQuorumError::NewerLog(id) => {
-                let name = node.members.name(id);
-                conflict_problem(format!("quorum was not forced: {name} has changes that this node lacks"))
-                    .next(format!("run the same command on {name}"))
-            }
-            ForceQuorumError::CouldBeElected(id) => {
-                let name = node.members.name(id);
-                conflict_problem(format!("quorum was not forced: {name} could be elected without this node (split brain)"))
-                    .next(format!(
-                        "start the witness if there is one, and wait for the election. If there is still no quorum, \
-                         run the same command on {name}, or power off {name} and add it to --lost"
-                    ))
-            }
-        })
+/// Checks that quorum may be forced on this node. The caller holds `Bootstrap::lock` until the database is
+/// rewritten. `witness` is a tiebreaker that may still vote.
+pub(super) async fn check_survivors(
+    node: &LocalMember,
+    nodes: &OtherNodes,
+    witness: Option<NodeId>,
+) -> Result<(), Problem> {
+    let lost = nodes.lost_ids();
+    let mut others = Vec::new();
+    for (id, name) in &nodes.survivors {
+        let summary = node.call(*id, peer_endpoints::LOG_SUMMARY, &lost, QUERY_TIMEOUT).await.map_err(|error| {
+            let text = format!("quorum was not forced because the log of {name} cannot be compared: {error}");
+            conflict_problem(text).next(format!(
+                "on {name}: steadfast status. If {name} runs an older release, upgrade and restart it. To continue \
+                 without it, power it off and add it to --lost"
+            ))
+        })?;
+        others.push(survivor(*id, summary));
     }
+    let own = survivor(node.member_id()?, own_summary(node)?);
+    force::check(&own, &others, witness).map_err(|refusal| match refusal {
+        ForceQuorumError::NewerLog(id) => {
+            let name = node.members.name(id);
+            conflict_problem(format!("quorum was not forced: {name} has changes that this node lacks"))
+                .next(format!("run the same command on {name}"))
+        }
+        ForceQuorumError::CouldBeElected(id) => {
+            let name = node.members.name(id);
+            conflict_problem(format!(
+                "quorum was not forced: {name} could be elected without this node (split brain)"
+            ))
+            .next(format!(
+                "start the witness if there is one, and wait for the election. If there is still no quorum, \
+                     run the same command on {name}, or power off {name} and add it to --lost"
+            ))
+        }
+    })
 }
 
 fn survivor(id: NodeId, LogSummary { last_entry, voters }: LogSummary) -> Survivor {
@@ -141,7 +127,9 @@ mod tests {
     fn divide(up: &[u64], named: &[&str]) -> Result<OtherNodes, Problem> {
         let others = (2..=4).map(|id| (NodeId(id), format!("n{id}").parse().unwrap())).collect();
         let named: Vec<String> = named.iter().map(ToString::to_string).collect();
-        OtherNodes::partition(others, |id| up.contains(&id.0), &named)
+        let nodes = OtherNodes::new(others, |id| up.contains(&id.0));
+        nodes.check_lost_list(&named).map_err(|error| lost_list_problem(&nodes, error))?;
+        Ok(nodes)
     }
 
     #[test]

@@ -90,6 +90,7 @@ async fn write_assignments(
     owners: Vec<(RequestKey, NewOwner)>,
 ) -> Vec<(RequestKey, StepResult)> {
     if owners.len() > 1 {
+        let _permit = executor.assignment_permits.acquire().await;
         let all = owners.iter().map(|(_, owner)| owner.clone()).collect();
         let result = write(executor, Command::OwnAll { owners: all }).await;
         if !matches!(result, StepResult::Refused) {

@@ -15,7 +15,11 @@ use std::sync::Arc;
 /// instead of sent.
 pub fn on_heartbeat(leases: &Arc<Leases>, has_keepalive: bool) -> Option<LeaseRequest> {
     let (lease, clock) = (leases.node.timers().lease, now());
-    let request = with_runner(&leases.running, |runner| member::on_heartbeat(runner, clock, lease))??;
+    let request = with_runner(&leases.running, |runner| match runner.lease_remaining(clock) > lease {
+        // The lease is that of a slower profile, but the leader already expects requests at the rate of the current one.
+        true => Some(runner.on_heartbeat(clock)),
+        false => member::on_heartbeat(runner, clock, lease),
+    })??;
     let report_acknowledged = *leases.running.report_acknowledged.lock();
     if has_keepalive && member::may_renew_by_keepalive(clock.boot, report_acknowledged) {
         return Some(request);

@@ -52,8 +52,10 @@ impl LocalMember {
         let needed = if votes == 0 { 0 } else { votes / 2 + 1 };
         let present = votes - missing.len();
         // An isolated leader still considers itself the leader, so check how long ago a majority responded to it, or
-        // how long ago this node heard from it.
-        let has_recent_quorum = raft_status.has_quorum_within(self.timers().election_max * 2);
+        // how long ago this node heard from it. The learners of a large cluster hear from it less often.
+        let is_sparse = !raft_status.voters.contains(&own) && self.is_in_large_cluster();
+        let has_recent_quorum =
+            raft_status.has_quorum_within(self.timers().election_max * if is_sparse { 4 } else { 2 });
         let leader = raft_status.leader.filter(|_| has_recent_quorum);
         let has = leader.is_some() && present >= needed;
         Quorum { has, votes, needed, present, missing, leader: leader.filter(|_| has) }

@@ -188,8 +188,9 @@ async fn sample_packets(outages: &Arc<OutageHistory>) -> Option<(Vec<IpAddr>, u6
 
 /// Whether the kernel of a node accepts or refuses a connection to the daemon's port.
 async fn machine_responds(node: &LocalMember, id: NodeId) -> bool {
+    let network = &node.config.platform.peer_network();
     let attempts = node.members.endpoints(id).into_iter().map(|endpoint| async move {
-        match tokio::time::timeout(MACHINE_PROBE_TIMEOUT, tokio::net::TcpStream::connect(endpoint.0)).await {
+        match tokio::time::timeout(MACHINE_PROBE_TIMEOUT, network.connect_to(endpoint.0, None)).await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
             Err(_) => false,

@@ -1,7 +1,7 @@
 //! Sends each node the observations that it lacks.
 //!
 //! A follower sends to the leader, and the leader to all nodes, over the connections that exist anyway. Without a
-//! leader, every node sends to all nodes that are up.
+//! leader, every node sends to all nodes that are up, except in a large cluster.
 
 use super::{OutageHistory, with_history};
 use crate::member::LocalMember;
@@ -61,6 +61,9 @@ pub(crate) async fn run(outages: Arc<OutageHistory>) {
 fn select_targets(node: &LocalMember) -> Vec<NodeId> {
     if !node.state().supports_protocol(3) {
         return Vec::new();
+    }
+    if let Some(hub) = hub_of_large_cluster(node).filter(|hub| Some(*hub) != node.id()) {
+        return vec![hub];
     }
     let up = node.other_nodes().into_iter().map(|other| other.id).filter(|id| node.is_up(*id));
     let (up, leader): (Vec<NodeId>, _) = (up.collect(), node.quorum().leader);
@@ -125,4 +128,12 @@ pub async fn receive_batch(outages: &Arc<OutageHistory>, body: Bytes) -> Result<
     merged.map_err(|why| {
         Problem::new(ProblemKind::BadRequest, format!("could not add the history batch: {why}"))
     })
+}
+
+/// The node that relays the history of a large cluster: the last known leader, or else the oldest node that is up.
+/// Connections between all nodes would take the CPU time that the election needs.
+fn hub_of_large_cluster(node: &LocalMember) -> Option<NodeId> {
+    let state = node.is_in_large_cluster().then(|| node.state())?;
+    let leader = node.leader().filter(|leader| state.nodes.contains_key(leader));
+    leader.into_iter().chain(state.nodes.keys().copied()).find(|id| node.is_up(*id))
 }

@@ -61,15 +61,3 @@ pub fn node_availabilities<'s>(
         .iter()
         .map(move |(id, record)| (*id, record, observed.node_availability(state, &reports, *id, record)))
 }
-
-/// The availability of one node.
-pub fn node_availability(
-    planning: &Planning,
-    state: &ClusterState,
-    has_quorum: bool,
-    id: NodeId,
-    record: &NodeRecord,
-) -> NodeAvailability {
-    let observed = Observations { has_quorum, ..current_observations(planning, state) };
-    observed.node_availability(state, &planning.leading.runtime_reports().0, id, record)
-}

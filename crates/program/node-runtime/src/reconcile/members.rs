@@ -1,10 +1,9 @@
-//! On the leader: reconciles the Raft membership with the members in the database, and chooses the voters.
+//! On the leader: reconciles the Raft membership with the members in the database, as [`LeaderView`] decides.
 
 use super::Reconciler;
 use crate::member::{LocalMember, NodeEngine};
 use crate::tiebreaker;
-use crate::vote_state::is_fence;
-use membership::voters::{self, Member, Tiebreaker};
+use membership::reconcile::{CHANGE_TIMEOUT, LeaderView, MemberStatus, MembershipStep};
 use model::stored::{Actor, ClusterState, Command, ProtocolRange, SoftwareVersion};
 use model::{NodeId, NodeName};
 use std::collections::BTreeSet;
@@ -14,9 +13,6 @@ use store::engine::{RaftStatus, Role};
 
 /// The poll interval. A join takes about three polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The timeout of one membership change.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reconciles the membership while this node is the leader. Never returns.
 pub(crate) async fn reconcile_members(reconciler: Arc<Reconciler>) {
@@ -41,39 +37,34 @@ async fn reconcile_once(
     state: &ClusterState,
 ) {
     let node = &reconciler.node;
-    let desired: BTreeSet<NodeId> = state.members().map(|(id, _)| id).collect();
-    let present: BTreeSet<NodeId> = raft_status.voters.union(&raft_status.learners).copied().collect();
-    if let Some(removed) = present.difference(&desired).next() {
-        log_failure("remove a node", engine.remove_member(*removed, CHANGE_TIMEOUT).await);
-        return;
-    }
-    if let Some(missing) = desired.difference(&present).next() {
-        log_failure("add a learner", engine.add_learner(*missing, CHANGE_TIMEOUT).await);
-        return;
-    }
-    let chosen = choose_voters(reconciler, raft_status, state);
-    if chosen != raft_status.voters || raft_status.changing {
-        if !tiebreaker::prepare_voter_change(node, engine, raft_status, state, &chosen).await {
-            return;
+    match next_step(reconciler, raft_status, state) {
+        MembershipStep::Remove(id) => {
+            log_failure("remove a node", engine.remove_member(id, CHANGE_TIMEOUT).await);
         }
-        let changed = engine.change_voters(chosen.clone(), CHANGE_TIMEOUT).await;
-        if changed.is_ok() {
-            raise_changes(node, &raft_status.voters, &chosen);
+        MembershipStep::AddLearner(id) => {
+            log_failure("add a learner", engine.add_learner(id, CHANGE_TIMEOUT).await);
         }
-        log_failure("change the voters", changed);
-        return;
-    }
-    for (id, record) in state.members() {
-        // The voters are final at this point, so a member that has caught up is confirmed even as a learner.
-        if !record.confirmed && node.is_up(id) && raft_status.is_caught_up(id) {
-            write_or_log(node, &record.name, Command::Confirm { node: id }).await;
-            if record.software != SoftwareVersion::current() {
-                let (theirs, ours) = (record.software.clone(), SoftwareVersion::current());
-                node.log.raise(events::VersionDiffers { node: record.name.clone(), theirs, ours });
+        MembershipStep::SetVoters(chosen) => {
+            if !tiebreaker::prepare_voter_change(node, engine, raft_status, state, &chosen).await {
+                return;
             }
+            let changed = engine.change_voters(chosen.clone(), CHANGE_TIMEOUT).await;
+            if changed.is_ok() {
+                raise_changes(node, &raft_status.voters, &chosen);
+            }
+            log_failure("change the voters", changed);
+        }
+        MembershipStep::Confirm(joined) => {
+            for (id, record) in joined {
+                write_or_log(node, &record.name, Command::Confirm { node: id }).await;
+                if record.software != SoftwareVersion::current() {
+                    let (theirs, ours) = (record.software.clone(), SoftwareVersion::current());
+                    node.log.raise(events::VersionDiffers { node: record.name.clone(), theirs, ours });
+                }
+            }
+            record_witness(reconciler, state).await;
         }
     }
-    record_witness(reconciler, state).await;
 }
 
 /// Updates the record of the witness, which does not write to the database itself.
@@ -104,51 +95,26 @@ async fn write_or_log(node: &LocalMember, about: &NodeName, command: Command) {
     }
 }
 
-fn choose_voters(
+fn next_step<'a>(
     reconciler: &Reconciler,
-    raft_status: &RaftStatus,
-    state: &ClusterState,
-) -> BTreeSet<NodeId> {
-    let is_available = |id: NodeId| {
-        reconciler.node.is_up(id)
-            && !reconciler.leading.is_unreachable(id)
-            && tiebreaker::is_responsive(&reconciler.node, raft_status, state, id)
+    raft_status: &'a RaftStatus,
+    state: &'a ClusterState,
+) -> MembershipStep<'a> {
+    let view = LeaderView {
+        state,
+        timers: reconciler.node.timers(),
+        leader: raft_status.node,
+        voters: &raft_status.voters,
+        learners: &raft_status.learners,
+        is_changing: raft_status.changing,
     };
-    let members: Vec<Member> = state
-        .members()
-        // An incomplete join must not turn a two-node cluster into a three-node cluster.
-        .filter(|(id, record)| {
-            record.confirmed
-                || raft_status.voters.contains(id)
-                || raft_status.is_caught_up(*id)
-                || state.witnesses.contains_key(id)
-        })
-        .map(|(id, record)| Member {
-            id,
-            domain: state.spec.failure_domain(&record.name).cloned(),
-            votes: raft_status.voters.contains(&id),
-            // A tiebreaker without a process has no log to catch up on.
-            ready: is_available(id) && (record.place.is_some() || raft_status.is_caught_up(id)),
-            // A node that is shutting down gives up its vote first.
-            up: is_available(id) && !reconciler.leading.is_leaving(id),
-            witness: state.witnesses.contains_key(&id),
-        })
-        .collect();
-    if state.supports_protocol(2) {
-        voters::choose(&members, raft_status.node, tiebreaker_kind(state))
-    } else {
-        voters::choose_for_first_protocol(&members)
-    }
-}
-
-fn tiebreaker_kind(state: &ClusterState) -> Tiebreaker {
-    match state.vote_place() {
-        // A protocol 2 leader would remove the vote again, even while the majority depends on it.
-        _ if !state.supports_protocol(3) => Tiebreaker::PairOnly,
-        Some((_, place)) if is_fence(place) => Tiebreaker::PairOnly,
-        Some(_) => Tiebreaker::Storage,
-        None => Tiebreaker::Witness,
-    }
+    view.next_step(&|id| MemberStatus {
+        is_up: reconciler.node.is_up(id),
+        is_unreachable: reconciler.leading.is_unreachable(id),
+        is_leaving: reconciler.leading.is_leaving(id),
+        is_caught_up: raft_status.is_caught_up(id),
+        response_age: raft_status.peers.get(&id).and_then(|peer| peer.response_age),
+    })
 }
 
 fn raise_changes(node: &LocalMember, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId>) {

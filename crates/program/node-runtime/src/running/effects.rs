@@ -13,11 +13,13 @@ use node_data::clock;
 use resource_api::{ResourceId, Verb};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
-/// The pause before each batch of deferred effects, in which the monitor executes the previous one.
-const BACKLOG_BATCH_DELAY: Duration = Duration::from_millis(5);
+/// The longest wait for the probes of one batch, so that slow agents do not hold up the others.
+const BATCH_WAIT_MAX: Duration = Duration::from_millis(50);
+
+const BATCH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Applies the effects that a large edit has deferred. Never returns.
 pub(crate) async fn drain_backlog(running: Arc<LocalResources>) {
@@ -25,10 +27,18 @@ pub(crate) async fn drain_backlog(running: Arc<LocalResources>) {
         while running.lock().backlog.is_empty() {
             running.has_backlog.notified().await;
         }
-        tokio::time::sleep(BACKLOG_BATCH_DELAY).await;
-        let mut inner = running.lock();
-        let batch = inner.backlog.next_batch();
-        apply_effects(&running, &mut inner, batch);
+        let began = Instant::now();
+        let earlier_calls = {
+            let mut inner = running.lock();
+            let (batch, calls) = (inner.backlog.next_batch(), inner.calls.len());
+            apply_effects(&running, &mut inner, batch);
+            calls
+        };
+        while running.lock().calls.len() > earlier_calls && began.elapsed() < BATCH_WAIT_MAX {
+            tokio::time::sleep(BATCH_POLL_INTERVAL).await;
+        }
+        // Probes run at real-time priority, and must leave time to the threads below it.
+        tokio::time::sleep(began.elapsed().min(BATCH_WAIT_MAX) / 4).await;
     }
 }
 
@@ -39,11 +49,11 @@ pub(super) fn apply_effects(running: &Arc<LocalResources>, inner: &mut Inner, mu
     loop {
         // Update the watchdog deadline first: groups that the effects open depend on it.
         running.watchdog.update_deadline(|| runner.watchdog_deadline(&inner.gates.capabilities()));
-        effects.extend(inner.backlog.admit(runner.take_effects()));
-        if effects.is_empty() {
+        let admitted = inner.backlog.admit(runner.take_effects());
+        if effects.is_empty() && admitted.is_empty() {
             break;
         }
-        for effect in effects.drain(..) {
+        for effect in effects.drain(..).chain(admitted) {
             apply_effect(running, runner, &mut inner.gates, &mut inner.calls, &mut renewed, effect);
         }
     }
@@ -78,7 +88,7 @@ fn apply_effect(
             }
         }
         Effect::UnregisterResource(id) => running.monitors.close(&id),
-        Effect::SaveStartNote(id, spec) => start_notes::write(&running.node, &id, spec),
+        Effect::SaveStartNote(id, spec) => start_notes::write(&running.node, &id, *spec),
         Effect::DeleteStartNote(id) => start_notes::remove(&running.node, &id),
         Effect::StrayAddress(id, address) => strays::report_stray_address(&running.node, id, address),
         Effect::SetHealthChecks(id, on) => running.monitors.watch(&id, on),
@@ -113,7 +123,9 @@ fn apply_effect(
             runner.on_gate_opened(now(), &ownership, opened);
         }
         Effect::ExtendDeadline { group, targets, addresses_up: up, until } => {
-            if let Some(enforcement) = gates.renew(&targets, &up, until) {
+            if !(targets.is_empty() && up.is_empty())
+                && let Some(enforcement) = gates.renew(&targets, &up, until)
+            {
                 runner.on_deadline_enforced(now(), &group, enforcement);
             }
             renewed.entry(until).or_default().push(group);
@@ -129,7 +141,7 @@ fn apply_effect(
         Effect::RemoveGates(targets) => gates.remove(&targets),
         Effect::Release(ownership) => release_ownership(running, ownership),
         Effect::RecordFailure(group, failure) => record_failure(running, group, failure),
-        Effect::Propose(command) => propose_once(&running.node, command),
+        Effect::Propose(command) => propose_once(&running.node, *command),
         Effect::Notify(notice) => raise_notice(&running.node, notice),
     }
 }

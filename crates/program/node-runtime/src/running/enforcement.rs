@@ -6,7 +6,7 @@ use execution::Runner;
 use execution::runner::{Enforcement, Enforcer, MonitorState};
 use model::{GroupName, Moment};
 use monitor_supervisor::Monitors;
-use resource_api::{Outcome, ResourceId, Verdict};
+use resource_api::{CallVerdict, Outcome, ResourceId};
 use std::sync::Arc;
 
 /// Passes on that the monitor stopped a group at `at`.
@@ -28,7 +28,7 @@ pub(super) fn deliver_outcome(
         if let Some(at) = running.monitors.expired_at(&id.group) {
             on_group_expired(runner, &id.group, at);
         }
-        if outcome.verdict == Verdict::NotRunning {
+        if outcome.verdict == CallVerdict::NotRunning {
             if let Some(address) =
                 runner.address_of(id).filter(|address| lifetimes.is_overdue(*address, clock.boot))
             {

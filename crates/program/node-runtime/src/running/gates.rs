@@ -10,6 +10,7 @@ use super::lifetimes::Lifetimes;
 use super::storage::{StorageScanner, with_lost_disks};
 use super::tickle::TickleQueue;
 use super::units::Units;
+use crate::config::Config;
 use execution::Target;
 use execution::runner::{Enforcement, Enforcer};
 use lease_gate::{BackendChoice, BackendKind, Gate, GateError, InterfaceScan, InterfaceScanner};
@@ -27,6 +28,8 @@ use std::time::Duration;
 /// The lease gate, or the reasons why there is none.
 pub struct Gates {
     node: String,
+    /// Whether the node may install a gate and destroy sockets.
+    owns_machine: bool,
     gate: Option<Gate>,
     deadlines: GateDeadlines,
     /// The reason why there is no gate, or the interfaces that it does not cover.
@@ -53,20 +56,22 @@ pub struct Gates {
 }
 
 impl Gates {
-    /// Creates the state for a node with this local socket. The gate is not installed yet.
-    pub fn new(node: &str, socket: &Path, tickles: TickleQueue) -> Self {
+    /// Creates the state for a node. The gate is not installed yet.
+    pub fn new(config: &Config, tickles: TickleQueue) -> Self {
+        let owns_machine = config.platform.owns_machine();
         Self {
-            node: node.to_owned(),
+            node: config.node.to_string(),
+            owns_machine,
             gate: None,
             deadlines: GateDeadlines::default(),
             uncovered: Vec::new(),
-            keeper: KeeperState::next_to(socket),
+            keeper: KeeperState::next_to(&config.socket),
             cgroups: None,
             units: None,
-            guest: lease_gate::is_guest(),
+            guest: owns_machine && lease_gate::is_guest(),
             lifetimes: Lifetimes::default(),
             tickles,
-            storage: None,
+            storage: (!owns_machine).then(StorageReach::default),
             images: None,
             started_images: BTreeMap::new(),
             interfaces: None,
@@ -107,6 +112,9 @@ impl Gates {
 
     /// Installs the gate, or adopts the one that a previous daemon left.
     pub fn install(&mut self) {
+        if !self.owns_machine {
+            return;
+        }
         let held = self.keeper.adopt_existing();
         match Gate::open_or_adopt(&self.node, BackendChoice::Best, held) {
             Ok((gate, coverage)) => {
@@ -213,6 +221,9 @@ impl Gates {
     /// Closes the gate of an address, and destroys its sockets. Their clients are reset after the gate has opened.
     fn close_and_reset(&mut self, target: &Target, address: IpAddr) -> Result<(), GateError> {
         self.set_deadline(target, 0)?;
+        if !self.owns_machine {
+            return Ok(());
+        }
         match lease_gate::destroy_sockets(address) {
             Ok(destroyed) => self.tickles.add_destroyed(address, destroyed.waiting_clients),
             Err(error) => {
@@ -397,7 +408,9 @@ pub async fn maintain_gates(running: Arc<LocalResources>) {
             }
             reported = problems;
         }
-        storage.rescan(&running).await;
+        if node.config.platform.owns_machine() {
+            storage.rescan(&running).await;
+        }
         let offset_ms = node.leader().map_or(0, |leader| node.peers(|peers| peers.clock_offset_ms(leader)));
         let services = super::with_runner(&running, |runner| {
             runner.set_leader_clock_offset(offset_ms);

@@ -103,7 +103,7 @@ pub(super) fn exempt_from_gate(running: &LocalResources, state: &ClusterState) {
     let own =
         reserved_addresses(running, state).into_iter().filter(is_own).map(|(address, _)| address).collect();
     let added = running.lock().gates.set_exempt(own);
-    if added.is_empty() {
+    if added.is_empty() || !running.node.config.platform.owns_machine() {
         return;
     }
     for (.., address) in declaration::virtual_ips(&state.spec).filter(|(.., address)| added.contains(address))
@@ -166,6 +166,9 @@ pub async fn watch_conflicts(running: Arc<LocalResources>) {
 
 /// How this node uses each address that is assigned to it or configured for it.
 pub async fn find_uses(running: &LocalResources) -> io::Result<BTreeMap<IpAddr, AddressUse>> {
+    if !running.node.config.platform.owns_machine() {
+        return Ok(BTreeMap::new());
+    }
     reload_files(running).await;
     let list = || {
         let mut socket = Socket::open(Protocol::Route)?;

@@ -8,7 +8,7 @@ use api::Alarm;
 use execution::Report;
 use model::stored::ClusterState;
 use nonpoison::Mutex;
-use resource_api::{Failure, Outcome, ResourceId, Verdict};
+use resource_api::{CallVerdict, Failure, Outcome, ResourceId};
 use std::collections::BTreeSet;
 
 /// The probes whose port was in use at their latest validation on this node.
@@ -26,7 +26,9 @@ pub(super) fn log_validation(running: &LocalResources, id: &ResourceId, outcome:
     let mut busy = running.busy_probe_ports.0.lock();
     if outcome.is_success() {
         busy.remove(id);
-    } else if outcome.verdict == (Verdict::Failed { failure: Failure::Generic }) && busy.insert(id.clone()) {
+    } else if outcome.verdict == (CallVerdict::Failed { failure: Failure::Generic })
+        && busy.insert(id.clone())
+    {
         running
             .node
             .log

@@ -18,6 +18,8 @@ pub async fn run(running: Arc<LocalResources>) {
         let (leader, number) = (node.leader(), *changes.borrow_and_update());
         match reporter.poll(clock::moment(), leader, number, |since| running.report(since)) {
             Some(OutgoingReport { attempt, leader, report }) => {
+                // A report of thousands of groups takes as long to encode as to build. Heartbeats may run in between.
+                tokio::task::yield_now().await;
                 let response = tokio::select! {
                     response = send_report(&running, leader, report) => response,
                     () = leader_changed(node, Some(leader)) => None,

@@ -1,23 +1,17 @@
 //! Moves or stops this node's groups when the daemon shuts down.
 //!
-//! The node reports to the leader that it is leaving, and is then treated like a draining node: groups that can run
-//! elsewhere are stopped gracefully and moved. If that is not possible (no quorum, no other node, or a timeout), the
-//! remaining groups are stopped locally, so that none keeps running unmonitored.
-//!
-//! Groups in maintenance mode neither move nor stop. They keep running for a [`RestartGrace`], in which the next daemon
-//! adopts them.
-//!
-//! The shutdown has no fixed duration. Its timeouts do not run while a resource is being stopped, because each stop has
-//! its own timeout. Afterwards the daemon stays for as long as other nodes need its vote ([`peers`]).
+//! [`Evacuation`] decides the steps. Groups in maintenance mode keep running for a [`RestartGrace`], in which the next
+//! daemon adopts them. Afterwards the daemon stays for as long as other nodes need its vote ([`peers`]).
 
 pub mod peers;
 
 use super::{LocalResources, now, watchdog, with_runner};
 use crate::member::LocalMember;
 use crate::member::write::WriteError;
+use execution::shutdown::evacuation::{Environment, Evacuation, EvacuationStep, Ownerships, POLL_INTERVAL};
+use execution::shutdown::{Connectivity, VoteRelease};
+use model::GroupName;
 use model::stored::{Actor, Command, RestartGrace};
-use model::{Generation, GroupName};
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,30 +19,11 @@ use std::time::Duration;
 use store::engine::RaftStatus;
 use tokio::time::{Instant, timeout};
 
-/// How long the daemon waits for the leader to stop the next resource, before it stops the remaining groups itself.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(75);
-
-/// Replaces [`DRAIN_TIMEOUT`] while no group can move. The leader then only adds the order between groups.
-const UNASSISTED_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The time in which the release of the stopped groups should be committed.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long the leader may take to change the voters.
-const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The time allowed for terminating resources by force, after the last graceful stop has ended.
-const STOP_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// The time in which the restart grace period must be recorded and applied here.
 const GRACE_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time that `systemctl` has to report the state of the system.
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(2);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-type Ownerships = BTreeMap<GroupName, Generation>;
 
 /// The groups that the daemon leaves behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,7 +47,7 @@ enum RestartGraceError {
     LeaseExpired,
     /// The monitor supervisor could not detach, for the reason that it gave.
     #[error("{0}")]
-    Detach(String),
+    Detach(monitor_supervisor::MonitorRequestError),
 }
 
 /// Moves or stops the groups of this node, except those in maintenance mode.
@@ -84,36 +59,75 @@ pub async fn evacuate_groups(running: &Arc<LocalResources>) -> LeftRunning {
     left
 }
 
-async fn move_or_stop_groups(running: &Arc<LocalResources>) -> LeftRunning {
-    let node = &running.node;
-    let in_maintenance = || with_runner(running, |runner| runner.open_in_maintenance()).unwrap_or_default();
-    let have_moved = || is_empty_except(running, &in_maintenance()) || !node.quorum().is_reachable();
-    let can_move = || node.quorum().has && !no_other_node_is_up(node);
-    let limit = || if can_move() { DRAIN_TIMEOUT } else { UNASSISTED_DRAIN_TIMEOUT };
-    // A group here stops only after its dependents on other nodes.
-    while !wait_for_stops(running, limit, have_moved).await && peers::is_any_stopping(node).await {}
-    let exempt = in_maintenance();
-    stop_all_except(running, &exempt).await;
-    if exempt.is_empty() {
-        return LeftRunning::Nothing;
+struct NodeEnvironment<'a>(&'a Arc<LocalResources>);
+
+impl Environment for NodeEnvironment<'_> {
+    fn connectivity(&self) -> Connectivity {
+        current_connectivity(&self.0.node)
     }
-    match leave_running(running, &exempt).await {
+
+    fn open_in_maintenance(&self) -> Ownerships {
+        with_runner(self.0, |runner| runner.open_in_maintenance()).unwrap_or_default()
+    }
+
+    fn is_all_closed_except(&self, exempt: &Ownerships) -> bool {
+        is_empty_except(self.0, exempt)
+    }
+
+    fn is_stopping(&self) -> bool {
+        is_stopping(self.0)
+    }
+
+    fn held_instances(&self) -> Ownerships {
+        let node = &self.0.node;
+        node.id().map(|id| node.runtime_state().held_instances(id)).unwrap_or_default()
+    }
+}
+
+async fn move_or_stop_groups(running: &Arc<LocalResources>) -> LeftRunning {
+    let (mut evacuation, mut changes) = (Evacuation::default(), running.changes.subscribe());
+    loop {
+        let step = evacuation.next_step(now().boot, &NodeEnvironment(running));
+        match step {
+            EvacuationStep::Wait => {
+                running.shutdown.is_alive.notify_one();
+                let _ = timeout(POLL_INTERVAL, changes.changed()).await;
+            }
+            EvacuationStep::QueryPeers => {
+                evacuation.record_peer_activity(peers::is_any_stopping(&running.node).await);
+            }
+            EvacuationStep::CloseAllExcept(exempt) => {
+                with_runner(running, |runner| runner.close_all_except(now(), &exempt));
+            }
+            EvacuationStep::LeaveRunning(exempt) => {
+                if try_leave_running(running, &exempt).await {
+                    return LeftRunning::GroupsInMaintenance;
+                }
+            }
+            EvacuationStep::Finished => return LeftRunning::Nothing,
+        }
+    }
+}
+
+/// Calls [`leave_running`] and logs the result. Returns whether it has succeeded.
+async fn try_leave_running(running: &Arc<LocalResources>, exempt: &Ownerships) -> bool {
+    let node = &running.node;
+    match leave_running(running, exempt).await {
         Ok(left) => {
             let grace_s = RestartGrace::PERIOD.as_secs();
             node.log.raise(events::GroupsLeftRunning {
                 groups: join_names(&with_configured_names(node, &left)),
                 grace_s,
             });
-            LeftRunning::GroupsInMaintenance
+            true
         }
         Err(error) => {
             let reason = error.to_string();
             node.log.raise(events::GroupsNotLeftRunning {
-                groups: join_names(&with_configured_names(node, &exempt)),
+                groups: join_names(&with_configured_names(node, exempt)),
                 reason,
             });
-            stop_all_except(running, &Ownerships::new()).await;
-            LeftRunning::Nothing
+            false
         }
     }
 }
@@ -123,7 +137,7 @@ async fn leave_running(
     running: &Arc<LocalResources>,
     ownerships: &Ownerships,
 ) -> Result<Ownerships, RestartGraceError> {
-    if is_system_stopping().await {
+    if is_system_stopping(running).await {
         return Err(RestartGraceError::SystemStopping);
     }
     let requested = now().boot;
@@ -168,8 +182,8 @@ async fn record_grace(running: &Arc<LocalResources>, ownerships: &Ownerships) ->
 }
 
 /// Whether systemd is shutting the machine down. It would kill what is left running, so a graceful stop is better.
-async fn is_system_stopping() -> bool {
-    if !Path::new("/run/systemd/system").is_dir() {
+async fn is_system_stopping(running: &LocalResources) -> bool {
+    if !running.node.config.platform.owns_machine() || !Path::new("/run/systemd/system").is_dir() {
         return false;
     }
     let mut job = process::Job::new("/bin/systemctl");
@@ -177,39 +191,8 @@ async fn is_system_stopping() -> bool {
     process::run(&job, SYSTEMCTL_TIMEOUT).await.is_ok_and(|ended| ended.output.trim() == "stopping")
 }
 
-async fn stop_all_except(running: &Arc<LocalResources>, exempt: &Ownerships) {
-    let node = &running.node;
-    with_runner(running, |runner| runner.close_all_except(now(), exempt));
-    wait_for_stops(running, || STOP_TIMEOUT, || is_empty_except(running, exempt)).await;
-    // A group that is still recorded here could not start elsewhere without a takeover.
-    let is_released = || {
-        let held = node.id().map(|id| node.runtime_state().held_instances(id)).unwrap_or_default();
-        held.keys().all(|group| exempt.contains_key(group)) || !node.quorum().is_reachable()
-    };
-    wait_until(running, RELEASE_TIMEOUT, is_released).await;
-}
-
 fn is_stopping(running: &LocalResources) -> bool {
     running.lock().runner.as_ref().is_some_and(execution::Runner::is_stopping)
-}
-
-/// Waits until a condition holds, or no resource here has been stopping for `limit`. Returns whether it holds.
-async fn wait_for_stops(
-    running: &LocalResources,
-    limit: impl Fn() -> Duration,
-    holds: impl Fn() -> bool,
-) -> bool {
-    let (mut changes, mut idle_since) = (running.changes.subscribe(), Instant::now());
-    while !holds() {
-        if is_stopping(running) {
-            idle_since = Instant::now();
-        } else if idle_since.elapsed() >= limit() {
-            return false;
-        }
-        running.shutdown.is_alive.notify_one();
-        let _ = timeout(POLL_INTERVAL, changes.changed()).await;
-    }
-    true
 }
 
 fn is_empty_except(running: &LocalResources, exempt: &Ownerships) -> bool {
@@ -228,24 +211,23 @@ fn join_names(ownerships: &Ownerships) -> String {
     ownerships.keys().map(GroupName::as_str).collect::<Vec<_>>().join(", ")
 }
 
-/// In a two-node cluster, waits until the removal of this node's vote is committed. The other node then has quorum on
-/// its own, even without a tiebreaker. After a timeout, the shutdown continues anyway.
+/// In a two-node cluster, waits until the removal of this node's vote is committed.
 pub async fn give_up_vote(node: &LocalMember) {
-    let shares_vote =
-        |raft: RaftStatus| raft.changing || (raft.voters.len() > 1 && raft.voters.contains(&raft.node));
-    let votes = || node.raft_status().is_some_and(shares_vote);
-    let deadline = Instant::now() + VOTER_CHANGE_TIMEOUT;
-    let is_two_node = || node.state().nodes.len() == 2 && node.state().supports_protocol(2);
-    // The loop does not require a known leader: after a transfer, this node learns of its successor shortly.
-    while is_two_node() && votes() && node.quorum().is_reachable() && !no_other_node_is_up(node) {
-        if Instant::now() > deadline {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
+    let Some(own) = node.id() else { return };
+    let release = VoteRelease::new(now().boot, own);
+    let must_wait = |raft: RaftStatus| {
+        release.must_wait(now().boot, &node.state(), &raft.voters, raft.changing, current_connectivity(node))
+    };
+    while node.raft_status().is_some_and(must_wait) {
+        tokio::time::sleep(VoteRelease::POLL_INTERVAL).await;
     }
 }
 
-/// Whether no other node is up.
-fn no_other_node_is_up(node: &LocalMember) -> bool {
-    !node.other_nodes().iter().any(|other| node.is_up(other.id))
+fn current_connectivity(node: &LocalMember) -> Connectivity {
+    let quorum = node.quorum();
+    Connectivity {
+        has_quorum: quorum.has,
+        is_quorum_reachable: quorum.is_reachable(),
+        is_other_node_up: node.other_nodes().iter().any(|other| node.is_up(other.id)),
+    }
 }

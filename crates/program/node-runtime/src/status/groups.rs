@@ -13,7 +13,7 @@ use api::endpoint::PeerEndpoint;
 use api::endpoint::caller::Peer;
 use api::{Alarm, GroupState, GroupStatus, ResourceState, ResourceStatus};
 use execution::forecast::{Forecast, GroupForecast};
-use execution::{CopyReport, Report, Reports, ResourceReport, protection, takeover_wait};
+use execution::{InstanceReport, Report, Reports, ResourceReport, protection, takeover_wait};
 use lease::bound::Protection;
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, GroupRecord, OwnershipRecord};
@@ -202,7 +202,7 @@ impl GroupInputs<'_> {
     }
 
     /// The reports about a group, with the nodes that sent them.
-    fn instances(&self, spec: &GroupSpec) -> Vec<(NodeId, &CopyReport)> {
+    fn instances(&self, spec: &GroupSpec) -> Vec<(NodeId, &InstanceReport)> {
         self.reports.iter().filter_map(|report| Some((report.node, report.groups.get(&spec.name)?))).collect()
     }
 
@@ -343,7 +343,7 @@ fn is_migration_target(record: &GroupRecord, node: NodeId) -> bool {
 fn waits_to_start(reports: &Reports, step: &Step) -> bool {
     let instances = reports.iter().filter_map(|report| report.groups.get(&step.group));
     let of_step =
-        |copy: &CopyReport| step.resource.as_ref().and_then(|name| copy.resources.get(name)).cloned();
+        |copy: &InstanceReport| step.resource.as_ref().and_then(|name| copy.resources.get(name)).cloned();
     step.action == Action::Start
         && instances.filter_map(of_step).any(|resource| resource.awaits_start_retry())
 }

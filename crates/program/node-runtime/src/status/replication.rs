@@ -2,7 +2,7 @@
 
 use api::{ReplicaRole, ReplicaState, ReplicaStatus};
 use execution::overview::node_name;
-use execution::{CopyReport, Report};
+use execution::{InstanceReport, Report};
 use model::NodeId;
 use model::desired::{GroupSpec, ReplicaTracking};
 use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState};
@@ -19,7 +19,7 @@ pub(super) fn replica_statuses(
     if !spec.has_primaries() {
         return None;
     }
-    let is_running = |instance: &&CopyReport| {
+    let is_running = |instance: &&InstanceReport| {
         let is_stopped = |state| matches!(state, State::Offline | State::Failed | State::StopFailed);
         instance.primary || instance.resources.values().any(|resource| !is_stopped(resource.state))
     };
@@ -43,7 +43,7 @@ struct Instances<'a> {
     /// `None` if the cluster does not track the group's replicas.
     tracking: Option<ReplicaTracking>,
     record: Option<&'a ReplicaRecord>,
-    running: BTreeMap<NodeId, &'a CopyReport>,
+    running: BTreeMap<NodeId, &'a InstanceReport>,
 }
 
 impl Instances<'_> {

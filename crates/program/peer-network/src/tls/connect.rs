@@ -2,6 +2,7 @@
 
 use super::verify::{Pin, PinVerifier};
 use super::{TlsError, crypto_provider, parse_certificate, parse_private_key};
+use crate::network::{Network, Stream};
 use model::{Endpoint, Secret};
 use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -10,7 +11,6 @@ use rustls::{ClientConfig, RootCertStore};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -54,22 +54,16 @@ fn apply_common_settings(mut config: ClientConfig) -> Arc<ClientConfig> {
 ///
 /// Returns network and handshake errors. A timeout is reported as [`io::ErrorKind::TimedOut`].
 pub async fn open(
+    network: &Network,
     config: Arc<ClientConfig>,
     endpoint: Endpoint,
     name: &str,
     from: Option<std::net::IpAddr>,
     timeout: Duration,
-) -> io::Result<TlsStream<TcpStream>> {
+) -> io::Result<TlsStream<Stream>> {
     let connect = async {
-        let socket = match endpoint.0 {
-            std::net::SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
-            std::net::SocketAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
-        };
-        if let Some(from) = from.filter(|from| from.is_ipv4() == endpoint.0.is_ipv4()) {
-            socket.bind(std::net::SocketAddr::new(from, 0))?;
-        }
-        let stream = socket.connect(endpoint.0).await?;
-        stream.set_nodelay(true)?;
+        let stream = network.connect_to(endpoint.0, from).await?;
+        stream.set_nodelay()?;
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
         TlsConnector::from(config).connect(name, stream).await
     };
@@ -79,6 +73,6 @@ pub async fn open(
 }
 
 /// Returns the certificate that the server presented.
-pub fn server_certificate(stream: &TlsStream<TcpStream>) -> Option<CertificateDer<'static>> {
+pub fn server_certificate(stream: &TlsStream<Stream>) -> Option<CertificateDer<'static>> {
     stream.get_ref().1.peer_certificates()?.first().map(|certificate| certificate.clone().into_owned())
 }

@@ -18,6 +18,9 @@ pub(super) enum DemoError {
     /// An operation on a host failed.
     #[error(transparent)]
     Lab(#[from] lab::LabError),
+    /// An operation on a node failed.
+    #[error(transparent)]
+    Driver(#[from] cluster_driver::DriverError),
 }
 
 impl DemoError {

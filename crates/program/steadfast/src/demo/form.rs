@@ -52,14 +52,7 @@ pub(super) fn form_cluster(demo: &mut Demo) -> Result<(), DemoError> {
 /// Writes `steadfast.toml` on every node.
 pub(super) fn write_node_configs(demo: &Demo) -> Result<(), DemoError> {
     for node in NODES {
-        let (dir, port) = (demo.machines.node_dir(node), demo.machines.port());
-        let socket = demo.machines.socket(node);
-        let [first, second] = demo.machines.addresses(node);
-        let config = format!(
-            "node     = \"{}\"\ndata_dir = \"{dir}/data\"\nsocket   = \"{socket}\"\n\
-             listen   = \"{first}:{port}\"\nnetworks = [\"{first}\", \"{second}\"]\n",
-            node_name(node)
-        );
+        let config = format!("{:#}", demo.machines.config(node));
         demo.machines.write_file(node, "steadfast.toml", &config)?;
     }
     Ok(())
@@ -67,8 +60,7 @@ pub(super) fn write_node_configs(demo: &Demo) -> Result<(), DemoError> {
 
 /// Returns the command that joins the cluster through n1.
 pub(super) fn join_command(demo: &Demo, token: &str) -> String {
-    let [address, _] = demo.machines.addresses(1);
-    format!("steadfast join {address}:{} --token {token}", demo.machines.port())
+    format!("steadfast join {} --token {token}", demo.machines.config(1).address())
 }
 
 /// Extracts the token from the output of `steadfast token create`.

@@ -6,8 +6,7 @@
 use super::forward::PortForward;
 use super::machines::{NODES, create_private_dir, node_name};
 use super::runner::{Demo, POLL_INTERVAL, find_group};
-use super::{DemoError, hosts, web};
-use lab::Network;
+use super::{DemoError, web};
 use std::io::IsTerminal as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -79,7 +78,7 @@ fn publish_services(demo: &Demo) -> Result<Vec<PortForward>, DemoError> {
     let mut address = address.to_owned();
     let mut forwards = Vec::new();
     if demo.machines.lab().is_some() {
-        let console = PortForward::bind((demo.host(1)?.ipv4(Network::First), hosts::PORT).into())?;
+        let console = PortForward::bind(demo.machines.config(1).address().into())?;
         address = console.local.to_string();
         forwards.push(console);
     }

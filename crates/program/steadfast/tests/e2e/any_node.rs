@@ -3,7 +3,7 @@
 #[test]
 #[ignore = "cargo xtask test"]
 fn any_node_reads_and_writes_for_the_cluster() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let nodes = cluster.all::<3>();
     for writer in nodes {
         let file = format!("[cluster]\nname = \"shop\"\n# written at {}\n", writer.name());
@@ -25,7 +25,7 @@ fn any_node_reads_and_writes_for_the_cluster() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn api_serves_openapi_and_rejects_unknown_requests() {
-    let cluster = formed!(1);
+    let cluster = in_process!(1);
     let [n1] = cluster.all();
     let description = n1.request_locally("GET", api::endpoints::OPENAPI.path, "");
     assert_eq!(description.status, 200);

@@ -2,7 +2,6 @@
 
 use crate::e2e::cluster::{Node, eventually};
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 
 /// An agent that sets `pingd` while the gateway is reachable, which the file `/run/gateway` simulates.
 const AGENT: &str = r#"#!/bin/sh
@@ -54,14 +53,12 @@ address = "10.99.0.150/24"
 "#;
 
 fn install_agent(node: Node<'_>) {
-    let path = "/usr/lib/ocf/resource.d/e2e/Gateway";
-    node.write_file(path, AGENT);
+    node.write_script("/usr/lib/ocf/resource.d/e2e/Gateway", AGENT);
     node.write_file("/run/gateway", "");
-    node.within(|| fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap());
 }
 
 fn owner(node: Node<'_>) -> Option<String> {
-    let group = node.try_status()?.groups.into_iter().find(|group| group.name == "vip")?;
+    let group = node.try_group("vip")?;
     group.owner.filter(|_| group.state.as_str() == "online")
 }
 

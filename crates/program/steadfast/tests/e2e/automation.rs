@@ -129,9 +129,7 @@ exec nsenter --target "$pid" --all env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sb
 
 /// Boots systemd on a host without package repositories, and isolates it from this machine's watchdog and installation.
 fn boot_clean_host(node: Node<'_>) {
-    node.host().kill().unwrap();
-    node.host().set_init(Init::Systemd);
-    node.host().start().unwrap();
+    node.host().reboot_with(Init::Systemd).unwrap();
     node.write_file("/etc/default/steadfast", "");
     let script = format!(
         "rm -rf /etc/apt/sources.list* /var/lib/apt/lists/* /var/lib/steadfast /var/lib/man-db/auto-update

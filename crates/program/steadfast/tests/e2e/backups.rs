@@ -116,7 +116,7 @@ fn stopped_cluster_moves_to_a_new_machine_with_its_secrets_and_configuration_ver
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn cluster_start_does_not_override_the_wait_for_old_nodes() {
-    let cluster = formed!(1 of 2);
+    let cluster = in_process!(1 of 2);
     let [n1, n2] = cluster.all();
     n1.apply(FILE).ok();
     n1.ok("cluster stop");

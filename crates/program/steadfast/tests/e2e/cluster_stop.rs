@@ -179,7 +179,7 @@ fn group_stops_after_its_dependent_on_another_node_when_all_daemons_shut_down() 
     };
     assert!(stopped_at_ns(app_node) < stopped_at_ns(db_node), "{}", db_node.daemon().log());
 
-    nodes.iter().for_each(|node| drop(node.start()));
+    nodes.iter().for_each(|node| node.start());
     eventually("both services to start again", || {
         nodes.iter().map(|node| read_log(*node).matches("ready").count()).sum::<usize>() == 4
     });

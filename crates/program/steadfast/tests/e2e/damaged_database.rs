@@ -11,7 +11,7 @@ const MARK: &[u8] = b"a mark to find again";
 /// Replaces the database of n3 with `damage(database of n3, database of n2)` while the daemon is stopped. Asserts that
 /// n3 rejects the file and logs `entry`, and that the repair works.
 fn assert_rejected_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<u8>) -> Vec<u8>) {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let nodes = cluster.all::<3>();
     let [n1, n2, n3] = nodes;
     n1.apply(FILE).ok();
@@ -46,11 +46,9 @@ fn assert_rejected_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<
     run_suggested_repair(n3, n1);
     cluster.wait_until_settled(&nodes);
     assert_eq!(n3.ok("export"), "[cluster]\nname = \"shop\"\n# without n3\n");
-    let kept = n3.within(|| {
-        let mut dirs = std::fs::read_dir("/steadfast/data").unwrap().flatten().map(|entry| entry.path());
-        let aside = dirs.find(|path| path.to_string_lossy().contains("set-aside")).expect("a backup");
-        std::fs::read(aside.join("cluster.redb")).unwrap()
-    });
+    let mut dirs = std::fs::read_dir(n3.data_path("")).unwrap().flatten().map(|entry| entry.path());
+    let aside = dirs.find(|path| path.to_string_lossy().contains("set-aside")).expect("a backup");
+    let kept = std::fs::read(aside.join("cluster.redb")).unwrap();
     assert!(kept == damaged, "the preserved file differs from the damaged file");
 }
 
@@ -147,10 +145,10 @@ fn single_node_recovers_when_database_is_restored() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn missing_database_is_not_replaced_by_empty_one() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let [n1, _, n3] = cluster.all();
     n3.kill();
-    n3.within(|| std::fs::remove_file(n3.data_path("cluster.redb"))).unwrap();
+    std::fs::remove_file(n3.data_path("cluster.redb")).unwrap();
     n3.start();
     let status = n3.until("unusable database", |status| status.standing.phase == Phase::DatabaseUnusable);
     assert!(status.standing.text.contains("cluster.redb"), "{status:?}");
@@ -162,7 +160,7 @@ fn missing_database_is_not_replaced_by_empty_one() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn damaged_identity_is_reported_and_preserved() {
-    let cluster = formed!(2);
+    let cluster = in_process!(2);
     let [n1, n2] = cluster.all();
     n2.kill();
     let path = n2.data_path("identity.json");

@@ -68,7 +68,7 @@ fn groups_and_built_in_types_are_stored_and_shown() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn dry_run_with_changes_exits_with_3_and_applies_nothing() {
-    let cluster = formed!(1);
+    let cluster = in_process!(1);
     let [n1] = cluster.all();
     let export = n1.ok("export");
     let dry = n1.run_with("apply --file - --dry-run", FILE).exited(3);
@@ -100,7 +100,7 @@ fn omitted_objects_are_removed_and_shown_in_diff() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn apply_with_wrong_revision_is_rejected() {
-    let cluster = formed!(2);
+    let cluster = in_process!(2);
     let [n1, n2] = cluster.all();
     let seen = n1.status().revision;
     let apply = |revision: u64| n2.run_with(&format!("apply --file - --if-revision {revision}"), FILE);
@@ -114,15 +114,15 @@ fn apply_with_wrong_revision_is_rejected() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn invalid_file_is_rejected_with_all_locations_and_suggestions() {
-    let cluster = formed!(1);
+    let cluster = in_process!(1);
     let [n1] = cluster.all();
     let before = n1.ok("export");
     let file = FILE.replace("preferred_owners", "prefered_owners").replace("\"web-site\"", "\"web-sight\"");
-    n1.write_file("/tmp/shop.toml", &file);
-    let output = n1.run("apply -f /tmp/shop.toml").refused(&[
-        "/tmp/shop.toml:8:1: unknown key `prefered_owners`",
+    n1.write_file("./shop.toml", &file);
+    let output = n1.run("apply -f ./shop.toml").refused(&[
+        "./shop.toml:8:1: unknown key `prefered_owners`",
         "= try: preferred_owners",
-        "/tmp/shop.toml:18:8: ",
+        "./shop.toml:18:8: ",
         "= try: web-site",
         "2 errors; nothing was changed",
     ]);
@@ -137,7 +137,7 @@ fn invalid_file_is_rejected_with_all_locations_and_suggestions() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn concurrent_applies_are_atomic() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let nodes = cluster.all::<3>();
     let files = ["n1", "n2", "n3"].map(|name| FILE.replace("\"web\"", &format!("\"web-{name}\"")));
     std::thread::scope(|scope| {

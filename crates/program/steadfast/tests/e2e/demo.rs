@@ -3,19 +3,16 @@
 // needs-packages: nginx-light
 // needs-packages-full: e2fsprogs
 
-use crate::e2e::cluster::ask::{exchange, request};
+use crate::e2e::cluster::ask::{exchange, request, tls_client};
 use lab::{Lab, Slot};
 use model::stored::{Identity, Versioned};
 use rustix::process::{Pid, Signal, kill_process};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::{ClientConnection, StreamOwned};
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::Arc;
 use std::time::Duration;
 
 const LAST_LINE: &str = "The nodes and all their files have been removed.\n";
@@ -140,13 +137,7 @@ fn connect(url: &str) -> TcpStream {
 }
 
 fn connect_tls(url: &str, ca: &str) -> StreamOwned<ClientConnection, TcpStream> {
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
-    let name = ServerName::try_from(api::client::SERVER_NAME).unwrap();
-    let connection = ClientConnection::new(Arc::new(config.with_no_client_auth()), name).unwrap();
-    StreamOwned::new(connection, connect(url))
+    StreamOwned::new(tls_client(ca, None), connect(url))
 }
 
 #[test]

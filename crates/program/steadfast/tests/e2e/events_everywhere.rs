@@ -16,7 +16,7 @@ fn own_events(node: Node<'_>) -> Vec<EventRecord> {
 #[test]
 #[ignore = "cargo xtask test"]
 fn events_of_all_nodes_are_merged_and_cluster_changes_shown_once() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let nodes = cluster.all::<3>();
     cluster.wait_until_settled(&nodes);
     for observer in nodes {
@@ -44,7 +44,7 @@ fn events_of_all_nodes_are_merged_and_cluster_changes_shown_once() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn events_are_filtered_by_id_name_node_level_time_and_count() {
-    let cluster = formed!(2);
+    let cluster = in_process!(2);
     let [n1, n2] = cluster.all();
     let all = n1.events("");
     let same = |options: &str, keep: &dyn Fn(&EventRecord) -> bool| {
@@ -199,7 +199,7 @@ fn events_reach_the_journal_with_their_fields() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn every_logged_event_can_be_explained() {
-    let cluster = formed!(2);
+    let cluster = in_process!(2);
     let [n1, _] = cluster.all();
     for event in n1.events("") {
         let text = n1.ok(&format!("explain {}", event.id));

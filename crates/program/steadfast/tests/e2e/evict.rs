@@ -15,7 +15,7 @@ fn assert_evicted(evicted: Node<'_>) {
     evicted.run("token create").refused(&["evicted"]);
     evicted.run("export").refused(&["evicted"]);
     evicted.apply("[cluster]\nname = \"shop\"\n").refused(&["evicted"]);
-    assert!(evicted.daemon().is_running(), "the daemon keeps running");
+    assert!(evicted.is_running(), "the daemon keeps running");
 }
 
 /// Asserts that every member has logged the eviction once, and that the cluster accepts writes.
@@ -64,7 +64,7 @@ fn evicted_follower_is_removed_and_its_certificate_rejected() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn leader_can_evict_itself() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let leader = cluster.wait_until_settled(&cluster.all::<3>());
     let others = cluster.others(leader);
     leader.ok(&format!("node evict {}", leader.name()));
@@ -75,13 +75,13 @@ fn leader_can_evict_itself() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn node_evicted_while_down_detects_eviction_on_return() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let [n1, n2, n3] = cluster.all();
-    n3.host().kill().unwrap();
+    n3.power_off();
     n1.until("n3 is down", |status| status.nodes[2].state == NodeState::Down);
     n2.ok("node evict n3");
     assert_removed_from(&cluster, &[n1, n2], n3);
-    n3.host().start().unwrap();
+    n3.power_on();
     n3.start();
     assert_evicted(n3);
     cluster.wait_until_settled(&[n1, n2]);
@@ -90,7 +90,7 @@ fn node_evicted_while_down_detects_eviction_on_return() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn evicted_node_rejoins_with_new_id() {
-    let cluster = formed!(2);
+    let cluster = in_process!(2);
     let [n1, n2] = cluster.all();
     let id_of_n2 =
         |node: Node<'_>| node.status().nodes.iter().find(|member| member.name == "n2").map(|n| n.id);
@@ -108,7 +108,7 @@ fn evicted_node_rejoins_with_new_id() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn last_node_cannot_be_evicted() {
-    let cluster = formed!(1);
+    let cluster = in_process!(1);
     let [n1] = cluster.all();
     n1.run("node evict n1").refused(&["`n1` is the only member"]);
     n1.run("node evict n9").refused(&["no node named `n9`", "steadfast node list"]);
@@ -118,9 +118,9 @@ fn last_node_cannot_be_evicted() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn eviction_that_would_lose_majority_is_rejected() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let [n1, n2, n3] = cluster.all();
-    n3.host().kill().unwrap();
+    n3.power_off();
     n1.until("n3 is down", |status| status.nodes[2].state == NodeState::Down);
     // The eviction would leave n1 and n3, and n3 is down.
     n1.run("node evict n2").refused(&["n3"]);

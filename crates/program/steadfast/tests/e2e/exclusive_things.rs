@@ -51,7 +51,7 @@ fn stray_virtual_ip_is_removed_without_affecting_group() {
     cluster.wait_until_settled(&[n1, n2, n3]);
     let owner = wait_for("web to be online", || online_on(n2, "web"));
     let generation = |node: Node<'_>| {
-        let web = node.status().groups.into_iter().find(|group| group.name == "web").unwrap();
+        let web = node.group("web");
         (web.owner, web.generation)
     };
     let before = generation(n1);
@@ -89,7 +89,7 @@ fn duplicate_address_outside_cluster_is_reported_and_reannounced() {
     eventually("the client to resolve the owner again", || {
         ip(client, &format!("neighbour show {ADDRESS} dev eth0")).contains(&mac(owner))
     });
-    let web = n1.status().groups.into_iter().find(|group| group.name == "web").unwrap();
+    let web = n1.group("web");
     assert_eq!((web.owner.as_deref(), web.state.as_str()), (Some(owner.name()), "online"));
     assert!(owner.events_with_id(events::ResourceFailed::ENTRY.id).is_empty());
 }

@@ -33,7 +33,7 @@ type = "dummy"
 "#;
 
 fn group_status(node: Node<'_>, name: &str) -> GroupStatus {
-    node.status().groups.into_iter().find(|group| group.name == name).unwrap()
+    node.group(name)
 }
 
 /// Returns the owner of a group according to `node`, or `None` unless the group is fully online.

@@ -71,7 +71,7 @@ fn fencing_is_deferred_and_wrong_outlet_is_distrusted_until_verified() {
     cluster.wait_until_settled(&[n1, n2, n3]);
     leader.until("the device is still distrusted after a restart", is_distrusted);
 
-    let (succeeded, text) = fence_manually(n1, n3, || n3.kill(), || drop(n3.start()));
+    let (succeeded, text) = fence_manually(n1, n3, || n3.kill(), || n3.start());
     assert!(!succeeded && text.contains("did not reboot"), "only the daemon was restarted: {text}");
     let (succeeded, text) = fence_manually(n1, n3, || n3.host().kill().unwrap(), || boot(n3));
     assert!(succeeded && text.contains("has rebooted"), "{text}");

@@ -8,7 +8,7 @@ use model::stored::EventRecord;
 #[test]
 #[ignore = "cargo xtask test"]
 fn one_node_forms_a_cluster_and_two_more_join_as_voters() {
-    let cluster = hosts!(3);
+    let cluster = in_process!(0 of 3);
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
         node.start();
@@ -57,7 +57,7 @@ fn one_node_forms_a_cluster_and_two_more_join_as_voters() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn status_json_contains_documented_fields() {
-    let cluster = formed!(2);
+    let cluster = in_process!(2);
     let [n1, _] = cluster.all();
     let text = n1.ok("status --json");
     let status: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -83,7 +83,7 @@ fn status_json_contains_documented_fields() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn member_cannot_form_or_join_another_cluster() {
-    let cluster = formed!(2);
+    let cluster = in_process!(2);
     let [n1, n2] = cluster.all();
     n2.run("init --name other").refused(&["already", "shop", "--if-not-member", "steadfast node evict n2"]);
     n2.join_with(n1, &n1.token("")).refused(&["already", "shop"]);
@@ -105,7 +105,7 @@ fn command_without_daemon_exits_with_4() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn seven_of_nine_nodes_vote_and_learner_replaces_evicted_voter() {
-    let cluster = formed!(9);
+    let cluster = in_process!(9);
     let nodes = cluster.all::<9>();
     let voters = || -> Vec<String> {
         let status = nodes[0].status();

@@ -52,10 +52,6 @@ fn sh(node: Node<'_>, line: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn generation(node: Node<'_>) -> u64 {
-    node.status().groups.iter().find(|group| group.name == "web").unwrap().generation
-}
-
 /// Waits for exactly one gate keeper, the process that owns the nftables table, and returns its PID.
 fn keeper_pid(node: Node<'_>) -> String {
     // The brackets prevent pgrep from matching the shell's own command line.
@@ -123,13 +119,13 @@ fn daemon_restart_within_lease_reuses_table() {
     let cluster = hosts!(4);
     let referee = start_serving(&cluster);
     let [n1, _, n3, _] = cluster.all();
-    let (before, generation_before) = (keeper_pid(n3), generation(n1));
+    let (before, generation_before) = (keeper_pid(n3), n1.group("web").generation);
     n3.kill();
     sh(n3, "nft flush ruleset");
     n3.start_without(BPF_CAPABILITIES);
     n3.until("quorum", |status| status.quorum.has);
     wait_until_group_on(n1, "web", "n3");
-    assert_eq!(generation(n1), generation_before, "the ownership is unchanged");
+    assert_eq!(n1.group("web").generation, generation_before, "the ownership is unchanged");
     assert_eq!(keeper_pid(n3), before, "the same keeper");
     assert_owners(referee, &[3]);
 }
@@ -140,7 +136,7 @@ fn killed_keeper_is_replaced_without_interruption() {
     let cluster = hosts!(4);
     let referee = start_serving(&cluster);
     let [n1, _, n3, _] = cluster.all();
-    let (first, generation_before) = (keeper_pid(n3), generation(n1));
+    let (first, generation_before) = (keeper_pid(n3), n1.group("web").generation);
     sh(n3, &format!("kill -KILL {first}"));
     let second = wait_for("another keeper", || Some(keeper_pid(n3)).filter(|found| *found != first));
     // The new keeper owns the same table, even without the daemon.
@@ -149,7 +145,7 @@ fn killed_keeper_is_replaced_without_interruption() {
     n3.start_without(BPF_CAPABILITIES);
     n3.until("quorum", |status| status.quorum.has);
     wait_until_group_on(n1, "web", "n3");
-    assert_eq!((generation(n1), keeper_pid(n3)), (generation_before, second));
+    assert_eq!((n1.group("web").generation, keeper_pid(n3)), (generation_before, second));
     assert_owners(referee, &[3]);
 }
 

@@ -5,7 +5,6 @@
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::wait_until_group_on;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
 
 const WEB: &str = r#"
 [cluster]
@@ -37,16 +36,10 @@ pub(super) fn read_or_empty(node: Node<'_>, path: &str) -> String {
     node.within(|| std::fs::read_to_string(path).unwrap_or_default())
 }
 
-pub(super) fn install_script(node: Node<'_>, path: &str, script: &str) {
-    node.within(|| std::fs::create_dir_all(std::path::Path::new(path).parent().unwrap()).unwrap());
-    node.write_file(path, script);
-    node.within(|| std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap());
-}
-
 /// Installs a `sendmail` that appends its arguments and the email to `/run/mails`. The lock keeps concurrent
 /// emails apart.
 pub(super) fn install_sendmail(node: Node<'_>) {
-    install_script(node, "/usr/sbin/sendmail", "#!/bin/sh\n{ flock 1; echo \"$*\"; cat; } >> /run/mails\n");
+    node.write_script("/usr/sbin/sendmail", "#!/bin/sh\n{ flock 1; echo \"$*\"; cat; } >> /run/mails\n");
 }
 
 #[test]

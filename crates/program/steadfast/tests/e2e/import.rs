@@ -89,8 +89,7 @@ fn imported_agent_keeps_its_name_attributes_and_monitor_timeout() {
     let cluster = hosts!(1);
     let n1 = cluster.node(1);
     let path = "/usr/lib/ocf/resource.d/e2e/Keeper";
-    n1.write_file(path, AGENT);
-    n1.within(|| fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap());
+    n1.write_script(path, AGENT);
     cluster.form(1..=1);
     let imported = n1.run_with("import --strict -", OLD_CLUSTER).exited(0).stdout;
     let refused = n1.apply(&imported).exited(1);

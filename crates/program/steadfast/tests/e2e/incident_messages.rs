@@ -2,7 +2,7 @@
 
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::wait_until_group_on;
-use crate::e2e::hooks::{install_script, install_sendmail, read_or_empty};
+use crate::e2e::hooks::{install_sendmail, read_or_empty};
 
 const RECIPIENTS: &str = "[cluster]\nname = 'shop'\n\
     [[notify]]\nname = 'ops'\nmail = ['ops@example.org']\n\
@@ -66,7 +66,7 @@ fn wait_until_all_online(observer: Node<'_>) {
 
 fn apply_fragile_group(nodes: &[Node<'_>]) {
     for node in nodes {
-        install_script(*node, "/usr/lib/ocf/resource.d/e2e/Fragile", AGENT);
+        node.write_script("/usr/lib/ocf/resource.d/e2e/Fragile", AGENT);
     }
     let group = "[[group]]\nname = 'web'\n[[group.resource]]\nname = 'app'\ntype = 'ocf:e2e:Fragile'\n\
                  exclusive = 'none'\nlooks_alive = '1s'\n";
@@ -154,7 +154,7 @@ fn another_node_delivers_an_email_that_the_sender_cannot() {
     let nodes = cluster.all();
     let [n1, n2] = nodes;
     apply_with_recipients(&nodes, &dummy_group("web", "n1"));
-    install_script(n1, "/usr/sbin/sendmail", "#!/bin/sh\nexit 75\n");
+    n1.write_script("/usr/sbin/sendmail", "#!/bin/sh\nexit 75\n");
     n1.ok("group move web --to n2");
     wait_for_email("ops", &[n2], "GROUP_OWNED web on n2\n");
     assert!(n1.wait_for_event(events::NotificationFailed::ENTRY).text.contains("n2 delivered it instead"));

@@ -231,5 +231,5 @@ fn imported_configurations_place_the_addresses_as_keepalived_does() {
         file += &imported[imported.find("\n[[").unwrap()..];
     }
     n1.apply(&file).ok();
-    run_steps(&cluster, "Steadfast", |node| _ = node.start());
+    run_steps(&cluster, "Steadfast", |node| node.start());
 }

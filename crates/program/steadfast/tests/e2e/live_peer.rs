@@ -3,13 +3,12 @@
 use super::third_vote::has_three_votes;
 use super::witness::{FILE, add_witness, wait_online_on};
 use crate::e2e::cluster::{Cluster, Node};
-use lab::Traffic;
 
 /// Cuts the link between two nodes. Returns the node that keeps quorum, and the one that is cut off.
 fn cut_link<'c>(cluster: &Cluster, [n1, n2]: [Node<'c>; 2]) -> [Node<'c>; 2] {
     n1.apply(FILE).ok();
     n2.until("n2 has the configuration", |status| !status.groups.is_empty() && has_three_votes(status));
-    cluster.lab().cut(Traffic::between(n1.host(), n2.host())).unwrap();
+    cluster.cut_between(n1, n2);
     let is_only_voter = |node: &Node<'_>| {
         node.try_status().is_some_and(|status| status.quorum.has && status.quorum.votes == 1)
     };
@@ -66,25 +65,25 @@ fn force_is_refused_while_the_node_updates_the_file_share() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn confirm_down_is_refused_while_another_node_hears_the_node() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let leader = cluster.wait_until_settled(&cluster.all::<3>());
     let [first, second] = cluster.others(leader)[..] else { unreachable!("there are two followers") };
-    cluster.lab().cut(Traffic::between(first.host(), second.host())).unwrap();
+    cluster.cut_between(first, second);
     first.until("the other follower is down", |status| status.quorum.missing == [second.name()]);
     let command = format!("node confirm-down {}", second.name());
     first.run(&command).refused(&["is alive", &format!("{} receives its heartbeats", leader.name())]);
-    second.host().kill().unwrap();
+    second.power_off();
     first.ok(&command);
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn force_requires_a_promise_if_the_witness_cannot_be_queried() {
-    let cluster = formed!(2 of 3);
+    let cluster = in_process!(2 of 3);
     let [n1, n2, n3] = add_witness(&cluster);
     n2.until("three votes", has_three_votes);
     for lost in [n3, n1] {
-        lost.host().kill().unwrap();
+        lost.power_off();
     }
     n2.until("no quorum", |status| status.quorum.present == 1);
     n2.run("quorum force --lost n1").refused(&["witness n3 did not respond", "--will-be-wiped n1"]);

@@ -2,7 +2,7 @@
 
 // needs-packages-full: systemd
 
-use crate::e2e::cluster::{CommandOutput, Node, WAIT_TIMEOUT, eventually, wait_for};
+use crate::e2e::cluster::{Node, WAIT_TIMEOUT, eventually, wait_for};
 use crate::e2e::mixed_versions::Released;
 use crate::e2e::witness::wait_online_on;
 use lab::Init;
@@ -53,8 +53,7 @@ environment = [{ name = "DB", secret = "db" }]
 
 #[track_caller]
 pub(super) fn run_shell(node: Node<'_>, script: &str) -> String {
-    let output = node.host().command("sh").args(["-ec", &format!("cd /steadfast\n{script}")]).output();
-    CommandOutput::new(format!("{}$ {script}", node.name()), output.unwrap()).ok()
+    node.sh(&format!("cd /steadfast\n{script}"))
 }
 
 /// A running `logs --follow`.
@@ -184,9 +183,7 @@ fn logs_and_report_come_from_all_nodes_without_secrets_and_without_quorum() {
 
 /// Boots systemd with a journal, and installs a unit that prints the lines of `/run/say`.
 fn boot_with_journal(node: Node<'_>) {
-    node.host().kill().unwrap();
-    node.host().set_init(Init::Systemd);
-    node.host().start().unwrap();
+    node.host().reboot_with(Init::Systemd).unwrap();
     let write_unit = |name: &str, text: &str| node.write_file(&format!("{}/{name}", Init::UNITS), text);
     write_unit("talker.service", "[Service]\nExecStart=tail -F -s 0.05 /run/say\nStandardOutput=journal\n");
     write_unit(

@@ -48,11 +48,6 @@ mariadb -S /srv/my/s -e \"
 mariadb-admin -S /srv/my/s shutdown; wait
 tar -C /srv -cf /srv/my.tar my";
 
-fn shell(node: Node<'_>, script: &str) {
-    let done = node.host().command("sh").args(["-ec", script]).output().unwrap();
-    assert!(done.status.success(), "{}: {script}: {}", node.name(), String::from_utf8_lossy(&done.stderr));
-}
-
 fn query(node: Node<'_>, sql: &str) -> Option<String> {
     let command = node.host().command("mariadb");
     let command = command.args(["-S", "/run/mysqld/my.sock", "-urepl", "-px", "-N", "-e", sql]);
@@ -79,11 +74,11 @@ fn agents_mariadb_replicates_and_promotes_a_replica_after_the_loss_of_the_primar
         return lab::skip(test_name!(), "MariaDB is not installed");
     }
     let nodes = cluster.all::<3>();
-    shell(nodes[0], CREATE_DATABASE);
+    nodes[0].sh(CREATE_DATABASE);
     let archive = nodes[0].read_file("/srv/my.tar");
     for (number, node) in (1..).zip(nodes) {
         node.write_file("/srv/my.tar", &archive);
-        shell(node, "tar -C /srv -xpf /srv/my.tar; mkdir -p /run/mysqld; chown mysql /run/mysqld");
+        node.sh("tar -C /srv -xpf /srv/my.tar; mkdir -p /run/mysqld; chown mysql /run/mysqld");
         let config = "log_bin=bin\nlog_slave_updates=1\nbind_address=*\ninnodb_log_file_size=8M\n\
                       innodb_buffer_pool_size=16M\nperformance_schema=0\n";
         node.write_file("/srv/my/my.cnf", format!("[mysqld]\nserver_id={number}\n{config}"));

@@ -1,4 +1,4 @@
-//! End-to-end tests: real daemons on namespace hosts. SPECIFICATION.md names the tests of each guarantee.
+//! End-to-end tests: real daemons on lab hosts or in process. SPECIFICATION.md names the tests of each guarantee.
 //!
 //! Each test creates its own hosts (see `cluster`), so tests run in parallel and in isolation. They wait for states
 //! with generous deadlines instead of measuring time. If hosts cannot be created, the test is reported as skipped. A
@@ -50,9 +50,11 @@ mod history;
 mod hooks;
 mod hostile_input;
 mod import;
+mod in_process;
 mod incident_messages;
 mod keepalived;
 mod keepalives;
+mod large_cluster;
 mod link_faults;
 mod live_peer;
 mod load_balancer;

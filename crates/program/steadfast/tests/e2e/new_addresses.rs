@@ -37,7 +37,11 @@ fn two_nodes_and_a_witness_find_each_other_at_new_addresses() {
         node.kill();
         renumber_host(node, 100 + node.host().number());
     }
-    let start_all = || drop([n1.start(), n2.start(), witness.start_witness()]);
+    let start_all = || {
+        n1.start();
+        n2.start();
+        witness.start_witness();
+    };
     start_all();
     n1.until("the advice", |status| {
         status.standing.next.as_ref().is_some_and(|next| next.contains("node discover"))
@@ -75,7 +79,7 @@ fn five_nodes_that_exchange_their_addresses_are_found_from_one_node() {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn discovery_reports_addresses_without_a_member_and_rejects_invalid_requests() {
-    let cluster = formed!(2 of 3);
+    let cluster = in_process!(2 of 3);
     let [n1, n2, other] = cluster.all();
     other.start();
     other.run("node discover 10.99.0.1").refused(&["not a member"]);

@@ -35,9 +35,7 @@ fn prepare(test: &str) -> Option<Cluster> {
     }
     let cluster = Cluster::prepare_or_skip(test, 3)?;
     let node = cluster.node(3);
-    node.host().kill().unwrap();
-    node.host().set_init(Init::Systemd);
-    node.host().start().unwrap();
+    node.host().reboot_with(Init::Systemd).unwrap();
     node.write_file("/etc/default/steadfast", "");
     node.sh("rm -rf /etc/steadfast /var/lib/steadfast /var/lib/steadfast-witness /var/lib/private/steadfast*
              rm -f /var/lib/man-db/auto-update; install -d -m 700 /var/lib/private");

@@ -41,7 +41,7 @@ fn history(node: Node<'_>) -> Vec<api::PlanSummary> {
 #[test]
 #[ignore = "cargo xtask test"]
 fn any_node_plans_with_the_leader_state_and_past_plans_are_replayed() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let [n1, n2, n3] = cluster.all();
     n1.run("plan").exited(0);
     n1.apply(FILE).ok();
@@ -89,8 +89,8 @@ fn any_node_plans_with_the_leader_state_and_past_plans_are_replayed() {
     assert!(planned.stdout.contains(&cause) && planned.stdout.contains(&summary.node), "{planned:?}");
     assert!(!planned.stderr.contains("produced a different plan"), "{planned:?}");
     // Replay it with a different configuration.
-    other.write_file("/root/other.toml", FILE.replace(r#"["n2", "n1"]"#, r#"["n3"]"#));
-    let with_other = plan(other, &format!("{at} --file /root/other.toml"));
+    other.write_file("other.toml", FILE.replace(r#"["n2", "n1"]"#, r#"["n3"]"#));
+    let with_other = plan(other, &format!("{at} --file other.toml"));
     assert_eq!(placement(&with_other, "web").as_deref(), Some("n3"));
     other
         .run(&format!("plan --at {}:99999", leader.name()))
@@ -115,7 +115,7 @@ fn any_node_plans_with_the_leader_state_and_past_plans_are_replayed() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn node_without_quorum_plans_and_warns_that_no_action_is_taken() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
     cluster.wait_until_settled(&[n1, n2, n3]);
@@ -130,7 +130,7 @@ fn node_without_quorum_plans_and_warns_that_no_action_is_taken() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn node_without_a_cluster_has_nothing_to_plan() {
-    let cluster = hosts!(1);
+    let cluster = in_process!(0 of 1);
     let [n1] = cluster.all();
     n1.start();
     n1.run("plan").refused(&["n1 does not belong to a cluster", "steadfast plan --file"]);

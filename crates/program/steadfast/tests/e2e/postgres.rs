@@ -8,7 +8,7 @@
 mod paf;
 mod pgsql;
 
-use crate::e2e::cluster::{Cluster, CommandOutput, NAME, Node, eventually, wait_for};
+use crate::e2e::cluster::{Cluster, Node, eventually, init_and_join, wait_for};
 use lab::Init;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -43,16 +43,15 @@ impl Database {
         let database = Self { cluster: Cluster::prepare_or_skip(test, 3)?, version };
         let nodes = database.cluster.all::<3>();
         nodes.into_iter().for_each(install_daemon);
-        nodes[0].ok(&format!("init --name {NAME}"));
-        nodes[1..].iter().for_each(|node| node.join(nodes[0]));
+        init_and_join(&nodes);
         nodes[..instances].iter().for_each(|node| database.install_example(*node, example));
         let role =
             format!("SET synchronous_commit = local; CREATE ROLE shop SUPERUSER LOGIN PASSWORD '{PASSWORD}'");
-        shell(nodes[0], &format!("runuser -u postgres -- psql -c \"{role}\""));
+        nodes[0].sh(&format!("runuser -u postgres -- psql -c \"{role}\""));
         for node in &nodes[1..instances] {
-            shell(*node, "sh /root/example/clone.sh 10.99.0.1");
+            node.sh("sh /root/example/clone.sh 10.99.0.1");
         }
-        shell(nodes[0], &format!("pg_ctlcluster --skip-systemctl-redirect {} main stop", database.version));
+        nodes[0].sh(&format!("pg_ctlcluster --skip-systemctl-redirect {} main stop", database.version));
         database.cluster.wait_until_settled(&nodes);
         nodes[0].ok("apply -f /root/example/cluster.toml");
         database.wait_for_replicas(instances - 1);
@@ -72,14 +71,14 @@ impl Database {
             node.write_file(&format!("/root/example/{}", entry.file_name().display()), text);
         }
         if let Ok(root) = std::env::var("STEADFAST_OCF_ROOT") {
-            shell(node, &format!("cp -a {root}/. /usr/lib/ocf"));
+            node.sh(&format!("cp -a {root}/. /usr/lib/ocf"));
         }
         let script = format!(
             "rm -rf /etc/postgresql/* /var/lib/postgresql/{version}
              pg_createcluster {version} main -o fsync=off -o shared_buffers=8MB -- --no-sync --wal-segsize=1
              cd /root/example; REPLICATION_PASSWORD={PASSWORD} sh install.sh"
         );
-        shell(node, &script);
+        node.sh(&script);
     }
 
     /// Runs `sql` on the server at the virtual IP. Returns `None` if the connection or the statement fails.
@@ -149,7 +148,7 @@ impl Database {
 
     /// Rebuilds the instance of a former primary as the documentation describes.
     fn rebuild(&self, node: Node<'_>) {
-        shell(node, &format!("sh /root/example/clone.sh {ADDRESS}"));
+        node.sh(&format!("sh /root/example/clone.sh {ADDRESS}"));
         self.wait_for_primary().ok("resource clear db/data");
     }
 }
@@ -171,42 +170,16 @@ fn find_version() -> Option<String> {
         .max()
 }
 
-#[track_caller]
-fn shell(node: Node<'_>, script: &str) -> String {
-    let output = node.host().command("sh").args(["-ec", &format!("cd /\n{script}")]).output().unwrap();
-    CommandOutput::new(format!("{}$ {script}", node.name()), output).ok()
-}
-
 /// Reboots a host with systemd, and starts the daemon in the packaged unit.
 fn install_daemon(node: Node<'_>) {
-    node.host().kill().unwrap();
-    node.host().set_init(Init::Systemd);
-    node.host().start().unwrap();
-    // Hosts see this machine's /dev, whose watchdog must never be armed.
-    node.configure(&format!("{}watchdog = 'off'\n", node.default_config()));
-    let (unit, program) = (format!("{}/steadfast.service", Init::UNITS), env!("CARGO_BIN_EXE_steadfast"));
-    node.write_file(&unit, include_str!("../../../../../packaging/steadfast.service"));
-    let settings = format!(
-        "[Service]\nEnvironmentFile=\nExecStart=\nExecStart={program} --config /steadfast/steadfast.toml run\n\
-         StandardOutput=append:/steadfast/log\nStandardError=inherit\n"
-    );
-    node.write_file(&format!("{unit}.d/lab.conf"), settings);
+    node.install_unit();
     start_services(node);
 }
 
 /// Does what the boot of a complete distribution would do.
 fn start_services(node: Node<'_>) {
     let logind = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/redis/start-logind.sh");
-    shell(
-        node,
-        &format!("install -d -o postgres /run/postgresql; sh -e {logind}; systemctl start steadfast"),
-    );
-}
-
-fn power_off(node: Node<'_>) {
-    // The lab removes the links before it kills the processes, which must not react to that.
-    node.host().freeze().unwrap();
-    node.host().kill().unwrap();
+    node.sh(&format!("install -d -o postgres /run/postgresql; sh -e {logind}; systemctl start steadfast"));
 }
 
 fn power_on(node: Node<'_>) {

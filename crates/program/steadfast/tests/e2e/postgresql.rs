@@ -9,7 +9,7 @@ mod restored_cluster;
 mod settings;
 mod shutdown;
 
-use crate::e2e::cluster::{Cluster, CommandOutput, Node, eventually, wait_for};
+use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -38,12 +38,6 @@ fn configuration(keys: &str) -> String {
     text.replace("data_directory =", &format!("{keys}\ndata_directory ="))
 }
 
-#[track_caller]
-fn run_script(node: Node<'_>, script: &str) -> String {
-    let output = node.host().command("sh").args(["-ec", &format!("cd /\n{script}")]).output().unwrap();
-    CommandOutput::new(format!("{}$ {script}", node.name()), output).ok()
-}
-
 /// Runs a script as the server's user, with the newest installed programs in `PATH`.
 #[track_caller]
 fn run_as_postgres(node: Node<'_>, script: &str) -> String {
@@ -51,7 +45,7 @@ fn run_as_postgres(node: Node<'_>, script: &str) -> String {
         "/tmp/script",
         format!("PATH=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH\n{script}"),
     );
-    run_script(node, "setpriv --reuid postgres --regid postgres --init-groups sh -e /tmp/script")
+    node.sh("setpriv --reuid postgres --regid postgres --init-groups sh -e /tmp/script")
 }
 
 impl Shop {
@@ -195,12 +189,6 @@ impl Shop {
     }
 }
 
-fn power_off(node: Node<'_>) {
-    // The lab removes the links before it kills the processes, which must not react to that.
-    node.host().freeze().unwrap();
-    node.host().kill().unwrap();
-}
-
 fn power_on(node: Node<'_>) {
     node.host().start().unwrap();
     node.start();
@@ -208,7 +196,7 @@ fn power_on(node: Node<'_>) {
 
 /// The directories next to the data directory, such as `shop.replaced-1`.
 fn kept_dirs(node: Node<'_>) -> String {
-    run_script(node, &format!("ls -d {DATA_DIR}.* 2>/dev/null || true"))
+    node.sh(&format!("ls -d {DATA_DIR}.* 2>/dev/null || true"))
 }
 
 impl Drop for Shop {

@@ -19,9 +19,7 @@ fn shell(node: Node<'_>, script: &str) -> CommandOutput {
 /// Boots systemd on a host without package repositories, and isolates its daemon from this machine's watchdog and
 /// installation.
 fn prepare(node: Node<'_>, packages: &Path) {
-    node.host().kill().unwrap();
-    node.host().set_init(Init::Systemd);
-    node.host().start().unwrap();
+    node.host().reboot_with(Init::Systemd).unwrap();
     node.write_file("/etc/default/steadfast", "");
     let (units, packages) = (Init::UNITS, packages.display());
     let script = format!(

@@ -6,13 +6,13 @@ use events::{QuorumLost, QuorumRegained};
 #[test]
 #[ignore = "cargo xtask test"]
 fn without_quorum_reads_succeed_and_writes_fail_naming_the_missing_nodes() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let [n1, n2, n3] = cluster.all();
     let file = "[cluster]\nname = \"shop\"\n# before\n[[group]]\nname = \"web\"\n";
     n1.apply(file).ok();
     let revision = n1.status().revision;
-    n2.host().kill().unwrap();
-    n3.host().kill().unwrap();
+    n2.power_off();
+    n3.power_off();
 
     let status = n1.until("n2 and n3 are missing", |status| status.quorum.missing == ["n2", "n3"]);
     assert!(!status.quorum.has && status.leader.is_none(), "{status:?}");
@@ -46,11 +46,34 @@ fn without_quorum_reads_succeed_and_writes_fail_naming_the_missing_nodes() {
     let event = n1.wait_for_event(QuorumLost::ENTRY);
     assert_eq!(event.fields["missing"], serde_json::json!(["n2", "n3"]));
 
-    n2.host().start().unwrap();
+    n2.power_on();
     n2.start();
     n1.until("quorum is regained", |status| status.quorum.has);
     n1.wait_for_event(QuorumRegained::ENTRY);
     assert_eq!(n1.ok("export"), file);
     assert!(n1.status().revision >= revision);
     n2.apply("[cluster]\nname = \"shop\"\n# after\n").ok();
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn nodes_without_groups_stay_reachable_after_a_change_to_a_faster_profile() {
+    let cluster = in_process!(3);
+    let nodes = cluster.all::<3>();
+    for (profile, lease_ms) in [("patient", 8_000..=10_000), ("default", 1..=1_400)] {
+        nodes[0].apply(&format!("[cluster]\nname = \"shop\"\nprofile = \"{profile}\"\n")).ok();
+        for node in nodes {
+            node.until("a lease of the new profile", |status| {
+                status
+                    .nodes
+                    .iter()
+                    .filter_map(|shown| shown.lease_remaining_ms)
+                    .any(|ms| lease_ms.contains(&ms))
+            });
+        }
+    }
+    for id in [events::NodeUnreachable::ENTRY.id, events::LeadershipTransferred::ENTRY.id] {
+        let raised = nodes[0].events(&format!("--id {id}"));
+        assert!(raised.is_empty(), "{raised:?}");
+    }
 }

@@ -41,7 +41,7 @@ pub(super) fn starts(node: Node<'_>) -> usize {
 
 /// The takeover delay of `web`.
 pub(super) fn takeover_ms(node: Node<'_>) -> Option<u64> {
-    node.try_status()?.groups.into_iter().find(|group| group.name == "web")?.takeover_bound_ms
+    node.try_group("web")?.takeover_bound_ms
 }
 
 pub(super) fn wait_until_gated(node: Node<'_>) {
@@ -56,9 +56,7 @@ pub(super) fn with_systemd(test: &str) -> Option<Cluster> {
     }
     let cluster = Cluster::prepare_or_skip(test, 4)?;
     for node in cluster.nodes().take(3) {
-        node.host().kill().unwrap();
-        node.host().set_init(Init::Systemd);
-        node.host().start().unwrap();
+        node.host().reboot_with(Init::Systemd).unwrap();
     }
     Some(cluster)
 }

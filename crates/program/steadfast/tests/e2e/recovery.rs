@@ -5,10 +5,9 @@ use crate::e2e::failover::{FILE, online_on, wait_until_group_on};
 use api::GroupStatus;
 use lab::Network;
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 
 fn web(node: Node<'_>) -> Option<GroupStatus> {
-    node.try_status()?.groups.into_iter().find(|group| group.name == "web")
+    node.try_group("web")
 }
 
 /// The state of a resource of the group `web`.
@@ -121,11 +120,8 @@ pub(super) fn install_agent(node: Node<'_>, name: &str, script: &str) {
         fs::create_dir_all(dir).unwrap();
         let none = rustix::mount::MountFlags::empty();
         rustix::mount::mount("tmpfs", dir, "tmpfs", none, None).unwrap();
-        fs::create_dir_all(format!("{dir}/e2e")).unwrap();
-        let path = format!("{dir}/e2e/{name}");
-        fs::write(&path, script).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     });
+    node.write_script(&format!("/usr/lib/ocf/resource.d/e2e/{name}"), script);
 }
 
 #[test]

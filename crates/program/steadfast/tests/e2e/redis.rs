@@ -5,7 +5,7 @@
 
 // needs-packages-full: dbus, libpam-systemd, redis-server, resource-agents, systemd
 
-use crate::e2e::cluster::{Cluster, CommandOutput, NAME, Node, eventually, wait_for};
+use crate::e2e::cluster::{Cluster, Node, eventually, init_and_join, wait_for};
 use api::{GroupStatus, ReplicaRole, ReplicaState};
 use lab::Init;
 use std::path::Path;
@@ -14,16 +14,6 @@ const SOURCE_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const AGENT: &str = "/usr/lib/ocf/resource.d/heartbeat/redis";
 const VIRTUAL_IP: &str = "10.99.0.100";
 const SERVER_PID: &str = "$(cat /run/redis/redis-server.pid)";
-
-fn try_shell(node: Node<'_>, script: &str) -> CommandOutput {
-    let output = node.host().command("sh").args(["-ec", &format!("cd /\n{script}")]).output().unwrap();
-    CommandOutput::new(format!("{}$ {script}", node.name()), output)
-}
-
-#[track_caller]
-fn shell(node: Node<'_>, script: &str) -> String {
-    try_shell(node, script).ok().trim().to_owned()
-}
 
 /// Forms the cluster and runs `install.sh`. Returns `None` if the test is skipped.
 fn prepare_cluster(test: &str) -> Option<Cluster> {
@@ -35,44 +25,28 @@ fn prepare_cluster(test: &str) -> Option<Cluster> {
     let cluster = Cluster::prepare_or_skip(test, 3)?;
     let nodes = cluster.all::<3>();
     nodes.into_iter().for_each(install_node);
-    nodes[0].ok(&format!("init --name {NAME}"));
-    nodes[1..].iter().for_each(|node| node.join(nodes[0]));
+    init_and_join(&nodes);
     cluster.wait_until_settled(&nodes);
     Some(cluster)
 }
 
 fn install_node(node: Node<'_>) {
-    node.host().kill().unwrap();
-    node.host().set_init(Init::Systemd);
-    node.host().start().unwrap();
-    // Hosts see this machine's /dev, whose watchdog must never be armed.
-    node.configure(&format!("{}watchdog = 'off'\n", node.default_config()));
-    let (units, program) = (Init::UNITS, env!("CARGO_BIN_EXE_steadfast"));
-    let settings = format!(
-        "[Service]\nEnvironmentFile=\nExecStart=\nExecStart={program} --config /steadfast/steadfast.toml run\n\
-         StandardOutput=append:/steadfast/log\nStandardError=inherit\n"
-    );
-    node.write_file(&format!("{units}/steadfast.service.d/lab.conf"), settings);
+    node.install_unit();
+    let units = Init::UNITS;
     if let Ok(root) = std::env::var("STEADFAST_OCF_ROOT") {
-        shell(node, &format!("cp -a {root}/. /usr/lib/ocf"));
+        node.sh(&format!("cp -a {root}/. /usr/lib/ocf"));
     }
     let script = format!(
-        "cp {SOURCE_DIR}/packaging/steadfast.service /lib/systemd/system/redis-server.service {units}
+        "cp /lib/systemd/system/redis-server.service {units}
          systemctl daemon-reload; rm -rf /var/lib/redis/*; cd {SOURCE_DIR}/examples/redis; sh install.sh"
     );
-    shell(node, &script);
+    node.sh(&script);
     start_services(node);
 }
 
 fn start_services(node: Node<'_>) {
     let logind = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/redis/start-logind.sh");
-    shell(node, &format!("sh -e {logind}; systemctl start steadfast"));
-}
-
-fn power_off(node: Node<'_>) {
-    // The lab removes the links before it kills the processes, which must not react to that.
-    node.host().freeze().unwrap();
-    node.host().kill().unwrap();
+    node.sh(&format!("sh -e {logind}; systemctl start steadfast"));
 }
 
 /// Applies the example, with a short stop timeout, and waits until the replica is in sync.
@@ -87,7 +61,7 @@ fn apply_example(cluster: &Cluster) -> [Node<'_>; 3] {
 }
 
 fn database_status(node: Node<'_>) -> Option<GroupStatus> {
-    node.try_status()?.groups.into_iter().find(|group| group.name == "db")
+    node.try_group("db")
 }
 
 /// The role, the state and the membership in the in-sync set of the instance on `node`.
@@ -115,7 +89,7 @@ fn wait_for_replica(cluster: &Cluster) -> [Node<'_>; 3] {
 fn wait_for_response(client: Node<'_>, address: &str, command: &str, expected: &str) {
     let script = format!("REDISCLI_AUTH=change-me timeout 2 redis-cli -e -h {address} {command}");
     eventually(&format!("`{command}` on {address} returns {expected}"), || {
-        try_shell(client, &script).stdout.trim() == expected
+        client.try_sh(&script).stdout.trim() == expected
     });
 }
 
@@ -127,12 +101,12 @@ fn wait_until_protected(client: Node<'_>) {
 }
 
 fn server_cgroup(node: Node<'_>) -> String {
-    shell(node, &format!("grep ^0:: /proc/{SERVER_PID}/cgroup"))
+    node.sh(&format!("grep ^0:: /proc/{SERVER_PID}/cgroup")).trim().to_owned()
 }
 
 /// Freezes the server, so that the agent cannot stop it, and drains its node until the process is gone.
 fn force_stop(node: Node<'_>) {
-    let pid = shell(node, &format!("kill -STOP {SERVER_PID}; echo {SERVER_PID}"));
+    let pid = node.sh(&format!("kill -STOP {SERVER_PID}; echo {SERVER_PID}")).trim().to_owned();
     node.ok(&format!("node drain {}", node.name()));
     eventually("the forced stop has killed the server", || {
         !node.within(|| Path::new(&format!("/proc/{pid}")).exists())
@@ -144,7 +118,7 @@ fn force_stop(node: Node<'_>) {
 fn assert_user_changes_open_no_session(node: Node<'_>) {
     let run = |call: &str| {
         let path = "PATH=$(find /run/steadfast -path '*/ocf/bin'):$PATH";
-        try_shell(node, &format!("export {path} KEPT=yes; {call}"))
+        node.try_sh(&format!("export {path} KEPT=yes; {call}"))
     };
     let report = "'grep -c session- /proc/self/cgroup; echo $(id -un) $0 $PWD $KEPT; exit 7'";
     let (plain, login) = ("0\nredis sh / yes\n", "0\nredis -sh /var/lib/redis\n");
@@ -184,7 +158,7 @@ fn redis_stays_in_its_cgroup_is_stopped_by_force_and_fails_over_behind_the_gate(
     client.ok(&format!("group move db --to {}", second.name()));
     eventually("the roles are swapped", || wait_for_replica(&cluster)[0].name() == second.name());
     wait_until_protected(client);
-    power_off(second);
+    second.power_off();
     wait_for_response(client, VIRTUAL_IP, "append greeting !", "6");
 }
 
@@ -194,7 +168,7 @@ fn redis_in_a_login_session_is_not_trusted_to_the_gate_until_it_is_restarted() {
     let Some(cluster) = prepare_cluster(test_name!()) else { return };
     // With an absolute path, the agent starts the server as it does under version 0.2.0.
     let owners = [cluster.node(1), cluster.node(2)];
-    owners.iter().for_each(|node| drop(shell(*node, &format!("sed -i 's,$(su ,$(/bin/su ,' {AGENT}"))));
+    owners.iter().for_each(|node| drop(node.sh(&format!("sed -i 's,$(su ,$(/bin/su ,' {AGENT}"))));
     let [primary, replica, client] = apply_example(&cluster);
     assert!(server_cgroup(primary).contains("/session-"), "{}", server_cgroup(primary));
     eventually("the takeover is refused, and a restart is recommended", || {
@@ -202,7 +176,7 @@ fn redis_in_a_login_session_is_not_trusted_to_the_gate_until_it_is_restarted() {
         text.contains("not confirmed to be behind the gate") && text.contains("resource restart db/redis")
     });
 
-    owners.iter().for_each(|node| drop(shell(*node, &format!("sed -i 's,$(/bin/su ,$(su ,' {AGENT}"))));
+    owners.iter().for_each(|node| drop(node.sh(&format!("sed -i 's,$(/bin/su ,$(su ,' {AGENT}"))));
     force_stop(replica);
     wait_for_replica(&cluster);
     client.ok("resource restart db/redis");
@@ -229,7 +203,7 @@ fn stale_redis_replica_is_not_promoted_and_the_current_copy_wins_when_it_returns
             all.iter().filter(|own| own.in_sync == Some(true)).map(|own| &own.node).eq([primary.name()])
         })
     });
-    power_off(primary);
+    primary.power_off();
     cluster.lab().heal().unwrap();
     let consent = format!("group promote db --on {} --accept-data-loss", replica.name());
     eventually("the stale replica runs, and the group waits", || {

@@ -48,7 +48,7 @@ fn confirm_down_releases_the_groups_of_the_former_member_but_not_of_the_new_one(
     cluster.wait_until_settled(&[n1, n2, n3]);
     wait_for_alarm("n3-former-3");
     n1.ok("group move batch --to n3");
-    let generation = || n1.status().groups.iter().find(|group| group.name == "batch").unwrap().generation;
+    let generation = || n1.group("batch").generation;
     let before = generation();
     assert_eq!(online_on(n1, "db"), None);
     assert!(n1.ok("explain db").contains("n3-former-3"));

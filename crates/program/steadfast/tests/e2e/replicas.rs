@@ -38,15 +38,10 @@ appendonly yes
 repl-diskless-sync-delay 0
 ";
 
-fn shell(node: Node<'_>, script: &str) {
-    let done = node.host().command("sh").args(["-ec", script]).output().unwrap();
-    assert!(done.status.success(), "{}: {script}: {}", node.name(), String::from_utf8_lossy(&done.stderr));
-}
-
 /// Prepares a host with an empty database.
 fn prepare(node: Node<'_>) {
     node.write_file(&format!("{HOME}/redis.conf"), CONFIG);
-    shell(node, &format!("chown -R redis {HOME}"));
+    node.sh(&format!("chown -R redis {HOME}"));
 }
 
 /// Runs a Redis command on a host. Returns `None` if it fails.
@@ -137,10 +132,10 @@ looks_alive = "1s"
 
 fn install_rabbitmq_stand_in(node: Node<'_>) {
     // The installed commands are links to one program, so remove them instead of overwriting them.
-    shell(node, "rm -f /usr/sbin/rabbitmqctl /usr/sbin/rabbitmq-server");
+    node.sh("rm -f /usr/sbin/rabbitmqctl /usr/sbin/rabbitmq-server");
     node.write_file("/usr/sbin/rabbitmqctl", RABBITMQCTL);
     node.write_file("/usr/sbin/rabbitmq-server", "#!/bin/sh\ntouch /run/rabbit\n");
-    shell(node, "chmod 755 /usr/sbin/rabbitmqctl /usr/sbin/rabbitmq-server; id rabbitmq || useradd rabbitmq");
+    node.sh("chmod 755 /usr/sbin/rabbitmqctl /usr/sbin/rabbitmq-server; id rabbitmq || useradd rabbitmq");
 }
 
 /// The hosts whose server was instructed to join another.

@@ -101,7 +101,7 @@ fn kill_9_of_all_nodes_at_once_loses_nothing() {
     assert_no_acknowledged_write_is_lost(&cluster, |acknowledged| {
         for _ in 0..3 {
             cluster.nodes().for_each(Node::kill);
-            cluster.nodes().for_each(|node| drop(node.start()));
+            cluster.nodes().for_each(|node| node.start());
             acknowledged.wait_for_more();
         }
     });
@@ -130,13 +130,13 @@ fn power_loss_on_all_hosts_at_once_loses_nothing() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn node_without_peers_responds_reports_the_cause_and_keeps_retrying() {
-    let cluster = formed!(3);
+    let cluster = in_process!(3);
     let [n1, n2, n3] = cluster.all();
     let before = n1.ok("export");
     for node in [n1, n2, n3] {
-        node.host().kill().unwrap();
+        node.power_off();
     }
-    n1.host().start().unwrap();
+    n1.power_on();
     n1.start();
     let text = "no quorum: 1 of 3 votes present, 2 needed; n2 not seen since this daemon started, \
                 n3 not seen since this daemon started";
@@ -148,10 +148,10 @@ fn node_without_peers_responds_reports_the_cause_and_keeps_retrying() {
     let event = n1.wait_for_event(NeitherJoinNorForm::ENTRY);
     assert_eq!(event.fields["cause"], text);
     assert!(event.fields["next"].as_str().unwrap().starts_with("start the missing nodes"), "{event:?}");
-    assert!(n1.daemon().is_running());
+    assert!(n1.is_running());
 
     // The node regains quorum as soon as a peer returns.
-    n3.host().start().unwrap();
+    n3.power_on();
     n3.start();
     n1.until("a member again", |status| status.standing.phase == Phase::Member);
     n1.wait_for_event(QuorumRegained::ENTRY);

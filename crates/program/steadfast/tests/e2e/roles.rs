@@ -2,7 +2,6 @@
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 
 /// A promotable agent. A file holds its role, and its promotion score is its node's number.
 const AGENT: &str = r#"#!/bin/sh
@@ -64,16 +63,7 @@ address = "10.99.0.201/24"
 
 /// Installs the agent on a host and hides all other agents. This must be repeated after a reboot.
 fn install_agent(node: Node<'_>) {
-    node.within(|| {
-        let dir = "/usr/lib/ocf/resource.d";
-        fs::create_dir_all(dir).unwrap();
-        let none = rustix::mount::MountFlags::empty();
-        rustix::mount::mount("tmpfs", dir, "tmpfs", none, None).unwrap();
-        fs::create_dir_all(format!("{dir}/e2e")).unwrap();
-        let path = format!("{dir}/e2e/Stateful");
-        fs::write(&path, AGENT).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
-    });
+    super::recovery::install_agent(node, "Stateful", AGENT);
 }
 
 /// The nodes on which the agent is primary, and those on which it is a replica.

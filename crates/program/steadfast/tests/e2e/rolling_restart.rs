@@ -49,10 +49,7 @@ fn daemons_keep_running_with_a_replaced_binary_and_restart_only_when_it_is_safe(
         eventually("the primary can be moved", || {
             n1.run(&format!("group move db --to {name}")).code == Some(0)
         });
-        assert_eq!(
-            n1.status().groups.iter().find(|group| group.name == "db").unwrap().primaries,
-            Some(vec![name.to_owned()])
-        );
+        assert_eq!(n1.group("db").primaries, Some(vec![name.to_owned()]));
     }
 
     n1.apply(&file.replace("\"batch\"", "\"batch\"\npossible_owners = ['n2']")).ok();

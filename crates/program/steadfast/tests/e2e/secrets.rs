@@ -1,7 +1,7 @@
 //! Secrets reach resources, and appear in no output of the cluster.
 
 use crate::e2e::cluster::eventually;
-use crate::e2e::hooks::{install_script, read_or_empty};
+use crate::e2e::hooks::read_or_empty;
 
 const VALUE: &str = "s3cr3t $(id) \"quoted\"";
 
@@ -40,7 +40,7 @@ environment = [{ name = "PASSWORD", secret = "db" }]
 fn secret_reaches_resources_and_appears_in_no_output() {
     let cluster = formed!(1);
     let n1 = cluster.node(1);
-    install_script(n1, "/usr/lib/ocf/resource.d/e2e/Login", AGENT);
+    n1.write_script("/usr/lib/ocf/resource.d/e2e/Login", AGENT);
     let refused = n1.apply(FILE);
     assert!(refused.stderr.contains("steadfast secret set db"), "{}", refused.stderr);
     for invalid in ["", "abc", "with\0nul", &"a".repeat(8_193), &"a".repeat(100_000)] {

@@ -21,13 +21,9 @@ pub(super) fn has_three_votes(status: &Status) -> bool {
     status.quorum.votes == 3 && status.quorum.present == 3 && status.quorum.has
 }
 
-fn shell(node: Node<'_>, script: &str) {
-    assert!(node.host().command("sh").args(["-ec", script]).status().unwrap().success(), "{script}");
-}
-
 /// Simulates the loss of the file server for one node.
 fn unmount(node: Node<'_>) {
-    shell(node, "umount -l /srv/shared");
+    node.sh("umount -l /srv/shared");
 }
 
 fn has_alarm(status: &Status) -> bool {
@@ -118,7 +114,7 @@ fn leader_continues_when_the_link_between_the_nodes_is_cut() {
 fn emptied_file_share_has_no_vote_until_it_is_set_again() {
     let cluster = formed!(2);
     let [n1, n2] = set_tiebreaker(&cluster);
-    shell(n1, "rm -rf /srv/shared/*");
+    n1.sh("rm -rf /srv/shared/*");
     let lost = n2.until("the missing record is reported", has_alarm);
     assert!(lost.quorum.has, "both nodes are up");
     let shown: Option<TiebreakerStatus> = serde_json::from_str(&n2.ok("quorum show --json")).unwrap();
@@ -140,12 +136,12 @@ fn read_only_file_share_raises_an_alarm_on_the_affected_node_until_it_is_repaire
     let cluster = formed!(2);
     let [n1, n2] = set_tiebreaker(&cluster);
     let is_read_only = |status: &Status| status.alarms.iter().any(|alarm| alarm.text.contains("read-only"));
-    shell(n2, "mount -o remount,bind,ro /srv/shared");
+    n2.sh("mount -o remount,bind,ro /srv/shared");
     assert!(has_alarm(&n2.until("the failed write is reported", is_read_only)));
     n2.wait_for_event(events::ThirdVoteUnusable::ENTRY);
     assert!(n2.ok("quorum show --json").contains("a write failed"));
     assert!(!is_read_only(&n1.status()), "n1 can write");
-    shell(n2, "mount -o remount,bind,rw /srv/shared");
+    n2.sh("mount -o remount,bind,rw /srv/shared");
     n2.until("the alarm clears", |status| !has_alarm(status));
 }
 
@@ -160,9 +156,9 @@ fn unusable_tiebreaker_location_is_rejected() {
     unmount(n2);
     n1.run(&format!("quorum set {WITNESS_LOCATION}"))
         .refused(&["on n2", "the location refers to different storage"]);
-    shell(n1, "mount -o remount,bind,ro /srv/shared");
+    n1.sh("mount -o remount,bind,ro /srv/shared");
     n1.run(&format!("quorum set {WITNESS_LOCATION}")).refused(&["ead-only"]);
-    shell(n1, "mount -o remount,bind,rw /srv/shared");
+    n1.sh("mount -o remount,bind,rw /srv/shared");
     assert!(n1.status().quorum.witness.is_none(), "no tiebreaker may be set");
 
     n3.start_witness();

@@ -18,7 +18,7 @@ fn states(node: Node<'_>) -> Vec<String> {
 #[test]
 #[ignore = "cargo xtask test"]
 fn used_token_is_rejected_and_names_the_node_that_used_it() {
-    let cluster = formed!(1 of 3);
+    let cluster = in_process!(1 of 3);
     let [n1, n2, n3] = cluster.all();
     n2.start();
     n3.start();
@@ -35,7 +35,7 @@ fn used_token_is_rejected_and_names_the_node_that_used_it() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn expired_token_is_rejected_with_its_expiry_time() {
-    let cluster = formed!(1 of 2);
+    let cluster = in_process!(1 of 2);
     let [n1, n2] = cluster.all();
     n2.start();
     // `init` has created another token, which stays valid.
@@ -49,7 +49,7 @@ fn expired_token_is_rejected_with_its_expiry_time() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn token_is_not_sent_to_a_member_of_another_cluster() {
-    let cluster = hosts!(3);
+    let cluster = in_process!(0 of 3);
     let [n1, n2, n3] = cluster.all();
     cluster.form([1]);
     n2.start();
@@ -65,7 +65,7 @@ fn token_is_not_sent_to_a_member_of_another_cluster() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn mistyped_token_is_detected_before_a_request_is_sent() {
-    let cluster = formed!(1 of 2);
+    let cluster = in_process!(1 of 2);
     let [n1, n2] = cluster.all();
     n2.start();
     let token = n1.token("");
@@ -81,7 +81,7 @@ fn mistyped_token_is_detected_before_a_request_is_sent() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn token_with_a_wrong_secret_or_id_is_rejected_and_the_original_stays_valid() {
-    let cluster = formed!(1 of 2);
+    let cluster = in_process!(1 of 2);
     let [n1, n2] = cluster.all();
     n2.start();
     let token = n1.token("");
@@ -100,7 +100,7 @@ fn token_with_a_wrong_secret_or_id_is_rejected_and_the_original_stays_valid() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn token_bound_to_one_node_is_rejected_for_another() {
-    let cluster = formed!(1 of 3);
+    let cluster = in_process!(1 of 3);
     let [n1, n2, n3] = cluster.all();
     n2.start();
     n3.start();
@@ -113,7 +113,7 @@ fn token_bound_to_one_node_is_rejected_for_another() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn duplicate_node_name_is_rejected_and_the_token_stays_valid() {
-    let cluster = formed!(2 of 3);
+    let cluster = in_process!(2 of 3);
     let [n1, _, n3] = cluster.all();
     n3.configure(&n3.default_config().replace("\"n3\"", "\"n2\""));
     n3.start();
@@ -129,7 +129,7 @@ fn duplicate_node_name_is_rejected_and_the_token_stays_valid() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn duplicate_address_is_rejected() {
-    let cluster = formed!(2 of 3);
+    let cluster = in_process!(2 of 3);
     let [n1, _, n3] = cluster.all();
     // n3 also claims the second address of n2, on which n2 is listening.
     n3.configure(&n3.default_config().replace("10.99.1.3", "10.99.1.2"));
@@ -141,7 +141,7 @@ fn duplicate_address_is_rejected() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn unreachable_node_is_rejected_and_the_token_stays_valid() {
-    let cluster = formed!(1 of 2);
+    let cluster = in_process!(1 of 2);
     let [n1, n2] = cluster.all();
     // Addresses that belong to no host.
     n2.configure(&n2.default_config().replace("10.99.0.2", "10.99.0.77").replace("10.99.1.2", "10.99.1.77"));
@@ -166,7 +166,7 @@ fn unreachable_node_is_rejected_and_the_token_stays_valid() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn node_reachable_on_one_of_two_networks_joins_with_a_warning() {
-    let cluster = formed!(1 of 2);
+    let cluster = in_process!(1 of 2);
     let [n1, n2] = cluster.all();
     n2.configure(&n2.default_config().replace("10.99.1.2", "10.99.1.77"));
     n2.start();

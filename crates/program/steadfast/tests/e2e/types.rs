@@ -144,13 +144,7 @@ fn install_agent(node: Node<'_>, name: &str, monitor: &str) {
          start) touch $state ;;\nstop) rm -f $state ;;\nmonitor) {monitor} ;;\n\
          validate-all) [ -n \"$OCF_RESKEY_address\" ] || exit 6 ;;\n*) exit 3 ;;\nesac\nexit 0\n"
     );
-    node.within(|| {
-        use std::os::unix::fs::PermissionsExt as _;
-        fs::create_dir_all(AGENT_DIR).unwrap();
-        let path = format!("{AGENT_DIR}/{name}");
-        fs::write(&path, &script).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
-    });
+    node.write_script(&format!("{AGENT_DIR}/{name}"), &script);
 }
 
 const AGENT_DIR: &str = "/usr/lib/ocf/resource.d/e2e";

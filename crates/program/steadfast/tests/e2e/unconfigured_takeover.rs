@@ -81,9 +81,7 @@ fn unstoppable_systemd_unit_is_taken_over_and_gated() {
     let Some(cluster) = Cluster::prepare_or_skip(test, 4) else { return };
     let sends = FILE.split('"').rfind(|part| part.contains("/dev/udp")).unwrap();
     for node in cluster.nodes().take(3) {
-        node.host().kill().unwrap();
-        node.host().set_init(Init::Systemd);
-        node.host().start().unwrap();
+        node.host().reboot_with(Init::Systemd).unwrap();
         let unit = format!("[Service]\nExecStart=/bin/bash -c '{sends}'\n");
         node.write_file(&format!("{}/sender.service", Init::UNITS), &unit);
     }

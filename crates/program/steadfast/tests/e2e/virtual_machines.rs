@@ -10,7 +10,7 @@ use api::{GroupStatus, History, IncidentCause, PeriodKind};
 const GROUP: &str = "guest";
 
 fn guest_status(node: Node<'_>) -> GroupStatus {
-    node.status().groups.into_iter().find(|group| group.name == GROUP).unwrap()
+    node.group(GROUP)
 }
 
 fn guest_history(node: Node<'_>) -> History {

@@ -231,14 +231,14 @@ fn graceful_shutdown_or_restart_within_the_lease_resets_no_node() {
     n1.run("group move web --to n3").ok();
     wait_for_watchdog_protection(n1);
 
-    let generation = n1.status().groups.iter().find(|group| group.name == "web").unwrap().generation;
+    let generation = n1.group("web").generation;
     n3.kill();
     n3.start();
     let fed = watchdogs[2].feedings();
     // It is fed five times a second, so 20 feedings take longer than its timeout.
     eventually("the next incarnation feeds the watchdog", || watchdogs[2].feedings() > fed + 20);
     wait_until_group_on(n1, "web", "n3");
-    let now = n1.status().groups.iter().find(|group| group.name == "web").unwrap().generation;
+    let now = n1.group("web").generation;
     assert_eq!(now, generation, "the generation must not change");
     assert!(watchdogs.iter().all(|watchdog| !watchdog.has_fired()));
     assert_eq!(referee.end().multiple_owners(), []);

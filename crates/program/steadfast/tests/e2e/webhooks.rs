@@ -5,7 +5,7 @@
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::fencing::install_fence_devices;
-use crate::e2e::hooks::{install_script, read_or_empty};
+use crate::e2e::hooks::read_or_empty;
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
@@ -95,7 +95,7 @@ fn fence_agents_and_notification_commands_do_not_inherit_the_proxy_of_the_daemon
     n1.start_with_variable("https_proxy", "http://127.0.0.1:8080");
     cluster.wait_until_settled(&[n1, n2]);
     install_fence_devices(&cluster, true);
-    install_script(n1, "/usr/sbin/fence_lab", "#!/bin/sh\necho \"proxy=$https_proxy\" >> /run/fence\n");
+    n1.write_script("/usr/sbin/fence_lab", "#!/bin/sh\necho \"proxy=$https_proxy\" >> /run/fence\n");
     let node = "[[node]]\nname = 'n2'\nfence = ['/root/plug']\n";
     let command = "command = ['/bin/sh', '-c', 'echo \"proxy=$https_proxy\" >> /run/command']";
     n1.apply(&format!("{START}{node}[[notify]]\nname = 'script'\n{command}\n")).ok();

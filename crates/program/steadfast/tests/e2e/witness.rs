@@ -16,7 +16,9 @@ pub(super) fn add_witness(cluster: &Cluster) -> [Node<'_>; 3] {
     let token = n1.token("--witness");
     let stderr = n3.join_with(n1, &token).exited(0).stderr;
     assert!(stderr.contains("n3") && stderr.contains("as a voter"), "{stderr}");
-    n1.until("three votes", |status| status.quorum.votes == 3 && status.quorum.present == 3);
+    for node in [n1, n2] {
+        node.until("three votes", |status| status.quorum.votes == 3 && status.quorum.present == 3);
+    }
     [n1, n2, n3]
 }
 
@@ -64,10 +66,10 @@ fn survivor_outlasts_the_loss_of_its_peer_and_the_witness_and_a_restart() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn either_node_can_shut_down_gracefully_while_the_witness_is_down() {
-    let cluster = formed!(2 of 3);
+    let cluster = in_process!(2 of 3);
     let [n1, n2, n3] = add_witness(&cluster);
     n1.apply(FILE).ok();
-    n3.host().kill().unwrap();
+    n3.power_off();
     for (stopped, stays) in [(n1, n2), (n2, n1)] {
         stays.until("both vote", |status| status.quorum.present == 2 && status.quorum.has);
         stopped.stop();
@@ -78,10 +80,10 @@ fn either_node_can_shut_down_gracefully_while_the_witness_is_down() {
         stopped.start();
         // The node is a learner while the witness is down, so the other node does not depend on it.
         stopped.until("the node has rejoined", |status| status.quorum.has);
-        n3.host().start().unwrap();
+        n3.power_on();
         n3.start_witness();
         stays.until("three votes again", |status| status.quorum.votes == 3 && status.quorum.present == 3);
-        n3.host().kill().unwrap();
+        n3.power_off();
     }
 }
 
@@ -144,7 +146,7 @@ fn witness_stores_neither_the_configuration_nor_the_ca_key() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn witness_tokens_and_the_limit_of_one_witness_are_enforced() {
-    let cluster = formed!(2 of 4);
+    let cluster = in_process!(2 of 4);
     let [n1, _, n3, n4] = cluster.all();
     let token = n1.token("--witness");
     n4.start();
@@ -174,13 +176,13 @@ fn witness_tokens_and_the_limit_of_one_witness_are_enforced() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn third_node_joins_and_leaves_while_the_group_runs() {
-    let cluster = formed!(2 of 4);
+    let cluster = in_process!(2 of 4);
     let [n1, n2, n3, n4] = cluster.all();
     let token = n1.token("--witness");
     join_witness(n3, n1, &token);
     n1.apply(FILE).ok();
     n1.run("group move web --to n1").exited(0);
-    let before = generation(n1);
+    let before = n1.group("web").generation;
     let votes = |node: Node<'_>, is_standby: bool| {
         node.until("three votes", |status| {
             let witness = status.quorum.witness.as_deref().unwrap_or_default();
@@ -194,25 +196,19 @@ fn third_node_joins_and_leaves_while_the_group_runs() {
     n4.start();
     n4.join(n1);
     votes(n2, true);
-    n3.host().kill().unwrap();
-    n2.host().kill().unwrap();
+    n3.power_off();
+    n2.power_off();
     n1.until("two of three nodes have quorum", |status| status.quorum.has && status.quorum.present == 2);
-    n3.host().start().unwrap();
+    n3.power_on();
     n3.start_witness();
-    n2.host().start().unwrap();
+    n2.power_on();
     n2.start();
     votes(n1, true);
 
     n1.ok("node evict n4");
     votes(n2, false);
     wait_online_on(n2, n1);
-    assert_eq!(generation(n1), before, "the group was interrupted");
-}
-
-/// The generation of the group, which changes whenever it moves.
-fn generation(node: Node<'_>) -> u64 {
-    let groups = node.status().groups;
-    groups.iter().find(|group| group.name == "web").map(|group| group.generation).expect("the group exists")
+    assert_eq!(n1.group("web").generation, before, "the group was interrupted");
 }
 
 fn join_witness(witness: Node<'_>, node: Node<'_>, token: &str) {
@@ -222,20 +218,19 @@ fn join_witness(witness: Node<'_>, node: Node<'_>, token: &str) {
 
 /// Boots a host and starts its daemon, without any runtime state.
 pub(super) fn boot(node: Node<'_>) {
-    node.host().start().unwrap();
-    node.host().command("sh").args(["-c", "rm -rf /run/steadfast"]).status().unwrap();
+    node.power_on();
     node.start();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn only_voter_waits_for_confirmation_after_a_reboot() {
-    let cluster = formed!(2 of 3);
+    let cluster = in_process!(2 of 3);
     let [n1, n2, n3] = add_witness(&cluster);
-    n2.host().kill().unwrap();
+    n2.power_off();
     n1.until("one vote", |status| status.quorum.votes == 1);
-    n3.host().kill().unwrap();
-    n1.host().kill().unwrap();
+    n3.power_off();
+    n1.power_off();
 
     boot(n1);
     let waits =

@@ -2,6 +2,7 @@
 
 use super::witness::{FILE, add_witness, boot, wait_online_on};
 use crate::e2e::cluster::{Cluster, Node, eventually};
+use crate::e2e::third_vote::has_three_votes;
 use api::Status;
 use lab::Traffic;
 
@@ -9,10 +10,6 @@ use lab::Traffic;
 fn with_quorum<'c>(nodes: &[Node<'c>]) -> Vec<Node<'c>> {
     let has = |node: &&Node<'_>| node.try_status().is_some_and(|status| status.quorum.has);
     nodes.iter().filter(has).copied().collect()
-}
-
-fn has_three_votes(status: &Status) -> bool {
-    status.quorum.votes == 3 && status.quorum.present == 3 && status.quorum.has
 }
 
 #[test]

@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 use monitor_supervisor::{Change, Monitors, Program, RuntimeDirs};
-use resource_api::{Checks, Failure, Instance, Note, Outcome, ResourceId, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, Instance, Note, Outcome, ResourceId, Verb};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::fs;
@@ -194,7 +194,7 @@ fn monitor_that_misses_a_deadline_is_killed_and_the_call_fails() {
         kill_process(first, Signal::STOP).unwrap();
         let short = Duration::from_millis(1);
         let outcome = fixture.monitors.call(&id("a"), Verb::Online, short, BTreeMap::new()).await;
-        assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::TimedOut }, "{outcome}");
+        assert_eq!(outcome.verdict, CallVerdict::Failed { failure: Failure::TimedOut }, "{outcome}");
         let text = fixture.wait_for_event(events::MonitorDied::ENTRY.id).await;
         assert!(text.contains("did not respond to `online` of g/a within 1 ms and was killed"), "{text}");
         assert_eq!(fixture.call("a", Verb::Probe).await, Outcome::not_running());
@@ -213,8 +213,16 @@ fn monitor_that_cannot_start_fails_calls_immediately_and_raises_one_event() {
             "{text}"
         );
         let outcome = fixture.call("a", Verb::Online).await;
-        assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotLoadable }, "{outcome}");
-        assert!(fixture.monitors.types().await.unwrap_err().contains("could not start the resource monitor"));
+        assert_eq!(outcome.verdict, CallVerdict::Failed { failure: Failure::NotLoadable }, "{outcome}");
+        assert!(
+            fixture
+                .monitors
+                .types()
+                .await
+                .unwrap_err()
+                .to_string()
+                .contains("could not start the resource monitor")
+        );
         assert_eq!(fixture.raised.lock().unwrap().len(), 1);
     });
 }
@@ -224,11 +232,11 @@ fn monitor_that_cannot_start_fails_calls_immediately_and_raises_one_event() {
 fn call_on_a_resource_that_is_not_open_fails() {
     with_supervisor(STEADFAST, async |fixture| {
         let outcome = fixture.call("a", Verb::Online).await;
-        assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::Undefined });
+        assert_eq!(outcome.verdict, CallVerdict::Failed { failure: Failure::Undefined });
         fixture.open("a");
         fixture.monitors.close(&id("a"));
         let outcome = fixture.call("a", Verb::Online).await;
-        assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::Undefined });
+        assert_eq!(outcome.verdict, CallVerdict::Failed { failure: Failure::Undefined });
     });
 }
 

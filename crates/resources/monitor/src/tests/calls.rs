@@ -3,7 +3,7 @@
 use super::client::{id, with_monitor};
 use super::scripted::{Script, registry};
 use crate::types::Registry;
-use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn failure(outcome: &Outcome) -> Option<Failure> {
     match outcome.verdict {
-        Verdict::Failed { failure } => Some(failure),
+        CallVerdict::Failed { failure } => Some(failure),
         _ => None,
     }
 }

@@ -4,7 +4,7 @@ use super::client::{Client, id, with_monitor};
 use super::scripted::{Script, registry};
 use crate::deadlines::now_ns;
 use model::ResourceName;
-use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,8 +56,9 @@ fn expiry_is_reported_and_health_checks_continue() {
         *script.broken.lock() = true;
         assert_eq!(daemon.wait_for_change("a").await, Outcome::not_running());
         daemon.send(&renew(u64::MAX)).await;
+        daemon.send(&ToMonitor::RenewAll { until_boot_ns: u64::MAX }).await;
         let refused = daemon.call("a", Verb::Online).await;
-        assert_eq!(refused.verdict, Verdict::Failed { failure: Failure::Cancelled });
+        assert_eq!(refused.verdict, CallVerdict::Failed { failure: Failure::Cancelled });
     });
 }
 
@@ -108,5 +109,15 @@ fn start_that_is_read_after_the_daemon_has_exited_is_dropped() {
         drop(daemon);
         script.wait_for_start(Verb::Offline).await;
         assert!(!script.log().contains("+online"), "{}", script.log());
+    });
+}
+
+#[test]
+fn renewal_of_all_groups_replaces_their_deadline() {
+    with_monitor(registry(&Arc::new(Script::default())), async |mut daemon| {
+        let until_boot_ns = now_ns() + 300_000_000;
+        daemon.send(&lease(now_ns())).await;
+        daemon.send(&ToMonitor::RenewAll { until_boot_ns }).await;
+        assert!(wait_for_expiry(&mut daemon).await >= until_boot_ns);
     });
 }

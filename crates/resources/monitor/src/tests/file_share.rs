@@ -7,7 +7,7 @@ use super::ports::ReservedPort;
 use crate::types::Registry;
 use model::desired::Value;
 use resource_api::message::MonitorEnvironment;
-use resource_api::{Checks, Failure, Outcome, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, Outcome, ToMonitor, Verb};
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
@@ -310,7 +310,7 @@ fn invalid_share_is_rejected_with_remedy() {
                 }
                 fixture.open(&mut daemon, std::slice::from_ref(&wrong)).await;
                 let outcome = daemon.call(name, Verb::Online).await;
-                assert_eq!(outcome.verdict, Verdict::Failed { failure }, "{wrong:?}: {outcome}");
+                assert_eq!(outcome.verdict, CallVerdict::Failed { failure }, "{wrong:?}: {outcome}");
                 assert!(outcome.text.contains(expected_text), "{outcome}");
                 if failure != Failure::NotConfigured {
                     assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());

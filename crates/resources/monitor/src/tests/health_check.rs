@@ -5,7 +5,7 @@ use crate::types::Registry;
 use model::desired::Value;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use resource_api::message::NoticedBy;
-use resource_api::{Checks, Failure, FromMonitor, Instance, Outcome, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, FromMonitor, Instance, Outcome, ToMonitor, Verb};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::sync::Arc;
 use std::time::Duration;
@@ -247,7 +247,7 @@ fn ca_file_is_validated_and_read_for_each_check() {
         for (path, why) in [("/no/such.pem", "No such file"), ("/", "not a regular file")] {
             daemon.open_with("a", "health-check", [url.clone(), ("ca_file", text(path))], NO_CHECKS).await;
             let outcome = daemon.call("a", Verb::Validate).await;
-            assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotInstalled });
+            assert_eq!(outcome.verdict, CallVerdict::Failed { failure: Failure::NotInstalled });
             assert!(outcome.text.contains(why), "{outcome}");
         }
         daemon
@@ -275,7 +275,7 @@ fn invalid_tls_parameters_are_rejected() {
         ] {
             open(&mut daemon, parameters).await;
             let outcome = daemon.call("a", Verb::Validate).await;
-            assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotConfigured });
+            assert_eq!(outcome.verdict, CallVerdict::Failed { failure: Failure::NotConfigured });
             assert!(outcome.text.contains(why), "{outcome}");
         }
     });
@@ -335,7 +335,7 @@ fn invalid_parameters_are_rejected() {
         let both = [("url", text("http://a")), ("tcp", text("10.0.0.1:80"))];
         daemon.open_with("a", "health-check", both, NO_CHECKS).await;
         let outcome = daemon.call("a", Verb::Online).await;
-        assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotConfigured });
+        assert_eq!(outcome.verdict, CallVerdict::Failed { failure: Failure::NotConfigured });
         let none = [("tcp", text("10.0.0.1:80")), ("failures", Value::Number(0))];
         daemon.open_with("a", "health-check", none, NO_CHECKS).await;
         assert!(daemon.call("a", Verb::Validate).await.text.contains("`failures` must be at least 1"));
@@ -343,7 +343,7 @@ fn invalid_parameters_are_rejected() {
         {
             daemon.open_with("a", "health-check", [wrong], NO_CHECKS).await;
             let outcome = daemon.call("a", Verb::Validate).await;
-            assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotConfigured }, "{outcome}");
+            assert_eq!(outcome.verdict, CallVerdict::Failed { failure: Failure::NotConfigured }, "{outcome}");
         }
     });
 }

@@ -7,7 +7,7 @@ use super::ports::ReservedPort;
 use crate::types::Registry;
 use model::desired::Value;
 use resource_api::message::MonitorEnvironment;
-use resource_api::{Checks, Failure, Outcome, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, Outcome, ToMonitor, Verb};
 use std::fs;
 use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::OwnedFd;
@@ -145,7 +145,7 @@ impl Bind {
 
 #[track_caller]
 fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
-    assert_eq!(outcome.verdict, Verdict::Failed { failure }, "{outcome}");
+    assert_eq!(outcome.verdict, CallVerdict::Failed { failure }, "{outcome}");
     assert!(expected.iter().all(|part| outcome.text.contains(part)), "{expected:?} in: {}", outcome.text);
 }
 
@@ -234,7 +234,7 @@ fn unresponsive_server_fails_update_but_not_check() {
         assert!(outcome.is_success() && outcome.text.contains("cannot verify the DNS record"), "{outcome}");
         bind.open(&mut daemon, &[("address", "192.0.2.7")]).await;
         let outcome = daemon.call(NAME, Verb::Probe).await;
-        assert_eq!(outcome.verdict, Verdict::NotRunning, "{outcome}");
+        assert_eq!(outcome.verdict, CallVerdict::NotRunning, "{outcome}");
         // A server that neither responds nor refuses the connection.
         let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
         bind.open(&mut daemon, &[("server", &silent.local_addr().unwrap().to_string())]).await;

@@ -10,7 +10,7 @@ use crate::types::Registry;
 use crate::types::ocf::Ocf;
 use model::desired::Value;
 use resource_api::{
-    Checks, Failure, FromMonitor, Instance, Note, Outcome, ToMonitor, TypeDescription, Verb, Verdict,
+    CallVerdict, Checks, Failure, FromMonitor, Instance, Note, Outcome, ToMonitor, TypeDescription, Verb,
 };
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -84,7 +84,7 @@ async fn wait_for_score(daemon: &mut Client, name: &str) -> Option<i64> {
 
 fn failure(outcome: &Outcome) -> Option<Failure> {
     match outcome.verdict {
-        Verdict::Failed { failure } => Some(failure),
+        CallVerdict::Failed { failure } => Some(failure),
         _ => None,
     }
 }

@@ -3,7 +3,7 @@
 use super::client::{id, with_monitor};
 use super::scripted::{Script, registry};
 use resource_api::message::NoticedBy;
-use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb};
 use std::sync::Arc;
 
 fn frequent_checks() -> Checks {
@@ -34,7 +34,7 @@ fn check_timeout_is_retried_once_before_failure() {
         daemon.open("a", "scripted", checks).await;
         daemon.send(&ToMonitor::Watch { id: id("a"), on: true }).await;
         let change = daemon.wait_for_change("a").await;
-        assert_eq!(change.verdict, Verdict::Failed { failure: Failure::TimedOut }, "{change}");
+        assert_eq!(change.verdict, CallVerdict::Failed { failure: Failure::TimedOut }, "{change}");
         assert!(
             script.log().starts_with("+looks-alive -looks-alive +looks-alive -looks-alive"),
             "{}",

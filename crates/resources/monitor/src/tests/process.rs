@@ -7,7 +7,7 @@ use crate::types::Registry;
 use ::process::{Cgroup, EnvironmentMarker, ProcessIdentity};
 use model::desired::Value;
 use resource_api::message::{MonitorEnvironment, NoticedBy};
-use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb};
 use rustix::process::Signal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -79,7 +79,7 @@ fn script(text: &str) -> (&'static str, Value) {
 
 fn failure(outcome: &Outcome) -> Option<Failure> {
     match outcome.verdict {
-        Verdict::Failed { failure } => Some(failure),
+        CallVerdict::Failed { failure } => Some(failure),
         _ => None,
     }
 }
@@ -384,7 +384,7 @@ fn exit_is_detected_immediately_with_signal_and_output() {
                 _ => None,
             })
             .await;
-        assert_eq!((outcome.verdict, noticed_by), (Verdict::NotRunning, NoticedBy::Event));
+        assert_eq!((outcome.verdict, noticed_by), (CallVerdict::NotRunning, NoticedBy::Event));
         assert!(outcome.text.contains("was killed by signal 9 (SIGKILL)"), "{outcome}");
         assert_eq!(outcome.output, "last\n");
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done(), "and it can be started again");

@@ -7,7 +7,7 @@ use super::ports::ReservedPort;
 use crate::types::Registry;
 use model::desired::Value;
 use resource_api::message::MonitorEnvironment;
-use resource_api::{Checks, Failure, Outcome, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, Outcome, ToMonitor, Verb};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
@@ -110,7 +110,7 @@ fn make_world_readable(dir: &Path) {
 
 fn failure(outcome: &Outcome) -> Option<Failure> {
     match outcome.verdict {
-        Verdict::Failed { failure } => Some(failure),
+        CallVerdict::Failed { failure } => Some(failure),
         _ => None,
     }
 }
@@ -242,7 +242,7 @@ fn cancelled_start_is_cleaned_up() {
             assert_eq!(failure(&daemon.wait_for_outcome(call).await), Some(Failure::Cancelled));
             wait_until(async || tokio::net::TcpStream::connect(fixture.listen).await.is_err()).await;
             let outcome = daemon.call(name, Verb::Probe).await;
-            assert_eq!(outcome.verdict, Verdict::NotRunning, "{outcome}");
+            assert_eq!(outcome.verdict, CallVerdict::NotRunning, "{outcome}");
         }
     });
 }

@@ -20,10 +20,6 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
-const DEFAULT_FAILURE_THRESHOLD: u32 = 3;
-
 /// Upper limit on the check interval during `online`, because a failover waits for the first success.
 const ONLINE_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
@@ -41,12 +37,9 @@ impl ResourceType for HealthCheck {
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         Ok(Arc::new(HealthCheckResource {
             target: Target::from_instance(instance)?.with_tls_parameters(instance)?,
-            interval: params::duration(instance, "interval", DEFAULT_INTERVAL)?,
-            timeout: params::duration(instance, "timeout", DEFAULT_TIMEOUT)?,
-            failures: match params::number(instance, "failures", DEFAULT_FAILURE_THRESHOLD)? {
-                0 => return Err(params::invalid_parameter("failures", "must be at least 1")),
-                failures => failures,
-            },
+            interval: params::duration(instance, "interval")?,
+            timeout: params::duration(instance, "timeout")?,
+            failures: params::number_with_minimum(instance, "failures")?,
             online_marker: context.place.run_dir.join("health-check").join(instance.id.file_name()),
             history: Mutex::default(),
         }))

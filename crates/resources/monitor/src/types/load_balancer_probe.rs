@@ -49,9 +49,8 @@ impl ResourceType for LoadBalancerProbe {
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
-        let port = u16::try_from(params::number(instance, "port", 0)?).ok().filter(|port| *port != 0);
-        let port =
-            port.ok_or_else(|| params::invalid_parameter("port", "must be a number from 1 to 65535"))?;
+        let port = params::number(instance, "port")?;
+        let port: u16 = params::check_range(instance, "port", port, "must be a number")?;
         let replica_of =
             params::optional_string(instance, "replica_of")?.map(str::parse::<GroupName>).transpose();
         let replica_of =

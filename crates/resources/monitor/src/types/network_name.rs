@@ -36,10 +36,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The address moves with the group, so the record is rarely wrong. One minute limits how long clients use the old
-/// address after a configuration change, and costs at most one query per minute from each resolver.
-const DEFAULT_TTL: Duration = Duration::from_secs(60);
-
 /// Part of the deadline that is reserved for reporting the outcome.
 const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
 
@@ -63,7 +59,7 @@ impl ResourceType for NetworkName {
         let host_name = params::required_string(instance, "host_name")?;
         let address = params::required_string(instance, "address")?.parse();
         let server = params::required_string(instance, "server")?.parse();
-        let ttl = params::duration(instance, "ttl", DEFAULT_TTL)?.as_secs();
+        let ttl = params::duration(instance, "ttl")?.as_secs();
         Ok(Arc::new(NameResource {
             host_name: host_name.to_owned(),
             name: name("host_name", host_name)?,

@@ -43,7 +43,6 @@ use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use device::Device;
 use holder::DiskHolder;
-use model::desired::Value;
 use mounts::{Mount, MountAccess};
 use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb};
 use rustix::fs::{Mode, OFlags};
@@ -82,11 +81,7 @@ impl ResourceType for PhysicalDisk {
             }
             other => other.map(PathBuf::from),
         };
-        let check = match instance.parameters.get("check") {
-            None => true,
-            Some(Value::Flag(check)) => *check,
-            Some(_) => return Err(params::invalid_parameter("check", "must be true or false")),
-        };
+        let check = params::flag(instance, "check")?;
         let device = path("device")?;
         let disk = Disk {
             mount_point: path("mount_point")?,

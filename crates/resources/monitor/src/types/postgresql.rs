@@ -33,7 +33,7 @@ use host::Host;
 use instance::{RoleFile, Supervised};
 use model::catalogue::POSTGRESQL;
 use nonpoison::Mutex;
-use resource_api::{Failure, Instance, Outcome, ResourceId, Role, TypeDescription, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Instance, Outcome, ResourceId, Role, TypeDescription, Verb};
 use spec::Spec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -163,7 +163,7 @@ impl Database {
         match self.recorded_failure().clone() {
             Some(failure) => failure,
             None if is_unsupervised && role == Role::Primary && !server.is_success() => server,
-            None => Outcome::new(Verdict::Running { role }),
+            None => Outcome::new(CallVerdict::Running { role }),
         }
     }
 

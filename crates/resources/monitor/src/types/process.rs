@@ -21,12 +21,9 @@ use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimp
 use access::{AccessUser, find_inaccessible_dir, test_path};
 use process::Job;
 use process::SEARCH_PATH;
-use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Instance, Outcome, TypeDescription, Verb};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-
-const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The `process` resource type.
 #[derive(Default)]
@@ -41,7 +38,7 @@ impl ResourceType for Process {
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         let spec = ProcessSpec::from_instance(instance)?;
-        let stop_timeout = params::duration(instance, "stop_timeout", DEFAULT_STOP_TIMEOUT)?;
+        let stop_timeout = params::duration(instance, "stop_timeout")?;
         let program = Program::new(&instance.id, "process", context, &self.children, stop_timeout);
         Ok(Arc::new(ProcessResource { spec, program }))
     }
@@ -84,7 +81,7 @@ impl ProcessSpec {
             user: params::optional_string(instance, "user")?.map(str::to_owned),
             working_dir: absolute(
                 "working_directory",
-                params::optional_string(instance, "working_directory")?.unwrap_or("/"),
+                params::string_or_default(instance, "working_directory")?,
             )?,
         })
     }
@@ -168,7 +165,7 @@ impl ProcessResource {
     async fn start(&self, job: Job) -> Outcome {
         let started = self.program.start(job.clone()).await;
         match started.verdict {
-            Verdict::Failed { failure: Failure::Permission } => {
+            CallVerdict::Failed { failure: Failure::Permission } => {
                 check_permissions(&job).await.err().unwrap_or(started)
             }
             _ => started,

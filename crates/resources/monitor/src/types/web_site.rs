@@ -69,7 +69,7 @@ impl ResourceType for WebSite {
                 "must be a host name, such as \"shop.example.org\"",
             ));
         }
-        let path = params::optional_string(instance, "health_path")?.unwrap_or("/");
+        let path = params::string_or_default(instance, "health_path")?;
         let health = Url::from_parts(connect_address(listen), server_name.as_deref(), path)
             .map_err(|why| params::invalid_parameter("health_path", why))?;
         let expected = expected_response(instance)?;
@@ -207,14 +207,10 @@ impl Resource for SiteResource {
 
 /// Reads the criteria for a successful health check from the parameters.
 fn expected_response(instance: &Instance) -> Result<ExpectedResponse, Outcome> {
-    let status = match params::number(instance, "health_status", 0)? {
+    let status = match params::number(instance, "health_status")? {
         0 => None,
-        status @ 100..600 => u16::try_from(status).ok(),
-        _ => {
-            return Err(params::invalid_parameter(
-                "health_status",
-                "must be an HTTP status code from 100 to 599",
-            ));
+        status => {
+            Some(params::check_range(instance, "health_status", status, "must be an HTTP status code")?)
         }
     };
     Ok(ExpectedResponse {

@@ -10,7 +10,7 @@ use crate::physical_disk::{
 use lab::Host;
 use model::desired::Value;
 use resource_api::message::NoticedBy;
-use resource_api::{Failure, Outcome, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Outcome, Verb};
 use std::time::Duration;
 
 #[test]
@@ -21,9 +21,9 @@ fn manual_unmount_or_overmount_is_detected_immediately() {
     let n1 = &lab.hosts()[0];
     make_image(n1, 16, &["mkfs.ext4", "-q"]);
     let mut client = start_monitor(n1);
-    let covered = Verdict::Failed { failure: Failure::Generic };
+    let covered = CallVerdict::Failed { failure: Failure::Generic };
     for (manual_command, expected) in [
-        (&["umount", MOUNT_POINT][..], Verdict::NotRunning),
+        (&["umount", MOUNT_POINT][..], CallVerdict::NotRunning),
         // The disk is still mounted underneath, so no other node may mount it.
         (&["mount", "-t", "tmpfs", "none", MOUNT_POINT], covered),
     ] {

@@ -3,7 +3,7 @@
 use crate::client::{Client, TEST_TIMEOUT, run_on, text};
 use lab::Host;
 use resource_api::message::NoticedBy;
-use resource_api::{Failure, Outcome, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Outcome, Verb};
 
 const V4: &str = "10.99.0.200/24";
 const V6: &str = "fd99:0::200/64";
@@ -31,7 +31,7 @@ fn neighbour_entry(host: &Host, address: &str) -> String {
 
 #[track_caller]
 fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
-    assert_eq!(outcome.verdict, Verdict::Failed { failure }, "{outcome}");
+    assert_eq!(outcome.verdict, CallVerdict::Failed { failure }, "{outcome}");
     assert!(expected.iter().all(|part| outcome.text.contains(part)), "{expected:?} in: {}", outcome.text);
 }
 

@@ -6,7 +6,7 @@
 use crate::client::{Client, TEST_TIMEOUT, run_on, text};
 use lab::{Host, Lab};
 use model::desired::Value;
-use resource_api::{Failure, Outcome, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Outcome, Verb};
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 
@@ -49,12 +49,12 @@ pub(crate) fn start_monitor(host: &Host) -> Client {
 
 #[track_caller]
 pub(crate) fn check_done(outcome: &Outcome) {
-    assert_eq!(outcome.verdict, Verdict::Done, "{outcome} {}", outcome.output);
+    assert_eq!(outcome.verdict, CallVerdict::Done, "{outcome} {}", outcome.output);
 }
 
 #[track_caller]
 pub(crate) fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
-    assert_eq!(outcome.verdict, Verdict::Failed { failure }, "{outcome}");
+    assert_eq!(outcome.verdict, CallVerdict::Failed { failure }, "{outcome}");
     let all = format!("{}\n{}", outcome.text, outcome.output);
     assert!(expected.iter().all(|part| all.contains(part)), "{expected:?} in: {all}");
 }
@@ -174,7 +174,7 @@ fn invalid_device_file_system_or_mount_point_is_rejected() {
     run_on(n1, "mkdir", &["-p", MOUNT_POINT]);
     run_on(n1, "mount", &["-t", "tmpfs", "none", MOUNT_POINT]);
     check_failed(&client.call(Verb::Online), Failure::Arguments, &["is mounted at /srv/data"]);
-    assert_eq!(client.call(Verb::Probe).verdict, Verdict::NotRunning);
+    assert_eq!(client.call(Verb::Probe).verdict, CallVerdict::NotRunning);
     assert_eq!(client.call(Verb::Offline), Outcome::done(), "a foreign mount is left alone");
     run_on(n1, "mountpoint", &["-q", MOUNT_POINT]);
     assert_eq!(list_loop_devices(n1), "");
@@ -351,7 +351,7 @@ fn filesystem_agent_stop_fails_while_container_has_disk_mounted() {
     }
     drop(container);
     check_done(&client.call(Verb::Offline));
-    assert_eq!(client.call(Verb::Probe).verdict, Verdict::NotRunning);
+    assert_eq!(client.call(Verb::Probe).verdict, CallVerdict::NotRunning);
 }
 
 #[test]

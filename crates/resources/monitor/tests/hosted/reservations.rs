@@ -8,7 +8,7 @@ use ::reservations::{Key, Registrations, SharedDisk};
 use lab::Host;
 use model::ClusterId;
 use resource_api::cluster::ClusterNode;
-use resource_api::{Cluster, Failure, Verb, Verdict};
+use resource_api::{CallVerdict, Cluster, Failure, Verb};
 use std::path::Path;
 
 const RESERVED: &str = "reserved for this node";
@@ -143,7 +143,7 @@ fn check_foreign_reservation_is_kept(first: &mut Client, at_n1: &str, at_n2: &st
         Failure::Generic,
         &["with the key 0x9", "does not belong to this cluster"],
     );
-    assert_eq!(first.call(Verb::Probe).verdict, Verdict::NotRunning);
+    assert_eq!(first.call(Verb::Probe).verdict, CallVerdict::NotRunning);
     assert_eq!(registrations(at_n1).holder.map(|holder| holder.key), Some(foreign));
     elsewhere.release(foreign).unwrap();
 }

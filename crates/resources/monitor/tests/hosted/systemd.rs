@@ -5,7 +5,7 @@
 use crate::client::{Client, TEST_TIMEOUT, run_on};
 use lab::{Host, Init, Lab};
 use resource_api::message::NoticedBy;
-use resource_api::{Failure, Outcome, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Outcome, Verb};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ fn start_monitor(host: &Host, unit: &str) -> Client {
 
 #[track_caller]
 fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
-    assert_eq!(outcome.verdict, Verdict::Failed { failure }, "{outcome}");
+    assert_eq!(outcome.verdict, CallVerdict::Failed { failure }, "{outcome}");
     assert!(expected.iter().all(|part| outcome.text.contains(part)), "{expected:?} in: {}", outcome.text);
 }
 
@@ -68,7 +68,7 @@ fn unit_completes_lifecycle_across_monitor_restart() {
         run_on(n1, "systemctl", &["start", unit]);
         assert_eq!(client.call(Verb::Probe), Outcome::running(), "a manual start is detected");
         assert_eq!(client.call(Verb::Terminate), Outcome::done());
-        assert_eq!(client.call(Verb::Probe).verdict, Verdict::NotRunning);
+        assert_eq!(client.call(Verb::Probe).verdict, CallVerdict::NotRunning);
     }
 }
 
@@ -103,7 +103,7 @@ fn unusable_unit_is_reported_with_name_and_reason() {
     }
     let mut client = start_monitor(n1, "fails");
     check_failed(&client.call(Verb::Online), Failure::Generic, &["code 7", "journalctl -u fails.service"]);
-    assert_eq!(client.call(Verb::Probe).verdict, Verdict::NotRunning);
+    assert_eq!(client.call(Verb::Probe).verdict, CallVerdict::NotRunning);
     assert_eq!(client.call(Verb::Offline), Outcome::done());
 }
 
@@ -131,7 +131,7 @@ fn other_activators_are_reported_without_failing_validation() {
         ),
     ] {
         let outcome = start_monitor(n1, unit).call(Verb::Validate);
-        assert_eq!(outcome.verdict, Verdict::Done, "{outcome}");
+        assert_eq!(outcome.verdict, CallVerdict::Done, "{outcome}");
         assert!(expected.iter().all(|part| outcome.text.contains(part)), "{unit}: {outcome:?}");
     }
 }
@@ -149,7 +149,7 @@ fn clean_exit_of_unit_is_detected_immediately() {
     assert_eq!(client.call(Verb::LooksAlive), Outcome::running());
     run_on(n1, "touch", &["/run/enough"]);
     let (outcome, noticed_by) = client.wait_for_change();
-    assert_eq!((outcome.verdict, noticed_by), (Verdict::NotRunning, NoticedBy::Event), "{outcome}");
+    assert_eq!((outcome.verdict, noticed_by), (CallVerdict::NotRunning, NoticedBy::Event), "{outcome}");
     assert!(outcome.text.contains("until.service is inactive (dead)"), "{outcome}");
 }
 
@@ -197,12 +197,12 @@ fn hung_unit_times_out_and_is_killed_by_terminate() {
     });
     check_failed(&client.call_within(Verb::Offline, soon), Failure::TimedOut, &["stuck.service"]);
     assert_eq!(client.call(Verb::Terminate), Outcome::done());
-    assert_eq!(client.call(Verb::Probe).verdict, Verdict::NotRunning);
+    assert_eq!(client.call(Verb::Probe).verdict, CallVerdict::NotRunning);
 
     let mut client = start_monitor(n1, "slow");
     check_failed(&client.call_within(Verb::Online, soon), Failure::TimedOut, &["slow.service"]);
     // A start that timed out does not complete later.
-    assert_eq!(client.call(Verb::Probe).verdict, Verdict::NotRunning);
+    assert_eq!(client.call(Verb::Probe).verdict, CallVerdict::NotRunning);
 }
 
 #[test]

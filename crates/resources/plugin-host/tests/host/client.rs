@@ -3,7 +3,9 @@
 use model::desired::Value;
 use resource_api::frame::{Decoder, FrameError, encode};
 use resource_api::message::{Hello, LoadStage, MonitorEnvironment};
-use resource_api::{Checks, Failure, FromMonitor, Instance, Outcome, ResourceId, ToMonitor, Verb, Verdict};
+use resource_api::{
+    CallVerdict, Checks, Failure, FromMonitor, Instance, Outcome, ResourceId, ToMonitor, Verb,
+};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -45,7 +47,7 @@ pub(crate) fn id(name: &str) -> ResourceId {
 
 pub(crate) fn failure(outcome: &Outcome) -> Option<Failure> {
     match outcome.verdict {
-        Verdict::Failed { failure } => Some(failure),
+        CallVerdict::Failed { failure } => Some(failure),
         _ => None,
     }
 }

@@ -3,7 +3,7 @@
 use model::TypeName;
 use model::desired::{TypeSpec, Value};
 use monitor_supervisor::{Change, Monitors, Program, RuntimeDirs};
-use resource_api::{Checks, Failure, Instance, Outcome, ResourceId, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, Instance, Outcome, ResourceId, Verb};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -53,7 +53,7 @@ pub(crate) fn kind(name: &str) -> TypeName {
 
 pub(crate) fn failure(outcome: &Outcome) -> Option<Failure> {
     match outcome.verdict {
-        Verdict::Failed { failure } => Some(failure),
+        CallVerdict::Failed { failure } => Some(failure),
         _ => None,
     }
 }

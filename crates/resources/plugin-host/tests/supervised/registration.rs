@@ -38,7 +38,9 @@ fn unknown_type_is_unavailable_without_affecting_others() {
             "{reason}"
         );
         harness.wait_until_available("flag-file").await;
-        assert!(harness.monitors.describe(&kind("flag-pole")).await.unwrap_err().contains("no type"));
+        assert!(
+            harness.monitors.describe(&kind("flag-pole")).await.unwrap_err().to_string().contains("no type")
+        );
     });
 }
 
@@ -50,16 +52,16 @@ fn types_can_be_described_before_registration() {
         let path = library.to_str().unwrap().parse().unwrap();
         let description = harness.monitors.describe_in(&kind("flag-file"), &path).await.unwrap();
         assert_eq!(description.parameters[0].name, "path");
-        let reason = harness.monitors.describe_in(&kind("flag-pole"), &path).await.unwrap_err();
+        let reason = harness.monitors.describe_in(&kind("flag-pole"), &path).await.unwrap_err().to_string();
         assert!(reason.contains("has no type `flag-pole`"), "{reason}");
         assert_eq!(Harness::host_pid(&library), None, "the temporary host has exited");
         let missing = libraries.path("nothing.so");
         let path = missing.to_str().unwrap().parse().unwrap();
-        let reason = harness.monitors.describe_in(&kind("a"), &path).await.unwrap_err();
+        let reason = harness.monitors.describe_in(&kind("a"), &path).await.unwrap_err().to_string();
         assert!(reason.contains("nothing.so"), "{reason}");
         let too_old = libraries.build_unruly(&["-DABI=0"]);
         let path = too_old.to_str().unwrap().parse().unwrap();
-        let reason = harness.monitors.describe_in(&kind("unruly"), &path).await.unwrap_err();
+        let reason = harness.monitors.describe_in(&kind("unruly"), &path).await.unwrap_err().to_string();
         assert!(reason.contains("too old"), "{reason}");
     });
 }

@@ -29,7 +29,7 @@ impl Sysfs {
     }
 
     fn unit(&self, name: &str) -> Result<LogicalUnit, String> {
-        LogicalUnit::of_entry(&self.entry(name))
+        LogicalUnit::of_entry(&self.entry(name)).map_err(|error| error.to_string())
     }
 }
 

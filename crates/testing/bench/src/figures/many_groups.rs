@@ -20,7 +20,7 @@ const ADDED_GROUPS: [usize; 2] = [3_000, 9_999];
 const ONLINE_MS_PER_GROUP: f64 = 1.5;
 
 /// The time for the work that follows the starts to end.
-const SETTLE: Duration = Duration::from_secs(5);
+const SETTLE: Duration = Duration::from_secs(10);
 
 /// The observation period of idle daemons.
 const IDLE_SPAN: Duration = Duration::from_secs(20);
@@ -57,7 +57,28 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
     for added in ADDED_GROUPS {
         figures.extend(added_beside_running_group(place, added).await?);
     }
+    figures.push(addresses_stored(place).await?);
     Ok(figures)
+}
+
+/// Applies 10,000 groups with an address each. No node may own them, because the daemons use this machine's interfaces.
+async fn addresses_stored(place: &BenchSettings) -> Result<Figure, BenchError> {
+    let cluster = Cluster::form(place).await?;
+    let mut text = file(0);
+    for number in 0..10_000 {
+        // Writing to a string cannot fail.
+        let _ = write!(
+            text,
+            "[[group]]\nname = \"g{number}\"\npossible_owners = [\"absent\"]\n[[group.resource]]\nname = \"address\"\n\
+             type = \"ip-address\"\naddress = \"198.18.{}.{}/16\"\n",
+            number / 250,
+            number % 250 + 1
+        );
+    }
+    let (note, begun) = (format!("{} KiB", text.len() >> 10), Instant::now());
+    let request = ApplyRequest { text, ..ApplyRequest::default() };
+    cluster.daemons[0].client().apply(&request).await.with_context(|| "applying the addresses".to_owned())?;
+    Ok(Figure::time("10000 groups with an address each stored", begun.elapsed()).note(note))
 }
 
 /// The mean CPU usage and the highest memory usage of the daemons.
@@ -109,7 +130,7 @@ fn late_figure(size: usize, online: usize, leaders: usize) -> Figure {
 }
 
 /// A result, with the number of leader changes.
-enum Measured {
+pub(super) enum Measured {
     /// All groups were online after this time.
     Online(Duration, usize),
     /// This many groups were online at the timeout.
@@ -117,7 +138,11 @@ enum Measured {
 }
 
 /// Applies a configuration with `size` groups, and waits until they are online.
-async fn all_online(cluster: &mut Cluster, text: String, size: usize) -> Result<Measured, BenchError> {
+pub(super) async fn all_online(
+    cluster: &mut Cluster,
+    text: String,
+    size: usize,
+) -> Result<Measured, BenchError> {
     let first = cluster.wait_until_healthy().await?;
     let mut leader = Some(cluster.daemons[first].name.clone());
     let client = cluster.daemons[0].client();

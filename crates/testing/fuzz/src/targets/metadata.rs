@@ -16,7 +16,7 @@ pub(super) const METADATA: Target = Target {
         ensure(parsed == monitor::fuzzing::metadata("ocf:p:x", &text), "parsing is not deterministic")?;
         let description = match parsed {
             Ok(description) => description,
-            Err(why) => {
+            Err(monitor::fuzzing::MetadataError(why)) => {
                 ensure_printable(&why)?;
                 return ensure(!why.is_empty() && why.len() < 1000, &format!("bad error length: {why:?}"));
             }

@@ -6,11 +6,11 @@ use super::talk::runtime;
 use super::{Target, ensure};
 use crate::panics;
 use model::TypeName;
-use monitor_client::{MonitorEvent, MonitorExit, MonitorLostError, PluginLoadFailure};
+use monitor_client::{MonitorEvent, MonitorExit, MonitorLostError, NoDescriptionError, PluginLoadFailure};
 use resource_api::frame::encode;
 use resource_api::message::{LoadStage, NoticedBy, TypeAvailability};
 use resource_api::{
-    Checks, Failure, FromMonitor, Instance, Note, Outcome, ResourceId, TypeDescription, Verb, Verdict,
+    CallVerdict, Checks, Failure, FromMonitor, Instance, Note, Outcome, ResourceId, TypeDescription, Verb,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ fn kind() -> TypeName {
 struct CallerResults {
     calls: [Outcome; 2],
     types: Result<Vec<TypeAvailability>, MonitorLostError>,
-    described: Result<Result<TypeDescription, String>, MonitorLostError>,
+    described: Result<Result<TypeDescription, NoDescriptionError>, MonitorLostError>,
     events: Vec<MonitorEvent>,
     exit: Arc<MonitorExit>,
 }
@@ -136,7 +136,7 @@ impl CallerResults {
                 FromMonitor::Answer { call, outcome, .. } if *call == number => Some(outcome),
                 _ => None,
             });
-            let crashed = got.verdict == Verdict::Failed { failure: Failure::Crashed };
+            let crashed = got.verdict == CallVerdict::Failed { failure: Failure::Crashed };
             ensure(answer.map_or(crashed, |answer| answer == got), "a call received the wrong response")?;
         }
         let types = sent.iter().find_map(|message| match message {
@@ -146,7 +146,7 @@ impl CallerResults {
         ensure(types == self.types.as_ref().ok(), "the list of types differs")?;
         let described = sent.iter().find_map(|message| match message {
             FromMonitor::Described { kind: named, description, reason } if *named == kind() => {
-                Some(description.clone().ok_or_else(|| reason.clone()))
+                Some(description.clone().ok_or_else(|| NoDescriptionError(reason.clone())))
             }
             _ => None,
         });

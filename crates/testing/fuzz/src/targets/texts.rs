@@ -88,7 +88,7 @@ pub(super) const FENCE_DEVICE: Target = Target {
             device.agent().starts_with("fence_") && !device.agent().contains('/'),
             "a program that is not a fence agent was accepted",
         ),
-        Err(reason) => ensure(!reason.is_empty(), "the error message is empty"),
+        Err(reason) => ensure(!reason.to_string().is_empty(), "the error message is empty"),
     },
     seeds: || {
         vec![b"# n1\nagent=fence_apc\nplug=1\npcmk_off_timeout=20s\nagent=fence_apc\nplug=2\n".to_vec()]

@@ -8,9 +8,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// The default of the parameter `port` of the type `postgresql`.
-const POSTGRESQL_PORT: u16 = 5432;
-
 /// An item that only one resource can use at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Claim {
@@ -138,7 +135,7 @@ fn published_port_claims(resource: &LocatedResource) -> Vec<(Claim, Span)> {
 /// The server listens on all addresses, because replicas connect to the node's and clients to a virtual IP.
 fn postgresql_port_claim(resource: &LocatedResource) -> Option<(Claim, Span)> {
     let (port, span) = match resource.parameters.iter().find(|(name, _)| name == "port") {
-        None => (POSTGRESQL_PORT, &resource.span),
+        None => (resource.spec.as_ref()?.kind.find_parameter("port")?.parse_default()?, &resource.span),
         Some((_, given)) => match given.value {
             Value::Number(port) => (u16::try_from(port).ok()?, &given.span),
             _ => return None,

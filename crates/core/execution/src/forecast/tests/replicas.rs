@@ -1,7 +1,7 @@
 //! Tests of how the replica record restricts promotions, and of the resulting plans and forecasts.
 
 use super::*;
-use crate::order::{CopyReport, Report, Reports, ResourceReport};
+use crate::order::{InstanceReport, Report, Reports, ResourceReport};
 use crate::overview::group_views;
 use ReplicationState::{Cloning, Disconnected, Primary, Streaming};
 use model::stored::{DataIdentity, ReplicaRecord, ReplicationReport, ReplicationState};
@@ -46,7 +46,7 @@ impl Cluster {
             };
             let online = ResourceReport { state: State::Online, text: String::new() };
             let identity = Some(identity());
-            let instance = CopyReport {
+            let instance = InstanceReport {
                 open: Some(Generation(number)),
                 primary: state == Primary,
                 promotion: Some(5),
@@ -57,7 +57,7 @@ impl Cluster {
                     is_verified: true,
                     ..Default::default()
                 }),
-                ..CopyReport::default()
+                ..InstanceReport::default()
             };
             let (incarnation, revision) = (Incarnation([1; 8]), Revision(1));
             let groups = [("web".parse().unwrap(), instance)].into();

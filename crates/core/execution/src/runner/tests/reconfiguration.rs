@@ -52,7 +52,7 @@ impl TestNode {
     pub(super) fn next_proposals(&mut self) -> Vec<Command> {
         let effects = self.next_heartbeat().into_iter();
         effects
-            .filter_map(|effect| if let Effect::Propose(command) = effect { Some(command) } else { None })
+            .filter_map(|effect| if let Effect::Propose(command) = effect { Some(*command) } else { None })
             .collect()
     }
 

@@ -173,7 +173,7 @@ fn restarted_beside_a_primary(is_owner: bool) -> TestNode {
 }
 
 fn running_as(role: resource_api::Role) -> Outcome {
-    Outcome::new(resource_api::Verdict::Running { role })
+    Outcome::new(resource_api::CallVerdict::Running { role })
 }
 
 #[test]

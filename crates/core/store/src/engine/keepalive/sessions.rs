@@ -52,6 +52,11 @@ impl State {
 }
 
 impl<R: AsyncRuntime> Sessions<R> {
+    /// Whether this node leads, and rounds have replaced most Raft heartbeats.
+    pub(crate) fn is_quiescent(&self) -> bool {
+        self.lock().leading.as_ref().is_some_and(Leading::is_quiescent)
+    }
+
     pub(crate) fn new() -> Self {
         Self {
             origin: <InstantOf<Types<R>> as Instant>::now(),

@@ -169,7 +169,7 @@ async fn monitor_exit_error(monitor: &Monitor, kind: &TypeName, error: MonitorLo
 async fn describe_type(monitor: &Monitor, kind: &TypeName) -> Result<TypeDescription, CliError> {
     let why = match monitor.describe(kind, DESCRIBE_TIMEOUT).await {
         Ok(Ok(description)) => return Ok(description),
-        Ok(Err(why)) => why,
+        Ok(Err(error)) => error.to_string(),
         Err(error) => return Err(monitor_exit_error(monitor, kind, error).await),
     };
     let known = match monitor.types(DESCRIBE_TIMEOUT).await {

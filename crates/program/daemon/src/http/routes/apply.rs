@@ -6,9 +6,11 @@ pub(in crate::http) mod validation;
 
 use crate::http::ApiState;
 use crate::http::caller::Administrator;
+use crate::http::problem::ApiError;
 use api::{ApplyRequest, ApplyResponse, Diagnostic, Export, Problem, ProblemKind};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
+use api_server::serve::EncodedJson;
 use axum::Json;
 use axum::extract::State;
 use declaration::{Severity, TypeDescriptions};
@@ -19,6 +21,7 @@ use node_runtime::forecast::{self, to_api};
 use node_runtime::member::LocalMember;
 use node_runtime::problems::internal;
 use node_runtime::types;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub async fn apply(
@@ -98,11 +101,8 @@ pub(super) async fn apply_text(
         let command = Command::Configure { cluster, spec, text: request.text, if_revision: expected };
         revision = node.write(actor, command).await?.revision;
     }
-    let takeovers =
-        forecast.iter().filter_map(|(name, group)| to_api::expected_takeover(name, group)).collect();
-    let protection =
-        forecast.iter().map(|(name, group)| (name.to_string(), to_api::protection_to_api(group))).collect();
     let (revision, diff, interrupts) = (revision.0, compared.diff, compared.interrupts);
+    let (takeovers, protection) = summarize_forecast(forecast).await?;
     Ok(Json(ApplyResponse { revision, changed, diff, interrupts, takeovers, protection, warnings }))
 }
 
@@ -301,4 +301,27 @@ pub async fn export(State(node): State<Arc<LocalMember>>, _: Administrator) -> A
         return Err(Problem::new(ProblemKind::NoCluster, text).next("steadfast status").into());
     }
     Ok(Json(Export { revision: state.revision.0, text: current_text(&state) }))
+}
+
+async fn summarize_forecast(
+    forecast: execution::forecast::Forecast,
+) -> Result<(Vec<api::ExpectedTakeover>, BTreeMap<String, api::Protection>), Problem> {
+    let summarized = scheduling::run_at_low_real_time(move || {
+        let takeovers = forecast.iter().filter_map(|(name, group)| to_api::expected_takeover(name, group));
+        let protection =
+            forecast.iter().map(|(name, group)| (name.to_string(), to_api::protection_to_api(group)));
+        (takeovers.collect(), protection.collect())
+    });
+    summarized
+        .await
+        .map_err(|error| node_runtime::problems::internal("could not summarize the forecast", &error))
+}
+
+/// Serves [`apply`]. The response lists every group, and is encoded while the nodes load the new configuration.
+pub(super) async fn serve_apply(
+    api: State<ApiState>,
+    caller: Administrator,
+    request: Body<ApplyRequest>,
+) -> Result<EncodedJson<ApplyResponse>, ApiError> {
+    Ok(EncodedJson::off_thread(apply(api, caller, request).await?.0).await)
 }

@@ -24,7 +24,7 @@ use node_runtime::planning;
 use node_runtime::problems::internal;
 use std::time::Duration;
 
-/// The interval between queries. The leader computes a plan for each.
+/// The interval between queries, or more after a slow one. The leader computes a plan for each.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The timeout of a query to the leader.
@@ -84,6 +84,7 @@ async fn watch_change(
     let (query, after) = build_query(node, &version).await?;
     let mut tracker = ProgressTracker::default();
     loop {
+        let queried = clock::moment();
         let groups = query_progress(api, &query).await;
         let current = node.state();
         let is_superseded = current_version(&current) != version.number
@@ -92,7 +93,8 @@ async fn watch_change(
             _ if is_superseded => ChangeState::Superseded,
             Some(stage) => stage_to_api(stage),
             None if clock::moment().since(began) < timeout => {
-                tokio::time::sleep(POLL_INTERVAL).await;
+                tokio::time::sleep(clock::moment().since(queried).clamp(POLL_INTERVAL, POLL_INTERVAL * 4))
+                    .await;
                 continue;
             }
             // The timeout has shortened a confirmation period.

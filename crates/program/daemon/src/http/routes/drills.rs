@@ -10,7 +10,7 @@ use axum::extract::State;
 use execution::drill::ledger::is_possible_owner;
 use execution::drill::plan::check_drillable;
 use execution::drill::verdict::Control;
-use execution::drill::{DRILL_PROTOCOL, Verdict};
+use execution::drill::{DRILL_PROTOCOL, StandbyVerdict};
 use model::NodeId;
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, Rejection};
@@ -93,11 +93,11 @@ async fn drill_on(
     let (verdict, reason, output) = match examined {
         Ok(Some(Examination { finding, output })) => {
             let verdict = match finding.verdict {
-                Verdict::Passed => DrillVerdict::Passed,
-                Verdict::Partial => DrillVerdict::Partial,
-                Verdict::Failed => DrillVerdict::Failed,
+                StandbyVerdict::Passed => DrillVerdict::Passed,
+                StandbyVerdict::Partial => DrillVerdict::Partial,
+                StandbyVerdict::Failed => DrillVerdict::Failed,
                 _ if check_drillable(group).is_err() => DrillVerdict::Skipped,
-                Verdict::Inconclusive | Verdict::Outdated => DrillVerdict::Inconclusive,
+                StandbyVerdict::Inconclusive | StandbyVerdict::Outdated => DrillVerdict::Inconclusive,
             };
             (verdict, finding.reason, output)
         }

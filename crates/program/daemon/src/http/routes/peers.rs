@@ -27,6 +27,7 @@ use node_runtime::member::LocalMember;
 use node_runtime::types::LibraryType;
 use resource_api::TypeDescription;
 use resource_api::message::TypeAvailability;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::engine::{LogSummary, ProposeError};
 
@@ -164,7 +165,7 @@ pub(super) async fn list_types(
     _: Peer,
 ) -> ApiResult<Vec<TypeAvailability>> {
     let unavailable = |why: String| Problem::new(ProblemKind::Unavailable, why);
-    Ok(Json(monitors.types().await.map_err(unavailable)?))
+    Ok(Json(monitors.types().await.map_err(|error| unavailable(error.to_string()))?))
 }
 
 /// Returns this node's component inventory, after a rescan if requested.
@@ -183,7 +184,8 @@ pub(super) async fn read_content(
     Body(request): Body<ChunkRequest>,
 ) -> Result<Vec<u8>, api_server::problem::ApiError> {
     let read = scheduling::run_at_normal_priority(move || rollouts::read_chunk(&components, &request)).await;
-    let piece = read.unwrap_or_else(|error| Err(error.to_string()));
+    let piece =
+        read.map_err(|error| error.to_string()).and_then(|read| read.map_err(|error| error.to_string()));
     Ok(piece.map_err(|why| Problem::new(ProblemKind::NotFound, why))?)
 }
 
@@ -195,7 +197,8 @@ pub(super) async fn package_hash(
 ) -> ApiResult<ContentHash> {
     let found =
         scheduling::run_at_normal_priority(move || rollouts::share_package(&components, &request)).await;
-    let found = found.unwrap_or_else(|error| Err(error.to_string()));
+    let found =
+        found.map_err(|error| error.to_string()).and_then(|found| found.map_err(|error| error.to_string()));
     Ok(Json(found.map_err(|why| Problem::new(ProblemKind::NotFound, why))?))
 }
 
@@ -206,7 +209,7 @@ pub(super) async fn prefetch_bundle(
     Body(request): Body<Provision>,
 ) -> ApiResult<()> {
     let unavailable = |why: String| Problem::new(ProblemKind::Unavailable, why);
-    Ok(Json(rollouts::provide(&components, &request).await.map_err(unavailable)?))
+    Ok(Json(rollouts::provide(&components, &request).await.map_err(|error| unavailable(error.to_string()))?))
 }
 
 /// Returns this node's current activity in a rollout.
@@ -224,7 +227,7 @@ pub(super) async fn describe_type(
     Body(kind): Body<TypeName>,
 ) -> ApiResult<TypeDescription> {
     let not_found = |why: String| Problem::new(ProblemKind::NotFound, why);
-    Ok(Json(monitors.describe(&kind).await.map_err(not_found)?))
+    Ok(Json(monitors.describe(&kind).await.map_err(|error| not_found(error.to_string()))?))
 }
 
 /// Returns the description of a type in a plug-in library, which another node needs before the type is registered.
@@ -234,7 +237,7 @@ pub(super) async fn describe_library_type(
     Body(LibraryType { kind, library }): Body<LibraryType>,
 ) -> ApiResult<TypeDescription> {
     let not_found = |why: String| Problem::new(ProblemKind::NotFound, why);
-    Ok(Json(monitors.describe_in(&kind, &library).await.map_err(not_found)?))
+    Ok(Json(monitors.describe_in(&kind, &library).await.map_err(|error| not_found(error.to_string()))?))
 }
 
 /// Handles a join request. This is the only peer route that does not require a member certificate.
@@ -247,4 +250,13 @@ pub(super) async fn join_request(
         return Err(Problem::new(ProblemKind::BadRequest, "join requests must be sent over TLS").into());
     };
     Ok(Json(enter::admit(&bootstrap, from, request).await?))
+}
+
+pub(super) async fn suspect_lost_nodes(
+    State(node): State<Arc<LocalMember>>,
+    _: Peer,
+    Body(lost): Body<BTreeSet<NodeId>>,
+) -> Json<()> {
+    node.peers(|peers| peers.suspect_peers(&lost));
+    Json(())
 }

@@ -62,7 +62,7 @@ async fn collect_types(api: &ApiState) -> Types {
         .into_iter()
         .map(|(id, types)| (node.members.name(id), types.map_err(|error| error.to_string())))
         .collect();
-    responses.push((node.name().to_string(), own));
+    responses.push((node.name().to_string(), own.map_err(|error| error.to_string())));
     merge_responses(responses, &last_reported_types(&node.state()))
 }
 

@@ -6,22 +6,16 @@ use super::{is_stopping, is_system_stopping};
 use crate::member::LocalMember;
 use crate::peer_endpoints;
 use crate::running::LocalResources;
-use execution::shutdown::{ExitDecision, ShutdownPhase, ShutdownStatus, decide_exit};
+use execution::shutdown::{
+    EXIT_POLL_INTERVAL, ExitDecision, ExitDelay, ShutdownPhase, ShutdownStatus, decide_exit,
+};
 use model::NodeId;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long a daemon whose exit ends the quorum waits for the owners of groups to begin their own shutdown.
-const SHUTDOWN_SKEW: Duration = Duration::from_secs(3);
-
-/// Replaces [`SHUTDOWN_SKEW`] while the machine shuts down. UPS software shuts machines down in stages.
-const SYSTEM_SHUTDOWN_SKEW: Duration = Duration::from_secs(30);
-
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// This node's response to a peer that is shutting down.
 pub fn own_status(running: &LocalResources) -> ShutdownStatus {
@@ -80,25 +74,19 @@ pub async fn wait_for_evacuations(running: &LocalResources) -> Option<NodeId> {
             }
             ExitDecision::WaitForEvacuation(_) => {}
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(EXIT_POLL_INTERVAL).await;
     }
 }
 
 /// As [`wait_for_evacuations`], and also waits briefly for nodes whose shutdown may be about to begin.
 pub async fn wait_until_vote_is_unneeded(running: &LocalResources) {
-    let mut remaining = None;
-    while let Some(owner) = wait_for_evacuations(running).await {
-        let left = match remaining {
-            Some(left) => left,
-            None if is_system_stopping().await => SYSTEM_SHUTDOWN_SKEW,
-            None => SHUTDOWN_SKEW,
-        };
-        if left.is_zero() {
-            let name = running.node.members.name(owner);
-            return tracing::warn!("exiting although {name} may lose quorum, which stops its groups");
-        }
-        // Only these pauses count, so that the wait for an evacuation does not use up the time.
-        sleep(POLL_INTERVAL).await;
-        remaining = Some(left.saturating_sub(POLL_INTERVAL));
+    let Some(mut owner) = wait_for_evacuations(running).await else { return };
+    let mut delay = ExitDelay::new(is_system_stopping(running).await);
+    while let Some(pause) = delay.next_pause() {
+        sleep(pause).await;
+        let Some(next) = wait_for_evacuations(running).await else { return };
+        owner = next;
     }
+    let name = running.node.members.name(owner);
+    tracing::warn!("exiting although {name} may lose quorum, which stops its groups");
 }

@@ -2,6 +2,7 @@
 
 use super::Node;
 use api::Problem;
+use cluster_driver::SOCKET;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -11,8 +12,6 @@ use std::sync::Arc;
 
 /// The read timeout. It is longer than any response takes, so only a server that hangs fails the test.
 const READ_TIMEOUT: std::time::Duration = super::WAIT_TIMEOUT;
-
-const SOCKET: &str = "/run/steadfast/steadfast.sock";
 
 #[derive(Debug)]
 pub(crate) struct HttpResponse {
@@ -42,21 +41,24 @@ const POLL_READ_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10
 const OWN_KERNEL_POLL_DELAY: std::time::Duration = std::time::Duration::from_millis(700);
 
 impl Node<'_> {
-    /// Sends a GET request over the local socket, and returns the body if the status is 200. Polling uses this instead
-    /// of the CLI, because a process for each poll would use more CPU time than the daemons.
+    /// Sends a GET request over the local socket, and returns the body if the status is 200.
     pub(crate) fn try_get(self, path: &str) -> Option<String> {
+        if let Some(host) = self.in_process() {
+            return cluster_driver::get_over(host.connect_locally(POLL_READ_TIMEOUT).ok()?, path);
+        }
         if self.host().has_own_kernel() {
             std::thread::sleep(OWN_KERNEL_POLL_DELAY);
         }
-        let stream = self.host().connect_unix(SOCKET, POLL_READ_TIMEOUT).ok()?;
-        let response = exchange_with_timeout(stream, &request("GET", path, "", "")).ok()??;
-        (response.status == 200).then_some(response.body)
+        self.driver().get(path, POLL_READ_TIMEOUT)
     }
 
     /// Sends a request to the daemon over the local socket.
     pub(crate) fn request_locally(self, method: &str, path: &str, body: &str) -> HttpResponse {
-        let stream = self.host().connect_unix(SOCKET, READ_TIMEOUT).unwrap();
-        exchange(stream, &request(method, path, "", body))
+        let request = request(method, path, "", body);
+        match self.in_process() {
+            Some(host) => exchange(host.connect_locally(READ_TIMEOUT).unwrap(), &request),
+            None => exchange(self.host().connect_unix(SOCKET, READ_TIMEOUT).unwrap(), &request),
+        }
     }
 
     /// Connects from this host to a node's address over TLS.
@@ -66,25 +68,31 @@ impl Node<'_> {
         ca: &str,
         proof: Option<&ClientCertificate<'_>>,
     ) -> StreamOwned<ClientConnection, TcpStream> {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let config = config.unwrap().with_root_certificates(roots);
-        let config = match proof {
-            None => config.with_no_client_auth(),
-            Some(ClientCertificate { certificate, key }) => {
-                let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
-                let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-                config.with_client_auth_cert(vec![certificate], key).unwrap()
-            }
-        };
-        let name = ServerName::try_from(api::client::SERVER_NAME).unwrap();
+        let connection = tls_client(ca, proof);
         let stream = self.within(|| TcpStream::connect(to)).unwrap();
         stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
-        StreamOwned::new(ClientConnection::new(Arc::new(config), name).unwrap(), stream)
+        StreamOwned::new(connection, stream)
     }
+}
+
+/// Creates a TLS client that trusts the cluster CA `ca`.
+pub(crate) fn tls_client(ca: &str, proof: Option<&ClientCertificate<'_>>) -> ClientConnection {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let config = config.unwrap().with_root_certificates(roots);
+    let config = match proof {
+        None => config.with_no_client_auth(),
+        Some(ClientCertificate { certificate, key }) => {
+            let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
+            let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+            config.with_client_auth_cert(vec![certificate], key).unwrap()
+        }
+    };
+    let name = ServerName::try_from(api::client::SERVER_NAME).unwrap();
+    ClientConnection::new(Arc::new(config), name).unwrap()
 }
 
 /// Formats an HTTP request. Each line of `headers` must end in CRLF.

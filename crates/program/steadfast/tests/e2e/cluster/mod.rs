@@ -1,15 +1,18 @@
-//! The test cluster: lab hosts with a node configuration each, and the steps that tests share.
+//! The test cluster: lab hosts or in-process hosts with a node configuration each, and the steps that tests share.
 
 pub(crate) mod ask;
 mod calm;
+mod in_process;
 mod node;
 mod run;
 mod service;
 mod systemd;
 
-pub(crate) use node::{Node, PORT};
+pub(crate) use cluster_driver::PORT;
+pub(crate) use node::Node;
 pub(crate) use run::CommandOutput;
 
+use in_process::InProcessHosts;
 use lab::Lab;
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -63,10 +66,30 @@ macro_rules! formed {
     }};
 }
 
+/// Like `formed!`, but the nodes run in this process. `in_process!(0 of 3)` starts no daemon, like `hosts!(3)`.
+macro_rules! in_process {
+    (0 of $hosts:literal) => {
+        crate::e2e::cluster::Cluster::in_process(test_name!(), $hosts, lab::Slot::shared().unwrap())
+    };
+    ($members:literal) => {
+        in_process!($members of $members)
+    };
+    ($members:literal of $hosts:literal) => {{
+        let cluster = in_process!(0 of $hosts);
+        cluster.form(1..=$members);
+        cluster
+    }};
+}
+
 /// The hosts of a test.
 pub(crate) struct Cluster {
     test: String,
-    lab: Lab,
+    hosts: Hosts,
+}
+
+enum Hosts {
+    Lab(Box<Lab>),
+    InProcess(InProcessHosts),
 }
 
 impl Cluster {
@@ -77,7 +100,16 @@ impl Cluster {
 
     /// Writes a node configuration on each host of `lab`.
     pub(crate) fn on(test: &str, lab: Lab) -> Self {
-        let cluster = Self { test: test.to_owned(), lab };
+        Self::with_hosts(test, Hosts::Lab(Box::new(lab)))
+    }
+
+    /// Creates in-process hosts on which no daemon runs yet; see `in_process!`.
+    pub(crate) fn in_process(test: &str, hosts: u8, slot: lab::Slot) -> Self {
+        Self::with_hosts(test, Hosts::InProcess(InProcessHosts::new(hosts, slot)))
+    }
+
+    fn with_hosts(test: &str, hosts: Hosts) -> Self {
+        let cluster = Self { test: test.to_owned(), hosts };
         for node in cluster.nodes() {
             node.configure(&node.default_config());
         }
@@ -90,22 +122,27 @@ impl Cluster {
         for node in &nodes {
             node.start();
         }
-        let (first, others) = nodes.split_first().expect("a cluster has a node");
-        first.ok(&format!("init --name {NAME}"));
-        for other in others {
-            other.join(*first);
-        }
+        init_and_join(&nodes);
         self.wait_until_settled(&nodes);
     }
 
     /// The lab, for access to hosts and fault injection.
     pub(crate) fn lab(&self) -> &Lab {
-        &self.lab
+        let Hosts::Lab(lab) = &self.hosts else { panic!("an in-process cluster has no lab") };
+        lab
+    }
+
+    /// Drops all traffic between two nodes.
+    pub(crate) fn cut_between(&self, one: Node<'_>, other: Node<'_>) {
+        match one.in_process().zip(other.in_process()) {
+            Some((one, other)) => one.network.set_cut(&other.network, true),
+            None => self.lab().cut(lab::Traffic::between(one.host(), other.host())).unwrap(),
+        }
     }
 
     /// The node with this number: 1 for `n1`.
     pub(crate) fn node(&self, number: u8) -> Node<'_> {
-        Node::new(&self.lab.hosts()[usize::from(number) - 1])
+        self.nodes().nth(usize::from(number) - 1).expect("the host exists")
     }
 
     /// Returns all nodes as an array, for destructuring.
@@ -116,7 +153,11 @@ impl Cluster {
 
     /// Every host's node, member or not.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = Node<'_>> {
-        self.lab.hosts().iter().map(Node::new)
+        let nodes: Vec<_> = match &self.hosts {
+            Hosts::Lab(lab) => lab.hosts().iter().map(Node::new).collect(),
+            Hosts::InProcess(all) => all.hosts.iter().map(Node::new_in_process).collect(),
+        };
+        nodes.into_iter()
     }
 
     /// Returns all nodes except `but`.
@@ -141,7 +182,7 @@ impl Cluster {
             });
             first.leader.clone().filter(|_| agree)
         });
-        self.nodes().find(|node| node.name() == leader).expect("the leader is a lab host")
+        self.nodes().find(|node| node.name() == leader).expect("the leader is one of the hosts")
     }
 
     /// Waits until `members` have quorum and agree that one of them is the leader, and returns it. Other nodes may be
@@ -154,7 +195,7 @@ impl Cluster {
             let agree = views.iter().all(|view| view.quorum.has && view.leader.as_ref() == Some(&leader));
             (agree && names.contains(&leader.as_str())).then_some(leader)
         });
-        self.nodes().find(|node| node.name() == leader).expect("the leader is a lab host")
+        self.nodes().find(|node| node.name() == leader).expect("the leader is one of the hosts")
     }
 }
 
@@ -170,6 +211,14 @@ impl Drop for Cluster {
             let _ = writeln!(std::io::stderr(), "--- {}: status of {}\n{status}", self.test, node.name());
         }
     }
+}
+
+/// Creates a cluster on the first of `nodes`, and joins the others. Their daemons must respond already.
+#[track_caller]
+pub(crate) fn init_and_join(nodes: &[Node<'_>]) {
+    let (first, others) = nodes.split_first().expect("a cluster has a node");
+    first.ok(&format!("init --name {NAME}"));
+    others.iter().for_each(|other| other.join(*first));
 }
 
 /// Polls until `poll` returns a value. Panics after [`WAIT_TIMEOUT`].

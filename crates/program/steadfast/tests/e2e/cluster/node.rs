@@ -1,80 +1,124 @@
-//! One node of a test cluster: its configuration, its daemon, and the CLI on its host.
+//! One node of a test cluster: [`cluster_driver::Node`] with assertions, waits and the types of the API.
 
+use super::in_process::InProcessHost;
 use super::{CommandOutput, WAIT_TIMEOUT, eventually, wait_for};
-use api::Status;
-use lab::{Daemon, Host, HostCommand, Network};
+use api::{GroupStatus, Status};
+use cluster_driver::{CompletedCommand, Installation, NodeConfig, SOCKET};
+use lab::{Daemon, Host, HostCommand};
 use model::stored::{EventRecord, Identity, Versioned};
-use std::io::Write as _;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Child, Stdio};
+use std::sync::LazyLock;
 
-/// The paths of a node's files. They differ from the defaults, because lab hosts see the disk of the test machine,
-/// which may have a real installation.
-pub(super) const CONFIG: &str = "/steadfast/steadfast.toml";
-const DATA: &str = "/steadfast/data";
+/// The directory with a node's configuration and data.
+const DIR: &str = "/steadfast";
 
 /// The binary under test.
 pub(super) const PROGRAM: &str = env!("CARGO_BIN_EXE_steadfast");
 
-/// The name under which the lab knows the daemon.
-const DAEMON: &str = "steadfast";
-
-/// The port of every node.
-pub(crate) const PORT: u16 = 7400;
+static INSTALLATION: LazyLock<Installation> = LazyLock::new(|| Installation::in_dir(PROGRAM, DIR, SOCKET));
 
 /// A node on its host.
 #[derive(Clone, Copy)]
-pub(crate) struct Node<'c> {
-    host: &'c Host,
+pub(crate) struct Node<'c>(Place<'c>);
+
+#[derive(Clone, Copy)]
+enum Place<'c> {
+    Lab(&'c Host),
+    InProcess(&'c InProcessHost),
 }
 
 impl<'c> Node<'c> {
     pub(super) fn new(host: &'c Host) -> Self {
-        Self { host }
+        Self(Place::Lab(host))
+    }
+
+    pub(super) fn new_in_process(host: &'c InProcessHost) -> Self {
+        Self(Place::InProcess(host))
+    }
+
+    pub(super) fn in_process(self) -> Option<&'c InProcessHost> {
+        match self.0 {
+            Place::Lab(_) => None,
+            Place::InProcess(host) => Some(host),
+        }
     }
 
     /// The node name, such as `n1`.
     pub(crate) fn name(self) -> &'c str {
-        self.host.name()
+        match self.0 {
+            Place::Lab(host) => host.name(),
+            Place::InProcess(host) => &host.name,
+        }
     }
 
+    /// The lab host. Panics for an in-process node, and so does every method that needs the host.
+    #[track_caller]
     pub(crate) fn host(self) -> &'c Host {
-        self.host
+        match self.0 {
+            Place::Lab(host) => host,
+            Place::InProcess(host) => panic!("{} runs in process, and has no lab host", host.name),
+        }
+    }
+
+    pub(crate) fn driver(self) -> cluster_driver::Node<'c> {
+        cluster_driver::Node::new(self.host(), &INSTALLATION)
+    }
+
+    fn node_config(self) -> NodeConfig<'c> {
+        match self.0 {
+            Place::Lab(_) => self.driver().config(),
+            Place::InProcess(host) => host.default_config(),
+        }
     }
 
     /// The node's listen address on the first network.
     pub(crate) fn address(self) -> String {
-        format!("{}:{PORT}", self.host.ipv4(Network::First))
+        self.node_config().address().to_string()
     }
 
     /// Returns the default node configuration for this host.
     pub(crate) fn default_config(self) -> String {
-        let [first, second] = Network::ALL.map(|network| self.host.ipv4(network));
-        let name = self.name();
-        format!(
-            "node = \"{name}\"\ndata_dir = \"{DATA}\"\nsocket = \"/run/steadfast/steadfast.sock\"\n\
-             listen = \"{first}:{PORT}\"\nnetworks = [\"{first}\", \"{second}\"]\n"
-        )
+        self.node_config().to_string()
     }
 
     /// Replaces the node configuration. The daemon reads it at its next start.
     pub(crate) fn configure(self, text: &str) {
-        self.write_file(CONFIG, text);
+        self.write_file(&self.node_config().installation.config_path(), text);
     }
 
     /// Writes a file on the host's disk.
     pub(crate) fn write_file(self, path: &str, content: impl AsRef<[u8]> + Sync) {
-        self.host.write_file(path, content.as_ref()).unwrap();
+        match self.0 {
+            Place::Lab(host) => host.write_file(path, content.as_ref()).unwrap(),
+            Place::InProcess(host) => fs::write(host.own_path(path), content).unwrap(),
+        }
+    }
+
+    /// Writes an executable file on the disk of a host that shares this machine's kernel.
+    pub(crate) fn write_script(self, path: &str, script: &str) {
+        self.write_file(path, script);
+        self.within(|| fs::set_permissions(path, fs::Permissions::from_mode(0o755))).unwrap();
     }
 
     /// Reads a file on the host's disk.
     pub(crate) fn read_file(self, path: &str) -> Vec<u8> {
-        self.host.read_file(path).unwrap()
+        match self.0 {
+            Place::Lab(host) => host.read_file(path).unwrap(),
+            Place::InProcess(host) => fs::read(host.own_path(path)).unwrap(),
+        }
     }
 
     /// Returns the path of a file in the data directory.
     pub(crate) fn data_path(self, file: &str) -> String {
-        format!("{DATA}/{file}")
+        self.local_path(&format!("data/{file}"))
+    }
+
+    /// Returns the path of a file next to the node configuration.
+    pub(crate) fn local_path(self, file: &str) -> String {
+        format!("{}/{file}", self.node_config().installation.config_dir())
     }
 
     /// Reads the node's identity, including its certificate and key.
@@ -84,17 +128,33 @@ impl<'c> Node<'c> {
 
     /// Runs `work` in the host's namespaces.
     pub(crate) fn within<T: Send>(self, work: impl FnOnce() -> T + Send) -> T {
-        self.host.within(work).unwrap()
+        self.host().within(work).unwrap()
+    }
+
+    /// Runs a script with `sh -e`.
+    pub(crate) fn try_sh(self, script: &str) -> CommandOutput {
+        CommandOutput::of(self.driver().shell(script))
+    }
+
+    /// Runs a script with `sh -e`, asserts that it succeeds, and returns its standard output.
+    #[track_caller]
+    pub(crate) fn sh(self, script: &str) -> String {
+        self.try_sh(script).ok()
     }
 
     /// Starts the daemon and waits until it responds.
-    pub(crate) fn start(self) -> Daemon {
-        self.start_program(Path::new(PROGRAM))
+    pub(crate) fn start(self) {
+        match self.0 {
+            Place::Lab(_) => drop(self.start_program(Path::new(PROGRAM))),
+            Place::InProcess(host) => {
+                host.start_thread(daemon::run_in_process, || self.try_status().is_some());
+            }
+        }
     }
 
     /// Starts the daemon from `program`, such as an older release, and waits until it responds.
     pub(crate) fn start_program(self, program: &Path) -> Daemon {
-        self.start_and_wait(self.host.command(program).args(["--config", CONFIG, "run"]))
+        self.start_and_wait(self.host().command(program), &["run"])
     }
 
     /// Starts the daemon with these log levels (`STEADFAST_LOG`), and waits until it responds.
@@ -104,47 +164,41 @@ impl<'c> Node<'c> {
 
     /// Starts the daemon with an environment variable, and waits until it responds.
     pub(crate) fn start_with_variable(self, name: &str, value: &str) -> Daemon {
-        self.start_and_wait(self.host.command(PROGRAM).env(name, value).args(["--config", CONFIG, "run"]))
+        self.start_and_wait(self.host().command(PROGRAM).env(name, value), &["run"])
     }
 
     /// Starts the daemon without waiting for it to respond.
     pub(crate) fn start_no_wait(self) -> Daemon {
-        self.host.command(PROGRAM).args(["--config", CONFIG, "run"]).start_daemon(DAEMON).unwrap()
+        self.driver().start().unwrap()
     }
 
     /// Starts the daemon without some capabilities, such as `-bpf,-net_admin`, and waits until it responds.
     pub(crate) fn start_without(self, capabilities: &str) -> Daemon {
-        let arguments = ["--bounding-set", capabilities, "--", PROGRAM, "--config", CONFIG, "run"];
-        self.start_and_wait(self.host.command("setpriv").args(arguments))
+        let arguments = ["--bounding-set", capabilities, "--", PROGRAM];
+        self.start_and_wait(self.host().command("setpriv").args(arguments), &["run"])
     }
 
     /// Starts a witness as an unprivileged user, and waits until it responds.
-    pub(crate) fn start_witness(self) -> Daemon {
-        self.start_witness_program(Path::new(PROGRAM))
+    pub(crate) fn start_witness(self) {
+        match self.0 {
+            Place::Lab(_) => drop(self.start_witness_program(Path::new(PROGRAM))),
+            Place::InProcess(host) => {
+                host.start_thread(witness::run_in_process, || self.try_status().is_some());
+            }
+        }
     }
 
     /// Starts a witness from `program`, such as an older release, and waits until it responds.
     pub(crate) fn start_witness_program(self, program: &Path) -> Daemon {
-        let prepared = self
-            .host
-            .command("sh")
-            .args([
-                "-ec",
-                "mkdir -p /steadfast /run/steadfast && \
-            chown -R 65534 /steadfast /run/steadfast",
-            ])
-            .status();
-        assert!(prepared.unwrap().success());
+        self.sh("mkdir -p /steadfast /run/steadfast && chown -R 65534 /steadfast /run/steadfast");
         let user =
             ["--reuid=65534", "--regid=65534", "--clear-groups", "--no-new-privs", "--bounding-set=-all"];
-        let arguments = [program.to_str().unwrap(), "--config", CONFIG, "witness", "run"];
-        let witness = self.host.command("setpriv").args(user).args(arguments);
-        self.start_and_wait(witness)
+        self.start_and_wait(self.host().command("setpriv").args(user).arg(program), &["witness", "run"])
     }
 
-    /// Starts `command` as the host's daemon, and waits until it responds.
-    fn start_and_wait(self, command: HostCommand<'_>) -> Daemon {
-        let daemon = command.start_daemon(DAEMON).unwrap();
+    /// Starts `program` as the host's daemon, and waits until it responds.
+    fn start_and_wait(self, program: HostCommand<'_>, subcommand: &[&str]) -> Daemon {
+        let daemon = self.driver().start_with(program, subcommand).unwrap();
         eventually(&format!("{} to respond", self.name()), || {
             assert!(daemon.is_running(), "the daemon of {} has exited:\n{}", self.name(), daemon.log());
             self.try_status().is_some()
@@ -154,17 +208,46 @@ impl<'c> Node<'c> {
 
     /// Returns the daemon, which must have been started.
     pub(crate) fn daemon(self) -> Daemon {
-        self.host.daemon(DAEMON).expect("the daemon was started")
+        self.driver().daemon().expect("the daemon was started")
     }
 
-    /// Kills the daemon with SIGKILL.
+    pub(crate) fn is_running(self) -> bool {
+        match self.0 {
+            Place::Lab(_) => self.daemon().is_running(),
+            Place::InProcess(host) => host.is_running(),
+        }
+    }
+
+    /// Kills the daemon with SIGKILL, or drops the runtime of an in-process node.
     pub(crate) fn kill(self) {
-        self.daemon().kill().unwrap();
+        match self.0 {
+            Place::Lab(_) => _ = self.daemon().kill().unwrap(),
+            Place::InProcess(host) => host.kill_daemon(),
+        }
+    }
+
+    /// Cuts the host's power, so that no process can react to the loss of its links.
+    pub(crate) fn power_off(self) {
+        match self.0 {
+            Place::Lab(host) => host.freeze_and_kill().unwrap(),
+            Place::InProcess(host) => host.power_off(),
+        }
+    }
+
+    /// Powers the host on, without starting its daemon.
+    pub(crate) fn power_on(self) {
+        match self.0 {
+            Place::Lab(host) => host.start().unwrap(),
+            Place::InProcess(host) => host.network.set_isolated(false),
+        }
     }
 
     /// Shuts the daemon down gracefully, and asserts that it exits with code 0.
     #[track_caller]
     pub(crate) fn stop(self) {
+        if let Some(host) = self.in_process() {
+            return host.stop_daemon();
+        }
         self.daemon().terminate().unwrap();
         assert_eq!(self.daemon().wait(WAIT_TIMEOUT).unwrap().code(), Some(0), "{}", self.daemon().log());
     }
@@ -176,34 +259,27 @@ impl<'c> Node<'c> {
 
     /// Runs the CLI with `input` on its standard input.
     pub(crate) fn run_with(self, arguments: &str, input: &str) -> CommandOutput {
-        let mut child = self.spawn(arguments);
-        let mut stdin = child.stdin.take().expect("standard input is piped");
-        // A command that does not read its input may have exited already.
-        let _ = stdin.write_all(input.as_bytes());
-        drop(stdin);
-        let what = format!("{}$ steadfast {arguments}", self.name());
-        CommandOutput::new(what, child.wait_with_output().unwrap())
+        let command = format!("{}$ steadfast {arguments}", self.name());
+        CommandOutput::of(CompletedCommand::wait(command, self.spawn(arguments), input))
     }
 
     /// Runs the CLI on a pseudo-terminal, on which `input` is typed. All its output is in `stdout`.
     pub(crate) fn run_on_terminal(self, arguments: &str, input: &str) -> CommandOutput {
         let line = format!("{PROGRAM} {arguments}");
-        let command = self.host.command("script").env("STEADFAST_CONFIG", CONFIG).env("SHELL", "/bin/sh");
+        let command = self.driver().client_command("script").env("SHELL", "/bin/sh");
         let command = command.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
-        let mut child =
+        let child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        child.stdin.take().expect("standard input is piped").write_all(input.as_bytes()).unwrap();
-        CommandOutput::new(
-            format!("{}$ steadfast {arguments}", self.name()),
-            child.wait_with_output().unwrap(),
-        )
+        let command = format!("{}$ steadfast {arguments}", self.name());
+        CommandOutput::of(CompletedCommand::wait(command, child, input))
     }
 
     /// Starts the CLI on the host, with all three standard streams piped.
     pub(crate) fn spawn(self, arguments: &str) -> Child {
-        let command = self.host.command(PROGRAM).env("STEADFAST_CONFIG", CONFIG);
-        let command = command.args(arguments.split_whitespace());
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+        match self.0 {
+            Place::Lab(_) => self.driver().spawn(&words(arguments)).unwrap(),
+            Place::InProcess(host) => host.spawn_cli(&words(arguments)),
+        }
     }
 
     /// Runs the CLI, asserts that it succeeds, and returns its standard output.
@@ -215,8 +291,7 @@ impl<'c> Node<'c> {
     /// Joins the cluster of `member`, with a fresh token.
     #[track_caller]
     pub(crate) fn join(self, member: Node<'_>) {
-        let token = member.token("");
-        self.join_with(member, &token).ok();
+        self.join_with(member, &member.token("")).ok();
     }
 
     /// Tries to join through `member` with a token.
@@ -232,7 +307,8 @@ impl<'c> Node<'c> {
 
     /// Returns the cluster status according to this node, or `None` if the node does not respond.
     pub(crate) fn try_status(self) -> Option<Status> {
-        let body = self.host.is_up().then(|| self.try_get(api::endpoints::STATUS.path))??;
+        let is_up = self.in_process().is_some() || self.host().is_up();
+        let body = is_up.then(|| self.try_get(api::endpoints::STATUS.path))??;
         Some(serde_json::from_str(&body).unwrap())
     }
 
@@ -241,6 +317,17 @@ impl<'c> Node<'c> {
     pub(crate) fn status(self) -> Status {
         // If the node does not respond, the CLI's error explains why.
         self.try_status().unwrap_or_else(|| serde_json::from_str(&self.ok("status --json")).unwrap())
+    }
+
+    /// Returns a group's status, or `None` if the node does not respond or does not know the group.
+    pub(crate) fn try_group(self, name: &str) -> Option<GroupStatus> {
+        self.try_status()?.groups.into_iter().find(|group| group.name == name)
+    }
+
+    /// Returns the status of a group that must exist.
+    #[track_caller]
+    pub(crate) fn group(self, name: &str) -> GroupStatus {
+        self.status().groups.into_iter().find(|group| group.name == name).expect("the group exists")
     }
 
     /// Waits until this node's status satisfies `holds`, and returns that status.
@@ -278,13 +365,20 @@ impl<'c> Node<'c> {
 
     /// Returns the output of `steadfast status`, or the reason why it is unavailable, for the report of a failed test.
     pub(super) fn status_report(self) -> String {
-        if !self.host.is_up() || self.host.is_frozen() {
+        if self.in_process().is_some() {
+            let output = self.run("status");
+            return output.stdout + &output.stderr;
+        }
+        if !self.host().is_up() || self.host().is_frozen() {
             return "the host is down or frozen\n".to_owned();
         }
-        let output = self.host.command(PROGRAM);
-        match output.env("STEADFAST_CONFIG", CONFIG).arg("status").output() {
+        match self.driver().client_command(PROGRAM).arg("status").output() {
             Ok(output) => String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
             Err(error) => error.to_string(),
         }
     }
+}
+
+fn words(text: &str) -> Vec<&str> {
+    text.split_whitespace().collect()
 }

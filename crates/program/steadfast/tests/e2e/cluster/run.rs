@@ -1,5 +1,6 @@
 //! The result of a command that ran on a host.
 
+use cluster_driver::{CompletedCommand, DriverError};
 use std::process::Output;
 
 /// The exit code and output of a command.
@@ -21,6 +22,13 @@ impl CommandOutput {
             stdout: text(output.stdout),
             stderr: text(output.stderr),
         }
+    }
+
+    /// Asserts that the driver could run the command.
+    #[track_caller]
+    pub(super) fn of(result: Result<CompletedCommand, DriverError>) -> Self {
+        let CompletedCommand { command, output } = result.unwrap();
+        Self::new(command, output)
     }
 
     /// Asserts that the command exited with `code`.

@@ -3,9 +3,7 @@
 //! The host's `reboot.target` stops all services and then only creates a file. [`Node::complete_reboot`] does the rest,
 //! so no process ever calls reboot(2).
 
-use super::node::{CONFIG, PROGRAM};
-use super::service::UNIT;
-use super::{Cluster, NAME, Node, eventually};
+use super::{Cluster, Node, eventually, init_and_join};
 use lab::Init;
 
 /// This file exists once a host has shut down for a reboot.
@@ -17,18 +15,9 @@ const LOG: &str = "/steadfast/daemon.log";
 impl Node<'_> {
     /// Boots the host with systemd, and installs and starts the packaged unit.
     fn boot_with_systemd(self) {
-        self.host().kill().unwrap();
-        self.host().set_init(Init::Systemd);
-        self.host().start().unwrap();
+        self.host().reboot_with(Init::Systemd).unwrap();
+        self.driver().install_unit(LOG).unwrap();
         let write = |name: &str, text: &str| self.write_file(&format!("{}/{name}", Init::UNITS), text);
-        write("steadfast.service", UNIT);
-        write(
-            "steadfast.service.d/test.conf",
-            &format!(
-                "[Service]\nEnvironmentFile=\nExecStart=\nExecStart={PROGRAM} --config {CONFIG} run\n\
-                 StandardOutput=append:{LOG}\n"
-            ),
-        );
         write(
             "reboot.target",
             "[Unit]\nDefaultDependencies=no\nRequires=halt-marker.service\nAllowIsolate=yes\n",
@@ -48,6 +37,15 @@ impl Node<'_> {
     fn start_unit(self) {
         self.sh("systemctl start steadfast.service");
         eventually(&format!("{} to respond", self.name()), || self.try_status().is_some());
+    }
+
+    /// Boots the host with systemd, and installs the packaged unit without starting it. The daemon logs to
+    /// `/steadfast/log`.
+    pub(crate) fn install_unit(self) {
+        self.host().reboot_with(Init::Systemd).unwrap();
+        // Hosts see this machine's /dev, whose watchdog must never be armed.
+        self.configure(&format!("{}watchdog = 'off'\n", self.default_config()));
+        self.driver().install_unit("/steadfast/log").unwrap();
     }
 
     /// Whether the host has shut down for a reboot.
@@ -79,8 +77,7 @@ impl Cluster {
             return None;
         }
         nodes.iter().for_each(|node| node.boot_with_systemd());
-        nodes[0].ok(&format!("init --name {NAME}"));
-        nodes[1..].iter().for_each(|other| other.join(nodes[0]));
+        init_and_join(nodes);
         self.wait_until_settled(nodes);
         Some(())
     }

@@ -120,8 +120,7 @@ impl Shelf {
 
 /// Runs a shell command in the host's shelf directory, and asserts that it succeeds.
 pub(crate) fn sh(node: Node<'_>, line: &str) {
-    let output = node.host().command("sh").args(["-ec", &format!("cd {SHELF}; {line}")]).output().unwrap();
-    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    node.sh(&format!("cd {SHELF}; {line}"));
 }
 
 /// Returns the resources for which node `of` is not ready, according to `observer`.

@@ -23,7 +23,7 @@ fn query(cluster: &Cluster, port: u16, sql: &str) -> Option<String> {
 
 /// The primary and the replica that is in sync, according to `observer`, unless either is `excluded`.
 fn find_roles<'c>(cluster: &'c Cluster, observer: Node<'_>, excluded: &str) -> Option<[Node<'c>; 2]> {
-    let group = observer.try_status()?.groups.into_iter().find(|group| group.name == "db")?;
+    let group = observer.try_group("db")?;
     let status = serde_json::to_value(group).unwrap();
     let find = |state: &str| {
         let is_wanted = |instance: &&Value| {
@@ -59,7 +59,7 @@ fn third_node<'c>(cluster: &'c Cluster, roles: [Node<'_>; 2]) -> Node<'c> {
 #[ignore = "cargo xtask test --full"]
 fn haproxy_follows_the_primary_and_the_current_replica() {
     let cluster = hosts!(5);
-    form_behind_balancer(&cluster, |node| drop(node.start()));
+    form_behind_balancer(&cluster, |node| node.start());
     let n1 = cluster.node(1);
     n1.apply(&split_example().1).ok();
     let [primary, replica] = wait_for_roles(&cluster, n1, "");
@@ -111,7 +111,6 @@ fn haproxy_follows_the_primary_and_the_current_replica() {
     cluster.wait_until_settled(&[1, 2, 3].map(|number| cluster.node(number)));
 
     let [_, replica] = wait_for_roles(&cluster, promoted, "");
-    promoted.host().freeze().unwrap();
-    promoted.host().kill().unwrap();
+    promoted.power_off();
     wait_for_roles(&cluster, replica, promoted.name());
 }

@@ -143,8 +143,7 @@ fn check_failovers(cluster: &Cluster, gate: &str) {
             });
         }
         // The lab removes the links before it kills the processes, which must not react to that.
-        owner.host().freeze().unwrap();
-        owner.host().kill().unwrap();
+        owner.power_off();
         let successor = wait_for_successor(cluster, owner);
         owners.push(successor);
         wait_until_served_by(cluster, successor);
@@ -158,7 +157,7 @@ fn check_failovers(cluster: &Cluster, gate: &str) {
 #[ignore = "cargo xtask test --full"]
 fn haproxy_follows_the_owner_with_the_ebpf_gate() {
     let cluster = hosts!(5);
-    form_behind_balancer(&cluster, |node| drop(node.start()));
+    form_behind_balancer(&cluster, |node| node.start());
     check_failovers(&cluster, "gate");
 }
 
@@ -240,7 +239,7 @@ fn probe_opens_last_closes_first_and_reports_port_conflicts() {
 fn standby_without_its_frontend_link_or_its_site_is_not_a_successor() {
     let cluster = hosts!(5);
     let [n1, n2, n3, ..] = cluster.all::<5>();
-    form_behind_balancer(&cluster, |node| _ = node.start());
+    form_behind_balancer(&cluster, |node| node.start());
     start_site_on_n3(&cluster, &split_example().0);
     cluster.lab().link_down(n1.host(), lab::Network::First).unwrap();
     n2.sh("mv /srv/site /srv/moved");
@@ -262,7 +261,7 @@ fn standby_without_its_frontend_link_or_its_site_is_not_a_successor() {
 fn added_resource_that_fails_to_start_leaves_the_probe_open() {
     let cluster = hosts!(5);
     let [n1, _, n3, ..] = cluster.all::<5>();
-    form_behind_balancer(&cluster, |node| drop(node.start()));
+    form_behind_balancer(&cluster, |node| node.start());
     let file = split_example().0;
     start_site_on_n3(&cluster, &file);
     let responder = find_process(n3, "responder 9200");
@@ -283,7 +282,7 @@ fn added_resource_that_fails_to_start_leaves_the_probe_open() {
 fn probe_survives_slow_clients_and_a_frozen_monitor_and_is_restarted() {
     let cluster = hosts!(5);
     let [n1, _, n3, router, _] = cluster.all();
-    form_behind_balancer(&cluster, |node| drop(node.start()));
+    form_behind_balancer(&cluster, |node| node.start());
     start_site_on_n3(&cluster, &split_example().0);
     let (responder, addresses) = (find_process(n3, "responder 9200"), probe_addresses(n3, PROBE_PORT));
     assert_eq!(n3.sh(&format!("ps -o user= -p {responder}")).trim(), "nobody");

@@ -2,7 +2,7 @@
 
 // needs-packages-full: postgresql, resource-agents-paf
 
-use super::{Database, power_off, power_on, shell, wait_for_failure};
+use super::{Database, power_on, wait_for_failure};
 use crate::e2e::cluster::Node;
 
 /// The primary and the two replicas.
@@ -13,10 +13,7 @@ fn roles(database: &Database) -> [Node<'_>; 3] {
 }
 
 fn kill_postmaster(database: &Database, node: Node<'_>) {
-    shell(
-        node,
-        &format!("kill -9 $(head -n 1 /var/lib/postgresql/{}/main/postmaster.pid)", database.version),
-    );
+    node.sh(&format!("kill -9 $(head -n 1 /var/lib/postgresql/{}/main/postmaster.pid)", database.version));
 }
 
 #[test]
@@ -24,7 +21,7 @@ fn kill_postmaster(database: &Database, node: Node<'_>) {
 fn agents_paf_promotes_a_replica_that_has_every_acknowledged_row() {
     let Some(database) = Database::set_up(test_name!(), "paf", "pgsqlms", 3) else { return };
     let [lost, client, _] = roles(&database);
-    database.assert_no_row_is_lost(client, "PAF, primary's node lost", || power_off(lost));
+    database.assert_no_row_is_lost(client, "PAF, primary's node lost", || lost.power_off());
 
     // The former primary may have diverged, so the agent does not start it. That must not block a promotion.
     power_on(lost);
@@ -56,7 +53,7 @@ fn agents_paf_recovers_crashed_servers_and_moves_the_primary() {
     replica.wait_for_event(events::ResourceRestarting::ENTRY);
     database.wait_for_replicas(2);
 
-    power_off(replica);
+    replica.power_off();
     database.wait_for_replicas(1);
     power_on(replica);
     database.wait_for_replicas(2);
@@ -80,7 +77,7 @@ fn agents_paf_resumes_after_a_power_loss_of_all_nodes_as_documented() {
     wait_for_failure(primary, "Unexpected state for instance");
     primary.ok("group offline db");
     let control = format!("pg_ctlcluster --skip-systemctl-redirect {} main", database.version);
-    shell(primary, &format!("{control} start; {control} stop"));
+    primary.sh(&format!("{control} start; {control} stop"));
     primary.ok("group online db");
     database.wait_for_replicas(2);
     assert_eq!(database.query(client, "SELECT count(*) FROM paid").as_deref(), Some("1"));

@@ -2,7 +2,7 @@
 
 // needs-packages-full: postgresql, resource-agents
 
-use super::{Database, power_off, power_on, shell, wait_for_failure};
+use super::{Database, power_on, wait_for_failure};
 use crate::e2e::cluster::Node;
 
 /// The primary, the replica and the client.
@@ -16,7 +16,7 @@ fn roles(database: &Database) -> [Node<'_>; 3] {
 fn postgres_replica_is_promoted_after_node_loss_and_no_acknowledged_row_is_lost() {
     let Some(database) = Database::set_up(test_name!(), "pgsql", "pgsql", 2) else { return };
     let [primary, replica, client] = roles(&database);
-    database.assert_no_row_is_lost(client, "pgsql, primary's node lost", || power_off(primary));
+    database.assert_no_row_is_lost(client, "pgsql, primary's node lost", || primary.power_off());
     assert_eq!(database.wait_for_primary().name(), replica.name());
 
     power_on(primary);
@@ -36,7 +36,7 @@ fn pgsql_primary_is_moved_and_continues_without_its_isolated_replica() {
     assert_eq!(database.wait_for_primary().name(), second.name());
 
     // The former primary can follow without a base backup only if its successor has received its shutdown checkpoint.
-    shell(first, "rm /var/lib/postgresql/pgsql-agent/PGSQL.lock");
+    first.sh("rm /var/lib/postgresql/pgsql-agent/PGSQL.lock");
     client.ok("resource clear db/data");
     database.wait_for_replicas(1);
 

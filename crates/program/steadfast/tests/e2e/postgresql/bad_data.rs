@@ -1,6 +1,6 @@
 //! Data directories that are not what the cluster expects. Each gets a message, and none is deleted.
 
-use super::{DATA_DIR, Shop, configuration, kept_dirs, power_off, power_on, run_as_postgres, run_script};
+use super::{DATA_DIR, Shop, configuration, kept_dirs, power_on, run_as_postgres};
 use crate::e2e::cluster::{Node, eventually};
 
 fn initialize_database(node: Node<'_>) {
@@ -25,16 +25,13 @@ fn two_databases_at_first_start_need_a_choice() {
     n1.ok("group promote db --on n2 --accept-data-loss");
     shop.wait_for_text("move the directory away");
 
-    run_script(
-        n1,
-        &format!(
-            "mv {DATA_DIR} /var/lib/postgresql/old; install -d -o postgres {DATA_DIR}; touch {DATA_DIR}/notes"
-        ),
-    );
+    n1.sh(&format!(
+        "mv {DATA_DIR} /var/lib/postgresql/old; install -d -o postgres {DATA_DIR}; touch {DATA_DIR}/notes"
+    ));
     shop.wait_for_text("is not a data directory");
-    run_script(n1, &format!("echo 12 > {DATA_DIR}/PG_VERSION"));
+    n1.sh(&format!("echo 12 > {DATA_DIR}/PG_VERSION"));
     shop.wait_for_text("PostgreSQL 12");
-    run_script(n1, &format!("rm {DATA_DIR}/notes {DATA_DIR}/PG_VERSION"));
+    n1.sh(&format!("rm {DATA_DIR}/notes {DATA_DIR}/PG_VERSION"));
     assert_eq!(shop.wait_until_protected().0.name(), "n2");
 }
 
@@ -43,30 +40,27 @@ fn two_databases_at_first_start_need_a_choice() {
 fn database_in_debians_layout_is_adopted() {
     let Some(shop) = Shop::form(test_name!(), 2) else { return };
     let [n1, n2, _] = shop.cluster.all();
-    let version = run_script(n1, "ls /usr/lib/postgresql | tail -n 1").trim().to_owned();
+    let version = n1.sh("ls /usr/lib/postgresql | tail -n 1").trim().to_owned();
     let (dir, control) =
         (format!("/var/lib/postgresql/{version}/main"), format!("pg_ctlcluster {version} main"));
     for node in [n1, n2] {
         let create = format!("pg_createcluster {version} main -o max_connections=2{}", node.host().number());
-        run_script(
-            node,
-            &format!("rm -rf /etc/postgresql/* {dir}; install -d -o postgres /run/postgresql; {create}"),
-        );
+        node.sh(&format!("rm -rf /etc/postgresql/* {dir}; install -d -o postgres /run/postgresql; {create}"));
     }
-    run_script(n1, &format!("rm -r {dir}; echo disabled > /etc/postgresql/{version}/main/start.conf"));
-    run_script(n2, &format!("{control} start"));
+    n1.sh(&format!("rm -r {dir}; echo disabled > /etc/postgresql/{version}/main/start.conf"));
+    n2.sh(&format!("{control} start"));
     run_as_postgres(n2, "psql -c 'CREATE TABLE before_adoption AS SELECT 42 AS answer'");
     n1.apply(&configuration("").replace(DATA_DIR, &dir)).ok();
     eventually("the remedy", || n1.ok("explain db").contains(&format!("{control} stop")));
-    run_script(n2, &format!("echo manual > /etc/postgresql/{version}/main/start.conf"));
+    n2.sh(&format!("echo manual > /etc/postgresql/{version}/main/start.conf"));
     eventually("the running server", || {
         n1.ok("explain db").contains("a server that the cluster did not start")
     });
-    run_script(n2, &format!("{control} stop"));
+    n2.sh(&format!("{control} stop"));
 
     // The replica's own `max_connections` is too low for a standby of this primary.
     shop.create_table();
-    shop.write_during(|| power_off(n2));
+    shop.write_during(|| n2.power_off());
     assert_eq!(shop.query("SELECT answer FROM before_adoption").as_deref(), Some("42"));
 }
 
@@ -75,7 +69,7 @@ fn database_in_debians_layout_is_adopted() {
 fn emptied_or_restored_last_primary_is_not_promoted() {
     let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
     let (primary, replica) = shop.wait_until_protected();
-    run_script(primary, &format!("cp -a {DATA_DIR} /var/lib/postgresql/backup || true"));
+    primary.sh(&format!("cp -a {DATA_DIR} /var/lib/postgresql/backup || true"));
     // Writes after the backup, until the record has a later position.
     let revision = || primary.status().revision;
     for _ in 0..3 {
@@ -84,16 +78,16 @@ fn emptied_or_restored_last_primary_is_not_promoted() {
     }
     primary.apply(&configuration("synchronous_replicas = 0")).ok();
     shop.wait_until_stale(replica);
-    power_off(primary);
-    boot_after(primary, || drop(run_script(primary, &format!("mv {DATA_DIR} /var/lib/postgresql/current"))));
+    primary.power_off();
+    boot_after(primary, || drop(primary.sh(&format!("mv {DATA_DIR} /var/lib/postgresql/current"))));
     shop.wait_for_text(&format!("{} has no data", primary.name()));
-    run_script(primary, &format!("mv /var/lib/postgresql/backup {DATA_DIR}"));
+    primary.sh(&format!("mv /var/lib/postgresql/backup {DATA_DIR}"));
     shop.wait_for_text("has older data than it had before");
     assert_eq!(kept_dirs(replica), "");
 
-    power_off(primary);
+    primary.power_off();
     let restore = format!("rm -r {DATA_DIR}; mv /var/lib/postgresql/current {DATA_DIR}");
-    boot_after(primary, || drop(run_script(primary, &restore)));
+    boot_after(primary, || drop(primary.sh(&restore)));
     shop.assert_no_row_is_lost();
 }
 
@@ -103,7 +97,7 @@ fn replica_beyond_the_wal_retention_is_cloned_again() {
     let keys = "settings = [\"max_slot_wal_keep_size = 1MB\", \"wal_keep_size = 0\"]";
     let Some(shop) = Shop::start(test_name!(), 2, keys) else { return };
     let (_, replica) = shop.wait_until_protected();
-    power_off(replica);
+    replica.power_off();
     for _ in 0..4 {
         shop.assert_no_row_is_lost();
         shop.query("SELECT pg_switch_wal()").and_then(|_| shop.query("CHECKPOINT")).unwrap();
@@ -119,18 +113,18 @@ fn replica_beyond_the_wal_retention_is_cloned_again() {
 fn slow_clone_shows_progress_and_survives_an_interruption() {
     let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
     let (primary, replica) = shop.wait_until_protected();
-    power_off(replica);
+    replica.power_off();
     let throttle = format!(
         "tc qdisc replace dev {} root tbf rate 8mbit burst 64kb latency 20ms",
         lab::Network::First.interface()
     );
-    run_script(primary, &throttle);
-    boot_after(replica, || drop(run_script(replica, &format!("rm -r {DATA_DIR}"))));
+    primary.sh(&throttle);
+    boot_after(replica, || drop(replica.sh(&format!("rm -r {DATA_DIR}"))));
     eventually("progress", || {
         Shop::instances_of(&shop.group_status()).any(|instance| instance["percent_done"].as_u64() > Some(0))
     });
-    power_off(replica);
-    run_script(primary, &format!("tc qdisc del dev {} root", lab::Network::First.interface()));
+    replica.power_off();
+    primary.sh(&format!("tc qdisc del dev {} root", lab::Network::First.interface()));
     power_on(replica);
     shop.wait_until_protected();
     assert_eq!(kept_dirs(replica), "");
@@ -142,7 +136,7 @@ fn port_in_use_and_full_disk_are_reported_and_clear_by_themselves() {
     let Some(shop) = Shop::form(test_name!(), 2) else { return };
     let [n1, n2, _] = shop.cluster.all();
     let disk = n2.host().small_disk("/var/lib/postgresql", 300 << 20).unwrap();
-    run_script(n2, "chown postgres /var/lib/postgresql");
+    n2.sh("chown postgres /var/lib/postgresql");
     let listener = n2.within(|| std::net::TcpListener::bind("0.0.0.0:5432").unwrap());
     n1.apply(&configuration("")).ok();
     eventually("the port", || n1.ok("explain db").contains("is already listening on 0.0.0.0:5432"));
@@ -173,7 +167,7 @@ fn replica_that_is_promoted_by_hand_is_cloned_again() {
     // It takes the timeline that the cluster gives to its next primary.
     run_as_postgres(spare, &format!("pg_ctl -D {DATA_DIR} promote --no-wait"));
     eventually("the promotion to be noticed", || {
-        run_script(spare, &format!("ls {DATA_DIR}")).contains("steadfast.unclaimed-timeline")
+        spare.sh(&format!("ls {DATA_DIR}")).contains("steadfast.unclaimed-timeline")
     });
     primary.run("maintenance off db");
     shop.assert_no_row_is_lost();

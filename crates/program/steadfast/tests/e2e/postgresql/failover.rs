@@ -1,6 +1,6 @@
 //! Failovers, switchovers and the in-sync set.
 
-use super::{DATA_DIR, Shop, configuration, kept_dirs, power_off, power_on, run_script};
+use super::{DATA_DIR, Shop, configuration, kept_dirs, power_on};
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::components::shelf::not_ready;
 use crate::e2e::types::{monitor_pid, signal};
@@ -14,7 +14,7 @@ fn assert_failovers_lose_nothing(shop: &Shop) {
     assert_eq!(moved.name(), replica.name());
     assert_eq!(kept_dirs(primary), "", "a switchover needs no rewind");
 
-    shop.write_during(|| power_off(moved));
+    shop.write_during(|| moved.power_off());
     power_on(moved);
     assert_eq!(shop.wait_until_protected().0.name(), primary.name());
     assert!(!kept_dirs(moved).contains("replaced"), "the former primary was cloned again");
@@ -45,7 +45,7 @@ fn oldest_and_newest_postgresql_fail_over_and_rewind() {
         let Some(shop) = Shop::form(test_name!(), 2) else { return };
         // The server's user may have no access to the original.
         for node in shop.instance_nodes() {
-            run_script(node, &format!("mkdir -p /opt/pg; cp -a {}/../. /opt/pg", dir.display()));
+            node.sh(&format!("mkdir -p /opt/pg; cp -a {}/../. /opt/pg", dir.display()));
         }
         shop.cluster.node(1).apply(&configuration("bin_directory = \"/opt/pg/bin\"")).ok();
         shop.create_table();
@@ -59,9 +59,9 @@ fn lose_primary_with_unreplicated_wal(shop: &Shop, primary: Node<'_>) {
     let diverge = "SET synchronous_commit = local; CREATE TABLE diverged ()";
     let sender = shop.query("SELECT pid FROM pg_stat_replication").unwrap();
     // With the daemon's monitor stopped too, the replica stays in the set however slow this machine is.
-    run_script(primary, &format!("kill -STOP {sender} $(pgrep -f 'steadfast monitor$')"));
+    primary.sh(&format!("kill -STOP {sender} $(pgrep -f 'steadfast monitor$')"));
     shop.query_node(primary, diverge).unwrap();
-    power_off(primary);
+    primary.power_off();
     shop.assert_no_row_is_lost();
 }
 
@@ -85,9 +85,9 @@ fn diverged_primary_is_rewound_and_a_crashed_server_restarts() {
     for is_primary in [true, false] {
         let (primary, replica) = shop.wait_until_protected();
         let victim = if is_primary { primary } else { replica };
-        let pid = || run_script(victim, &format!("head -n 1 {DATA_DIR}/postmaster.pid || true"));
+        let pid = || victim.sh(&format!("head -n 1 {DATA_DIR}/postmaster.pid || true"));
         let before = pid();
-        shop.write_during(|| drop(run_script(victim, &format!("kill -9 {before}"))));
+        shop.write_during(|| drop(victim.sh(&format!("kill -9 {before}"))));
         eventually("a new server", || ![before.as_str(), ""].contains(&pid().as_str()));
     }
     shop.wait_until_protected();
@@ -103,8 +103,8 @@ fn rewound_replica_rejoins_after_a_power_cut_during_its_first_start() {
     shop.write_during(|| {
         power_on(primary);
         let label = format!("cat {DATA_DIR}/backup_label.old || true");
-        eventually("the first start after the rewind", || run_script(primary, &label).contains("pg_rewind"));
-        power_off(primary);
+        eventually("the first start after the rewind", || primary.sh(&label).contains("pg_rewind"));
+        primary.power_off();
     });
     power_on(primary);
     assert_eq!(shop.wait_until_protected().0.name(), replica.name());
@@ -119,10 +119,10 @@ fn stale_replica_waits_for_the_primary_or_for_consent() {
     let others = shop.cluster.others(primary);
     let block = "nft add table inet t; nft add chain inet t out '{ type filter hook output priority 0; }'
                  nft add rule inet t out tcp sport 5432 ip daddr != 10.99.0.100 ip saddr != 10.99.0.100 drop";
-    shop.write_during(|| drop(run_script(primary, block)));
+    shop.write_during(|| drop(primary.sh(block)));
     others.iter().for_each(|node| shop.wait_until_stale(*node));
     shop.wait_for_text("unprotected");
-    power_off(primary);
+    primary.power_off();
     eventually("the loss to be recorded", || {
         shop.group_status()["owners"].as_array().is_some_and(|all| all.len() == 2)
     });
@@ -154,7 +154,7 @@ fn promote_stale_prefers_availability() {
     let (primary, replica) = shop.wait_until_protected();
     primary.apply(&text.replace("data_directory", "synchronous_replicas = 0\ndata_directory")).ok();
     shop.wait_until_stale(replica);
-    power_off(primary);
+    primary.power_off();
     eventually("a write", || shop.insert_row());
     replica.wait_for_event(events::PromotedWithLoss::ENTRY);
 }
@@ -175,7 +175,7 @@ fn primary_moves_to_a_replica_outside_the_in_sync_set() {
 fn strict_primary_acknowledges_nothing_without_a_replica() {
     let Some(shop) = Shop::start(test_name!(), 2, "synchronous_strict = true") else { return };
     let (_, replica) = shop.wait_until_protected();
-    power_off(replica);
+    replica.power_off();
     shop.wait_for_text("commits are blocked");
     std::thread::scope(|scope| {
         let insert = scope.spawn(|| shop.insert_row());
@@ -195,11 +195,11 @@ fn database_outlasts_daemon_restarts_and_a_power_cut_of_all_nodes() {
     let started = shop.query("SELECT pg_postmaster_start_time()");
     shop.write_during(|| drop(primary.ok("cluster upgrade")));
     assert_eq!(shop.query("SELECT pg_postmaster_start_time()"), started);
-    shop.write_during(|| power_off(replica));
+    shop.write_during(|| replica.power_off());
     power_on(replica);
     shop.wait_until_protected();
     shop.write_during(|| {
-        [primary, replica].into_iter().for_each(power_off);
+        [primary, replica].into_iter().for_each(|node| node.power_off());
         [replica, primary].into_iter().for_each(power_on);
     });
     shop.wait_until_protected();
@@ -230,7 +230,7 @@ fn hung_primary_is_killed_and_its_replica_is_promoted() {
     let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
     let (primary, replica) = shop.wait_until_protected();
     shop.write_during(|| {
-        run_script(primary, "pkill -STOP -x postgres");
+        primary.sh("pkill -STOP -x postgres");
         shop.wait_for_text("the server does not respond");
     });
     assert_eq!(shop.wait_until_protected().0.name(), replica.name());
@@ -242,7 +242,7 @@ fn promotion_after_forced_quorum_needs_consent() {
     let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
     let (primary, replica) = shop.wait_until_protected();
     shop.assert_no_row_is_lost();
-    [shop.cluster.node(3), primary].into_iter().for_each(power_off);
+    [shop.cluster.node(3), primary].into_iter().for_each(|node| node.power_off());
     replica.until("quorum is lost", |status| {
         !status.quorum.has && status.nodes.iter().any(|node| node.state == api::NodeState::Down)
     });
@@ -271,7 +271,7 @@ fn replica_that_receives_no_heartbeats_is_promoted() {
             shop.cluster.lab().cut(heartbeats).unwrap();
         }
         first.until("it reports no quorum", |status| !status.quorum.has);
-        run_script(second, &format!("kill -9 $(head -n 1 {DATA_DIR}/postmaster.pid)"));
+        second.sh(&format!("kill -9 $(head -n 1 {DATA_DIR}/postmaster.pid)"));
     });
 }
 
@@ -282,9 +282,9 @@ fn switchover_does_not_wait_for_a_hung_spare_replica() {
     let Some(shop) = Shop::start(test_name!(), 3, "settings = ['wal_sender_timeout = 0']") else { return };
     let (primary, replica) = shop.wait_until_protected();
     let spare = shop.cluster.others(primary).into_iter().find(|node| node.name() != replica.name()).unwrap();
-    run_script(spare, "pkill -STOP -f 'postgres: .*walreceive[r]'");
+    spare.sh("pkill -STOP -f 'postgres: .*walreceive[r]'");
     shop.write_during(|| drop(primary.ok(&format!("group move db --to {}", replica.name()))));
-    let log = run_script(primary, "cat /run/steadfast/*/log/db+postgres*");
+    let log = primary.sh("cat /run/steadfast/*/log/db+postgres*");
     assert!(log.contains("received fast shutdown") && !log.contains("received immediate shutdown"), "{log}");
 }
 
@@ -293,10 +293,10 @@ fn switchover_does_not_wait_for_a_hung_spare_replica() {
 fn only_current_instance_restarts_after_many_crashes() {
     let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
     let (primary, replica) = shop.wait_until_protected();
-    shop.write_during(|| power_off(replica));
+    shop.write_during(|| replica.power_off());
     for _ in 0..5 {
         shop.write_during(|| {
-            drop(run_script(primary, &format!("kill -9 $(head -n 1 {DATA_DIR}/postmaster.pid)")));
+            drop(primary.sh(&format!("kill -9 $(head -n 1 {DATA_DIR}/postmaster.pid)")));
         });
     }
     let drained = primary.run(&format!("node drain {}", primary.name()));
@@ -309,13 +309,13 @@ fn standby_without_an_extension_library_is_not_ready() {
     let Some(shop) = Shop::start(test_name!(), 3, "") else { return };
     let (primary, replica) = shop.wait_until_protected();
     eventually("a baseline", || primary.run("baseline capture").code == Some(0));
-    run_script(replica, "rm /usr/lib/postgresql/*/lib/hstore.so");
+    replica.sh("rm /usr/lib/postgresql/*/lib/hstore.so");
     eventually("the missing library to be reported", || {
         not_ready(primary, replica.name()).iter().any(|entry| entry.reason.contains("hstore.so"))
     });
     // The other replica takes its place in the in-sync set, and is the successor.
     shop.wait_until_stale(replica);
     let (_, successor) = shop.wait_until_protected();
-    shop.write_during(|| power_off(primary));
+    shop.write_during(|| primary.power_off());
     assert_eq!(shop.query_node(successor, "SELECT pg_is_in_recovery()").as_deref(), Some("f"));
 }

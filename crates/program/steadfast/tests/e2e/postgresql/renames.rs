@@ -1,6 +1,6 @@
 //! The replica record belongs to the data, whatever its group is called.
 
-use super::{Shop, configuration, power_off, power_on};
+use super::{Shop, configuration, power_on};
 use crate::e2e::cluster::eventually;
 
 /// The example with the group `old-db` instead of `db`.
@@ -39,7 +39,7 @@ fn rollback_of_a_rename_does_not_promote_a_stale_replica() {
     let receiver = shop.query_node(replica, "SELECT pid FROM pg_stat_wal_receiver").unwrap();
     replica.sh(&format!("kill -STOP {receiver}"));
     shop.assert_no_row_is_lost();
-    power_off(primary);
+    primary.power_off();
     replica.sh(&format!("kill -KILL {receiver}"));
     replica.until("the replica's node to lead", |status| {
         status.quorum.has && status.leader.as_deref() == Some(replica.name())

@@ -1,6 +1,6 @@
 //! A cluster with a replicated database is restored from a backup that is older than the last promotion.
 
-use super::{DATA_DIR, Shop, run_script};
+use super::{DATA_DIR, Shop};
 use crate::e2e::backups::wipe_node;
 use crate::e2e::cluster::eventually;
 
@@ -19,7 +19,7 @@ fn restored_cluster_promotes_no_replica_without_consent() {
     // Two machines keep their data, and the third is empty.
     let empty =
         shop.cluster.others(current).into_iter().find(|node| node.name() != first_primary.name()).unwrap();
-    run_script(empty, &format!("rm -r {DATA_DIR}"));
+    empty.sh(&format!("rm -r {DATA_DIR}"));
     empty.start();
     assert!(empty.run_with("restore -", &backup).exited(0).stderr.contains("group promote db"));
     for node in [first_primary, current] {

@@ -1,11 +1,11 @@
 //! The database returns by itself after the whole cluster was shut down.
 
-use super::{Shop, kept_dirs, power_off, power_on};
+use super::{Shop, kept_dirs, power_on};
 use crate::e2e::cluster_stop::wait_for_exit;
 
 /// Reboots all hosts, and starts their daemons.
 fn reboot_all(shop: &Shop) {
-    shop.cluster.nodes().for_each(power_off);
+    shop.cluster.nodes().for_each(|node| node.power_off());
     shop.instance_nodes().for_each(power_on);
     if shop.instances == 2 {
         shop.cluster.node(3).host().start().unwrap();
@@ -43,8 +43,8 @@ fn database_returns_after_cluster_stop_and_after_sigterm_to_all_daemons() {
         shop.write_during(|| {
             nodes.iter().for_each(|node| node.daemon().terminate().unwrap());
             wait_for_exit(&nodes);
-            shop.instance_nodes().for_each(|node| drop(node.start()));
-            nodes.iter().skip(usize::from(instances)).for_each(|node| drop(node.start_witness()));
+            shop.instance_nodes().for_each(|node| node.start());
+            nodes.iter().skip(usize::from(instances)).for_each(|node| node.start_witness());
         });
         assert_recovered(&shop);
 

@@ -5,7 +5,7 @@ use super::{call_with, describe, failure, open, registry, wait_for_score};
 use crate::tests::client::{Client, TEST_TIMEOUT, id, with_monitor, with_monitor_at};
 use resource_api::cluster::ClusterNode;
 use resource_api::message::MonitorEnvironment;
-use resource_api::{Cluster, Failure, FromMonitor, Outcome, Role, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Cluster, Failure, FromMonitor, Outcome, Role, ToMonitor, Verb};
 use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
@@ -123,14 +123,14 @@ fn monitor_exit_codes_map_to_verdicts() {
     let file = scripts.add_agent("x", &metadata(&["start", "stop", "promote"]), "exit $(cat $F)");
     with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
         open(&mut daemon, "looks", "ocf:test:x", &[]).await;
-        let failed = |failure| Verdict::Failed { failure };
+        let failed = |failure| CallVerdict::Failed { failure };
         for (code, verdict) in [
-            (0, Verdict::Running { role: Role::Replica }),
-            (7, Verdict::NotRunning),
-            (8, Verdict::Running { role: Role::Primary }),
+            (0, CallVerdict::Running { role: Role::Replica }),
+            (7, CallVerdict::NotRunning),
+            (8, CallVerdict::Running { role: Role::Primary }),
             (9, failed(Failure::FailedPrimary)),
-            (190, Verdict::Running { role: Role::Replica }),
-            (191, Verdict::Running { role: Role::Primary }),
+            (190, CallVerdict::Running { role: Role::Replica }),
+            (191, CallVerdict::Running { role: Role::Primary }),
             (42, failed(Failure::Undefined)),
         ] {
             std::fs::write(&file, code.to_string()).unwrap();
@@ -293,7 +293,7 @@ fn agents_set_scores_and_query_node_name_through_tools() {
         assert_eq!(daemon.call("rated", Verb::Online).await, Outcome::done());
         assert_eq!(wait_for_score(&mut daemon, "rated").await, Some(7));
         let checked = daemon.call("rated", Verb::LooksAlive).await;
-        assert_eq!(checked.verdict, Verdict::Running { role: Role::Replica }, "{checked:?}");
+        assert_eq!(checked.verdict, CallVerdict::Running { role: Role::Replica }, "{checked:?}");
         assert_eq!(daemon.call("rated", Verb::Promote).await, Outcome::done());
         assert_eq!(wait_for_score(&mut daemon, "rated").await, Some(1_000_000));
         assert_eq!(daemon.call("rated", Verb::Offline).await, Outcome::done());
@@ -323,7 +323,7 @@ fn notes_of_agents_are_restored_in_next_monitor() {
             });
             notes.push(note.await);
         }
-        assert_eq!(daemon.call("noted", Verb::Probe).await.verdict, Verdict::NotRunning, "n2 is unknown");
+        assert_eq!(daemon.call("noted", Verb::Probe).await.verdict, CallVerdict::NotRunning, "n2 is unknown");
     });
     with_monitor_at(place, registry(), async |mut daemon| {
         open(&mut daemon, "noted", "ocf:test:x", &[]).await;
@@ -333,7 +333,7 @@ fn notes_of_agents_are_restored_in_next_monitor() {
         daemon.send(&ToMonitor::Cluster { cluster }).await;
         assert_eq!(
             daemon.call("noted", Verb::Probe).await.verdict,
-            Verdict::NotRunning,
+            CallVerdict::NotRunning,
             "the notes have not been sent yet"
         );
         for note in notes {

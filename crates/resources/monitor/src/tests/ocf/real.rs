@@ -5,7 +5,7 @@
 use super::{call_with, describe, failure, open, registry, tools_executable, wait_for_score};
 use crate::tests::client::{TEST_TIMEOUT, with_monitor, with_process};
 use resource_api::message::MonitorEnvironment;
-use resource_api::{Failure, FromMonitor, Kind, Outcome, Role, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, FromMonitor, Kind, Outcome, Role, ToMonitor, Verb};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -107,9 +107,9 @@ fn dummy_completes_lifecycle() {
     let rsctmp = state.path().join("resource-agents");
     with_monitor(registry(&root(), &rsctmp), async |mut daemon| {
         open(&mut daemon, "dummy", "ocf:heartbeat:Dummy", &[]).await;
-        assert_eq!(daemon.call("dummy", Verb::Probe).await.verdict, Verdict::NotRunning);
-        assert_eq!(daemon.call("dummy", Verb::Validate).await.verdict, Verdict::Done);
-        assert_eq!(daemon.call("dummy", Verb::Online).await.verdict, Verdict::Done);
+        assert_eq!(daemon.call("dummy", Verb::Probe).await.verdict, CallVerdict::NotRunning);
+        assert_eq!(daemon.call("dummy", Verb::Validate).await.verdict, CallVerdict::Done);
+        assert_eq!(daemon.call("dummy", Verb::Online).await.verdict, CallVerdict::Done);
         assert!(rsctmp.join("Dummy-g.dummy.state").exists(), "the agent uses the given state directory");
         assert_eq!(daemon.call("dummy", Verb::LooksAlive).await, Outcome::running());
         assert_eq!(daemon.call("dummy", Verb::IsAlive).await, Outcome::running());
@@ -117,11 +117,11 @@ fn dummy_completes_lifecycle() {
         let outcome = daemon.call("dummy", Verb::LooksAlive).await;
         assert_eq!(
             (outcome.verdict, outcome.text.as_str()),
-            (Verdict::NotRunning, "No process state file found")
+            (CallVerdict::NotRunning, "No process state file found")
         );
-        assert_eq!(daemon.call("dummy", Verb::Offline).await.verdict, Verdict::Done);
+        assert_eq!(daemon.call("dummy", Verb::Offline).await.verdict, CallVerdict::Done);
         let migrated = call_with(&mut daemon, "dummy", Verb::MigrateFrom, &[("migrate_source", "n2")]).await;
-        assert_eq!(migrated.verdict, Verdict::Done, "{migrated:?}");
+        assert_eq!(migrated.verdict, CallVerdict::Done, "{migrated:?}");
     });
 }
 
@@ -133,22 +133,22 @@ fn stateful_is_promoted_and_demoted_and_sets_score() {
     }
     let state = tempfile::tempdir().unwrap();
     with_monitor(registry(&root(), state.path()), async |mut daemon| {
-        let running = |role| Verdict::Running { role };
+        let running = |role| CallVerdict::Running { role };
         open(&mut daemon, "stateful", "ocf:heartbeat:Stateful", &[]).await;
-        assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, Verdict::NotRunning);
-        assert_eq!(daemon.call("stateful", Verb::Online).await.verdict, Verdict::Done);
+        assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, CallVerdict::NotRunning);
+        assert_eq!(daemon.call("stateful", Verb::Online).await.verdict, CallVerdict::Done);
         assert_eq!(wait_for_score(&mut daemon, "stateful").await, Some(5));
         assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, running(Role::Replica));
-        assert_eq!(daemon.call("stateful", Verb::Promote).await.verdict, Verdict::Done);
+        assert_eq!(daemon.call("stateful", Verb::Promote).await.verdict, CallVerdict::Done);
         assert_eq!(wait_for_score(&mut daemon, "stateful").await, Some(10));
         assert_eq!(daemon.call("stateful", Verb::LooksAlive).await.verdict, running(Role::Primary));
-        assert_eq!(daemon.call("stateful", Verb::Demote).await.verdict, Verdict::Done);
+        assert_eq!(daemon.call("stateful", Verb::Demote).await.verdict, CallVerdict::Done);
         assert_eq!(daemon.call("stateful", Verb::IsAlive).await.verdict, running(Role::Replica));
-        assert_eq!(daemon.call("stateful", Verb::Offline).await.verdict, Verdict::Done);
+        assert_eq!(daemon.call("stateful", Verb::Offline).await.verdict, CallVerdict::Done);
         // The score is 5 after the demotion, and is deleted by the stop.
         assert_eq!(wait_for_score(&mut daemon, "stateful").await, Some(5));
         assert_eq!(wait_for_score(&mut daemon, "stateful").await, None);
-        assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, Verdict::NotRunning);
+        assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, CallVerdict::NotRunning);
     });
 }
 
@@ -162,9 +162,9 @@ fn delay_honours_parameters_and_is_killed_at_deadline() {
     with_monitor(registry(&root(), state.path()), async |mut daemon| {
         let slow = [("startdelay", "1"), ("stopdelay", "0"), ("mondelay", "0")];
         open(&mut daemon, "delay", "ocf:heartbeat:Delay", &slow).await;
-        assert_eq!(daemon.call("delay", Verb::Online).await.verdict, Verdict::Done);
+        assert_eq!(daemon.call("delay", Verb::Online).await.verdict, CallVerdict::Done);
         assert_eq!(daemon.call("delay", Verb::IsAlive).await.verdict, Outcome::running().verdict);
-        assert_eq!(daemon.call("delay", Verb::Offline).await.verdict, Verdict::Done);
+        assert_eq!(daemon.call("delay", Verb::Offline).await.verdict, CallVerdict::Done);
         open(&mut daemon, "delay", "ocf:heartbeat:Delay", &[("startdelay", "1000")]).await;
         let call = daemon.start_call("delay", Verb::Online, std::time::Duration::from_secs(2)).await;
         assert_eq!(failure(&daemon.wait_for_outcome(call).await), Some(Failure::TimedOut));
@@ -211,7 +211,7 @@ fn agent_of_killed_monitor_is_killed_before_next_call() {
         // This agent records that it is running before it sleeps.
         assert_eq!(daemon.call(name, Verb::Probe).await.verdict, Outcome::running().verdict);
         assert!(running.find().is_empty(), "the old agent is killed before the probe");
-        assert_eq!(daemon.call(name, Verb::Offline).await.verdict, Verdict::Done);
+        assert_eq!(daemon.call(name, Verb::Offline).await.verdict, CallVerdict::Done);
     });
     second.wait().unwrap();
 }

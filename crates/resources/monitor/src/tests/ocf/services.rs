@@ -9,7 +9,7 @@ use crate::tests::client::{Client, with_process};
 use lab::Host;
 use resource_api::cluster::ClusterNode;
 use resource_api::message::MonitorEnvironment;
-use resource_api::{Cluster, FromMonitor, Note, Role, ToMonitor, Verb, Verdict};
+use resource_api::{CallVerdict, Cluster, FromMonitor, Note, Role, ToMonitor, Verb};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -41,22 +41,22 @@ async fn check_lifecycle(daemon: &mut Client, name: &str, while_running: impl As
 
 async fn check_lifecycle_as(role: Role, daemon: &mut Client, name: &str, while_running: impl AsyncFnOnce()) {
     let outcome = daemon.call(name, Verb::Validate).await;
-    assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
-    assert_eq!(daemon.call(name, Verb::Probe).await.verdict, Verdict::NotRunning);
+    assert_eq!(outcome.verdict, CallVerdict::Done, "{outcome:?}");
+    assert_eq!(daemon.call(name, Verb::Probe).await.verdict, CallVerdict::NotRunning);
     for _ in 0..2 {
         let outcome = daemon.call(name, Verb::Online).await;
-        assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
+        assert_eq!(outcome.verdict, CallVerdict::Done, "{outcome:?}");
     }
     for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
         let outcome = daemon.call(name, verb).await;
-        assert_eq!(outcome.verdict, Verdict::Running { role }, "{verb}: {outcome:?}");
+        assert_eq!(outcome.verdict, CallVerdict::Running { role }, "{verb}: {outcome:?}");
     }
     while_running().await;
     for _ in 0..2 {
         let outcome = daemon.call(name, Verb::Offline).await;
-        assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
+        assert_eq!(outcome.verdict, CallVerdict::Done, "{outcome:?}");
     }
-    assert_eq!(daemon.call(name, Verb::Probe).await.verdict, Verdict::NotRunning);
+    assert_eq!(daemon.call(name, Verb::Probe).await.verdict, CallVerdict::NotRunning);
 }
 
 /// Runs a program on the host and returns its standard output.
@@ -206,11 +206,11 @@ fn pgsql_raises_its_score_and_is_promoted() {
         let cluster = Cluster { nodes, ..Cluster::single_node("n1") };
         daemon.send(&ToMonitor::Cluster { cluster }).await;
         open_database(&mut daemon, &parameters).await;
-        let running = |role| Verdict::Running { role };
-        assert_eq!(daemon.call("db", Verb::Validate).await.verdict, Verdict::Done);
-        assert_eq!(daemon.call("db", Verb::Probe).await.verdict, Verdict::NotRunning);
+        let running = |role| CallVerdict::Running { role };
+        assert_eq!(daemon.call("db", Verb::Validate).await.verdict, CallVerdict::Done);
+        assert_eq!(daemon.call("db", Verb::Probe).await.verdict, CallVerdict::NotRunning);
         let outcome = daemon.call("db", Verb::Online).await;
-        assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
+        assert_eq!(outcome.verdict, CallVerdict::Done, "{outcome:?}");
         assert_eq!(wait_for_score(&mut daemon, "db").await, Some(-1_000_000));
         // There is no primary, and no node has newer data.
         for _ in 0..2 {
@@ -219,7 +219,7 @@ fn pgsql_raises_its_score_and_is_promoted() {
         }
         assert_eq!(wait_for_score(&mut daemon, "db").await, Some(1_000));
         let outcome = daemon.call("db", Verb::Promote).await;
-        assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
+        assert_eq!(outcome.verdict, CallVerdict::Done, "{outcome:?}");
         let outcome = daemon.call("db", Verb::LooksAlive).await;
         assert_eq!(outcome.verdict, running(Role::Primary), "{outcome:?}");
         // From now on the data of n2 is out of date, also after n2 restarts.
@@ -236,10 +236,10 @@ fn pgsql_raises_its_score_and_is_promoted() {
             .await;
         // Demotion stops the server. Since it is notified that there are no replicas, it may start alone again.
         let outcome = call_with(&mut daemon, "db", Verb::Demote, &[("notify_slave_uname", " ")]).await;
-        assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
+        assert_eq!(outcome.verdict, CallVerdict::Done, "{outcome:?}");
         assert!(!stdout_of(host, "ls", &["/tmp/pg/tmp"]).contains("PGSQL.lock"));
-        assert_eq!(daemon.call("db", Verb::Offline).await.verdict, Verdict::Done);
-        assert_eq!(daemon.call("db", Verb::Probe).await.verdict, Verdict::NotRunning);
+        assert_eq!(daemon.call("db", Verb::Offline).await.verdict, CallVerdict::Done);
+        assert_eq!(daemon.call("db", Verb::Probe).await.verdict, CallVerdict::NotRunning);
     });
 }
 

@@ -2,17 +2,12 @@
 
 use crate::types::params;
 use crate::types::process::access::{AccessUser, test_path};
-use model::desired::{ContainerValueError, ImageName, PublishedPort, Value, Volume};
+use model::desired::{ContainerValueError, ImageName, PublishedPort, Volume};
 use process::Job;
 use resource_api::{Failure, Instance, Outcome};
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
-
-const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(10);
-const DEFAULT_HEALTH_INTERVAL: Duration = Duration::from_secs(10);
-const DEFAULT_HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
-const DEFAULT_HEALTH_FAILURES: u32 = 3;
 
 /// The options of every container. They override containers.conf and the image.
 const FIXED_OPTIONS: [&str; 11] = [
@@ -68,19 +63,13 @@ impl ContainerSpec {
                 .iter()
                 .map(|volume| parse("volumes", volume))
                 .collect::<Result<_, _>>()?,
-            stays_with_volumes: match instance.parameters.get("stay_with_volumes") {
-                None => true,
-                Some(Value::Flag(stays)) => *stays,
-                Some(_) => {
-                    return Err(params::invalid_parameter("stay_with_volumes", "must be true or false"));
-                }
-            },
+            stays_with_volumes: params::flag(instance, "stay_with_volumes")?,
             environment: list("environment")?
                 .iter()
                 .map(|text| parse_variable(text))
                 .collect::<Result<_, _>>()?,
             health: HealthSpec::from_instance(instance)?,
-            stop_timeout: params::duration(instance, "stop_timeout", DEFAULT_STOP_TIMEOUT)?,
+            stop_timeout: params::duration(instance, "stop_timeout")?,
         })
     }
 
@@ -138,13 +127,10 @@ impl HealthSpec {
     fn from_instance(instance: &Instance) -> Result<Option<Self>, Outcome> {
         let spec = Self {
             command: params::string_list(instance, "health_command")?.to_vec(),
-            interval: params::duration(instance, "health_interval", DEFAULT_HEALTH_INTERVAL)?,
-            timeout: params::duration(instance, "health_timeout", DEFAULT_HEALTH_TIMEOUT)?,
-            failures: params::number(instance, "health_failures", DEFAULT_HEALTH_FAILURES)?,
+            interval: params::duration(instance, "health_interval")?,
+            timeout: params::duration(instance, "health_timeout")?,
+            failures: params::number_with_minimum(instance, "health_failures")?,
         };
-        if spec.failures == 0 {
-            return Err(params::invalid_parameter("health_failures", "must be at least 1"));
-        }
         Ok(Some(spec).filter(|spec| !spec.command.is_empty()))
     }
 }
@@ -167,7 +153,7 @@ fn parse_variable(text: &str) -> Result<(String, String), Outcome> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use resource_api::{Checks, ResourceId, Verdict};
+    use resource_api::{CallVerdict, Checks, ResourceId};
     use serde_json::json;
 
     fn parse_spec(parameters: &serde_json::Value) -> Result<ContainerSpec, Outcome> {
@@ -193,7 +179,7 @@ mod tests {
         });
         for (name, value) in invalid.as_object().unwrap() {
             let error = parse_spec(&json!({name: value})).err().unwrap();
-            assert_eq!(error.verdict, Verdict::Failed { failure: Failure::NotConfigured }, "{name}");
+            assert_eq!(error.verdict, CallVerdict::Failed { failure: Failure::NotConfigured }, "{name}");
             assert!(
                 error.text.starts_with(&format!("`{name}` ")) && !error.text.contains("s3cret"),
                 "{error}"

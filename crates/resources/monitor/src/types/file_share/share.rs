@@ -120,11 +120,7 @@ impl Share {
                 "contains an IPv6 network with a prefix length of 100 to 127, which Ganesha cannot parse";
             return Err(params::invalid_parameter("clients", why));
         }
-        let read_only = match instance.parameters.get("read_only") {
-            None => false,
-            Some(model::desired::Value::Flag(flag)) => *flag,
-            Some(_) => return Err(params::invalid_parameter("read_only", "must be true or false")),
-        };
+        let read_only = params::flag(instance, "read_only")?;
         let state = params::optional_string(instance, "state_directory")?;
         let state = state.map(|text| parse_dir_path("state_directory", text)).transpose()?;
         Ok(Self { protocol, path, name, listen, clients, read_only, state_dir: state })

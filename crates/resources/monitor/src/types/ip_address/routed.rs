@@ -17,7 +17,7 @@ use crate::kind::Request;
 use crate::types::params;
 use model::Generation;
 use model::address::Network;
-use model::desired::{Route, RouteKind, Value};
+use model::desired::{Route, RouteKind};
 use resource_api::{Failure, Instance, Outcome};
 
 /// The kernel routing table from which BIRD learns the routes.
@@ -29,14 +29,11 @@ pub(super) const DEFAULT_INTERFACE: &str = "lo";
 /// Reads the parameter `routed`.
 pub(super) fn read_parameter(instance: &Instance, network: Network) -> Result<bool, Outcome> {
     let host_bits = if network.address.is_ipv4() { 32 } else { 128 };
-    match instance.parameters.get("routed") {
-        None | Some(Value::Flag(false)) => Ok(false),
-        Some(Value::Flag(true)) if network.prefix_bits == host_bits => Ok(true),
-        Some(Value::Flag(true)) => {
-            Err(params::invalid_parameter("routed", &format!("requires the prefix length {host_bits}")))
-        }
-        Some(_) => Err(params::invalid_parameter("routed", "must be true or false")),
+    let is_routed = params::flag(instance, "routed")?;
+    if is_routed && network.prefix_bits != host_bits {
+        return Err(params::invalid_parameter("routed", &format!("requires the prefix length {host_bits}")));
     }
+    Ok(is_routed)
 }
 
 /// The metric for the generation that the request names.

@@ -8,7 +8,7 @@ use crate::types::process::Log;
 use model::Timestamp;
 use nonpoison::Mutex;
 use process::{RunResult, Termination};
-use resource_api::{Outcome, Verb, Verdict};
+use resource_api::{CallVerdict, Outcome, Verb};
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -28,7 +28,7 @@ impl ActionLog {
     pub(super) fn record_action(&self, verb: Verb, action: &str, run: &RunResult, outcome: &Outcome) {
         let is_check = matches!(verb, Verb::Probe | Verb::LooksAlive | Verb::IsAlive);
         let is_expected =
-            outcome.is_success() || (verb == Verb::Probe && outcome.verdict == Verdict::NotRunning);
+            outcome.is_success() || (verb == Verb::Probe && outcome.verdict == CallVerdict::NotRunning);
         let output = run.output.trim_end();
         let result = match run.termination {
             Termination::Exited(code) => format!("exited with code {code} ({})", describe_exit_code(code)),

@@ -15,7 +15,7 @@ use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimp
 use nonpoison::Mutex;
 use process::{Cgroup, Job, RunResult, SpawnError};
 use resource_api::instance::as_text;
-use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Instance, Outcome, TypeDescription, Verb};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -212,7 +212,7 @@ impl AgentResource {
             if outcome.is_success() {
                 *self.working_level_index.lock() = Some(at);
             }
-            if last || outcome.is_success() || outcome.verdict == Verdict::NotRunning {
+            if last || outcome.is_success() || outcome.verdict == CallVerdict::NotRunning {
                 return outcome;
             }
             at += 1;
@@ -336,8 +336,8 @@ impl AgentResource {
             let _ = cgroup.remove();
         }
         match found.verdict {
-            Verdict::NotRunning => Outcome::done(),
-            Verdict::Running { .. } => {
+            CallVerdict::NotRunning => Outcome::done(),
+            CallVerdict::Running { .. } => {
                 let text =
                     "all processes were killed, but the agent reports that the resource is still running";
                 Outcome::failed(Failure::Generic, text).with_output(&found.output)

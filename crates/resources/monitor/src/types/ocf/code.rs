@@ -1,7 +1,7 @@
 //! Converts an agent's exit code and output into an outcome.
 
 use process::{RunResult, Termination};
-use resource_api::{Failure, Outcome, Role, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Outcome, Role, Verb};
 
 /// The outcome of an agent's action.
 ///
@@ -21,30 +21,32 @@ pub(super) fn action_outcome(verb: Verb, action: &str, promotable: bool, ended: 
     };
     let verdict = exit_verdict(verb, promotable, code);
     let text = match (verdict, describe_exit_code(code)) {
-        (Verdict::Failed { .. }, meaning) => {
+        (CallVerdict::Failed { .. }, meaning) => {
             with_reason(format!("`{action}` exited with code {code} ({meaning})"), &ended.output)
         }
-        (Verdict::Running { .. }, meaning) if code >= 190 => with_reason(meaning.to_owned(), &ended.output),
+        (CallVerdict::Running { .. }, meaning) if code >= 190 => {
+            with_reason(meaning.to_owned(), &ended.output)
+        }
         // The agent may explain why the resource is not running.
-        (Verdict::NotRunning, _) => exit_reason(&ended.output).unwrap_or_default(),
+        (CallVerdict::NotRunning, _) => exit_reason(&ended.output).unwrap_or_default(),
         _ => String::new(),
     };
     Outcome { text, ..Outcome::new(verdict) }.with_output(&ended.output)
 }
 
-fn exit_verdict(verb: Verb, promotable: bool, code: i32) -> Verdict {
+fn exit_verdict(verb: Verb, promotable: bool, code: i32) -> CallVerdict {
     let is_check = matches!(verb, Verb::Probe | Verb::LooksAlive | Verb::IsAlive);
-    let failed = |failure| Verdict::Failed { failure };
+    let failed = |failure| CallVerdict::Failed { failure };
     match code {
         // Degraded counts as running: treating it as a failure would stop a service that still works.
-        0 | 190 if is_check && promotable => Verdict::Running { role: Role::Replica },
-        0 | 190 if is_check => Verdict::Running { role: Role::Started },
-        0 => Verdict::Done,
-        7 if is_check => Verdict::NotRunning,
+        0 | 190 if is_check && promotable => CallVerdict::Running { role: Role::Replica },
+        0 | 190 if is_check => CallVerdict::Running { role: Role::Started },
+        0 => CallVerdict::Done,
+        7 if is_check => CallVerdict::NotRunning,
         // "Not running" is success for `stop`, and "running as primary" is success for `promote`.
-        7 if verb == Verb::Offline => Verdict::Done,
-        8 | 191 if is_check => Verdict::Running { role: Role::Primary },
-        8 if verb == Verb::Promote => Verdict::Done,
+        7 if verb == Verb::Offline => CallVerdict::Done,
+        8 | 191 if is_check => CallVerdict::Running { role: Role::Primary },
+        8 if verb == Verb::Promote => CallVerdict::Done,
         1 | 7 | 8 => failed(Failure::Generic),
         2 => failed(Failure::Arguments),
         3 => failed(Failure::Unimplemented),
@@ -100,23 +102,23 @@ fn exit_reason(output: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn verdict_of(verb: Verb, code: i32) -> Verdict {
+    fn verdict_of(verb: Verb, code: i32) -> CallVerdict {
         exit_verdict(verb, true, code)
     }
 
     #[test]
     fn exit_codes_map_to_verdicts() {
-        let failed = |failure| Verdict::Failed { failure };
-        assert_eq!(verdict_of(Verb::Probe, 0), Verdict::Running { role: Role::Replica });
-        assert_eq!(exit_verdict(Verb::Probe, false, 0), Verdict::Running { role: Role::Started });
-        assert_eq!(verdict_of(Verb::IsAlive, 7), Verdict::NotRunning);
-        assert_eq!(exit_verdict(Verb::IsAlive, false, 190), Verdict::Running { role: Role::Started });
-        assert_eq!(verdict_of(Verb::IsAlive, 191), Verdict::Running { role: Role::Primary });
+        let failed = |failure| CallVerdict::Failed { failure };
+        assert_eq!(verdict_of(Verb::Probe, 0), CallVerdict::Running { role: Role::Replica });
+        assert_eq!(exit_verdict(Verb::Probe, false, 0), CallVerdict::Running { role: Role::Started });
+        assert_eq!(verdict_of(Verb::IsAlive, 7), CallVerdict::NotRunning);
+        assert_eq!(exit_verdict(Verb::IsAlive, false, 190), CallVerdict::Running { role: Role::Started });
+        assert_eq!(verdict_of(Verb::IsAlive, 191), CallVerdict::Running { role: Role::Primary });
         assert_eq!(verdict_of(Verb::Online, 190), failed(Failure::Undefined));
-        assert_eq!(verdict_of(Verb::LooksAlive, 8), Verdict::Running { role: Role::Primary });
+        assert_eq!(verdict_of(Verb::LooksAlive, 8), CallVerdict::Running { role: Role::Primary });
         assert_eq!(
             [verdict_of(Verb::Online, 0), verdict_of(Verb::Offline, 7), verdict_of(Verb::Promote, 8)],
-            [Verdict::Done; 3]
+            [CallVerdict::Done; 3]
         );
         assert_eq!(
             [verdict_of(Verb::Online, 7), verdict_of(Verb::Offline, 8)],

@@ -5,7 +5,7 @@
 
 use crate::types::physical_disk;
 use model::desired::Value;
-use resource_api::{Instance, Outcome, Verb, Verdict};
+use resource_api::{CallVerdict, Instance, Outcome, Verb};
 use std::path::PathBuf;
 
 /// File systems that several nodes may have mounted at the same time.
@@ -14,7 +14,7 @@ const SHARED_FILESYSTEMS: [&str; 6] = ["ceph", "gfs2", "glusterfs", "lustre", "n
 /// If `outcome` reports the resource as stopped but its disk is still in use, returns a message that names the user.
 pub(super) async fn find_remaining_use(instance: &Instance, verb: Verb, outcome: &Outcome) -> Option<String> {
     let is_stopped = matches!(verb, Verb::Offline | Verb::Terminate) && outcome.is_success();
-    if !is_stopped && outcome.verdict != Verdict::NotRunning {
+    if !is_stopped && outcome.verdict != CallVerdict::NotRunning {
         return None;
     }
     let device = exclusive_device(instance)?;

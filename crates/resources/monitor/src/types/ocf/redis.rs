@@ -20,7 +20,7 @@ use nonpoison::Mutex;
 use process::{Cgroup, WatchedProcess};
 use resource_api::replication::{Peer, ReplicationView};
 use resource_api::unit_note::UnitNote;
-use resource_api::{FromMonitor, Instance, Note, Outcome, ResourceId, Verb, Verdict};
+use resource_api::{CallVerdict, FromMonitor, Instance, Note, Outcome, ResourceId, Verb};
 use server::{Connection, Server};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -134,7 +134,7 @@ impl Redis {
     /// Records whether no server of the resource runs outside its cgroup. An inconclusive call changes nothing.
     async fn update_note(&self, verb: Verb, outcome: &Outcome) {
         let Some(dir) = &self.context.place.cgroup else { return };
-        let is_stopped = outcome.verdict == Verdict::NotRunning
+        let is_stopped = outcome.verdict == CallVerdict::NotRunning
             || (matches!(verb, Verb::Offline | Verb::Terminate) && outcome.is_success());
         let is_confined = match self.server.find_process().await {
             Some(pid) => Cgroup::open_or_create(dir, &self.id.file_name())

@@ -57,7 +57,7 @@ impl Layout {
             match LogicalUnit::of(volume) {
                 Ok(unit) if units.contains(&unit) => {}
                 Ok(unit) => units.push(unit),
-                Err(why) => return Self::unsupported(why),
+                Err(error) => return Self::unsupported(error.to_string()),
             }
         }
         let hindrance = match users {

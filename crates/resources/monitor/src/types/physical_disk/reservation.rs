@@ -16,7 +16,6 @@ use super::member::{Member, RegistrationStatus};
 use super::record::Record;
 use crate::kind::MonitorContext;
 use crate::types::reservation_fence::ReservationFence;
-use model::desired::Value;
 use nonpoison::Mutex;
 use reservations::{KnownPaths, LogicalUnit, ReservationError, SharedDisk};
 use resource_api::cluster::RESERVATION_PREVENTED;
@@ -74,11 +73,10 @@ const DISABLED_REASON: &str = "`reservation` is \"off\"";
 
 impl Reservation {
     pub(super) fn new(instance: &Instance, context: &Arc<MonitorContext>) -> Result<Self, Outcome> {
-        let is_requested = match instance.parameters.get("reservation") {
-            None => true,
-            Some(Value::Text(text)) if text == "auto" => true,
-            Some(Value::Text(text)) if text == "off" => false,
-            Some(_) => {
+        let is_requested = match super::params::string_or_default(instance, "reservation") {
+            Ok("auto") => true,
+            Ok("off") => false,
+            _ => {
                 return Err(super::params::invalid_parameter("reservation", "must be \"auto\" or \"off\""));
             }
         };

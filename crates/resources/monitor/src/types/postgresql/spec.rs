@@ -3,7 +3,7 @@
 use super::Attempt;
 use super::config::UserConfig;
 use crate::types::params;
-use model::desired::{PostgresqlSetting, Value};
+use model::desired::PostgresqlSetting;
 use resource_api::{Instance, ResourceId};
 use std::path::PathBuf;
 
@@ -42,16 +42,16 @@ impl Spec {
         if hba.iter().any(|line| line.contains(char::is_control)) {
             return Err(params::invalid_parameter("pg_hba", "must have one record in each item"));
         }
-        let port = u16::try_from(params::number(instance, "port", 5432)?).ok().filter(|port| *port > 0);
+        let port = params::number(instance, "port")?;
         let bin_dir = params::optional_string(instance, "bin_directory")?;
         Ok(Self {
             id: instance.id.clone(),
             data_dir: absolute("data_directory", params::required_string(instance, "data_directory")?)?,
             bin_dir: bin_dir.map(|text| absolute("bin_directory", text)).transpose()?,
-            port: port.ok_or_else(|| params::invalid_parameter("port", "must be from 1 to 65535"))?,
-            user: params::optional_string(instance, "user")?.unwrap_or("postgres").to_owned(),
-            synchronous_replicas: params::number(instance, "synchronous_replicas", 1)? as usize,
-            is_strict: instance.parameters.get("synchronous_strict") == Some(&Value::Flag(true)),
+            port: params::check_range(instance, "port", port, "must be")?,
+            user: params::string_or_default(instance, "user")?.to_owned(),
+            synchronous_replicas: params::number(instance, "synchronous_replicas")? as usize,
+            is_strict: params::flag(instance, "synchronous_strict") == Ok(true),
             config: UserConfig::new(&settings, hba),
         })
     }

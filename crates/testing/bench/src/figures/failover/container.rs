@@ -27,11 +27,7 @@ pub(crate) fn missing() -> Option<String> {
 pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     for index in 0..MEMBERS {
-        let output = hosts.host(index).command("sh").args(["-ec", PREPARE]).output()?;
-        if !output.status.success() {
-            let why = String::from_utf8_lossy(&output.stderr).into_owned();
-            return Err(BenchError::Command { command: "build the image".to_owned(), why });
-        }
+        cluster_driver::shell(hosts.host(index), PREPARE)?;
     }
     hosts.run(0, &["apply", "--file", "-"], &file("default", RESOURCE))?;
     let mut outages = Vec::new();

@@ -7,7 +7,8 @@
 use crate::cluster::BenchSettings;
 use crate::problem::BenchError;
 use crate::report::Figure;
-use lab::{Host, Init, Lab, Network, San};
+use cluster_driver::{Installation, Node, SOCKET, shell};
+use lab::{Host, Init, Lab, San};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -52,25 +53,24 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
 
 async fn form(hosts: &[Host], binary: &Path) -> Result<San, BenchError> {
     let (first, storage) = (&hosts[0], &hosts[2]);
+    let installation = &Installation::packaged(binary);
     let san = San::serve(storage, 1)?;
     for node in &hosts[..2] {
         lab::hide_shared_storage(node)?;
         san.attach(node)?;
         let check = format!("#!/bin/sh\ndate +%s%N > {CHECK_TIME_FILE}\nexec /sbin/e2fsck.real \"$@\"");
-        sh(
+        shell(
             node,
             &format!(
                 "mv /sbin/e2fsck /sbin/e2fsck.real; echo '{check}' > /sbin/e2fsck; chmod +x /sbin/e2fsck"
             ),
         )?;
-        start(node, binary).await?;
+        start(node, installation).await?;
     }
-    start(storage, binary).await?;
-    sh(first, &format!("mkfs.ext4 -q {}; steadfast init --name bench", San::device(0)))?;
-    for member in &hosts[1..] {
-        let token = sh(first, "steadfast token create")?;
-        sh(member, &format!("steadfast join {}:7400 --token {}", first.ipv4(Network::First), token.trim()))?;
-    }
+    start(storage, installation).await?;
+    shell(first, &format!("mkfs.ext4 -q {}", San::device(0)))?;
+    let first = Node::new(first, installation);
+    first.form("bench", hosts[1..].iter().map(|host| Node::new(host, installation)))?;
     let disk = format!(
         "[cluster]\nname = \"bench\"\n[[group]]\nname = \"data\"\nfailovers = \"1000 in 15m\"\n\
          possible_owners = [\"n1\", \"n2\"]\npreferred_owners = [\"n1\"]\n\
@@ -78,60 +78,43 @@ async fn form(hosts: &[Host], binary: &Path) -> Result<San, BenchError> {
          device = \"{}\"\nmount_point = \"/srv/data\"",
         San::device(0)
     );
-    sh(first, &format!("echo '{disk}' | steadfast apply --file -"))?;
+    first.apply(&disk)?.checked()?;
     Ok(san)
 }
 
 /// Starts the daemon, now and after every boot.
-async fn start(host: &Host, binary: &Path) -> Result<(), BenchError> {
-    let ([first, second], name) = (Network::ALL.map(|network| host.ipv4(network)), host.name());
-    let config = format!(
-        "node = \"{name}\"\nlisten = \"{first}:7400\"\nnetworks = [\"{first}\", \"{second}\"]\nwatchdog = \"off\""
-    );
-    let unit = include_str!("../../../../../../packaging/steadfast.service");
-    let script = "mkdir -p /etc/steadfast; echo \"$1\" > /etc/steadfast/steadfast.toml; ln -sf \"$3\" /usr/bin/steadfast
-                  printf %s \"$2\" > /etc/systemd/system/steadfast.service; systemctl enable --now steadfast; sync";
-    let install = host.command("sh").args(["-ec", script, "sh", &config, unit]).arg(binary);
-    check_output("install the service", &install.output()?)?;
-    wait_until(host, "test -S /run/steadfast/steadfast.sock").await
+async fn start(host: &Host, installation: &Installation) -> Result<(), BenchError> {
+    let node = Node::new(host, installation);
+    node.configure(&format!("{}watchdog = 'off'\n", node.config()))?;
+    node.enable_unit()?;
+    wait_until(host, &format!("test -S {SOCKET}")).await
 }
 
 /// Cuts the owner's power once the forecast promises a takeover, and returns the time until the successor's check.
 async fn lose(owner: &Host, successor: &Host) -> Result<Duration, BenchError> {
     let promise = format!("if {} is lost, {} takes over", owner.name(), successor.name());
     wait_until(successor, &format!("steadfast status | grep -q '{promise}'")).await?;
-    sh(successor, &format!("rm -f {CHECK_TIME_FILE}"))?;
+    shell(successor, &format!("rm -f {CHECK_TIME_FILE}"))?;
     tokio::time::sleep(QUIET_PERIOD).await;
     let lost_at = SystemTime::now();
     owner.kill()?;
     tokio::time::sleep(QUIET_PERIOD).await;
     wait_until(successor, "mountpoint -q /srv/data").await?;
     let command = format!("cat {CHECK_TIME_FILE}");
-    let checked_at = sh(successor, &command)?.trim().parse().map(|ns| UNIX_EPOCH + Duration::from_nanos(ns));
+    let checked_at =
+        shell(successor, &command)?.trim().parse().map(|ns| UNIX_EPOCH + Duration::from_nanos(ns));
     let delay = checked_at.ok().and_then(|at| at.duration_since(lost_at).ok());
     delay.ok_or(BenchError::Command { command, why: "it is not a time after the power loss".to_owned() })
 }
 
 async fn wait_until(host: &Host, condition: &str) -> Result<(), BenchError> {
     let begun = Instant::now();
-    while sh(host, condition).is_err() {
+    while shell(host, condition).is_err() {
         if begun.elapsed() > WAIT_TIMEOUT {
-            let last = sh(host, "steadfast status || true")?;
+            let last = shell(host, "steadfast status || true")?;
             return Err(BenchError::Timeout { what: condition.to_owned(), waited: WAIT_TIMEOUT, last });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
-}
-
-fn sh(host: &Host, script: &str) -> Result<String, BenchError> {
-    check_output(&format!("{}$ {script}", host.name()), &host.command("sh").args(["-ec", script]).output()?)
-}
-
-fn check_output(command: &str, output: &std::process::Output) -> Result<String, BenchError> {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(BenchError::Command { command: command.to_owned(), why: text(&output.stderr) }),
-    }
 }

@@ -54,7 +54,7 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
             hosts.wait_until_stable().await?;
             let way_back = || {
                 hosts.run(0, &["group", "offline", GROUP], "")?;
-                stop_daemons(members, "steadfast")?;
+                stop_daemons(members, cluster_driver::DAEMON)?;
                 old.start(members)
             };
             returns.push(outage_during(&hosts, way_back).await?);

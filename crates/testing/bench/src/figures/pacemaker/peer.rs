@@ -171,12 +171,8 @@ pub(crate) fn wait_until_online(members: &[Host]) -> Result<(), BenchError> {
 /// Runs a program on a host, and returns its standard output if it succeeds.
 pub(crate) fn run(host: &Host, program: &str, arguments: &[&str]) -> Result<String, BenchError> {
     let output = host.command(program).args(arguments).output()?;
-    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    if output.status.success() {
-        return Ok(text(&output.stdout));
-    }
     let command = format!("{}$ {program} {}", host.name(), arguments.join(" "));
-    Err(BenchError::Command { command, why: format!("{}: {}", output.status, text(&output.stderr)) })
+    Ok(cluster_driver::CompletedCommand { command, output }.checked()?)
 }
 
 /// Polls until the condition holds. The closure's inner `Err` describes the current state for the timeout error.

@@ -12,6 +12,7 @@ use execution::takeover_wait::settings_of;
 use execution::{Effect, Order, ReportAck, Runner};
 use lease::{Settings, Voter};
 use membership::peers::PeerTable;
+use membership::profile::{ProfileSettlement, TimerTransition};
 use membership::timers::Timers;
 use model::stored::{Actor, ClusterState, Command, Heartbeat, LeaseGrant, Outcome, Proposal};
 use model::{Generation, GroupName, Incarnation, Moment, RequestId, Revision};
@@ -53,8 +54,9 @@ pub(crate) struct Daemon {
     pub(crate) up: bool,
     pub(crate) frozen_until_us: u64,
     pub(crate) timers: Timers,
-    /// After a change of profile: the previous timers, and the time until which other members may still use them.
-    pub(crate) previous_timers: Option<(Timers, Moment)>,
+    pub(crate) transition: TimerTransition,
+    pub(crate) settlement: ProfileSettlement,
+    pub(crate) next_settlement_poll: Moment,
     /// The database engine, while the database is open.
     pub(crate) engine: Option<SimEngine>,
     /// The applied state, and the term of its last entry.
@@ -127,7 +129,9 @@ impl Daemon {
             up: true,
             frozen_until_us: 0,
             timers,
-            previous_timers: None,
+            transition: TimerTransition::default(),
+            settlement: ProfileSettlement::default(),
+            next_settlement_poll: now,
             engine: None,
             state: Arc::default(),
             entry_term: 0,
@@ -227,7 +231,7 @@ impl World {
         if self.swarm.is_enabled {
             self.reconcile_members(node);
             self.settle_profile(node);
-            self.continue_shutdown(node);
+            self.exit_after_shutdown(node);
         }
     }
 
@@ -289,8 +293,8 @@ impl World {
             Effect::RegisterResource(_) | Effect::UnregisterResource(_) | Effect::StrayAddress(..) => {}
             Effect::UpdateStopOrder { .. } | Effect::Notify(_) => {}
             Effect::RemoveGates(targets) => targets.iter().for_each(|target| self.close_gate(node, target)),
-            Effect::Propose(command) => self.queue_write(node, command, None),
-            Effect::SaveStartNote(id, spec) => drop(self.machines[node].start_notes.insert(id, spec)),
+            Effect::Propose(command) => self.queue_write(node, *command, None),
+            Effect::SaveStartNote(id, spec) => drop(self.machines[node].start_notes.insert(id, *spec)),
             Effect::DeleteStartNote(id) => drop(self.machines[node].start_notes.remove(&id)),
             Effect::SetHealthChecks(id, on) => {
                 let resource = self.resource_index(&id);

@@ -69,6 +69,11 @@ impl World {
         self.engine(node)?.raft_status().leader.map(index)
     }
 
+    /// Returns the voters according to this node.
+    pub(crate) fn voters(&self, node: usize) -> BTreeSet<NodeId> {
+        self.engine(node).map(|engine| engine.raft_status().voters).unwrap_or_default()
+    }
+
     /// Returns the term that this node believes it leads.
     pub(crate) fn leading_term(&self, node: usize) -> Option<u64> {
         Some(self.engine(node)?.leading_term()?.term)
@@ -221,12 +226,12 @@ async fn open(
     })?;
     let executor = Arc::new(SimDiskExecutor { handle: handle.clone(), node });
     let world = handle.get().ok_or(None)?;
-    let (is_witness, distrust) = {
+    let (is_witness, rewrite) = {
         let world = world.lock();
-        (world.machines[node].is_witness, world.pending_forced_quorum(node))
+        (world.machines[node].is_witness, world.pending_rewrite(node))
     };
-    if distrust.is_some() {
-        force_quorum(store, WitnessLog::default(), distrust, executor).await.map_err(|_| None)?;
+    if let Some(rewrite) = rewrite {
+        force_quorum(store, WitnessLog::default(), rewrite.first_change, executor).await.map_err(|_| None)?;
         world.lock().on_quorum_forced(node);
         // The caller opens the rewritten database.
         return Err(None);

@@ -34,6 +34,13 @@ pub(crate) struct LeaderState {
     pub(crate) due_ms: BTreeMap<(GroupName, NodeId, Generation), u64>,
 }
 
+impl LeaderState {
+    /// Returns whether a node has reported that it is shutting down.
+    pub(crate) fn is_leaving(&self, node: NodeId) -> bool {
+        self.inbox.reports.latest(node).is_some_and(|report| report.leaving)
+    }
+}
+
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum InFlight {
     Order(u64),
@@ -223,7 +230,7 @@ impl World {
         let observed = &Observations {
             me: Some(id(node)),
             has_quorum: self.has_majority(node),
-            voters: daemon.engine.as_ref().map(|engine| engine.raft_status().voters).unwrap_or_default(),
+            voters: self.voters(node),
             heartbeat_networks: daemon.peers.up_nodes().map(|peer| (peer, networks(peer))).collect(),
             reach: daemon.leading.reachability.verdicts(),
         };
@@ -236,6 +243,14 @@ impl World {
     pub(crate) fn is_established_leader(&self, node: usize) -> bool {
         let term = self.leading_term(node).filter(|_| self.has_majority(node));
         term.is_some() && self.daemons[node].leading.grantor.known_term() == term
+    }
+
+    pub(crate) fn leads_with_majority(&self, node: usize) -> bool {
+        self.leading_term(node).is_some() && self.has_majority(node)
+    }
+
+    pub(crate) fn sees_as_up(&self, node: usize, member: NodeId) -> bool {
+        member == id(node) || self.daemons[node].peers.is_up(member)
     }
 
     pub(crate) fn has_majority(&self, node: usize) -> bool {

@@ -6,9 +6,9 @@
 //! A run has four phases:
 //!
 //! 1. The seed chooses its `features`. The cluster is formed (`membership`) and gets a random `config`.
-//! 2. `faults`, `edits` and other actions (`admin`, `lifecycle`, `membership`) overlap with each other and with slow
-//!    starts and stops (`operations`). Monitors (`monitor`, `supervisor`, `replica`) fail independently of their
-//!    daemons. Clients write to the databases (`data`).
+//! 2. `faults`, `edits` and other actions (`admin`, `force`, `membership`, `profile`, `shutdown`) overlap with each other
+//!    and with slow starts and stops (`operations`). Monitors (`monitor`, `supervisor`, `replica`) fail independently of
+//!    their daemons. Clients write to the databases (`data`).
 //! 3. The faults end, and the cluster must recover (`recovery`).
 //! 4. Further edits are applied to the healthy cluster (`forecast`).
 //!
@@ -24,7 +24,7 @@
 //!
 //! Not simulated here: nftables gates, fence devices, disk reservations and live migration, which the parent module
 //! covers without renames; the restart grace period of groups in maintenance mode; the kernel lifetimes of addresses;
-//! the checks of `quorum force`, whose lost members never return; and older software. Before the upgrade to protocol 4,
+//! members that survive or return after `quorum force` on another; and older software. Before the upgrade to protocol 4,
 //! only edits that keep all names are made.
 
 mod admin;
@@ -35,14 +35,16 @@ mod data;
 mod edits;
 mod faults;
 mod features;
+mod force;
 mod forecast;
 mod kernel;
-mod lifecycle;
 mod membership;
 mod monitor;
 mod operations;
+mod profile;
 mod recovery;
 mod replica;
+mod shutdown;
 mod statistics;
 mod supervisor;
 
@@ -55,8 +57,7 @@ use config::Config;
 use features::Features;
 use futures::FutureExt as _;
 use futures::channel::mpsc::UnboundedReceiver;
-use model::desired::Profile;
-use model::stored::{Backup, Proposal};
+use model::stored::Backup;
 use model::{GroupName, Moment, NodeName, RequestId};
 use resource_api::ResourceId;
 use resource_api::replication::ReplicationMessage;
@@ -106,10 +107,8 @@ struct Node {
     guards: BTreeMap<GroupName, monitor::Guard>,
     supervisor: supervisor::Supervisor,
     translator: continuity::Translator,
-    shutdown: Option<lifecycle::Shutdown>,
+    shutdown: shutdown::Shutdown,
     is_changing_members: bool,
-    /// On the leader: the former profile, and since when its leases have been expiring.
-    profile_since: Option<(Profile, Moment)>,
 }
 
 impl Node {
@@ -141,8 +140,7 @@ pub(crate) struct Swarm {
     requests: BTreeMap<RequestId, Statistics>,
     backup: Option<Backup>,
     is_procedure_running: bool,
-    /// The node whose database `quorum force` is about to rewrite, and the first change afterwards.
-    forced: Option<(usize, Proposal)>,
+    rewrite: Option<force::PendingRewrite>,
     /// Whether quorum was forced or a backup was restored.
     has_lost_records: bool,
     /// The end of the last stall or slow operation.

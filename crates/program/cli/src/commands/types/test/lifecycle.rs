@@ -4,7 +4,7 @@ use super::report::Report;
 use crate::failure::CliError;
 use crate::out::Out;
 use monitor_client::Monitor;
-use resource_api::{Failure as Reason, Instance, Outcome, Role, TypeDescription, Verb, Verdict};
+use resource_api::{CallVerdict, Failure as Reason, Instance, Outcome, Role, TypeDescription, Verb};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -28,13 +28,13 @@ enum Expected {
 impl Expected {
     fn is_met_by(self, outcome: &Outcome) -> bool {
         match (self, outcome.verdict) {
-            (Self::Done, Verdict::Done)
-            | (Self::Runs, Verdict::Running { .. })
-            | (Self::DoesNotRun, Verdict::NotRunning) => true,
+            (Self::Done, CallVerdict::Done)
+            | (Self::Runs, CallVerdict::Running { .. })
+            | (Self::DoesNotRun, CallVerdict::NotRunning) => true,
             // A type whose health check is a plain call may report only success.
-            (Self::Runs, verdict) => verdict == Verdict::Done,
-            (Self::RunsAs(expected), Verdict::Running { role }) => role == expected,
-            (Self::Refused, Verdict::Failed { failure }) => {
+            (Self::Runs, verdict) => verdict == CallVerdict::Done,
+            (Self::RunsAs(expected), CallVerdict::Running { role }) => role == expected,
+            (Self::Refused, CallVerdict::Failed { failure }) => {
                 !matches!(failure, Reason::TimedOut | Reason::Crashed | Reason::Undefined)
             }
             _ => false,
@@ -126,10 +126,10 @@ impl<A: AsyncFn() -> Result<Monitor, CliError>> LifecycleTest<A> {
         }
         let offline = self.call(Verb::Offline, self.deadline).await?;
         let mut left = None;
-        if !matches!(offline.verdict, Verdict::Done) {
+        if !matches!(offline.verdict, CallVerdict::Done) {
             let terminated = self.call(Verb::Terminate, self.deadline).await?;
             let probed = self.call(Verb::Probe, self.deadline).await?;
-            if probed.verdict != Verdict::NotRunning {
+            if probed.verdict != CallVerdict::NotRunning {
                 left = Some(format!("offline: {offline}; terminate: {terminated}; probe: {probed}"));
             }
         }
@@ -159,7 +159,7 @@ impl<A: AsyncFn() -> Result<Monitor, CliError>> LifecycleTest<A> {
         let outcome = self.monitor.call(&self.instance.id, verb, deadline, BTreeMap::new()).await;
         // A hung plug-in is killed together with its monitor. A cluster also continues with a new monitor.
         self.replace_monitor =
-            matches!(outcome.verdict, Verdict::Failed { failure: Reason::TimedOut | Reason::Crashed });
+            matches!(outcome.verdict, CallVerdict::Failed { failure: Reason::TimedOut | Reason::Crashed });
         Ok(outcome)
     }
 
@@ -188,7 +188,7 @@ impl<A: AsyncFn() -> Result<Monitor, CliError>> LifecycleTest<A> {
         outcome: Outcome,
         took: Duration,
     ) -> Result<bool, CliError> {
-        let is_unimplemented = outcome.verdict == Verdict::Failed { failure: Reason::Unimplemented };
+        let is_unimplemented = outcome.verdict == CallVerdict::Failed { failure: Reason::Unimplemented };
         if is_unimplemented && !REQUIRED_VERBS.contains(&verb) {
             report.add_skip(out, what, &format!("the type does not implement `{verb}`"))?;
             return Ok(true);
@@ -302,7 +302,8 @@ impl<A: AsyncFn() -> Result<Monitor, CliError>> LifecycleTest<A> {
         let start = Instant::now();
         let outcome = self.call(Verb::Online, UNREACHABLE_TIMEOUT).await?;
         let what = "an interrupted online returns";
-        let cut = matches!(outcome.verdict, Verdict::Done | Verdict::Failed { failure: Reason::TimedOut });
+        let cut =
+            matches!(outcome.verdict, CallVerdict::Done | CallVerdict::Failed { failure: Reason::TimedOut });
         match cut {
             true => report.add_pass(out, what, start.elapsed())?,
             false => report.add_failure(out, what, outcome.to_string(), outcome.output, start.elapsed())?,

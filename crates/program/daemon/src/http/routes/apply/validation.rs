@@ -17,7 +17,7 @@ use model::desired::{ClusterSpec, ResourceSpec};
 use model::stored::ClusterState;
 use model::{GroupName, NodeId};
 use monitor_supervisor::Monitors;
-use resource_api::{Checks, Failure, Instance, Outcome, ResourceId, Verb, Verdict};
+use resource_api::{CallVerdict, Checks, Failure, Instance, Outcome, ResourceId, Verb};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -177,12 +177,14 @@ async fn validate_resource(
 ) -> Validation {
     let outcome = call_validate(&api.monitors, id, spec, deadline).await;
     match outcome.verdict {
-        Verdict::Failed { failure: Failure::Unimplemented } => return Validation::Accepted,
-        Verdict::Failed { failure: Failure::TimedOut | Failure::Cancelled | Failure::NotLoadable } => {
+        CallVerdict::Failed { failure: Failure::Unimplemented } => return Validation::Accepted,
+        CallVerdict::Failed { failure: Failure::TimedOut | Failure::Cancelled | Failure::NotLoadable } => {
             return Validation::Unknown(outcome.to_string());
         }
-        Verdict::Failed { .. } => {}
-        Verdict::Done | Verdict::Running { .. } | Verdict::NotRunning => return Validation::Accepted,
+        CallVerdict::Failed { .. } => {}
+        CallVerdict::Done | CallVerdict::Running { .. } | CallVerdict::NotRunning => {
+            return Validation::Accepted;
+        }
     }
     // Some agents fail every validation while their service runs, for example because its port is in use.
     let state = api.node.runtime_state();

@@ -94,7 +94,8 @@ pub(super) async fn section_form(visitor: Visitor, Query(mut target): Query<Targ
         return Ok(html(StatusCode::OK, form::type_choice_page(&frame, &target.group, &names)));
     }
     let page = compute::run_short(move || {
-        let mut document = Document::parse(&current_text(&state)).map_err(bad_request)?;
+        let mut document =
+            Document::parse(&current_text(&state)).map_err(|error| bad_request(error.to_string()))?;
         for field in &mut fields {
             field.value = document.value(target.section_named(&target.name), &field.key, field.shape);
         }
@@ -148,7 +149,7 @@ fn edited_text(
     if target.is_new() && section_exists(state, section) {
         return Err(bad_request(format!("`{name}` already exists; choose another name")));
     }
-    let mut document = Document::parse(base).map_err(bad_request)?;
+    let mut document = Document::parse(base).map_err(|error| bad_request(error.to_string()))?;
     if target.is_new() {
         document.set(section, "type", Shape::Text, &target.kind);
     }

@@ -37,7 +37,7 @@ pub(super) async fn review_form(
     let revision = state.revision.0;
     let reviewed = async {
         let text = compute::run_short(move || service.add_to(&current_text(&state), &state.spec, &values));
-        let text = text.await?.map_err(bad_request)?;
+        let text = text.await?.map_err(|error| bad_request(error.to_string()))?;
         review_page(&visitor, &Draft::new(text, revision)).await
     };
     reviewed.await.or_else(|ApiError(problem)| {

@@ -5,7 +5,7 @@ use crate::http::routes::{groups, resources};
 use api::Intent;
 use api::verb::{SubjectKind, VERBS, Verb};
 use execution::leader::view::{Environment, Inputs, NodeAttributes, Observations};
-use execution::{Clock, CopyReport, Report, Reports, ResourceReport};
+use execution::{Clock, InstanceReport, Report, Reports, ResourceReport};
 use model::stored::{
     Actor, ClusterRecord, ClusterState, Command, DataIdentity, FailedMigration, GroupChange, NodeIntent,
     Outcome, PROTOCOL, Proposal, ReplicationReport, ReplicationState,
@@ -131,7 +131,10 @@ impl Cluster {
                 ..ReplicationReport::default()
             });
             let (open, resources) = (Some(record.generation), resources.collect());
-            Some((group.name.clone(), CopyReport { open, resources, replication, ..CopyReport::default() }))
+            Some((
+                group.name.clone(),
+                InstanceReport { open, resources, replication, ..InstanceReport::default() },
+            ))
         };
         let groups = self.state.spec.groups.iter().filter_map(instance).collect();
         let (incarnation, revision) = (Incarnation([1; 8]), self.state.revision);

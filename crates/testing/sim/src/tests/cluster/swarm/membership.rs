@@ -6,6 +6,7 @@
 use super::Node;
 use super::admin::{Action, host_name};
 use super::asset::Kind;
+use super::force::force_quorum;
 use super::statistics::Situation;
 use crate::rng::SharedRng;
 use crate::runtime::FaultRuntime;
@@ -16,28 +17,20 @@ use crate::tests::cluster::machine::Machine;
 use crate::tests::cluster::specification::{cluster_record, id};
 use crate::tests::cluster::world::{Handle, World};
 use execution::former_members::held_groups;
+use execution::leader::reachability::Reach;
 use futures::future::{Either, select};
-use membership::voters::{Member, Tiebreaker, choose};
-use model::stored::{Command, NewNode, Outcome, PROTOCOL, Proposal, ProtocolRange, SoftwareVersion};
+use membership::reconcile::{CHANGE_TIMEOUT, LeaderView, MemberStatus, MembershipStep};
+use model::stored::{Command, NewNode, Outcome, PROTOCOL, ProtocolRange, SoftwareVersion};
 use model::{NodeId, Timestamp, TokenId};
 use openraft::async_runtime::AsyncRuntime;
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 use store::engine::RaftStatus;
 
-/// The timeout of a write or of a change of the Raft membership.
+/// The timeout of a write.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL_US: u64 = 50_000;
-
-/// The next change of the Raft membership.
-#[derive(Debug)]
-enum Change {
-    Remove(NodeId),
-    AddLearner(NodeId),
-    SetVoters(BTreeSet<NodeId>),
-}
 
 impl World {
     /// Returns the machines that are current members, including the witness.
@@ -112,7 +105,11 @@ impl World {
     }
 
     /// Runs a task in the process of a member, unless the previous one is still running.
-    fn spawn_membership_task(&mut self, node: usize, task: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn_membership_task(
+        &mut self,
+        node: usize,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
         if std::mem::replace(&mut self.swarm.nodes[node].is_changing_members, true) {
             return;
         }
@@ -125,7 +122,7 @@ impl World {
         });
     }
 
-    /// On the leader: adapts the Raft membership to the database, as `node_runtime::reconcile::members` does.
+    /// On the leader: adapts the Raft membership to the database.
     pub(crate) fn reconcile_members(&mut self, node: usize) {
         if self.leading_term(node).is_none() || !self.has_quorum(node) {
             return;
@@ -133,47 +130,48 @@ impl World {
         let daemon = &self.daemons[node];
         let Some(engine) = daemon.engine.clone().filter(|_| daemon.state.cluster.is_some()) else { return };
         let status = engine.raft_status();
-        let Some(change) = self.next_change(node, &status) else {
-            let is_ready =
-                |id: NodeId| (id == status.node || daemon.peers.is_up(id)) && status.is_caught_up(id);
-            let joined = daemon.state.members().find(|(id, record)| !record.confirmed && is_ready(*id));
-            let is_pending = daemon.is_writing(|command| matches!(command, Command::Confirm { .. }));
-            if let Some((joined, _)) = joined.filter(|_| !is_pending) {
-                self.queue_write(node, Command::Confirm { node: joined }, None);
-            }
-            return;
-        };
-        self.log(node, || format!("{change:?}"));
         // A change that fails is repeated at a later heartbeat.
-        self.spawn_membership_task(node, async move {
-            drop(match change {
-                Change::Remove(member) => engine.remove_member(member, TIMEOUT).await,
-                Change::AddLearner(member) => engine.add_learner(member, TIMEOUT).await,
-                Change::SetVoters(voters) => engine.change_voters(voters, TIMEOUT).await,
-            });
-        });
+        match self.next_membership_step(node, &status) {
+            MembershipStep::Remove(member) => self.spawn_membership_task(node, async move {
+                drop(engine.remove_member(member, CHANGE_TIMEOUT).await);
+            }),
+            MembershipStep::AddLearner(member) => self.spawn_membership_task(node, async move {
+                drop(engine.add_learner(member, CHANGE_TIMEOUT).await);
+            }),
+            MembershipStep::SetVoters(voters) => {
+                self.log(node, || format!("chooses the voters {voters:?}"));
+                self.spawn_membership_task(node, async move {
+                    drop(engine.change_voters(voters, CHANGE_TIMEOUT).await);
+                });
+            }
+            MembershipStep::Confirm(joined) => {
+                let is_pending = daemon.is_writing(|command| matches!(command, Command::Confirm { .. }));
+                if let Some(&(member, _)) = joined.first().filter(|_| !is_pending) {
+                    self.queue_write(node, Command::Confirm { node: member }, None);
+                }
+            }
+        }
     }
 
-    fn next_change(&self, node: usize, status: &RaftStatus) -> Option<Change> {
-        let (daemon, state) = (&self.daemons[node], &self.daemons[node].state);
-        let desired: BTreeSet<NodeId> = state.members().map(|(id, _)| id).collect();
-        let present = &status.voters | &status.learners;
-        if let Some(removed) = present.difference(&desired).next() {
-            return Some(Change::Remove(*removed));
-        }
-        if let Some(missing) = desired.difference(&present).next() {
-            return Some(Change::AddLearner(*missing));
-        }
-        let member = |(id, record): (NodeId, &model::stored::NodeRecord)| {
-            let (votes, witness) = (status.voters.contains(&id), state.witnesses.contains_key(&id));
-            let up = id == status.node || daemon.peers.is_up(id);
-            let member =
-                Member { id, domain: None, votes, ready: up && status.is_caught_up(id), up, witness };
-            (record.confirmed || votes || witness || status.is_caught_up(id)).then_some(member)
+    fn next_membership_step<'a>(&'a self, node: usize, status: &'a RaftStatus) -> MembershipStep<'a> {
+        let Daemon { state, timers, leading, .. } = &self.daemons[node];
+        let RaftStatus { voters, learners, .. } = status;
+        let view = LeaderView {
+            state,
+            timers: *timers,
+            leader: id(node),
+            voters,
+            learners,
+            is_changing: status.changing,
         };
-        let members: Vec<Member> = state.members().filter_map(member).collect();
-        let chosen = choose(&members, status.node, Tiebreaker::Witness);
-        (chosen != status.voters || status.changing).then_some(Change::SetVoters(chosen))
+        let verdicts = leading.reachability.verdicts();
+        view.next_step(&|member| MemberStatus {
+            is_up: self.sees_as_up(node, member),
+            is_unreachable: matches!(verdicts.get(&member), Some(Reach::Lost(_))),
+            is_leaving: leading.is_leaving(member),
+            is_caught_up: status.is_caught_up(member),
+            response_age: status.peers.get(&member).and_then(|peer| peer.response_age),
+        })
     }
 
     /// Returns whether the leader has confirmed every member, and has no change of voters to make.
@@ -182,18 +180,11 @@ impl World {
             let Daemon { engine, state, .. } = &self.daemons[leader];
             let is_confirmed = |node| state.members().any(|(member, it)| member == id(node) && it.confirmed);
             self.current_members().all(is_confirmed)
-                && engine.as_ref().is_some_and(|it| self.next_change(leader, &it.raft_status()).is_none())
+                && engine.as_ref().is_some_and(|engine| {
+                    let status = engine.raft_status();
+                    matches!(self.next_membership_step(leader, &status), MembershipStep::Confirm(_))
+                })
         })
-    }
-
-    /// Returns the first change of the database after `quorum force`, if the command is waiting for this node.
-    pub(crate) fn pending_forced_quorum(&self, node: usize) -> Option<Proposal> {
-        self.swarm.forced.clone().filter(|(forced, _)| *forced == node).map(|it| it.1)
-    }
-
-    pub(crate) fn on_quorum_forced(&mut self, node: usize) {
-        self.record(node, "quorum is forced".to_owned());
-        self.swarm.forced = None;
     }
 
     /// Begins an eviction of `node`, a forced quorum on it, or a restore.
@@ -223,25 +214,24 @@ impl World {
         Some(())
     }
 
-    /// Destroys all members except the survivor, and returns them. The administrator accepts the loss of any write.
-    fn lose_members(&mut self, survivor: Option<usize>) -> Vec<usize> {
+    /// Destroys all members except the survivor. The administrator accepts the loss of any write.
+    pub(super) fn lose_members(&mut self, survivor: Option<usize>) {
         let lost: Vec<usize> = self.current_members().filter(|node| Some(*node) != survivor).collect();
         lost.iter().for_each(|node| self.retire_machine(*node));
         self.swarm.data.acknowledged.clear();
         self.swarm.has_lost_records = true;
-        lost
     }
 }
 
 /// Calls `access` with the world locked. Returns `None` if the run has ended.
-fn with_world<R>(handle: &Handle, access: impl FnOnce(&mut World) -> R) -> Option<R> {
+pub(super) fn with_world<R>(handle: &Handle, access: impl FnOnce(&mut World) -> R) -> Option<R> {
     let world = handle.get()?;
     let mut world = world.lock();
     Some(access(&mut world))
 }
 
 /// Polls `query` until it returns a value.
-async fn wait_for<R>(handle: &Handle, query: impl Fn(&mut World) -> Option<R>) -> Option<R> {
+pub(super) async fn wait_for<R>(handle: &Handle, query: impl Fn(&mut World) -> Option<R>) -> Option<R> {
     loop {
         if let Some(result) = with_world(handle, &query)? {
             return Some(result);
@@ -251,7 +241,7 @@ async fn wait_for<R>(handle: &Handle, query: impl Fn(&mut World) -> Option<R>) -
 }
 
 /// Repeats a command on the leader until it has an outcome, which must be a success.
-async fn commit(handle: &Handle, command: Command) -> Option<()> {
+pub(super) async fn commit(handle: &Handle, command: Command) -> Option<()> {
     let proposal = with_world(handle, |world| world.proposal(0, command, Timestamp::from_unix_ms(1_000)))?;
     let leader_engine = |world: &mut World| -> Option<SimEngine> {
         let leader = world.current_nodes().find(|node| {
@@ -314,7 +304,7 @@ async fn join(handle: &Handle, host: usize) -> Option<()> {
 }
 
 /// Joins all hosts that are not members.
-async fn join_remaining_hosts(handle: &Handle) -> Option<()> {
+pub(super) async fn join_remaining_hosts(handle: &Handle) -> Option<()> {
     let missing = with_world(handle, |world| {
         let hosts = world.swarm.features.hosts + usize::from(world.swarm.features.has_witness);
         let is_member =
@@ -360,28 +350,6 @@ async fn evict_and_join(handle: &Handle, node: usize) -> Option<()> {
     commit(handle, Command::Release { node: id(node), ownerships }).await?;
     // A confirmation that succeeds must release everything, whatever was edited in the meantime.
     wait_for(handle, |world| held(world)?.is_empty().then_some(())).await?;
-    join_remaining_hosts(handle).await
-}
-
-/// Loses all other members permanently, and runs `quorum force --will-be-wiped` on the survivor.
-async fn force_quorum(handle: &Handle, survivor: usize) -> Option<()> {
-    let lost = with_world(handle, |world| {
-        let lost = world.lose_members(Some(survivor));
-        let distrust = world.proposal(survivor, Command::DistrustReplicas {}, world.clock(survivor).wall);
-        world.swarm.forced = Some((survivor, (*distrust).clone()));
-        world.kill_daemon(survivor);
-        lost.into_iter()
-            .map(|node| (world.node_name(node), world.machines[node].is_witness))
-            .collect::<Vec<_>>()
-    })?;
-    wait_for(handle, |world| world.swarm.forced.is_none().then_some(())).await?;
-    commit(handle, Command::Confirm { node: id(survivor) }).await?;
-    for (node, is_witness) in lost {
-        if !is_witness {
-            commit(handle, Command::ConfirmDown { node: node.clone(), incarnation: None }).await?;
-        }
-        commit(handle, Command::Evict { node }).await?;
-    }
     join_remaining_hosts(handle).await
 }
 

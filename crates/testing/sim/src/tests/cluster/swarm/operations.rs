@@ -4,7 +4,7 @@ use super::asset::{Asset, Kind};
 use super::monitor::Call;
 use super::statistics::Situation;
 use crate::tests::cluster::world::World;
-use resource_api::{Failure, Outcome, ResourceId, Role, Verb, Verdict};
+use resource_api::{CallVerdict, Failure, Outcome, ResourceId, Role, Verb};
 
 /// The reason with which the start of a program fails on a host on which it is broken.
 pub(super) const BROKEN_REASON: &str = "the program is broken on this host";
@@ -166,6 +166,6 @@ impl World {
             Some(_) if asset.kind.is_clone() => Role::Replica,
             Some(_) => Role::Started,
         };
-        Outcome::new(Verdict::Running { role })
+        Outcome::new(CallVerdict::Running { role })
     }
 }

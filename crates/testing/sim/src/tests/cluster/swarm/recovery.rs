@@ -10,6 +10,7 @@ use super::operations::BROKEN_REASON;
 use super::statistics::{Situation, Statistics};
 use crate::tests::cluster::specification::{group_name, index};
 use crate::tests::cluster::world::{Shared, World};
+use execution::shutdown::ShutdownPhase;
 use futures::channel::mpsc::UnboundedReceiver;
 use model::stored::{Command, GroupChange, NodeIntent};
 use planner::State;
@@ -56,8 +57,9 @@ pub(super) async fn await_recovery(world: &Shared, wakeups: &mut UnboundedReceiv
 impl World {
     /// Takes the administrator's next step. Returns the leader if the cluster has recovered, or else what is wrong.
     fn check_recovery(&mut self, began_us: u64) -> Result<usize, String> {
-        let is_healthy =
-            |node: usize| self.is_daemon_awake(node) && self.swarm.nodes[node].shutdown.is_none();
+        let is_healthy = |node: usize| {
+            self.is_daemon_awake(node) && self.swarm.nodes[node].shutdown.phase == ShutdownPhase::Running
+        };
         let unhealthy = self.current_members().find(|node| !is_healthy(*node));
         if let Some(node) = unhealthy {
             // A node that resumes may still have to stop what it ran.

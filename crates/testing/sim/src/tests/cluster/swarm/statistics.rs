@@ -36,6 +36,9 @@ counted_enum! {
     /// A situation that the faults and actions are meant to cause, or a check that has passed.
     Situation {
         WitnessJoined,
+        QuorumForced,
+        /// A daemon delayed its exit, because another node needed its vote to stop its groups.
+        VoteKeptForEvacuation,
         SlowStart,
         SlowStop,
         SlowProbe,

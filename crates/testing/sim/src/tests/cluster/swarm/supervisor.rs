@@ -191,7 +191,7 @@ impl World {
     /// Handles the exit of the daemon. Its monitor enforces the remaining deadlines.
     pub(crate) fn orphan_monitor(&mut self, node: usize) {
         let Some(state) = self.swarm.nodes.get_mut(node) else { return };
-        (state.shutdown, state.is_changing_members, state.profile_since) = (None, false, None);
+        (state.shutdown, state.is_changing_members) = (Default::default(), false);
         let monitor = std::mem::take(&mut state.supervisor).monitor;
         self.record(node, "the daemon exits".to_owned());
         if let Some(monitor) = monitor {

@@ -1,5 +1,5 @@
-# Kills the daemons of a benchmark and removes its directories once standard input is closed, which the
-# kernel does however the benchmark exits. Until then, it reads the running daemons from standard input:
+# Kills loopback daemons and removes their directories once standard input is closed, which the
+# kernel does however their parent exits. Until then, it reads the running daemons from standard input:
 # `+ PID` (started) and `- PID` (exited and reaped).
 #   sh -c THIS keeper DIR...
 trap '' HUP INT QUIT TERM PIPE
