@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
+use test_support::Rng;
 
 /// A directory with a plug-in and its dependency, `libhelper.so.4`.
 struct Fixture {
@@ -242,16 +243,6 @@ fn truncated_library_is_rejected() {
     assert!(Image::parse(&whole).is_ok());
 }
 
-/// A deterministic linear congruential generator, which avoids a dependency.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(self.0 >> 33).unwrap() % bound
-    }
-}
-
 #[test]
 fn corrupt_library_does_not_panic() {
     let fixture = Fixture::new();
@@ -268,10 +259,10 @@ fn corrupt_library_does_not_panic() {
         // The parser reads only the first pages and the last ones, which contain the dynamic table.
         for round in 0..20_000 {
             let mut bytes = whole.clone();
-            for _ in 0..=rng.below(4) {
+            for _ in 0..=rng.index(4) {
                 let near = if round % 2 == 0 { 0x800 } else { bytes.len() };
-                let at = rng.below(near.min(bytes.len()));
-                bytes[at] = if rng.below(3) == 0 { 0xff } else { u8::try_from(rng.below(256)).unwrap() };
+                let at = rng.index(near.min(bytes.len()));
+                bytes[at] = if rng.index(3) == 0 { 0xff } else { u8::try_from(rng.index(256)).unwrap() };
             }
             let _ = Image::parse(&bytes);
         }

@@ -199,9 +199,5 @@ fn build_document() -> OpenApi {
 fn committed_document_matches_routes() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");
     let generated = build_document().to_pretty_json().unwrap() + "\n";
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(path, &generated).unwrap();
-    }
-    let committed = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(committed == generated, "crates/core/api/openapi.json is out of date: run with UPDATE_GOLDEN=1");
+    test_support::golden::assert_current(path, &generated);
 }

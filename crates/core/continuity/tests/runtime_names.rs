@@ -5,6 +5,7 @@ use continuity::{NameMap, Translator};
 use model::stored::{ClusterState, RuntimeNames};
 use model::{GroupName, ResourceName};
 use std::collections::{BTreeMap, BTreeSet};
+use test_support::Rng;
 
 fn runtime_state(database: &Database) -> ClusterState {
     Translator::default().runtime_state(&database.0).into_owned()
@@ -64,19 +65,15 @@ fn order_for_removed_resource_does_not_reach_the_one_that_runs_under_its_name() 
 #[test]
 fn running_groups_keep_distinct_runtime_names_through_random_edits() {
     for seed in 1..=300_u64 {
-        let mut random = seed;
-        let mut below = |bound: u64| {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (random >> 33) % bound
-        };
+        let mut rng = Rng(seed);
         let mut database = Database::new("");
         for _ in 0..20 {
             let mut groups = Vec::new();
             for group in 0..4 {
-                let key = if below(4) == 0 { format!("<g{}", below(4)) } else { String::new() };
+                let key = if rng.below(4) == 0 { format!("<g{}", rng.below(4)) } else { String::new() };
                 let resources =
-                    [0, 2].map(|first| format!("r{}=ip:{}", first + below(2), below(5) + 10 * first));
-                groups.extend((below(3) > 0).then(|| format!("g{group}{key}: {}", resources.join(" "))));
+                    [0, 2].map(|first| format!("r{}=ip:{}", first + rng.below(2), rng.below(5) + 10 * first));
+                groups.extend((rng.below(3) > 0).then(|| format!("g{group}{key}: {}", resources.join(" "))));
             }
             let owned = |state: &ClusterState| -> BTreeMap<_, _> {
                 let owned = state.groups.iter().filter(|(_, record)| !record.ownerships.is_empty());
@@ -91,11 +88,11 @@ fn running_groups_keep_distinct_runtime_names_through_random_edits() {
             assert_lookups_match_name_map(&names);
             for group in database.0.spec.clone().groups.iter().map(|group| &group.name) {
                 assert_eq!(names.configured_group(names.runtime_group(group)), group, "seed {seed}");
-                if below(2) == 0 {
+                if rng.below(2) == 0 {
                     database.run_on(group.as_str(), 1);
                 }
             }
-            if below(2) == 0 {
+            if rng.below(2) == 0 {
                 database.finish_stops();
             }
         }

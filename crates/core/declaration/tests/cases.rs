@@ -30,17 +30,11 @@ fn cases() -> Vec<PathBuf> {
 
 #[test]
 fn every_case_matches_its_golden_file() {
-    let update = std::env::var("UPDATE_GOLDEN").is_ok();
     let mut different = Vec::new();
     for case in cases() {
         let text = std::fs::read_to_string(&case).expect("a readable case");
-        let golden = case.with_extension("txt");
-        let found = render_result(&text);
-        if update {
-            std::fs::write(&golden, &found).expect("a writable golden file");
-        } else if std::fs::read_to_string(&golden).unwrap_or_default() != found {
-            different.push(format!("{}:\n{found}", case.display()));
-        }
+        different
+            .extend(test_support::golden::find_difference(case.with_extension("txt"), &render_result(&text)));
     }
     assert!(different.is_empty(), "these outputs changed:\n{}", different.join("\n"));
 }

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The planner's view of every configured group.
 ///
-/// `standing` is the availability of each member. `takeover` returns when a node's instance may be taken over.
+/// `availabilities` has the availability of each member. `takeover` returns when a node's instance may be taken over.
 pub fn group_views(
     state: &ClusterState,
     reports: &Reports,

@@ -32,16 +32,8 @@ fn golden_dir() -> PathBuf {
 
 /// Asserts that the golden file `name` has the expected contents, and returns them.
 fn assert_golden(name: &str, current: &str) -> String {
-    let path = golden_dir().join(name);
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&path, current).unwrap();
-    }
-    let stored = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    assert_eq!(
-        stored, current,
-        "{name}: the format changed; if older software can still read it, regenerate it with UPDATE_GOLDEN=1"
-    );
-    stored
+    test_support::golden::assert_current(golden_dir().join(name), current);
+    current.to_owned()
 }
 
 /// Checks the samples of one type against its golden file.

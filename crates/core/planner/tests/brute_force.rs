@@ -11,9 +11,10 @@
 
 use crate::seed_range::seeds;
 use crate::support::plan_text;
-use crate::support::random::{self, ClusterShape, Rng};
+use crate::support::random::{self, ClusterShape};
 use model::desired::{ClusterSpec, Effect, GroupSpec, SeparationScope, WhenNoneReady};
 use planner::{Degree, NodeAvailability, NodeView, NotReady, Plan, View};
+use test_support::Rng;
 
 /// The number of random clusters; they take a few seconds.
 const SEEDS: u64 = 5_000;
@@ -78,7 +79,7 @@ fn no_group_has_better_node_in_all_seeds() {
 
 fn random_cluster(seed: u64) -> (ClusterSpec, View) {
     let kind = ClusterShape { nodes_max: 4, groups_max: 6, runs: false, relations: false };
-    let mut rng = Rng::new(seed);
+    let mut rng = Rng(seed);
     let spec = random::random_spec(&mut rng, kind);
     let view = random::random_view(&mut rng, &spec, kind);
     (spec, view)

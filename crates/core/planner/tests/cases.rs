@@ -42,11 +42,10 @@ fn every_case_produces_expected_plan() {
             }
         }
         let actual = crate::support::plan_text(&plan);
-        if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            fs::write(&path, format!("{}--- plan\n{actual}", case.given)).unwrap();
-        } else if actual != case.expected {
-            errors.push(format!("{name}: expected\n{}\nactual\n{actual}", case.expected));
-        }
+        errors.extend(test_support::golden::find_difference(
+            &path,
+            &format!("{}--- plan\n{actual}", case.given),
+        ));
     }
     assert!(errors.is_empty(), "{}", errors.join("\n"));
 }

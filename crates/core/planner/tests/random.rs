@@ -5,16 +5,17 @@
 
 use crate::seed_range::seeds;
 use crate::support::plan_text;
-use crate::support::random::{self, ClusterShape, Rng};
+use crate::support::random::{self, ClusterShape};
 use model::desired::ClusterSpec;
 use planner::check::{check_plan, simulate_plan};
 use planner::{Action, View};
+use test_support::Rng;
 
 /// The number of clusters in a normal test run. `cargo xtask test --long` uses further seeds.
 const SEEDS: u64 = 15_000;
 
 fn random_cluster(seed: u64, kind: ClusterShape) -> (Rng, ClusterSpec, View) {
-    let mut rng = Rng::new(seed);
+    let mut rng = Rng(seed);
     let spec = random::random_spec(&mut rng, kind);
     let view = random::random_view(&mut rng, &spec, kind);
     (rng, spec, view)
@@ -87,7 +88,7 @@ fn configuration_order_does_not_affect_plan() {
         let (mut rng, spec, view) = random_cluster(seed, kind);
         let mut other = spec.clone();
         for place in (1..other.groups.len()).rev() {
-            let with = rng.below(place + 1);
+            let with = rng.index(place + 1);
             other.groups.swap(place, with);
         }
         other.nodes.reverse();

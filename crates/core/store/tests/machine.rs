@@ -27,13 +27,7 @@ fn scripts_match_golden_results() {
     files.sort();
     assert!(files.len() > 5);
     for file in files {
-        let expected = std::fs::read_to_string(&file).unwrap();
-        let played = run_script(&expected);
-        if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            std::fs::write(&file, &played).unwrap();
-        } else {
-            assert_eq!(played, expected, "{}: run with UPDATE_GOLDEN=1 to regenerate", file.display());
-        }
+        test_support::golden::assert_current(&file, &run_script(&std::fs::read_to_string(&file).unwrap()));
     }
 }
 
@@ -365,19 +359,10 @@ mod chance {
 
     use super::*;
     use std::collections::BTreeSet;
-
-    /// A deterministic pseudo-random number generator.
-    struct SeededRng(u64);
-
-    impl SeededRng {
-        fn below(&mut self, end: u64) -> u64 {
-            self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (self.0 >> 33) % end
-        }
-    }
+    use test_support::Rng;
 
     /// Generates a command. Names, addresses, tokens and certificates come from small ranges, so that they collide.
-    fn line(rng: &mut SeededRng) -> String {
+    fn line(rng: &mut Rng) -> String {
         let mut pick = |end| rng.below(end);
         match pick(11) {
             0 => format!("at {}", pick(60)),
@@ -403,7 +388,7 @@ mod chance {
     fn random_commands_preserve_membership_invariants() {
         let mut joined = 0;
         for seed in 0..40 {
-            let mut rng = SeededRng(seed);
+            let mut rng = Rng(seed);
             let mut runner = ScriptRunner::default();
             runner.run("form shop n0 at 1 certificate c0");
             let mut numbers = BTreeSet::new();

@@ -15,20 +15,11 @@ use model::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 use store::machine::apply;
+use test_support::Rng;
 
 /// A group with a single owner, and a clone with three instances and one primary.
 const GROUPS: [&str; 2] = ["single", "copies"];
 const NODES: u64 = 3;
-
-/// A deterministic pseudo-random number generator.
-struct SeededRng(u64);
-
-impl SeededRng {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % end
-    }
-}
 
 fn group(name: &str) -> GroupName {
     name.parse().unwrap()
@@ -273,7 +264,7 @@ fn ownerships(state: &ClusterState, group: &GroupName) -> BTreeMap<NodeId, Owner
 }
 
 /// Generates a command for few groups and nodes, so that most commands conflict. Generations are current or stale.
-fn command(rng: &mut SeededRng, state: &ClusterState) -> Command {
+fn command(rng: &mut Rng, state: &ClusterState) -> Command {
     let name = group(GROUPS[usize::try_from(rng.below(2)).unwrap()]);
     let node = NodeId(rng.below(NODES + 1) + 1);
     let latest = state.groups.get(&name).map_or(Generation(0), |record| record.generation);
@@ -312,7 +303,7 @@ fn command(rng: &mut SeededRng, state: &ClusterState) -> Command {
 fn random_commands_never_give_group_two_owners() {
     let (mut owned, mut refused, mut together) = (0, 0, 0);
     for seed in 0..12 {
-        let (mut rng, mut database) = (SeededRng(seed), TestDatabase::new());
+        let (mut rng, mut database) = (Rng(seed), TestDatabase::new());
         let mut late: Vec<Proposal> = Vec::new();
         for step in 0..400 {
             let next = command(&mut rng, &database.state);

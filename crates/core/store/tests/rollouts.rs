@@ -15,6 +15,7 @@ use model::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::machine::apply;
+use test_support::Rng;
 
 mod os_updates;
 
@@ -29,22 +30,8 @@ const STAGES: [RolloutStage; 7] = [
     RolloutStage::RollingBack,
 ];
 
-/// A deterministic pseudo-random number generator.
-struct SeededRng(u64);
-
-impl SeededRng {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % end
-    }
-
-    fn node(&mut self) -> NodeId {
-        NodeId(1 + self.below(NODES + 1))
-    }
-
-    fn stage(&mut self) -> RolloutStage {
-        STAGES[usize::try_from(self.below(STAGES.len() as u64)).unwrap()]
-    }
+fn random_node(rng: &mut Rng) -> NodeId {
+    NodeId(1 + rng.below(NODES + 1))
 }
 
 fn new_node(number: u64) -> NewNode {
@@ -323,7 +310,7 @@ fn check_transition(before: Option<&RolloutRecord>, after: &RolloutRecord, comma
 #[test]
 fn random_commands_change_one_node_at_a_time() {
     for seed in 0..2_000 {
-        let mut rng = SeededRng(seed);
+        let mut rng = Rng(seed);
         let mut database = TestDatabase::new();
         for _ in 0..80 {
             let before = database.state.rollout.clone();
@@ -333,7 +320,7 @@ fn random_commands_change_one_node_at_a_time() {
             let fits = before.as_ref().and_then(|record| record.turn.clone()).filter(|_| rng.below(4) > 0);
             let (node, stage) = match fits {
                 Some(turn) => (turn.node, turn.stage),
-                None => (rng.node(), rng.stage()),
+                None => (random_node(&mut rng), *rng.pick(&STAGES)),
             };
             let failure = RolloutFailure { stage, reason: "it broke".to_owned() };
             let generation = database.state.baselines.len() as u64 + 1;
@@ -351,7 +338,7 @@ fn random_commands_change_one_node_at_a_time() {
                 4 if rng.below(10) == 0 => Command::Evict { node: format!("n{}", node.0).parse().unwrap() },
                 5 => advance(RolloutChange::Fail { node, failure }),
                 6 => advance(RolloutChange::Finish),
-                7..=9 => advance(RolloutChange::Begin { node: rng.node() }),
+                7..=9 => advance(RolloutChange::Begin { node: random_node(&mut rng) }),
                 10 => advance(RolloutChange::Skip { node }),
                 _ => advance(RolloutChange::Pass {
                     node,

@@ -109,9 +109,5 @@ fn documentation_lists_all_articles() {
     let rows: String = all().iter().map(row).collect();
     let head = "| Article | Microsoft article | Problem | `--fix` runs |\n|---|---|---|---|\n";
     let expected = format!("{before}## List of articles\n\n{head}{rows}");
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&file, &expected).unwrap();
-    }
-    let actual = std::fs::read_to_string(&file).unwrap();
-    assert_eq!(actual, expected, "docs/articles.md is out of date: run with UPDATE_GOLDEN=1");
+    test_support::golden::assert_current(file, &expected);
 }

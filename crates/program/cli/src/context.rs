@@ -40,7 +40,7 @@ impl<'a> Context<'a> {
     /// Fetches the cluster's groups. Fails on a witness, where an empty list would be misleading.
     pub(crate) async fn groups(&self) -> Result<Vec<GroupStatus>, CliError> {
         let status = self.client()?.status().await?;
-        match status.standing.phase {
+        match status.membership.phase {
             Phase::Witness => Err(CliError::new(format!(
                 "{} is a witness and has no information about groups",
                 status.node

@@ -20,11 +20,5 @@ pub(crate) fn check_screen(name: &str, toned: &str) {
 
 /// Compares `text` with the file at `path`, relative to this crate's directory.
 pub(crate) fn check_at(path: &str, text: &str) {
-    let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(path);
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-        std::fs::write(&file, text).unwrap();
-    }
-    let expected = std::fs::read_to_string(&file).unwrap_or_default();
-    assert_eq!(expected, text, "{path} differs; to accept the new text: UPDATE_GOLDEN=1 cargo test -p cli");
+    test_support::golden::assert_current(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(path), text);
 }

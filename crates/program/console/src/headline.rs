@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// Returns the headline and the sentence below it.
 pub(crate) fn headline(snapshot: &Snapshot) -> (String, String) {
     let status = &snapshot.status;
-    match status.standing.phase {
+    match status.membership.phase {
         Phase::NoQuorum if status.quorum.present < status.quorum.needed => no_quorum_headline(status),
         Phase::Member if snapshot.inputs.leads => takeover_headline(snapshot)
             .unwrap_or_else(|| (groups_headline(snapshot), forecast_summary(snapshot))),
@@ -17,7 +17,7 @@ pub(crate) fn headline(snapshot: &Snapshot) -> (String, String) {
             format!("{} cannot reach a leader.", status.node),
             "Until a leader is elected, this node knows only the state of its own groups.".to_owned(),
         ),
-        _ => ("This node is not participating in a cluster.".to_owned(), status.standing.text.clone()),
+        _ => ("This node is not participating in a cluster.".to_owned(), status.membership.text.clone()),
     }
 }
 

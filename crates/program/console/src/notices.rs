@@ -15,8 +15,8 @@ const VISIBLE_NOTICES_MAX: usize = 3;
 pub(crate) fn notices(frame: &Frame, snapshot: &Snapshot) -> Markup {
     let status = &snapshot.status;
     let mut all = Vec::new();
-    if let Some(next) = &status.standing.next {
-        all.push(notice(Mark::Bad, &status.standing.text, &format!("Next: {next}"), &html! {}));
+    if let Some(next) = &status.membership.next {
+        all.push(notice(Mark::Bad, &status.membership.text, &format!("Next: {next}"), &html! {}));
     }
     if status.stopped {
         let start = frame.button(Verb::ClusterStart, "", "Start the cluster");

@@ -109,10 +109,7 @@ fn check_page(name: &str, page: Markup, words: &[&str]) {
         .iter()
         .fold(main, |text, tag| text.replace(tag, &format!("\n{tag}")));
     let path = format!("{}/tests/golden/{name}.html", env!("CARGO_MANIFEST_DIR"));
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&path, main.clone() + "\n").unwrap();
-    }
-    assert_eq!(std::fs::read_to_string(path).unwrap().trim_end(), main, "{name}");
+    test_support::golden::assert_current(path, &(main + "\n"));
 }
 
 #[track_caller]
@@ -179,7 +176,7 @@ fn overview_shows_node_loss_and_quorum_loss() {
         "no-quorum",
         &["n1 has no quorum (1 of 3 votes)", "The state of n2 and n3 is unknown", "last known here"],
         |status, inputs| {
-            (status.standing.phase, status.quorum.has, inputs.leads) = (Phase::NoQuorum, false, false);
+            (status.membership.phase, status.quorum.has, inputs.leads) = (Phase::NoQuorum, false, false);
             (status.quorum.present, status.quorum.missing) = (1, vec!["n2".to_owned(), "n3".to_owned()]);
         },
     );

@@ -26,7 +26,7 @@ pub fn router(api: ApiState, components: component_manager::Node) -> Router {
     routes::all_routes(&api)
         .fallback(problem::no_such_path)
         .method_not_allowed_fallback(problem::method_not_allowed)
-        .layer(Extension(Arc::new(watcher::Watcher::new(api.clone(), components.clone()))))
+        .layer(Extension(Arc::new(watcher::Watcher::new((&api).into(), components.clone()))))
         .layer(Extension(components))
         .layer(Extension(Arc::new(session::SignInCodes::default())))
         .layer(axum::middleware::from_fn_with_state(api.node.clone(), origin::check_origin))

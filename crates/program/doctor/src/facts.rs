@@ -123,11 +123,11 @@ fn cluster_fact(status: &Status) -> Fact {
     let quorum = &status.quorum;
     let witness = quorum.witness.as_deref().unwrap_or("none");
     let text = match status.cluster {
-        Some(_) => format!("{}; {} votes, tiebreaker: {witness}", status.standing.text, quorum.votes),
-        None => status.standing.text.clone(),
+        Some(_) => format!("{}; {} votes, tiebreaker: {witness}", status.membership.text, quorum.votes),
+        None => status.membership.text.clone(),
     };
     Fact::new(Kind::Cluster, Some(&status.node), text)
-        .with_field("phase", json_name(status.standing.phase))
+        .with_field("phase", json_name(status.membership.phase))
         .with_field("votes", quorum.votes)
         .with_field("nodes", status.nodes.len())
         .with_field("witness", witness)

@@ -91,7 +91,7 @@ pub fn status_with_groups(overview: &Arc<StatusSources>, known: groups::ClusterG
         as_of: clock::wall().to_string(),
         profile: state.spec.profile.to_string().as_str().into(),
         version: SoftwareVersion::current().to_string(),
-        standing: crate::member::phase::membership_status(node, &quorum),
+        membership: crate::member::phase::membership_status(node, &quorum),
         stopped: state.stopped,
         database: database_status(node),
         baseline: Baseline { generation: None, rollout: rollout_summary(&state) },

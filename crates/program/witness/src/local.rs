@@ -79,7 +79,7 @@ async fn status(
         as_of: clock::wall().to_string(),
         profile: "".into(),
         version: SoftwareVersion::current().to_string(),
-        standing: summary,
+        membership: summary,
         stopped: false,
         quorum: Quorum { has: false, votes: 0, needed: 0, present: 0, missing: Vec::new(), witness: None },
         database: Database {

@@ -145,7 +145,7 @@ impl Cluster {
         loop {
             let last = match client.status().await {
                 Ok(status) if wanted(&status) => return Ok(status),
-                Ok(status) => status.standing.text,
+                Ok(status) => status.membership.text,
                 Err(error) => error.to_string(),
             };
             self.daemons[index].ensure_running()?;

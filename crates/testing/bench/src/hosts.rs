@@ -229,7 +229,7 @@ impl Hosts {
                 return Ok(found);
             }
             if begun.elapsed() > WAIT_TIMEOUT {
-                let words = |status: &Status| format!("{}: {}", status.node, status.standing.text);
+                let words = |status: &Status| format!("{}: {}", status.node, status.membership.text);
                 let last: Vec<_> = all.iter().flatten().map(words).collect();
                 return Err(BenchError::Timeout {
                     what: what.to_owned(),

@@ -5,6 +5,7 @@
 
 use std::mem::discriminant;
 use std::time::Duration;
+use test_support::Rng;
 
 use lab::{Network, Protocol};
 
@@ -82,12 +83,12 @@ pub(crate) struct Step {
 
 /// The first `count` steps for `seed`. Conditions may still be active after the last one.
 pub(crate) fn generate(seed: u64, count: u32) -> Vec<Step> {
-    let mut random = Random(seed);
+    let mut random = Random(Rng(seed));
     let mut active: Vec<(u32, Condition<Role>)> = Vec::new();
     let mut renames = 0_u32;
     let step = |number| {
-        let action = if random.below(100) < END_PERCENT[active.len()] {
-            Action::End(active.remove(random.index(active.len())).0)
+        let action = if random.0.percent(END_PERCENT[active.len()]) {
+            Action::End(active.remove(random.0.index(active.len())).0)
         } else {
             loop {
                 match random.action() {
@@ -105,7 +106,7 @@ pub(crate) fn generate(seed: u64, count: u32) -> Vec<Step> {
             _ => {}
         }
         let pause = Duration::from_millis(random.pick(&PAUSES_MS));
-        Step { number, action, pause, settle: random.below(100) < SETTLE_PERCENT }
+        Step { number, action, pause, settle: random.0.percent(SETTLE_PERCENT) }
     };
     (1..=count).map(step).collect()
 }
@@ -123,23 +124,12 @@ fn conflicts(first: &Condition<Role>, second: &Condition<Role>) -> bool {
     }
 }
 
-/// SplitMix64. A library's generator may change between versions, and recorded seeds with it.
-struct Random(u64);
+/// Generates the parts of a step.
+struct Random(Rng);
 
 impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
-    }
-
-    fn index(&mut self, len: usize) -> usize {
-        self.below(len as u64) as usize
-    }
-
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.index(choices.len())]
+        *self.0.pick(choices)
     }
 
     fn role(&mut self) -> Role {
@@ -150,7 +140,7 @@ impl Random {
     fn action(&mut self) -> Action {
         use Edit::{ExtraGroup, ExtraProcess, FailingProcess, MissingDisk};
         let role = self.role();
-        let condition = match self.below(147) {
+        let condition = match self.0.below(147) {
             0..7 => return Action::KillService,
             7..13 => return Action::KillDaemon(role),
             13..17 => return Action::RestartDaemon(role),

@@ -13,7 +13,8 @@ pub(crate) struct Status {
     pub(crate) node: String,
     pub(crate) leader: Option<String>,
     pub(crate) revision: u64,
-    pub(crate) standing: Membership,
+    #[serde(rename = "standing")]
+    pub(crate) membership: Membership,
     pub(crate) quorum: Quorum,
     pub(crate) nodes: Vec<NodeStatus>,
     pub(crate) groups: Vec<GroupStatus>,
@@ -105,7 +106,7 @@ pub(crate) struct Alarm {
 impl Status {
     /// Whether the responding node is a member that has quorum.
     pub(crate) fn is_quorate(&self) -> bool {
-        self.quorum.has && self.standing.phase == "member"
+        self.quorum.has && self.membership.phase == "member"
     }
 
     pub(crate) fn is_leader(&self) -> bool {
@@ -131,7 +132,7 @@ impl GroupStatus {
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (phase, leader) = (&self.standing.phase, self.leader.as_deref().unwrap_or("none"));
+        let (phase, leader) = (&self.membership.phase, self.leader.as_deref().unwrap_or("none"));
         write!(f, "{phase}, leader {leader}, {} of {} votes", self.quorum.present, self.quorum.votes)?;
         for node in &self.nodes {
             write!(f, ", {} {}", node.name, node.state)?;

@@ -25,7 +25,8 @@ pub struct Status {
     /// The software version of the responding node.
     pub version: String,
     /// The membership status of the responding node.
-    pub standing: MembershipStatus,
+    #[serde(rename = "standing")]
+    pub membership: MembershipStatus,
     /// Whether the cluster was stopped with `steadfast cluster stop`. Absent if it was not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,

@@ -7,15 +7,7 @@ mod schema;
 use super::*;
 use model::ConfigDuration;
 use std::collections::BTreeSet;
-
-/// Compares a generated file with `text`, after rewriting it if `UPDATE_GOLDEN` is set.
-fn assert_current(path: &str, text: &str) {
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(path, text).unwrap();
-    }
-    let is_current = std::fs::read_to_string(path).is_ok_and(|stored| stored == text);
-    assert!(is_current, "regenerate {path}: UPDATE_GOLDEN=1 cargo test -p declaration keys::");
-}
+use test_support::golden::assert_current;
 
 #[test]
 fn rows_are_unique_and_refer_to_existing_rows() {

@@ -2,6 +2,7 @@
 
 use super::*;
 use std::collections::BTreeSet;
+use test_support::Rng;
 
 const ME: NodeId = NodeId(1);
 const A: NodeId = NodeId(2);
@@ -173,15 +174,6 @@ fn grace_period_restarts_after_stall_and_is_longer_after_cold_start() {
     assert_eq!(rig.wait_ms(), Some(301_200));
 }
 
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % end
-    }
-}
-
 /// Independent bookkeeping of one node in a random run.
 #[derive(Default)]
 struct Ledger {
@@ -212,7 +204,7 @@ impl Ledger {
         assert_eq!(self.running.replace((operation, end_ms)), None, "two operations at once");
     }
 
-    fn finish(&mut self, now_ms: u64, random: &mut Random) -> Option<Outcome> {
+    fn finish(&mut self, now_ms: u64, random: &mut Rng) -> Option<Outcome> {
         let (operation, _) = self.running.take_if(|(_, end_ms)| *end_ms <= now_ms)?;
         let succeeded = random.below(3) > 0;
         match operation {
@@ -224,7 +216,7 @@ impl Ledger {
     }
 }
 
-fn disturb(target: &mut Target, random: &mut Random) {
+fn disturb(target: &mut Target, random: &mut Rng) {
     match random.below(600) {
         0 | 1 => (target.heard, target.cause) = (None, Some(lost())),
         2 => (target.heard, target.cause) = (target.recorded, Some(stop_failed())),
@@ -241,7 +233,7 @@ fn disturb(target: &mut Target, random: &mut Random) {
 fn groups_are_released_only_after_a_confirmed_fence_and_the_power_always_returns() {
     let mut confirmations = 0;
     for seed in 0..50 {
-        let (mut rig, mut random) = (Rig::new(), Random(seed));
+        let (mut rig, mut random) = (Rig::new(), Rng(seed));
         let mut ledgers = BTreeMap::from([A, B].map(|id| (id, Ledger::default())));
         for round in 0..4_000 {
             rig.now_ms += if random.below(500) == 0 { 3_000 } else { 200 };

@@ -1,4 +1,4 @@
-//! A simulated node clock and a deterministic random number generator.
+//! A simulated node clock.
 
 use model::Moment;
 use std::time::Duration;
@@ -48,29 +48,5 @@ impl Clock {
     /// Resets the clock to zero, as a reboot does.
     pub(crate) fn reset(&mut self, at_us: u64) {
         self.reference = (at_us, 0);
-    }
-}
-
-/// A seeded pseudorandom number generator (splitmix64).
-#[derive(Debug, Clone)]
-pub(crate) struct Rng(pub(crate) u64);
-
-impl Rng {
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// Returns a number in `min..end`.
-    pub(crate) fn within(&mut self, min: u64, end: u64) -> u64 {
-        min + self.next() % (end - min)
-    }
-
-    /// Returns `true` with the given probability in percent.
-    pub(crate) fn percent(&mut self, percent: u64) -> bool {
-        self.next() % 100 < percent
     }
 }

@@ -1,6 +1,6 @@
 //! The event queue, ordered by real time, with the simulated network and fault injection.
 
-use crate::simulation::clock::{Clock, Rng};
+use crate::simulation::clock::Clock;
 use crate::simulation::raft::Command;
 use crate::simulation::referee::Referee;
 use crate::simulation::shell::{Effect, Shell};
@@ -11,6 +11,7 @@ use model::stored::{LeaseGrant, LeaseRequest};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use test_support::Rng;
 
 pub(crate) const NODES: usize = 3;
 pub(crate) const GROUPS: usize = 3;

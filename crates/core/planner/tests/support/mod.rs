@@ -22,12 +22,11 @@ pub struct Case {
     pub explain: Option<model::GroupName>,
     /// The text before `--- plan`.
     pub given: String,
-    pub expected: String,
 }
 
 /// Parses a case. Panics with the offending line if it is malformed.
 pub fn parse_case(text: &str) -> Case {
-    let (given, expected) = text.split_once("--- plan\n").unwrap_or((text, ""));
+    let (given, _) = text.split_once("--- plan\n").unwrap_or((text, ""));
     let (file, lines) = given.split_once("--- view\n").expect("a case has a line `--- view`");
     let spec = parse_spec(file);
     let mut view = view(&spec, lines);
@@ -41,7 +40,7 @@ pub fn parse_case(text: &str) -> Case {
             explain = Some(name.parse().expect("a group's name"));
         }
     }
-    Case { spec, view, explain, given: given.to_owned(), expected: expected.to_owned() }
+    Case { spec, view, explain, given: given.to_owned() }
 }
 
 /// Parses a cluster configuration, adding a `[cluster]` section if there is none.

@@ -10,37 +10,7 @@ use planner::{
     Takeover, View,
 };
 use std::collections::BTreeMap;
-
-/// A seeded pseudorandom number generator (SplitMix64, Vigna 2015).
-pub struct Rng(u64);
-
-impl Rng {
-    pub fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// A number below `end`.
-    pub fn below(&mut self, end: usize) -> usize {
-        (self.next() % end.max(1) as u64) as usize
-    }
-
-    /// Returns `true` with a probability of 1 in `many`.
-    pub fn one_in(&mut self, many: usize) -> bool {
-        self.below(many) == 0
-    }
-
-    pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
-        &of[self.below(of.len())]
-    }
-}
+use test_support::Rng;
 
 /// The size limits and features of a random cluster.
 #[derive(Clone, Copy)]
@@ -55,18 +25,18 @@ pub struct ClusterShape {
 
 /// Generates a cluster configuration.
 pub fn random_spec(rng: &mut Rng, kind: ClusterShape) -> ClusterSpec {
-    let nodes = 1 + rng.below(kind.nodes_max);
-    let groups = 1 + rng.below(kind.groups_max);
+    let nodes = 1 + rng.index(kind.nodes_max);
+    let groups = 1 + rng.index(kind.groups_max);
     let limited = rng.one_in(2);
     let names: Vec<model::NodeName> = (1..=nodes).map(|n| format!("n{n}").parse().unwrap()).collect();
     let nodes = names
         .iter()
         .map(|name| NodeSpec {
             name: name.clone(),
-            failure_domain: rng.one_in(2).then(|| format!("d{}", 1 + rng.below(2)).parse().unwrap()),
+            failure_domain: rng.one_in(2).then(|| format!("d{}", 1 + rng.index(2)).parse().unwrap()),
             attributes: BTreeMap::new(),
             capacity: match limited && !rng.one_in(4) {
-                true => BTreeMap::from([("memory".to_owned(), 4 + rng.below(8) as u64)]),
+                true => BTreeMap::from([("memory".to_owned(), 4 + rng.index(8) as u64)]),
                 false => BTreeMap::new(),
             },
             fence: Vec::new(),
@@ -89,12 +59,12 @@ pub fn random_spec(rng: &mut Rng, kind: ClusterShape) -> ClusterSpec {
 /// Adds preferences that may form cycles, and may therefore refer to groups later in the configuration.
 fn add_cyclic_preferences(rng: &mut Rng, groups: &mut [GroupSpec]) {
     for index in 0..groups.len() {
-        let other = groups[rng.below(groups.len())].name.clone();
+        let other = groups[rng.index(groups.len())].name.clone();
         let policy = &mut groups[index].policy;
-        match rng.below(4) {
+        match rng.index(4) {
             _ if groups[index].name == other => {}
             0 => {
-                policy.near.insert(Target { group: other, primary: false }, rng.below(200) as i32 - 100);
+                policy.near.insert(Target { group: other, primary: false }, rng.index(200) as i32 - 100);
             }
             1 => policy.prefer_after = vec![other],
             2 if !groups[index].anti_affinity.contains(&other) => groups[index].anti_affinity.push(other),
@@ -116,19 +86,19 @@ fn random_group(
     };
     let mut policy = GroupPolicy::default();
     if rng.one_in(3) {
-        policy.priority = rng.below(3) as i32;
+        policy.priority = rng.index(3) as i32;
     }
     if limited {
-        policy.uses = BTreeMap::from([("memory".to_owned(), 1 + rng.below(6) as u64)]);
+        policy.uses = BTreeMap::from([("memory".to_owned(), 1 + rng.index(6) as u64)]);
     }
     if rng.one_in(3) {
-        policy.scores = BTreeMap::from([(rng.pick(nodes).clone(), rng.below(200) as i32 - 100)]);
+        policy.scores = BTreeMap::from([(rng.pick(nodes).clone(), rng.index(200) as i32 - 100)]);
     }
     if rng.one_in(4) {
-        policy.stickiness = rng.below(100) as i32;
+        policy.stickiness = rng.index(100) as i32;
     }
     if rng.one_in(6) {
-        policy.restarts = Some(FailureLimit { max: rng.below(2) as u32, within_ms: 900_000 });
+        policy.restarts = Some(FailureLimit { max: rng.index(2) as u32, within_ms: 900_000 });
     }
     let target = |rng: &mut Rng| {
         let other: &GroupSpec = rng.pick(before);
@@ -152,7 +122,7 @@ fn random_group(
             }];
         }
         if rng.one_in(4) {
-            policy.near = BTreeMap::from([(target(rng), rng.below(200) as i32 - 100)]);
+            policy.near = BTreeMap::from([(target(rng), rng.index(200) as i32 - 100)]);
         }
         if rng.one_in(6) {
             policy.prefer_after = vec![target(rng).group];
@@ -161,14 +131,14 @@ fn random_group(
     if kind.relations && rng.one_in(5) {
         policy.clones = Some(Clones {
             promote_stale: false,
-            max: rng.one_in(2).then(|| 1 + rng.below(3) as u32),
+            max: rng.one_in(2).then(|| 1 + rng.index(3) as u32),
             min: 1,
             interleave: rng.one_in(2),
             one_by_one: rng.one_in(3),
-            primaries: rng.below(2) as u32,
+            primaries: rng.index(2) as u32,
         });
     }
-    let resources = 1 + rng.below(3);
+    let resources = 1 + rng.index(3);
     let mut group = GroupSpec {
         name: format!("g{number}").parse().unwrap(),
         description: None,
@@ -192,12 +162,12 @@ fn random_group(
 }
 
 fn random_resource(rng: &mut Rng, index: usize, earlier: &[model::ResourceName]) -> ResourceSpec {
-    let depends_on = match (earlier, rng.below(4)) {
+    let depends_on = match (earlier, rng.index(4)) {
         ([], _) | (_, 0) => Vec::new(),
         (earlier, 1) => vec![AnyOf::Any(earlier.to_vec())],
         (earlier, _) => vec![AnyOf::One(rng.pick(earlier).clone())],
     };
-    let on_fail = match rng.below(12) {
+    let on_fail = match rng.index(12) {
         0 => OnFail::Failover,
         1 => OnFail::Ignore,
         2 => OnFail::Stop,
@@ -223,7 +193,7 @@ fn random_resource(rng: &mut Rng, index: usize, earlier: &[model::ResourceName])
 /// Generates a view for a configuration.
 pub fn random_view(rng: &mut Rng, spec: &ClusterSpec, kind: ClusterShape) -> View {
     let nodes = spec.nodes.iter().map(|node| NodeView {
-        availability: match rng.below(10) {
+        availability: match rng.index(10) {
             0 => NodeAvailability::Down,
             1 => *rng.pick(&[
                 NodeAvailability::Draining,
@@ -274,18 +244,18 @@ fn random_group_view(rng: &mut Rng, spec: &ClusterSpec, group: &GroupSpec) -> Gr
         move_target: rng.one_in(15).then(|| rng.pick(&spec.nodes).name.clone()),
         ..GroupView::default()
     };
-    let instances = match (&group.policy.clones, rng.below(5)) {
+    let instances = match (&group.policy.clones, rng.index(5)) {
         (_, 0) => 0,
         (Some(_), more) => more.min(spec.nodes.len()),
         (None, 4) if spec.nodes.len() > 1 && rng.one_in(5) => 2,
         (None, _) => 1,
     };
-    let first = rng.below(spec.nodes.len());
+    let first = rng.index(spec.nodes.len());
     let primaries = group.policy.clones.map_or(0, |clones| clones.primaries as usize);
     for index in 0..instances {
         let node = spec.nodes[(first + index) % spec.nodes.len()].name.clone();
         let resources = group.resources.iter().map(|spec| {
-            let state = match rng.below(20) {
+            let state = match rng.index(20) {
                 0 => State::Offline,
                 1 => State::Failed,
                 2 => State::Changed,
@@ -305,7 +275,7 @@ fn random_group_view(rng: &mut Rng, spec: &ClusterSpec, group: &GroupSpec) -> Gr
                     at_ms: NOW_MS - 1000,
                     at_start: rng.one_in(3),
                 };
-                let times = 1 + rng.below(5);
+                let times = 1 + rng.index(5);
                 known.failures.extend(std::iter::repeat_n(failure, times));
             }
         }
@@ -313,14 +283,14 @@ fn random_group_view(rng: &mut Rng, spec: &ClusterSpec, group: &GroupSpec) -> Gr
         known.instances.push(InstanceView {
             node,
             owned: group.policy.clones.is_some() || index == 0,
-            takeover: match rng.below(6) {
+            takeover: match rng.index(6) {
                 0 => Takeover::Never("no watchdog or fence device".to_owned()),
                 1 => Takeover::At(NOW_MS + 2000),
                 _ => Takeover::Now,
             },
             primary,
             chosen: !primary && index < primaries && rng.one_in(4),
-            promotion: (primaries > 0 && !rng.one_in(3)).then(|| rng.below(100) as i32),
+            promotion: (primaries > 0 && !rng.one_in(3)).then(|| rng.index(100) as i32),
             resources,
         });
     }
@@ -352,7 +322,7 @@ pub fn add_transient_states(rng: &mut Rng, spec: &mut ClusterSpec, view: &mut Vi
         }
         for instance in &mut known.instances {
             let name = rng.pick(&group.resources).name.clone();
-            match rng.below(10) {
+            match rng.index(10) {
                 0 => instance.resources.values_mut().for_each(|state| *state = State::Unknown),
                 1 => drop(instance.resources.insert(name, State::Unknown)),
                 2 => drop(instance.resources.insert("removed".parse().unwrap(), State::Online)),
@@ -375,7 +345,7 @@ fn add_migration(rng: &mut Rng, group: &mut GroupSpec, known: &mut GroupView, to
     guest.policy = ResourcePolicy { live_migration: true, ..ResourcePolicy::default() };
     known.instances[0].resources = BTreeMap::from([(guest.name.clone(), State::Online)]);
     let source = known.instances[0].clone();
-    known.migration = match rng.below(3) {
+    known.migration = match rng.index(3) {
         0 => None,
         1 => Some(Migration::Failed { to, reason: "no route".to_owned() }),
         _ => {

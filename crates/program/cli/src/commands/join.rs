@@ -99,9 +99,9 @@ async fn wait_for_join(
             response = client.status() => response,
         };
         if let Ok(status) = response
-            && status.standing.text != last_progress
+            && status.membership.text != last_progress
         {
-            last_progress = status.standing.text;
+            last_progress = status.membership.text;
             context.out.message(&tone(&sanitize(&last_progress), Tone::Faint));
         }
     }

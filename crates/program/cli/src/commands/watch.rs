@@ -60,7 +60,7 @@ fn change_key(status: &Status) -> String {
     status.as_of.clear();
     status.database.free_bytes = None;
     // The text counts seconds ("last seen 12 s ago"), and the other fields carry the same information.
-    status.standing.text.clear();
+    status.membership.text.clear();
     for node in &mut status.nodes {
         node.last_seen_ms = None;
         node.lease_remaining_ms = None;
@@ -80,7 +80,7 @@ mod tests {
         let mut after = before.clone();
         after.as_of = "2026-11-22T18:30:01.000Z".to_owned();
         after.nodes[1].last_seen_ms = Some(1);
-        after.standing.text.push('!');
+        after.membership.text.push('!');
         assert_eq!(change_key(&before), change_key(&after));
         after.nodes[1].state = NodeState::Down;
         assert_ne!(change_key(&before), change_key(&after));

@@ -24,7 +24,7 @@ pub(crate) fn no_cluster() -> Status {
         as_of: "2026-11-22T18:30:00.000Z".to_owned(),
         profile: api::TimerProfile::Default,
         version: "0.1.0".to_owned(),
-        standing: membership,
+        membership,
         stopped: false,
         quorum,
         database: Database {
@@ -70,7 +70,7 @@ pub(crate) fn three_nodes() -> Status {
         cluster: Some("shop".to_owned()),
         revision: 42,
         leader: Some("n1".to_owned()),
-        standing: MembershipStatus {
+        membership: MembershipStatus {
             phase: Phase::Member,
             text: "member of cluster shop; this node is the leader".to_owned(),
             next: None,
@@ -87,7 +87,7 @@ pub(crate) fn three_nodes() -> Status {
 pub(crate) fn no_quorum() -> Status {
     let mut status = three_nodes();
     status.leader = None;
-    status.standing = MembershipStatus {
+    status.membership = MembershipStatus {
         phase: Phase::NoQuorum,
         text: "no quorum: 1 of 3 votes present, 2 needed; n2 last seen 12 s ago".to_owned(),
         next: Some("start the missing nodes, or repair the network".to_owned()),

@@ -32,10 +32,10 @@ fn heading_lines(status: &Status) -> Vec<(&'static str, String)> {
         Some(name) => format!("{name}, revision {}, profile {}", status.revision, status.profile),
         None => "none".to_owned(),
     };
-    let phase_text = tone(&sanitize(&status.standing.text), phase_tone(status.standing.phase));
+    let phase_text = tone(&sanitize(&status.membership.text), phase_tone(status.membership.phase));
     let mut lines =
         vec![("cluster", sanitize(&cluster)), ("node", format!("{}: {phase_text}", sanitize(&status.node)))];
-    if status.standing.phase == Phase::Witness {
+    if status.membership.phase == Phase::Witness {
         // A witness's status text already lists its clusters.
         lines.remove(0);
     }
@@ -141,7 +141,7 @@ fn next_hint(status: &Status) -> Option<String> {
     let is_known = status.alarms.iter().any(|alarm| ::articles::for_event(alarm.event).next().is_some());
     let doctor = if is_known { "steadfast doctor, or " } else { "" };
     let alarm = status.alarms.first().map(|alarm| format!("{doctor}steadfast explain {}", alarm.event));
-    status.standing.next.as_deref().map(sanitize).or(alarm)
+    status.membership.next.as_deref().map(sanitize).or(alarm)
 }
 
 #[cfg(test)]

@@ -80,3 +80,66 @@ api_state! {
     fence_tests: FenceTests,
     notifier: Notifier,
 }
+
+/// Declares a part of [`ApiState`] for work that outlives a request. It can be taken from each of the listed states.
+macro_rules! partial_state {
+    ($(#[$doc:meta])* $vis:vis $state:ident from $($whole:ty),+ => $fields:tt) => {
+        partial_state!(@declare $(#[$doc])* $vis $state $fields);
+        $(partial_state!(@from $state, $whole, $fields);)+
+    };
+    (@declare $(#[$doc:meta])* $vis:vis $state:ident { $($name:ident: $handle:ty,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone)]
+        $vis struct $state {
+            $(pub(crate) $name: Arc<$handle>,)*
+        }
+
+        impl FromRef<ApiState> for $state {
+            fn from_ref(api: &ApiState) -> Self {
+                api.into()
+            }
+        }
+    };
+    (@from $state:ident, $whole:ty, { $($name:ident: $handle:ty,)* }) => {
+        impl From<&$whole> for $state {
+            fn from(whole: &$whole) -> Self {
+                Self { $($name: whole.$name.clone(),)* }
+            }
+        }
+    };
+}
+
+partial_state! {
+    /// Gathers the planner's input.
+    pub(crate) PlanSources from ApiState, ConfigState, WatchedState => {
+        node: LocalMember,
+        fences: FenceDevices,
+        forecaster: Forecaster,
+    }
+}
+
+partial_state! {
+    /// Validates and applies a cluster configuration, and follows its progress.
+    pub ConfigState from ApiState => {
+        node: LocalMember,
+        fences: FenceDevices,
+        forecaster: Forecaster,
+        leading: LeaderState,
+        planning: Planning,
+        type_directory: TypeDirectory,
+        monitors: Monitors,
+        running: LocalResources,
+        drills: Drills,
+    }
+}
+
+partial_state! {
+    /// What the console's pages show.
+    pub(crate) WatchedState from ApiState => {
+        node: LocalMember,
+        fences: FenceDevices,
+        forecaster: Forecaster,
+        outages: OutageHistory,
+        overview: StatusSources,
+    }
+}

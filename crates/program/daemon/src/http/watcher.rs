@@ -7,7 +7,7 @@ mod snapshot;
 
 use super::event_tails::EventTails;
 use super::routes::status::with_baseline;
-use crate::http::ApiState;
+use crate::http::state::WatchedState;
 use api::{GroupState, NodeState, Problem, Status};
 use axum::response::sse::{Event, Sse};
 use console::Snapshot;
@@ -31,7 +31,7 @@ const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The shared view of the cluster.
 pub struct Watcher {
-    api: ApiState,
+    api: WatchedState,
     components: component_manager::Node,
     pub(crate) tails: EventTails,
     /// The time at which the latest change was detected.
@@ -43,7 +43,7 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    pub(crate) fn new(api: ApiState, components: component_manager::Node) -> Self {
+    pub(crate) fn new(api: WatchedState, components: component_manager::Node) -> Self {
         let (tails, changed) = (EventTails::default(), watch::Sender::new(Instant::now()));
         Self { api, components, tails, changed, poll_lock: Mutex::default(), latest: Mutex::default() }
     }

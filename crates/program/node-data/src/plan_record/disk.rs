@@ -40,7 +40,8 @@ const UNPACKED_BYTES_MAX: usize = 256 << 20;
 struct IndexEntry {
     #[serde(flatten)]
     made: PlanSummary,
-    asked: String,
+    #[serde(rename = "asked")]
+    spec_hash: String,
 }
 
 /// A value of the table `inputs`.
@@ -150,7 +151,7 @@ fn insert(transaction: &WriteTransaction, packed: Packed) -> Result<(), redb::Er
     let mut lines = transaction.open_table(SUMMARIES)?;
     let seq = lines.last()?.map_or(0, |(seq, _)| seq.value()) + 1;
     made.seq = seq;
-    let line = IndexEntry { made, asked: hash.clone() };
+    let line = IndexEntry { made, spec_hash: hash.clone() };
     let line = serde_json::to_vec(&line).map_err(|error| redb::Error::Corrupted(error.to_string()))?;
     let mut added = line.len() + inputs.len();
     lines.insert(seq, line.as_slice())?;
@@ -185,13 +186,13 @@ fn remove_oldest(transaction: &WriteTransaction) -> Result<(), redb::Error> {
     };
     let mut removed = line.len();
     removed += transaction.open_table(INPUTS)?.remove(seq)?.map_or(0, |inputs| inputs.value().len());
-    if let Ok(IndexEntry { asked, .. }) = serde_json::from_slice::<IndexEntry>(&line) {
+    if let Ok(IndexEntry { spec_hash, .. }) = serde_json::from_slice::<IndexEntry>(&line) {
         let mut last = transaction.open_table(SPEC_LAST_USE)?;
-        let is_last = last.get(asked.as_str())?.is_some_and(|last| last.value() == seq);
+        let is_last = last.get(spec_hash.as_str())?.is_some_and(|last| last.value() == seq);
         if is_last {
-            last.remove(asked.as_str())?;
+            last.remove(spec_hash.as_str())?;
             let mut all = transaction.open_table(SPECS)?;
-            removed += all.remove(asked.as_str())?.map_or(0, |removed_spec| removed_spec.value().len());
+            removed += all.remove(spec_hash.as_str())?.map_or(0, |removed_spec| removed_spec.value().len());
         }
     }
     update_usage(transaction, |bytes| bytes.saturating_sub(removed as u64))
@@ -222,7 +223,7 @@ impl Reader {
         let Inputs { view, steps } = decompress_json(inputs.get(seq)?.ok_or_else(missing)?.value())?;
         let specs_table = transaction.open_table(SPECS)?;
         let spec: ClusterSpec =
-            decompress_json(specs_table.get(line.asked.as_str())?.ok_or_else(missing)?.value())?;
+            decompress_json(specs_table.get(line.spec_hash.as_str())?.ok_or_else(missing)?.value())?;
         let (node, revision) = (line.made.node.clone(), line.made.revision);
         Ok(Some(PlanInputs {
             made: Some(line.made),

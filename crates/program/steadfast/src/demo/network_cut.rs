@@ -41,7 +41,7 @@ fn isolate_leader(demo: &mut Demo, old: u8) -> Result<(), DemoError> {
     let new = demo.wait_for_leader(&others)?;
     let new_name = node_name(new);
     demo.wait_for_status(old, "it has no quorum and both peers are missing", |status| {
-        status.standing.phase == Phase::NoQuorum && status.quorum.missing.len() == others.len()
+        status.membership.phase == Phase::NoQuorum && status.quorum.missing.len() == others.len()
     })?;
     demo.run(old, "steadfast status")?;
     let error = demo.run_rejected(old, "steadfast token create")?;

@@ -142,7 +142,7 @@ fn restore_keeps_the_baseline_and_takes_over_the_tiebreaker_only_after_confirmat
     n1.stop();
     n1.write_file(&n1.data_path("cluster.redb"), "damaged");
     n1.start();
-    n1.until("the database is unusable", |status| status.standing.phase == api::Phase::DatabaseUnusable);
+    n1.until("the database is unusable", |status| status.membership.phase == api::Phase::DatabaseUnusable);
     n1.run("backup - --allow-stale").exited(1);
     let stderr = n1.run_with("restore -", &backup).exited(0).stderr;
     assert!(

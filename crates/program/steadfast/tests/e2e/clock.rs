@@ -66,7 +66,7 @@ fn node_with_slow_clock_joins_and_is_reported() {
     assert_failures_count(n1, n3);
     // A token created on a node with a correct clock is valid on the node with the wrong clock.
     n1.ok("node evict n2");
-    n2.until("evicted", |status| status.standing.phase == api::Phase::Evicted);
+    n2.until("evicted", |status| status.membership.phase == api::Phase::Evicted);
     n2.join_with(n3, &n1.token("")).ok();
     cluster.wait_until_settled(&[n1, n2, n3]);
 }

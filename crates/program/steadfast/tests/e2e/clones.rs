@@ -21,7 +21,7 @@ fn clone_data_dir(from: Node<'_>, to: Node<'_>) {
 /// Asserts that the clone reports that it is a duplicate, responds to requests, and does not participate. The
 /// events are those of the clone and of a member.
 fn assert_clone_rejected(copy: Node<'_>, members: &[Node<'_>], [own_event, member_event]: [&Entry; 2]) {
-    let status = copy.until("a duplicate", |status| status.standing.phase == Phase::Duplicate);
+    let status = copy.until("a duplicate", |status| status.membership.phase == Phase::Duplicate);
     assert!(!status.quorum.has, "{status:?}");
     // The clone logs its events under the name of the original node.
     assert!(!copy.events(&format!("--id {}", own_event.id)).is_empty());
@@ -78,7 +78,7 @@ fn outdated_clone_is_rejected_while_original_is_down() {
     copy.start();
     assert_clone_rejected(copy, &[n1, n3], [DataDirectoryOutdated::ENTRY, OutdatedNodeRejected::ENTRY]);
     let status = copy.status();
-    assert!(status.standing.text.contains("the data directory is outdated"), "{}", status.standing.text);
+    assert!(status.membership.text.contains("the data directory is outdated"), "{}", status.membership.text);
     assert_eq!(n1.status().nodes[1].state, NodeState::Down, "the clone must not count as the node");
     n2.host().start().unwrap();
     n2.start();

@@ -24,7 +24,7 @@ fn assert_rejected_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<
     n2.start();
 
     n3.start();
-    let status = n3.until("unusable database", |status| status.standing.phase == Phase::DatabaseUnusable);
+    let status = n3.until("unusable database", |status| status.membership.phase == Phase::DatabaseUnusable);
     assert_eq!(status.database.state.as_str(), "unusable");
     let problem = status.database.reason.expect("a reason");
     assert!(problem.contains(&path), "{problem}");
@@ -40,7 +40,7 @@ fn assert_rejected_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<
     // The result is the same after a restart.
     n3.stop();
     n3.start();
-    n3.until("unusable database again", |status| status.standing.phase == Phase::DatabaseUnusable);
+    n3.until("unusable database again", |status| status.membership.phase == Phase::DatabaseUnusable);
     assert!(n3.read_file(&path) == damaged, "the file was modified");
 
     run_suggested_repair(n3, n1);
@@ -54,7 +54,7 @@ fn assert_rejected_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<
 
 /// Runs the repair commands from the status of the broken node verbatim.
 fn run_suggested_repair(broken: Node<'_>, member: Node<'_>) {
-    let next = broken.status().standing.next.expect("repair commands");
+    let next = broken.status().membership.next.expect("repair commands");
     let commands: Vec<&str> = next.split('`').skip(1).step_by(2).collect();
     let [evict, token, join] = commands[..] else { panic!("expected three commands: {next}") };
     let arguments = |command: &str| command.strip_prefix("steadfast ").expect("a CLI command").to_owned();
@@ -105,7 +105,7 @@ fn damaged_last_transaction_after_crash_is_replicated_again() {
     let path = follower.data_path("cluster.redb");
     follower.write_file(&path, flip_bits_in(follower.read_file(&path), MARK));
     follower.start();
-    if follower.status().standing.phase == Phase::DatabaseUnusable {
+    if follower.status().membership.phase == Phase::DatabaseUnusable {
         run_suggested_repair(follower, cluster.others(follower)[0]);
     }
     cluster.wait_until_settled(&nodes);
@@ -138,7 +138,7 @@ fn single_node_recovers_when_database_is_restored() {
     n1.start();
     n1.wait_for_event(DatabaseUnreadable::ENTRY);
     n1.write_file(&path, &whole);
-    n1.until("a member again, without a restart", |status| status.standing.phase == Phase::Member);
+    n1.until("a member again, without a restart", |status| status.membership.phase == Phase::Member);
     assert_eq!(n1.ok("export"), FILE);
 }
 
@@ -150,8 +150,8 @@ fn missing_database_is_not_replaced_by_empty_one() {
     n3.kill();
     std::fs::remove_file(n3.data_path("cluster.redb")).unwrap();
     n3.start();
-    let status = n3.until("unusable database", |status| status.standing.phase == Phase::DatabaseUnusable);
-    assert!(status.standing.text.contains("cluster.redb"), "{status:?}");
+    let status = n3.until("unusable database", |status| status.membership.phase == Phase::DatabaseUnusable);
+    assert!(status.membership.text.contains("cluster.redb"), "{status:?}");
     n3.wait_for_event(DatabaseUnreadable::ENTRY);
     run_suggested_repair(n3, n1);
     cluster.wait_until_settled(&cluster.all::<3>());
@@ -166,8 +166,8 @@ fn damaged_identity_is_reported_and_preserved() {
     let path = n2.data_path("identity.json");
     n2.write_file(&path, "{\"version\":1,");
     n2.start();
-    let status = n2.until("unusable database", |status| status.standing.phase == Phase::DatabaseUnusable);
-    assert!(status.standing.text.contains("identity.json is damaged"), "{status:?}");
+    let status = n2.until("unusable database", |status| status.membership.phase == Phase::DatabaseUnusable);
+    assert!(status.membership.text.contains("identity.json is damaged"), "{status:?}");
     assert!(n2.wait_for_event(NeitherJoinNorForm::ENTRY).text.contains("identity.json"));
     assert_eq!(n2.read_file(&path), b"{\"version\":1,");
     assert_eq!(n1.status().cluster.as_deref(), Some("shop"));

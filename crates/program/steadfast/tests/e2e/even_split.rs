@@ -59,7 +59,7 @@ fn quorum_is_forced_on_survivor_with_newest_log() {
     wait_until_online_in([n3, n4]);
     n4.run(force).refused(&["there is nothing to force"]);
     boot(n1);
-    n1.until("evicted", |status| status.standing.phase == Phase::Evicted);
+    n1.until("evicted", |status| status.membership.phase == Phase::Evicted);
 }
 
 #[test]

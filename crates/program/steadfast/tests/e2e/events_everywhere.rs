@@ -95,7 +95,7 @@ fn follow_shows_events_of_every_node_once() {
     n2.token("--node n8");
     n3.kill();
     n3.start();
-    n3.until("a member again", |status| status.standing.phase == Phase::Member);
+    n3.until("a member again", |status| status.membership.phase == Phase::Member);
     n3.token("--node n9");
     let tokens = |seen: &[EventRecord]| -> Vec<String> {
         let made = seen.iter().filter(|event| event.id == TokenCreated::ENTRY.id);

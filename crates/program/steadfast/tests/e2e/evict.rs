@@ -7,10 +7,10 @@ use events::{EvictedCertificateRefused, NodeEvicted, NotAMember};
 
 /// Asserts that the evicted node reports its eviction, responds to requests, and does not participate.
 fn assert_evicted(evicted: Node<'_>) {
-    let status = evicted.until("evicted", |status| status.standing.phase == Phase::Evicted);
+    let status = evicted.until("evicted", |status| status.membership.phase == Phase::Evicted);
     assert!(!status.quorum.has, "{status:?}");
-    assert!(status.standing.text.contains("evicted from cluster shop"), "{}", status.standing.text);
-    assert!(status.standing.next.is_some_and(|next| next.contains("steadfast join")));
+    assert!(status.membership.text.contains("evicted from cluster shop"), "{}", status.membership.text);
+    assert!(status.membership.next.is_some_and(|next| next.contains("steadfast join")));
     evicted.wait_for_event(NotAMember::ENTRY);
     evicted.run("token create").refused(&["evicted"]);
     evicted.run("export").refused(&["evicted"]);

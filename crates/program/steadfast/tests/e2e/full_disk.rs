@@ -121,8 +121,8 @@ fn read_only_database_is_not_reported_as_damaged_and_resumes() {
     n1.sh(&format!("mount --bind -o ro {file} {file}"));
     n1.start();
     let status =
-        n1.until("the database is unusable", |status| status.standing.phase == Phase::DatabaseUnusable);
-    let advice = status.standing.next.unwrap();
+        n1.until("the database is unusable", |status| status.membership.phase == Phase::DatabaseUnusable);
+    let advice = status.membership.next.unwrap();
     assert!(advice.contains("writable") && !advice.contains("evict"), "{advice}");
     n1.wait_for_event(DatabaseStopped::ENTRY);
 
@@ -140,7 +140,7 @@ fn stop_by_writing(cluster: &Cluster, at: Node<'_>, full: Node<'_>) {
         number += 1;
         // Writes fail briefly if the node with the full disk was the leader.
         drop(at.run(&format!("credential create one-{number}")));
-        full.status().standing.phase == Phase::DatabaseUnusable
+        full.status().membership.phase == Phase::DatabaseUnusable
     });
     assert!(cluster.nodes().all(|node| node.daemon().is_running()));
 }

@@ -26,10 +26,10 @@ fn assert_force_is_refused([alive, cut_off]: [Node<'_>; 2], evidence: &str) {
     for option in [String::new(), format!("--will-be-wiped {name}")] {
         cut_off.run(&format!("quorum force --lost {name} {option}")).refused(&[&is_alive, evidence]);
     }
-    let status =
-        cut_off.until("the other node is shown as alive", |status| status.standing.text.contains(&is_alive));
-    assert!(!status.quorum.has && status.standing.text.contains(evidence), "{status:?}");
-    assert!(status.standing.next.is_some_and(|next| next.contains("do not force quorum")));
+    let status = cut_off
+        .until("the other node is shown as alive", |status| status.membership.text.contains(&is_alive));
+    assert!(!status.quorum.has && status.membership.text.contains(evidence), "{status:?}");
+    assert!(status.membership.next.is_some_and(|next| next.contains("do not force quorum")));
     wait_online_on(alive, alive);
 }
 

@@ -33,7 +33,7 @@ fn fill_until_stopped(disk: &SmallDisk<'_>, full: Node<'_>, healthy: Node<'_>) {
     eventually("the full disk stops the database", || {
         number += 1;
         healthy.apply(&format!("{FILE}# {number} {}\n", "x".repeat(50_000))).ok();
-        full.status().standing.phase == Phase::DatabaseUnusable
+        full.status().membership.phase == Phase::DatabaseUnusable
     });
     healthy.apply(FILE).ok();
     assert_eq!(healthy.events_with_id(QuorumLost::ENTRY.id), []);

@@ -323,7 +323,7 @@ fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_fo
     // Downgrade the witness. The released binary must open the data that the current one stored.
     n3.stop();
     n3.start_witness_program(&released.program);
-    n3.until("the witness is a voter", |status| status.standing.text.contains("is a voter in"));
+    n3.until("the witness is a voter", |status| status.membership.text.contains("is a voter in"));
     fail_over(n2, n1);
     n2.start();
     wait_for_three_votes([n1, n2]);
@@ -347,7 +347,7 @@ fn assert_downgrade_is_refused(released: &Released, cluster: &Cluster, node: Nod
     node.start_program(&released.program);
     // Both its own database and the other members reject it, in either order.
     node.until("the node does not participate", |status| {
-        matches!(status.standing.phase, Phase::DatabaseUnusable | Phase::Incompatible)
+        matches!(status.membership.phase, Phase::DatabaseUnusable | Phase::Incompatible)
     });
     assert!(n1.status().quorum.has);
     upgrade(node);

@@ -89,7 +89,7 @@ fn isolated_leader_is_replaced_and_rejoins_without_lost_writes() {
     assert_ne!(new.name(), old.name());
     let file = "[cluster]\nname = \"shop\"\n# during the cut\n";
     others[0].apply(file).ok();
-    let alone = old.until("no quorum", |status| status.standing.phase == Phase::NoQuorum);
+    let alone = old.until("no quorum", |status| status.membership.phase == Phase::NoQuorum);
     assert!(alone.leader.is_none() && !alone.quorum.has, "{alone:?}");
     let own = alone.nodes.iter().find(|node| node.name == old.name()).unwrap();
     assert_eq!(own.state, NodeState::Isolated);
@@ -115,7 +115,7 @@ fn isolated_follower_rejoins_without_deposing_the_leader() {
     let (cut, stays) = (others[0], others[1]);
     let changes_before = leader_changes(leader);
     cluster.lab().isolate(cut.host()).unwrap();
-    cut.until("no quorum", |status| status.standing.phase == Phase::NoQuorum);
+    cut.until("no quorum", |status| status.membership.phase == Phase::NoQuorum);
     stays.apply("[cluster]\nname = \"shop\"\n# without it\n").ok();
     cluster.lab().heal().unwrap();
     assert_eq!(cluster.wait_until_settled(&nodes).name(), leader.name());

@@ -44,7 +44,7 @@ fn two_nodes_and_a_witness_find_each_other_at_new_addresses() {
     };
     start_all();
     n1.until("the advice", |status| {
-        status.standing.next.as_ref().is_some_and(|next| next.contains("node discover"))
+        status.membership.next.as_ref().is_some_and(|next| next.contains("node discover"))
     });
     let stderr = n1.run("node discover 10.99.0.101 10.99.1.102 10.99.0.103:7400").exited(0).stderr;
     assert!(stderr.contains("(n2): connected") && stderr.contains("(n3): connected"), "{stderr}");
@@ -70,7 +70,7 @@ fn five_nodes_that_exchange_their_addresses_are_found_from_one_node() {
     for node in nodes {
         node.start();
     }
-    nodes[0].until("no quorum", |status| status.standing.phase == api::Phase::NoQuorum);
+    nodes[0].until("no quorum", |status| status.membership.phase == api::Phase::NoQuorum);
     nodes[0].ok("node discover 10.99.0.1 10.99.0.3 10.99.0.4 10.99.0.5");
     wait_until_recorded(&cluster, &nodes, 5);
     nodes[3].apply(FILE).ok();

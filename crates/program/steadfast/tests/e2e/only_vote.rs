@@ -53,9 +53,10 @@ fn non_voter_waits_for_the_voter_after_a_power_cut() {
         node.host().kill().unwrap();
     }
     boot(n2);
-    let status = n2
-        .until("n2 waits", |status| status.standing.text.contains("waiting for n1, which is the only voter"));
-    assert!(status.standing.next.unwrap().contains("quorum force --lost n1"));
+    let status = n2.until("n2 waits", |status| {
+        status.membership.text.contains("waiting for n1, which is the only voter")
+    });
+    assert!(status.membership.next.unwrap().contains("quorum force --lost n1"));
     boot(n1);
     cluster.wait_until_settled(&[n1, n2]);
     assert_eq!(n2.ok("export"), FILE);

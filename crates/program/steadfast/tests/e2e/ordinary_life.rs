@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use test_support::Rng;
 
 /// Everything must run within this time after the last visible fault is removed.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -57,21 +58,6 @@ const OPERATIONS: [Operation; 12] = [
     Operation::OfflineAndOnline,
     Operation::Drain,
 ];
-
-/// A deterministic pseudo-random number generator.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from((self.0 >> 33) % u64::try_from(end).unwrap()).unwrap()
-    }
-
-    fn choose<T: Clone>(&mut self, all: impl IntoIterator<Item = T>) -> T {
-        let all: Vec<T> = all.into_iter().collect();
-        all[self.below(all.len())].clone()
-    }
-}
 
 /// The group that has a virtual IP.
 const ADDRESS_GROUP: &str = "web";
@@ -175,8 +161,8 @@ impl<'c> Scenario<'c> {
 
     /// Performs `operation`. Returns the groups that it is allowed to interrupt.
     fn perform(&mut self, operation: Operation, owners: &BTreeMap<String, String>) -> Groups {
-        let group = self.rng.choose(self.groups.keys().cloned().collect::<Vec<_>>());
-        let node = self.cluster.node(u8::try_from(self.rng.below(3) + 1).unwrap());
+        let group = self.rng.pick(&Vec::from_iter(self.groups.keys().cloned())).clone();
+        let node = self.cluster.node(u8::try_from(self.rng.index(3) + 1).unwrap());
         let of_node =
             || owners.iter().filter(|(_, owner)| *owner == node.name()).map(|(group, _)| group.clone());
         match operation {
@@ -323,7 +309,7 @@ fn run_scenario(cluster: &Cluster, seed: u64) -> Result<(), String> {
     scenario.wait_until_converged(RECOVERY_TIMEOUT)?;
     let mut left = OPERATIONS.to_vec();
     while !left.is_empty() {
-        let operation = left.swap_remove(scenario.rng.below(left.len()));
+        let operation = left.swap_remove(scenario.rng.index(left.len()));
         scenario
             .perform_and_check(operation, RECOVERY_TIMEOUT)
             .map_err(|what| format!("seed {seed}: {what}"))?;

@@ -19,7 +19,7 @@ fn without_quorum_reads_succeed_and_writes_fail_naming_the_missing_nodes() {
     assert_eq!((status.quorum.votes, status.quorum.needed, status.quorum.present), (3, 2, 1));
     assert_eq!(status.nodes[0].state, NodeState::Isolated);
     assert!(
-        status.standing.text.starts_with("no quorum: 1 of 3 votes present, 2 needed; n2 last seen "),
+        status.membership.text.starts_with("no quorum: 1 of 3 votes present, 2 needed; n2 last seen "),
         "{status:?}"
     );
     assert_eq!(n1.ok("export"), file);

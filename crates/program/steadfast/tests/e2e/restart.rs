@@ -88,7 +88,7 @@ fn kill_9_of_each_node_in_turn_loses_nothing_and_writes_continue() {
             // The other two nodes continue.
             acknowledged.wait_for_more();
             node.start();
-            node.until("a member again", |status| status.standing.phase == Phase::Member);
+            node.until("a member again", |status| status.membership.phase == Phase::Member);
             node.wait_for_event(UncleanStop::ENTRY);
         }
     });
@@ -140,8 +140,8 @@ fn node_without_peers_responds_reports_the_cause_and_keeps_retrying() {
     n1.start();
     let text = "no quorum: 1 of 3 votes present, 2 needed; n2 not seen since this daemon started, \
                 n3 not seen since this daemon started";
-    let status = n1.until("no quorum", |status| status.standing.text == text);
-    assert_eq!((status.standing.phase, status.cluster.as_deref()), (Phase::NoQuorum, Some(NAME)));
+    let status = n1.until("no quorum", |status| status.membership.text == text);
+    assert_eq!((status.membership.phase, status.cluster.as_deref()), (Phase::NoQuorum, Some(NAME)));
     assert_eq!(status.quorum.missing, ["n2", "n3"]);
     assert_eq!(status.nodes[0].state, NodeState::Isolated);
     assert_eq!(n1.ok("export"), before, "reads work without quorum");
@@ -153,7 +153,7 @@ fn node_without_peers_responds_reports_the_cause_and_keeps_retrying() {
     // The node regains quorum as soon as a peer returns.
     n3.power_on();
     n3.start();
-    n1.until("a member again", |status| status.standing.phase == Phase::Member);
+    n1.until("a member again", |status| status.membership.phase == Phase::Member);
     n1.wait_for_event(QuorumRegained::ENTRY);
     assert_eq!(n1.ok("export"), before);
 }
@@ -226,7 +226,7 @@ fn node_killed_during_join_becomes_a_member_or_its_token_stays_valid() {
         if n2.status().cluster.is_none() {
             n2.join_with(n1, &token).ok();
         }
-        n2.until("a full member", |status| status.standing.phase == api::Phase::Member);
+        n2.until("a full member", |status| status.membership.phase == api::Phase::Member);
         assert_eq!(n1.status().nodes.len(), 2);
         n2.apply("[cluster]\nname = \"shop\"\n# whole\n").ok();
     }

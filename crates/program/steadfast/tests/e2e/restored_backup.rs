@@ -70,8 +70,8 @@ fn node_from_an_old_snapshot_is_advised_to_join_again_and_the_advice_works() {
         n2.write_file(&n2.data_path(file), content);
     }
     n2.start();
-    let status = n2.until("it is rejected", |status| status.standing.phase == api::Phase::Duplicate);
-    let advice = status.standing.next.unwrap();
+    let status = n2.until("it is rejected", |status| status.membership.phase == api::Phase::Duplicate);
+    let advice = status.membership.next.unwrap();
     assert!(advice.contains("`steadfast node evict n2`") && advice.contains("`steadfast join"), "{advice}");
     let is_diagnosed = |node: Node<'_>| node.run("doctor").stdout.contains("SF-0037");
     eventually("the diagnosis on both sides", || is_diagnosed(n2) && is_diagnosed(n1));

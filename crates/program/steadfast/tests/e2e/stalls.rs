@@ -52,7 +52,7 @@ fn stalled_daemon_is_reported_down_and_resumes_as_a_member() {
     leader.apply("[cluster]\nname = \"shop\"\n# without it\n").ok();
     follower.daemon().thaw().unwrap();
     assert_eq!(cluster.wait_until_settled(&nodes).name(), leader.name(), "the leader must not be deposed");
-    assert_eq!(follower.status().standing.phase, Phase::Member);
+    assert_eq!(follower.status().membership.phase, Phase::Member);
 }
 
 #[test]

@@ -183,7 +183,7 @@ fn forced_quorum_retires_the_file_share_and_evicts_the_lost_node() {
     wait_online_on(n2, n2);
 
     boot(n1);
-    n1.until("n1 is evicted", |status| status.standing.phase == Phase::Evicted);
+    n1.until("n1 is evicted", |status| status.membership.phase == Phase::Evicted);
     wait_online_on(n2, n2);
     n1.join(n2);
     n1.run(&format!("quorum set {WITNESS_LOCATION}")).exited(0);

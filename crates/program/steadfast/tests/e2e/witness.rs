@@ -119,7 +119,7 @@ fn witness_stores_neither_the_configuration_nor_the_ca_key() {
     n1.apply(FILE).ok();
     // Wait until the change has been replicated.
     let revision = n1.status().revision;
-    n3.until("the witness is running", |status| status.standing.phase == Phase::Witness);
+    n3.until("the witness is running", |status| status.membership.phase == Phase::Witness);
     n2.until("n2 has the configuration", |status| status.revision >= revision);
     let find = |secret: &str| {
         let found = n3.host().command("grep").args(["-rlaF", "--", secret, "/steadfast"]).output().unwrap();
@@ -161,7 +161,7 @@ fn witness_tokens_and_the_limit_of_one_witness_are_enforced() {
     n3.run("group list").refused(&["n3 is a witness"]);
 
     n1.run("node evict n3").exited(0);
-    n3.until("n3 reports its eviction", |status| status.standing.text.contains("it was evicted"));
+    n3.until("n3 reports its eviction", |status| status.membership.text.contains("it was evicted"));
     n4.join_with(n1, &second).ok();
     let status = n1.until("n4 is a voter", |status| status.quorum.votes == 3 && status.quorum.has);
     assert!(status.quorum.witness.is_some_and(|witness| witness.starts_with("n4")));
@@ -234,8 +234,8 @@ fn only_voter_waits_for_confirmation_after_a_reboot() {
 
     boot(n1);
     let waits =
-        n1.until("n1 waits", |status| status.standing.text.contains("confirms that it was not replaced"));
-    assert!(waits.standing.next.is_some_and(|next| next.contains("steadfast quorum force --lost n2")));
+        n1.until("n1 waits", |status| status.membership.text.contains("confirms that it was not replaced"));
+    assert!(waits.membership.next.is_some_and(|next| next.contains("steadfast quorum force --lost n2")));
     n1.wait_for_event(events::ConfirmationAwaited::ENTRY);
     // A restart of the daemon does not end the wait.
     n1.kill();
@@ -256,7 +256,7 @@ fn forced_quorum_recovers_changes_from_the_witness_and_evicts_the_lost_node() {
     n2.host().kill().unwrap();
     n1.until("one vote", |status| status.quorum.votes == 1);
     n1.apply(FILE).ok();
-    n3.until("the witness has the change", |status| status.standing.text.contains("is on standby"));
+    n3.until("the witness has the change", |status| status.membership.text.contains("is on standby"));
     n1.host().kill().unwrap();
 
     boot(n2);
@@ -266,10 +266,10 @@ fn forced_quorum_recovers_changes_from_the_witness_and_evicts_the_lost_node() {
     assert_eq!(n2.ok("export"), FILE, "the change that only the witness had must survive");
     wait_online_on(n2, n2);
     n2.wait_for_event(events::QuorumForced::ENTRY);
-    assert!(n3.status().standing.text.contains("is not a member of any cluster"));
+    assert!(n3.status().membership.text.contains("is not a member of any cluster"));
 
     boot(n1);
-    n1.until("n1 is evicted", |status| status.standing.phase == Phase::Evicted);
+    n1.until("n1 is evicted", |status| status.membership.phase == Phase::Evicted);
     wait_online_on(n2, n2);
     n1.join(n2);
     n3.join_with(n2, &n2.token("--witness")).ok();

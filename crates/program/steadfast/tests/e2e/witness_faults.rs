@@ -118,7 +118,7 @@ fn witness_restored_from_a_backup_has_no_vote() {
     shell("rm -rf /steadfast/data /run/steadfast && mv /steadfast/backup /steadfast/data");
     n3.start_witness();
     n3.until("the witness is rejected", |status| {
-        status.standing.text.contains("its data directory is outdated")
+        status.membership.text.contains("its data directory is outdated")
     });
     n1.until("the witness counts as missing", |status| status.quorum.missing == ["n3"] && status.quorum.has);
 }
@@ -154,13 +154,13 @@ fn witness_with_a_full_disk_reports_it_and_votes_again_when_there_is_space() {
     disk.fill().unwrap();
     let mut file = FILE.to_owned();
     n1.until("the witness is missing before any write", |status| status.quorum.missing == ["n3"]);
-    n3.until("the witness reports the cause", |status| status.standing.text.contains("its disk is full"));
+    n3.until("the witness reports the cause", |status| status.membership.text.contains("its disk is full"));
     eventually("the witness database stops", || {
         file.push_str(&"# a comment that takes space\n".repeat(500));
         n1.apply(&file).ok();
-        n3.status().standing.text.contains("No space left")
+        n3.status().membership.text.contains("No space left")
     });
-    n3.until("the cause is still reported", |status| status.standing.text.contains("its disk is full and"));
+    n3.until("the cause is still reported", |status| status.membership.text.contains("its disk is full and"));
     disk.free().unwrap();
     n2.until("three votes again", |status| status.alarms.is_empty() && has_three_votes(status));
     n1.host().kill().unwrap();

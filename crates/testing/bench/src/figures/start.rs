@@ -57,7 +57,7 @@ async fn watch(client: &Client, begun: Instant) -> Result<(Duration, Duration), 
             if status.quorum.has {
                 return Ok((answered, now));
             }
-            last = status.standing.text;
+            last = status.membership.text;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -106,7 +106,7 @@ pub(crate) fn find_problem(topology: Topology, statuses: &BTreeMap<HostId, Statu
 
 fn problem_in(status: &Status) -> Option<String> {
     if !status.is_quorate() {
-        return Some(format!("the phase {}", status.standing.phase));
+        return Some(format!("the phase {}", status.membership.phase));
     }
     if status.quorum.present != MEMBERS.len() {
         return Some(format!("{} of {} votes", status.quorum.present, MEMBERS.len()));

@@ -81,11 +81,8 @@ fn is_rejected(dir: &TempDir, bytes: &[u8], allowed: &BTreeSet<&str>, what: &str
 
 /// Returns a fixed pseudo-random sequence, so that failures are reproducible.
 fn pseudo_random_numbers() -> impl Iterator<Item = u64> {
-    let mut state = 0x5eed_u64;
-    std::iter::repeat_with(move || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        state >> 16
-    })
+    let mut rng = test_support::Rng(0x5eed);
+    std::iter::repeat_with(move || rng.next_u64())
 }
 
 fn flip_bit(bytes: &[u8], bit: u64) -> Vec<u8> {

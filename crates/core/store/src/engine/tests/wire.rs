@@ -67,14 +67,7 @@ impl Golden {
     fn check(self, name: &str) {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
         let text = serde_json::to_string_pretty(&self.0).unwrap() + "\n";
-        if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            std::fs::write(&path, &text).unwrap();
-        }
-        assert_eq!(
-            std::fs::read_to_string(&path).unwrap(),
-            text,
-            "{name}: can the version before read this?"
-        );
+        test_support::golden::assert_current(path, &text);
     }
 }
 

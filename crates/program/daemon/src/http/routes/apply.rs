@@ -4,9 +4,9 @@ pub(in crate::http) mod addresses;
 pub(super) mod drills;
 pub(in crate::http) mod validation;
 
-use crate::http::ApiState;
 use crate::http::caller::Administrator;
 use crate::http::problem::ApiError;
+use crate::http::state::ConfigState;
 use api::{ApplyRequest, ApplyResponse, Diagnostic, Export, Problem, ProblemKind};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub async fn apply(
-    State(api): State<ApiState>,
+    State(api): State<ConfigState>,
     Administrator(actor): Administrator,
     Body(request): Body<ApplyRequest>,
 ) -> ApiResult<ApplyResponse> {
@@ -43,7 +43,7 @@ pub(super) enum Scrutiny {
 }
 
 async fn test_change(
-    api: &ApiState,
+    api: &ConfigState,
     (next, before): (&ClusterState, &Arc<ClusterSpec>),
     text: &str,
     scrutiny: Scrutiny,
@@ -59,7 +59,7 @@ async fn test_change(
 }
 
 pub(super) async fn apply_text(
-    api: ApiState,
+    api: ConfigState,
     actor: Actor,
     request: ApplyRequest,
     scrutiny: Scrutiny,
@@ -319,7 +319,7 @@ async fn summarize_forecast(
 
 /// Serves [`apply`]. The response lists every group, and is encoded while the nodes load the new configuration.
 pub(super) async fn serve_apply(
-    api: State<ApiState>,
+    api: State<ConfigState>,
     caller: Administrator,
     request: Body<ApplyRequest>,
 ) -> Result<EncodedJson<ApplyResponse>, ApiError> {

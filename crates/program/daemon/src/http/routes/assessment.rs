@@ -103,7 +103,7 @@ pub async fn diagnose(
                 .map(|member| format!("could not retrieve the {what} of {}: {}", member.node, member.reason)),
         );
     }
-    let inputs = Some(leader_inputs(&api).await);
+    let inputs = Some(leader_inputs(&*api).await);
     let responses =
         Responses { events: Some(events), events_begin: None, components: Some(components), inputs };
     let report = move || {

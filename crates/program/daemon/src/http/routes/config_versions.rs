@@ -116,7 +116,7 @@ pub async fn roll_back(
         ApplyRequest { text: version_text(&state, version).await?, dry_run, if_revision, skip_validation };
     // A rollback is a repair, and must not wait for a drill.
     let scrutiny = if skip_validation { apply::Scrutiny::None } else { apply::Scrutiny::Validation };
-    apply::apply_text(api, administrator.0, request, scrutiny).await.map_err(|mut error| {
+    apply::apply_text((&api).into(), administrator.0, request, scrutiny).await.map_err(|mut error| {
         for next in error.0.next.iter_mut().filter(|next| *next == apply::validation::NEXT_STEP) {
             "restore another version, or repeat the command with --skip-validation".clone_into(next);
         }

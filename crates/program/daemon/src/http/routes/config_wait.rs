@@ -6,7 +6,8 @@
 use super::apply;
 use super::config_versions::{current_version, state_with_history, version_text};
 use crate::http::caller::{Administrator, Peer};
-use crate::http::{ApiState, compute, peer_endpoints};
+use crate::http::state::ConfigState;
+use crate::http::{compute, peer_endpoints};
 use api::{
     ApplyRequest, ChangeResult, ChangeState, GroupProgress, Problem, ProblemKind, RollbackResult, WaitRequest,
 };
@@ -39,7 +40,7 @@ const ROLLBACK_ATTEMPTS: u32 = 5;
 const ROLLBACK_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub async fn wait_for_change(
-    State(api): State<ApiState>,
+    State(api): State<ConfigState>,
     Administrator(actor): Administrator,
     Body(request): Body<WaitRequest>,
 ) -> ApiResult<ChangeResult> {
@@ -68,7 +69,7 @@ pub async fn wait_for_change(
 
 /// Waits for the version that was current at `revision`.
 async fn watch_change(
-    api: &ApiState,
+    api: &ConfigState,
     revision: Revision,
     timeout: Duration,
 ) -> Result<ChangeResult, Problem> {
@@ -139,7 +140,7 @@ fn progress_to_api(Progress { group, stage, reason }: Progress) -> GroupProgress
     GroupProgress { group: group.to_string(), state: stage_to_api(stage), reason }
 }
 
-async fn query_progress(api: &ApiState, query: &ProgressQuery) -> Vec<Progress> {
+async fn query_progress(api: &ConfigState, query: &ProgressQuery) -> Vec<Progress> {
     let node = &api.node;
     let response = match node.quorum().leader {
         None => Err("the cluster has no leader".to_owned()),
@@ -156,7 +157,7 @@ async fn query_progress(api: &ApiState, query: &ProgressQuery) -> Vec<Progress> 
 
 /// Reports the progress of a change to another node.
 pub(super) async fn handle_progress_query(
-    State(api): State<ApiState>,
+    State(api): State<ConfigState>,
     _: Peer,
     Body(query): Body<ProgressQuery>,
 ) -> ApiResult<Vec<Progress>> {
@@ -164,7 +165,7 @@ pub(super) async fn handle_progress_query(
 }
 
 /// Plans again, because the leader's latest plan may be older than the change or the reports.
-async fn evaluate_locally(api: &ApiState, query: ProgressQuery) -> Result<Vec<Progress>, Problem> {
+async fn evaluate_locally(api: &ConfigState, query: ProgressQuery) -> Result<Vec<Progress>, Problem> {
     let (reports, _) = api.leading.runtime_reports();
     let state = api.node.state();
     let reports = reports.with_configured_names(&state);
@@ -177,7 +178,7 @@ async fn evaluate_locally(api: &ApiState, query: ProgressQuery) -> Result<Vec<Pr
 
 /// Applies the version before the failed one, and waits for it.
 async fn restore_previous(
-    api: &ApiState,
+    api: &ConfigState,
     actor: &Actor,
     failed: &ChangeResult,
     previous: u64,
@@ -207,7 +208,7 @@ async fn restore_previous(
 }
 
 async fn apply_previous(
-    api: &ApiState,
+    api: &ConfigState,
     actor: &Actor,
     failed: u64,
     previous: u64,

@@ -43,9 +43,10 @@ pub async fn fence_node(
     let next = "steadfast explain GROUP; end its maintenance mode, or: steadfast group offline GROUP";
     require_successors(&api, &target).await.map_err(|problem| problem.next(next))?;
     fence.start(&api.fence_tests, actor.clone()).await?;
+    let tests = api.fence_tests.clone();
     let finished = scheduling::spawn(async move {
         let _guard = guard;
-        fence.finish(&api.fence_tests, actor, Duration::from_secs(timeout_s)).await
+        fence.finish(&tests, actor, Duration::from_secs(timeout_s)).await
     });
     Ok(Json(finished.await.map_err(|error| internal("the fencing task failed", &error))??))
 }

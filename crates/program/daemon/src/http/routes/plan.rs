@@ -1,6 +1,7 @@
 //! Routes for the current plan, the planner input and the plan history.
 
 use crate::http::caller::{Viewer, role_of};
+use crate::http::state::PlanSources;
 use crate::http::{ApiState, peer_endpoints};
 use api::{
     PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery, Problem, ProblemKind,
@@ -128,7 +129,8 @@ pub(super) fn recorded_inputs(api: &ApiState, seq: u64) -> Result<PlanInputs, Pr
 }
 
 /// Returns this node's current planner input.
-pub(crate) fn own_inputs(api: &ApiState) -> PlanInputs {
+pub(crate) fn own_inputs(sources: impl Into<PlanSources>) -> PlanInputs {
+    let api = sources.into();
     let (state, view) = node_runtime::forecast::inputs_for_hypotheses(&api.forecaster);
     let gaps = view.conditions.quorum_gaps_ms.iter().map(|(lost, ms)| quorum_gap_remark(lost, *ms));
     let remarks = api.fences.sharing_power().iter().map(shared_power_remark).chain(gaps).collect();
@@ -159,7 +161,8 @@ fn shared_power_remark(node: &NodeName) -> String {
 }
 
 /// Returns the leader's current planner input, or this node's if no leader responds.
-pub(crate) async fn leader_inputs(api: &ApiState) -> PlanInputs {
+pub(crate) async fn leader_inputs(sources: impl Into<PlanSources>) -> PlanInputs {
+    let api = sources.into();
     match api.node.call_leader(peer_endpoints::PLAN_INPUTS, &PlanInputsQuery::default(), PEER_TIMEOUT).await {
         Some(Ok(inputs)) => return inputs,
         Some(Err(error)) => tracing::info!(%error, "could not retrieve the planner input from the leader"),

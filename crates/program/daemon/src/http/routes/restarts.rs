@@ -158,11 +158,11 @@ async fn restart_here(api: &ApiState) -> Result<(), Problem> {
         conflict(format!("cannot restart {} because its new program failed to run: {why}", api.node.name()))
     })?;
     api.shutdown.is_leaving.store(true, Ordering::Relaxed);
-    let api = api.clone();
+    let shutdown = api.shutdown.clone();
     scheduling::spawn(async move {
         // Allow time for the response to be sent.
         tokio::time::sleep(Duration::from_millis(200)).await;
-        api.shutdown.restart_requested.notify_one();
+        shutdown.restart_requested.notify_one();
     });
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The clocks of a machine, and a deterministic random number generator.
+//! The clocks of a machine.
 
 use execution::Clock as Read;
 use model::{Moment, Timestamp};
@@ -58,34 +58,5 @@ impl Clock {
     /// Steps the wall clock.
     pub(crate) fn jump(&mut self, by_ms: i64) {
         self.offset_ms += by_ms;
-    }
-}
-
-/// A seeded pseudorandom number generator (splitmix64).
-#[derive(Debug, Clone)]
-pub(crate) struct Rng(pub(crate) u64);
-
-impl Rng {
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// Returns a number in `min..end`.
-    pub(crate) fn within(&mut self, min: u64, end: u64) -> u64 {
-        min + self.next() % (end - min)
-    }
-
-    /// Returns an index in `0..count`.
-    pub(crate) fn index(&mut self, count: usize) -> usize {
-        usize::try_from(self.within(0, count as u64)).unwrap()
-    }
-
-    /// Returns `true` with a probability of `per_mille` / 1000.
-    pub(crate) fn per_mille(&mut self, per_mille: u64) -> bool {
-        self.next() % 1_000 < per_mille
     }
 }

@@ -385,8 +385,8 @@ impl World {
 
     pub(crate) fn proposal(&mut self, node: usize, command: Command, at: model::Timestamp) -> Arc<Proposal> {
         let mut request = [0; 16];
-        request[..8].copy_from_slice(&self.rng.next().to_be_bytes());
-        request[8..].copy_from_slice(&self.rng.next().to_be_bytes());
+        request[..8].copy_from_slice(&self.rng.next_u64().to_be_bytes());
+        request[8..].copy_from_slice(&self.rng.next_u64().to_be_bytes());
         let actor = Actor::Node(format!("n{}", node + 1).parse().unwrap());
         Arc::new(Proposal { request: RequestId(request), at, actor, command })
     }

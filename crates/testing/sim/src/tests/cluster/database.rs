@@ -193,7 +193,7 @@ async fn start(handle: &Handle, node: usize) -> Option<(SimEngine, Power)> {
             Ok(engine) => {
                 let world = handle.get()?;
                 let mut world = world.lock();
-                engine.enable_keepalives(*blake3::hash(&world.rng.next().to_be_bytes()).as_bytes());
+                engine.enable_keepalives(*blake3::hash(&world.rng.next_u64().to_be_bytes()).as_bytes());
                 world.daemons[node].engine = Some(engine.clone());
                 world.on_database_opened(node);
                 return Some((engine, power));

@@ -11,7 +11,6 @@
 //! A detached disk is never reattached, because the product does not cover that case: in the meantime the disk counts
 //! as local to another node, where a program that could not be stopped may still write to it.
 
-use crate::tests::cluster::clock::Rng;
 use crate::tests::cluster::specification::id;
 use crate::tests::cluster::watchdog::{GRANULARITY, TIMEOUT};
 use crate::tests::cluster::world::{Parameters, World};
@@ -19,6 +18,7 @@ use model::Moment;
 use model::stored::{ClusterState, Command, GateKind, NodeCapabilities, StorageReach, WatchdogRecord};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use test_support::Rng;
 
 /// The interval at which a node scans its storage, as in the daemon.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);

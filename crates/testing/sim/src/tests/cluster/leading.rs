@@ -327,7 +327,7 @@ impl World {
         let command = match Request::from(dispatch) {
             Request::Write(command) => *command,
             Request::Order(owner, order) => {
-                let (number, leading) = (self.rng.next(), &mut self.daemons[node].leading);
+                let (number, leading) = (self.rng.next_u64(), &mut self.daemons[node].leading);
                 leading.reachability.record_order_sent(owner);
                 leading.in_flight.insert(InFlight::Order(number), (now.plus(ORDER_TIMEOUT), key));
                 return self.send(node, index(owner), Message::Order { order, number });

@@ -2,7 +2,7 @@
 //! a power loss.
 
 use crate::disk::{SimDisk, SyncMode};
-use crate::tests::cluster::clock::{Clock, Rng};
+use crate::tests::cluster::clock::Clock;
 use crate::tests::cluster::equipment::Equipment;
 use crate::tests::cluster::monitor::Monitor;
 use crate::tests::cluster::world::World;
@@ -13,6 +13,7 @@ use resource_api::ResourceId;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use store::engine::create_backend;
+use test_support::Rng;
 
 /// The maximum clock drift in parts per million, which is NTP's maximum slew rate.
 const DRIFT_PPM: u64 = 500;

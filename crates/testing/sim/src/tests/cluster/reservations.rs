@@ -145,7 +145,7 @@ impl World {
         if self.san.is_none() || *id != resource_id("disk") || verb == Verb::Probe {
             return false;
         }
-        let (token, is_mounted) = (self.rng.next(), self.runs(node, "disk"));
+        let (token, is_mounted) = (self.rng.next_u64(), self.runs(node, "disk"));
         let deadline_us = self.now_us + u64::try_from(timeout.as_micros()).unwrap();
         let own = &mut self.san().initiators[node];
         let is_reserved = own.step == Step::Mount && own.start.is_some_and(|(started, _)| started == call);
@@ -228,7 +228,7 @@ impl World {
 
     /// Begins to register a returning path, or else restores the fence if the record lacks it.
     fn check_mounted_disk(&mut self, node: usize, view: &ReservationView, has_new_path: bool) -> Step {
-        let token = self.rng.next();
+        let token = self.rng.next_u64();
         if has_new_path && self.san().behavior == DiskResource::RegistersWithoutWithdrawal {
             return Step::Register;
         }

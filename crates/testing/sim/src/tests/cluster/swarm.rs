@@ -54,6 +54,7 @@ use crate::tests::cluster::oracle::Oracle;
 use crate::tests::cluster::world::{Event, Parameters, Scope, Shared, World, simulate};
 use asset::Asset;
 use config::Config;
+use features::Choices as _;
 use features::Features;
 use futures::FutureExt as _;
 use futures::channel::mpsc::UnboundedReceiver;
@@ -189,7 +190,7 @@ impl World {
             SwarmEvent::Disturbance => {
                 self.schedule_disturbance();
                 let members: Vec<usize> = self.current_members().collect();
-                self.rng.pick(&members).inspect(|node| self.disturb(*node));
+                self.rng.choose(&members).inspect(|node| self.disturb(*node));
             }
             SwarmEvent::Overlap => self.disturb_operation(node),
             SwarmEvent::HealNetwork => {
@@ -314,7 +315,7 @@ async fn run_phases(world: &Shared, wakeups: &mut UnboundedReceiver<()>) -> Opti
 
 fn run(seed: u64) -> Report {
     simulate(seed, async move {
-        let features = Features::generate(&mut crate::tests::cluster::clock::Rng(!seed));
+        let features = Features::generate(&mut test_support::Rng(!seed));
         let kind = Parameters { nodes: 0, profile: features.profile, ..Parameters::with_default_gate(seed) };
         let (world, mut wakeups) = World::create(seed, kind, Mutation::None);
         world.lock().begin_swarm(features);

@@ -1,7 +1,6 @@
 //! The state of a simulated cluster, and its event queue ordered by true time.
 
 use crate::runtime;
-use crate::tests::cluster::clock::Rng;
 use crate::tests::cluster::daemon::Daemon;
 use crate::tests::cluster::database::{form_cluster, sleep_us};
 use crate::tests::cluster::equipment::Equipment;
@@ -30,6 +29,7 @@ use resource_api::{Outcome, ResourceId};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, MutexGuard, Weak};
+use test_support::Rng;
 
 /// The duration of the fault phase. No faults are injected after it.
 const FAULT_PHASE_US: u64 = 20_000_000;

@@ -2,7 +2,8 @@
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
-use crate::http::{ApiState, peer_endpoints};
+use crate::http::peer_endpoints;
+use crate::http::state::ConfigState;
 use api::Problem;
 use api_server::problem::ApiResult;
 use axum::Json;
@@ -29,7 +30,7 @@ pub(in crate::http) type AddressUses = BTreeMap<IpAddr, AddressUse>;
 /// current configuration are not checked, because the cluster itself assigns them. Before protocol 4, only this node
 /// is checked.
 pub(super) async fn check_new_addresses(
-    api: &ApiState,
+    api: &ConfigState,
     state: &ClusterState,
     spec: &ClusterSpec,
     request: &api::ApplyRequest,
@@ -70,7 +71,7 @@ pub(super) async fn check_new_addresses(
     run_off_thread(move || declaration::locate_findings(&text, findings)).await
 }
 
-async fn query_uses(api: &ApiState, id: NodeId) -> (String, Result<AddressUses, String>) {
+async fn query_uses(api: &ConfigState, id: NodeId) -> (String, Result<AddressUses, String>) {
     let node = &api.node;
     let uses = match node.id() == Some(id) {
         true => find_uses(&api.running).await.map_err(|error| error.to_string()),

@@ -2,7 +2,8 @@
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
-use crate::http::{ApiState, peer_endpoints};
+use crate::http::peer_endpoints;
+use crate::http::state::ConfigState;
 use api::Problem;
 use api_server::body::Body;
 use axum::Json;
@@ -29,7 +30,7 @@ const PEER_MARGIN: Duration = Duration::from_secs(2);
 /// Returns an error for each resource that passes its drill with the current definition, but not with the new one.
 /// `state` is the database after the change, and `before` the previous configuration under the new names.
 pub(super) async fn drill_change(
-    api: &ApiState,
+    api: &ConfigState,
     state: &ClusterState,
     before: &Arc<ClusterSpec>,
     text: &str,
@@ -74,7 +75,7 @@ fn select_node(node: &LocalMember, state: &ClusterState, group: &GroupSpec) -> O
     if group.local_database().is_some() { state.nodes.keys().copied().find(is_standby) } else { Some(owner) }
 }
 
-async fn drill_on(api: &ApiState, id: NodeId, groups: &[EditedGroup]) -> Vec<ResourceFinding> {
+async fn drill_on(api: &ConfigState, id: NodeId, groups: &[EditedGroup]) -> Vec<ResourceFinding> {
     let node = &api.node;
     let verdicts = match node.id() == Some(id) {
         true => Ok(drill_edits(&api.drills, groups).await),

@@ -5,7 +5,8 @@
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
-use crate::http::{ApiState, peer_endpoints};
+use crate::http::peer_endpoints;
+use crate::http::state::ConfigState;
 use api::Problem;
 use api_server::body::Body;
 use axum::Json;
@@ -57,7 +58,7 @@ pub(in crate::http) enum Validation {
 /// Returns an error or warning for each changed resource that a node that runs it does not accept. `state` is the
 /// database after the change, and `before` the previous configuration under the new names.
 pub(super) async fn validate_change(
-    api: &ApiState,
+    api: &ConfigState,
     state: &ClusterState,
     before: &Arc<ClusterSpec>,
     text: &str,
@@ -101,7 +102,7 @@ fn stopped_warning(candidate: &Candidate, is_cluster_stopped: bool) -> ResourceF
 }
 
 async fn validate_on(
-    api: &ApiState,
+    api: &ConfigState,
     state: &ClusterState,
     owner: NodeId,
     candidates: &[&Candidate],
@@ -148,14 +149,14 @@ fn to_finding(candidate: &Candidate, owner: &str, result: Validation) -> Option<
 
 /// Validates resources for another node. The results are in the order of the request.
 pub(in crate::http) async fn handle_validation(
-    State(api): State<ApiState>,
+    State(api): State<ConfigState>,
     _: Peer,
     Body(request): Body<ValidationRequest>,
 ) -> Json<Vec<Validation>> {
     Json(validate_locally(&api, request).await)
 }
 
-async fn validate_locally(api: &ApiState, request: ValidationRequest) -> Vec<Validation> {
+async fn validate_locally(api: &ConfigState, request: ValidationRequest) -> Vec<Validation> {
     let (deadline, report) = (Instant::now() + NODE_TIMEOUT, api.running.report(0));
     let validations = request.resources.into_iter().map(|(id, spec)| {
         let reported =
@@ -170,7 +171,7 @@ async fn validate_locally(api: &ApiState, request: ValidationRequest) -> Vec<Val
 }
 
 async fn validate_resource(
-    api: &ApiState,
+    api: &ConfigState,
     id: &ResourceId,
     spec: &ResourceSpec,
     deadline: Instant,

@@ -7,6 +7,7 @@ use super::asset::Kind;
 use super::config::Config;
 use super::data::Consent;
 use super::edits::{Edit, Editor};
+use super::features::Choices as _;
 use super::statistics::{Situation, Statistics, counted_enum};
 use crate::tests::cluster::daemon::incarnation_id;
 use crate::tests::cluster::specification::{group_name, id};
@@ -55,7 +56,7 @@ impl World {
     fn pick_admin_node(&mut self) -> Option<usize> {
         let responds = |node: &usize| self.is_daemon_awake(*node) && self.config_of(*node).is_some();
         let nodes: Vec<usize> = self.current_nodes().filter(responds).collect();
-        self.rng.pick(&nodes)
+        self.rng.choose(&nodes)
     }
 
     /// Submits a command. If it succeeds, `counts` is added to the statistics.
@@ -134,7 +135,7 @@ impl World {
     }
 
     pub(super) fn take_random_action(&mut self) -> Option<()> {
-        let (node, action) = (self.pick_admin_node()?, self.rng.pick(&self.swarm.features.actions)?);
+        let (node, action) = (self.pick_admin_node()?, self.rng.choose(&self.swarm.features.actions)?);
         match action {
             Action::EvictAndJoin | Action::ForceQuorum | Action::RestoreBackup => {
                 return self.begin_procedure(node, action);
@@ -148,7 +149,7 @@ impl World {
                     (self.config_of(node)?.clone(), self.rng.index(self.swarm.features.hosts));
                 let may_promote = |kind| action != Action::AcceptDataLoss || kind == Kind::Replicated;
                 let assets: Vec<_> = config.assets().filter(|asset| may_promote(asset.kind)).collect();
-                let group = config.group_of(self.rng.pick(&assets)?)?;
+                let group = config.group_of(self.rng.choose(&assets)?)?;
                 return self.submit_action(node, action, group.name, host);
             }
         }

@@ -2,9 +2,10 @@
 
 use super::asset::{Asset, Kind};
 use super::config::{Config, GROUP_NAMES, Group, Name, RESOURCE_NAMES, Resource};
+use super::features::Choices as _;
 use super::features::Features;
 use super::statistics::counted_enum;
-use crate::tests::cluster::clock::Rng;
+use test_support::Rng;
 
 /// The number of attempts to find an edit that yields a valid configuration.
 const ATTEMPTS: usize = 12;
@@ -93,7 +94,7 @@ impl Editor<'_> {
         }
         let count = self.rng.one_of([1, 1, 2, 3]);
         for _ in 0..ATTEMPTS {
-            let edit = self.rng.pick(allowed)?;
+            let edit = self.rng.choose(allowed)?;
             // After another rename, the key would name a group or resource that the cluster has never seen.
             let conflicts =
                 |other: &Edit| other.is_rename() && edit.is_rename() && (other.sets_key() || edit.sets_key());
@@ -157,10 +158,10 @@ impl Editor<'_> {
             Edit::RemoveResource => drop(config.groups[group].resources.remove(index)),
             Edit::RemoveGroup => config.groups[group].resources.clear(),
             Edit::RestoreGroup => {
-                let earlier = self.rng.pick(self.history)?;
+                let earlier = self.rng.choose(self.history)?;
                 config
                     .groups
-                    .push(self.rng.pick(&earlier.groups).filter(|old| config.group(old.name).is_none())?);
+                    .push(self.rng.choose(&earlier.groups).filter(|old| config.group(old.name).is_none())?);
             }
             Edit::Rollback => {
                 let steps = self.rng.one_of([2, 2, 3, 4]);
@@ -198,7 +199,7 @@ impl Editor<'_> {
         let resources = &mut config.groups[group].resources;
         let old = resources[index].name;
         let new = match edit {
-            Edit::SwapResourceNames | Edit::SwapResourceNamesWithKeys => self.rng.pick(resources)?.name,
+            Edit::SwapResourceNames | Edit::SwapResourceNamesWithKeys => self.rng.choose(resources)?.name,
             _ => self.unused_name(&RESOURCE_NAMES, |name| resources.iter().any(|it| it.name == name))?,
         };
         swap_names(resources.iter_mut().map(|resource| &mut resource.name), old, new);
@@ -224,11 +225,11 @@ impl Editor<'_> {
     }
 
     fn unused_name(&mut self, names: &[Name], is_used: impl Fn(Name) -> bool) -> Option<Name> {
-        self.rng.pick(&names.iter().copied().filter(|name| !is_used(name)).collect::<Vec<_>>())
+        self.rng.choose(&names.iter().copied().filter(|name| !is_used(name)).collect::<Vec<_>>())
     }
 
     fn unused_asset(&mut self, config: &Config, kind: Kind) -> Option<Asset> {
-        self.rng.pick(&kind.assets().filter(|asset| config.group_of(*asset).is_none()).collect::<Vec<_>>())
+        self.rng.choose(&kind.assets().filter(|asset| config.group_of(*asset).is_none()).collect::<Vec<_>>())
     }
 
     fn preferred_host(&mut self) -> Option<usize> {
@@ -239,7 +240,7 @@ impl Editor<'_> {
         // Only the first group can be the root of a chain that includes all groups.
         let prefers_clone = config.groups.is_empty() && self.rng.per_mille(self.features.chain_per_mille);
         let clone = self.features.kinds.iter().copied().find(|kind| prefers_clone && kind.is_clone());
-        let kind = clone.or_else(|| self.rng.pick(&self.features.kinds))?;
+        let kind = clone.or_else(|| self.rng.choose(&self.features.kinds))?;
         let (name, asset) = (self.rng.one_of(RESOURCE_NAMES), self.unused_asset(config, kind)?);
         Some(Resource { name, renamed_from: None, asset, is_variant: false })
     }

@@ -2,6 +2,7 @@
 
 use super::SwarmEvent;
 use super::asset::Kind;
+use super::features::Choices as _;
 use super::statistics::counted_enum;
 use crate::tests::cluster::world::{Event, Scope, World};
 
@@ -68,14 +69,14 @@ impl World {
             self.submit_random_edit();
         } else if draw >= faults {
             self.take_random_action();
-        } else if let Some(fault) = self.rng.pick(&self.swarm.features.faults) {
+        } else if let Some(fault) = self.rng.choose(&self.swarm.features.faults) {
             self.inject_and_count(node, fault);
         }
     }
 
     /// Disturbs a slow operation on `node`.
     pub(super) fn disturb_operation(&mut self, node: usize) {
-        match self.rng.pick(&self.swarm.features.overlap_faults).filter(|_| self.rng.per_mille(400)) {
+        match self.rng.choose(&self.swarm.features.overlap_faults).filter(|_| self.rng.per_mille(400)) {
             Some(fault) => self.inject_and_count(node, fault),
             None => self.disturb(node),
         }
@@ -163,7 +164,7 @@ impl World {
         let present = self.swarm.nodes[node].kernel.activations.iter();
         let targets = present.filter(|it| !is_permanent || may_break(it.asset.kind));
         let (id, asset) =
-            self.rng.pick(&targets.map(|it| (it.started_by.clone(), it.asset)).collect::<Vec<_>>())?;
+            self.rng.choose(&targets.map(|it| (it.started_by.clone(), it.asset)).collect::<Vec<_>>())?;
         if is_permanent {
             self.swarm.broken = Some((self.swarm.nodes[node].host, asset));
         }

@@ -7,8 +7,8 @@ use super::admin::Action;
 use super::asset::Kind;
 use super::edits::Edit;
 use super::faults::Fault;
-use crate::tests::cluster::clock::Rng;
 use model::desired::Profile;
+use test_support::Rng;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Features {
@@ -47,21 +47,27 @@ pub(super) struct Features {
     pub(super) restart_delay_max_us: u64,
 }
 
-impl Rng {
-    pub(super) fn pick<T: Clone>(&mut self, items: &[T]) -> Option<T> {
-        (!items.is_empty()).then(|| items[self.index(items.len())].clone())
-    }
-
-    pub(super) fn one_of<T: Copy, const N: usize>(&mut self, items: [T; N]) -> T {
-        items[self.index(N)]
-    }
+/// The random choices of the swarm.
+pub(super) trait Choices {
+    /// Returns `None` if there are no items.
+    fn choose<T: Clone>(&mut self, items: &[T]) -> Option<T>;
 
     /// Returns a random profile. The cost of a run is proportional to its number of heartbeats, so `fast` is rare.
-    pub(super) fn profile(&mut self) -> Profile {
+    fn profile(&mut self) -> Profile;
+
+    /// Returns a nonempty random subset, with each element one to three times.
+    fn weighted_subset<T: Copy>(&mut self, all: &[T], per_mille: u64) -> Vec<T>;
+}
+
+impl Choices for Rng {
+    fn choose<T: Clone>(&mut self, items: &[T]) -> Option<T> {
+        (!items.is_empty()).then(|| self.pick(items).clone())
+    }
+
+    fn profile(&mut self) -> Profile {
         if self.per_mille(40) { Profile::Fast } else { self.one_of([Profile::Default, Profile::Patient]) }
     }
 
-    /// Returns a nonempty random subset, with each element one to three times.
     fn weighted_subset<T: Copy>(&mut self, all: &[T], per_mille: u64) -> Vec<T> {
         let mut subset = vec![all[self.index(all.len())]];
         for item in all {

@@ -54,7 +54,7 @@ impl World {
     /// Boots a host with an empty cluster database. The host after the last node is the witness.
     fn add_machine(&mut self, host: usize) -> usize {
         let (node, features) = (self.machines.len(), &self.swarm.features);
-        let disk_rng = SharedRng::new(self.rng.next());
+        let disk_rng = SharedRng::new(self.rng.next_u64());
         let mut machine = Machine::new(&mut self.rng, &disk_rng, node, &self.spec);
         machine.is_witness = host == features.hosts;
         let disk = features.kinds.contains(&Kind::Volume).then_some(SharedStorage::Disk);

@@ -172,7 +172,7 @@ impl World {
         if previous.is_some_and(|(_, sent_us)| self.now_us < sent_us + REQUEST_RETRY_US) {
             return;
         }
-        let token = previous.map_or_else(|| self.rng.next() | 1, |(request, _)| request.token);
+        let token = previous.map_or_else(|| self.rng.next_u64() | 1, |(request, _)| request.token);
         let request = ReplicaRequest { if_version, token, change };
         context.state.sync.record_request(token);
         context.state.request = Some((request.clone(), self.now_us));
@@ -184,7 +184,7 @@ impl World {
         let may_initialize = record.identity.is_none() || record.consent == Some(context.view.me);
         if self.directory(node, asset).is_none() && may_initialize {
             *self.directory_mut(node, asset) =
-                Directory { identity: self.rng.next(), timeline: 1, ..Directory::default() };
+                Directory { identity: self.rng.next_u64(), timeline: 1, ..Directory::default() };
         }
         let is_claimed =
             context.state.request.as_ref().is_some_and(|(request, _)| request.token == record.token);
