@@ -6,30 +6,64 @@ use crate::peer_endpoints::RAFT;
 use api::ProblemKind;
 use bytes::Bytes;
 use model::NodeId;
+use nonpoison::Mutex;
 use peer_network::CallError;
-use std::sync::Weak;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use store::engine::{BoxFuture, Transport, TransportError};
 
 /// Sends the engine's messages over the peer links. The reference is weak because the node owns the engine, which owns
 /// the transport.
-#[derive(Debug, Clone)]
-pub(crate) struct PeerTransport(pub Weak<LocalMember>);
+#[derive(Debug)]
+pub(crate) struct PeerTransport {
+    node: Weak<LocalMember>,
+    learner_queues: Mutex<BTreeMap<NodeId, Queue>>,
+}
+
+/// Locked while a message is in flight.
+type Queue = Arc<tokio::sync::Mutex<()>>;
+
+impl PeerTransport {
+    pub(crate) fn new(node: &Arc<LocalMember>) -> Self {
+        Self { node: Arc::downgrade(node), learner_queues: Mutex::default() }
+    }
+}
+
+/// Sends a message once the previous one has ended. `sending` outlives the caller's timeout, and is never started after it.
+async fn send_in_turn(queue: Queue, sending: BoxFuture<Response>, within: Duration) -> Response {
+    let in_turn = async {
+        let turn = queue.lock_owned().await;
+        scheduling::spawn(async move { (sending.await, drop(turn)).0 }).await.ok()
+    };
+    let response = tokio::time::timeout(within, in_turn).await.ok().flatten();
+    response.unwrap_or_else(|| Err(TransportError::Unreachable("the response is late".to_owned())))
+}
+
+type Response = Result<Vec<u8>, TransportError>;
 
 impl Transport for PeerTransport {
     fn allows_sparse_heartbeats(&self) -> bool {
-        self.0
+        self.node
             .upgrade()
             .is_some_and(|node| node.is_in_large_cluster() && node.timers().allows_sparse_heartbeats())
     }
 
-    fn send(
-        &self,
-        to: NodeId,
-        message: Vec<u8>,
-        within: Duration,
-    ) -> BoxFuture<Result<Vec<u8>, TransportError>> {
-        let node = self.0.upgrade();
+    /// Uses one connection, and waits for a late response. Otherwise a busy learner would cost the leader a TLS handshake
+    /// for each heartbeat, which would delay the other learners too.
+    fn send_to_learner(&self, to: NodeId, message: Vec<u8>, within: Duration) -> BoxFuture<Response> {
+        // A lost network must be abandoned before the learner reports a lost quorum.
+        let limit = self.node.upgrade().map_or(within, |node| node.timers().silence / 2);
+        if within >= limit {
+            // A snapshot or a large entry must not hold up the heartbeats.
+            return self.send(to, message, within);
+        }
+        let queue = self.learner_queues.lock().entry(to).or_default().clone();
+        Box::pin(send_in_turn(queue, self.send(to, message, limit), within))
+    }
+
+    fn send(&self, to: NodeId, message: Vec<u8>, within: Duration) -> BoxFuture<Response> {
+        let node = self.node.upgrade();
         Box::pin(async move {
             let node = node.ok_or_else(|| TransportError::Unreachable("shutting down".to_owned()))?;
             let requester_id = node.id();
@@ -48,7 +82,7 @@ impl Transport for PeerTransport {
     }
 }
 
-/// Records that member `by` rejected a request sent with the node ID `asked_as`, because that ID was evicted. One
+/// Records that member `by` rejected a request sent with the node ID `requester_id`, because that ID was evicted. One
 /// response is sufficient: a member reports an eviction only after it has applied it.
 pub(crate) fn record_eviction(node: &LocalMember, requester_id: NodeId, by: NodeId, reason: &str) {
     let Some(member) = node.members.member(by) else { return };
@@ -61,5 +95,23 @@ pub(crate) fn record_eviction(node: &LocalMember, requester_id: NodeId, by: Node
             node.log.raise(events::NotAMember { cluster, told_by: reported_by, reason: reason.to_owned() });
         }
         node.engine_wakeup.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::sync::oneshot;
+
+    #[tokio::test]
+    async fn late_message_completes_and_no_other_is_sent_meanwhile() {
+        let (queue, brief) = (Queue::default(), Duration::from_millis(1));
+        let (respond, response) = oneshot::channel();
+        let late = Box::pin(async { Ok(response.await.unwrap()) });
+        assert!(send_in_turn(queue.clone(), late, brief).await.is_err());
+        assert!(send_in_turn(queue.clone(), Box::pin(async { Ok(vec![2]) }), brief).await.is_err());
+        respond.send(vec![1]).expect("the first request is still open");
+        let next = send_in_turn(queue, Box::pin(async { Ok(vec![3]) }), Duration::from_secs(60));
+        assert_eq!(next.await.unwrap(), [3]);
     }
 }

@@ -39,6 +39,7 @@ pub struct Leases {
     granted: watch::Sender<u64>,
     /// The clocks of the other members. Every node tracks them, in case it becomes the leader.
     clocks: Mutex<PeerClocks>,
+    pending_requests: renewal::PendingRequests,
 }
 
 #[derive(Default)]
@@ -48,6 +49,8 @@ struct Inner {
     latest: BTreeMap<NodeId, LeaseGrant>,
     /// The way in which each node's latest request in the current term arrived. Its grant takes the same way.
     routes: BTreeMap<NodeId, Route>,
+    /// The time of the latest round that was sent early for a node's first request.
+    early_round_at: Option<Moment>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,6 +77,7 @@ impl Leases {
             inner: Mutex::default(),
             granted: watch::Sender::default(),
             clocks: Mutex::new(PeerClocks::new(lease::settings::DRIFT_PPM)),
+            pending_requests: renewal::PendingRequests::default(),
         })
     }
 
@@ -160,12 +164,18 @@ fn queue_request(leases: &Leases, engine: &NodeEngine, request: LeaseRequest, ro
     if !leases.leading.reachability().admit_lease_request(request.node) {
         return false;
     }
-    let mut inner = leases.lock();
-    if !inner.grantor.queue_request(clock::moment(), RoundMark(engine.mark_now()), request) {
+    // A round for the first request of each node would cost a large cluster a quadratic number of messages.
+    let round_interval =
+        if leases.node.is_in_large_cluster() { leases.node.timers().heartbeat } else { Duration::ZERO };
+    let (mut inner, now) = (leases.lock(), clock::moment());
+    if !inner.grantor.queue_request(now, RoundMark(engine.mark_now()), request) {
         return false;
     }
-    if inner.routes.insert(request.node, route).is_none() {
+    if inner.routes.insert(request.node, route).is_none()
+        && inner.early_round_at.is_none_or(|at| now.since(at) >= round_interval)
+    {
         // After an election, little remains of the node's lease, so do not wait for the next regular round.
+        inner.early_round_at = Some(now);
         let engine = engine.clone();
         scheduling::spawn(async move { engine.send_heartbeat_now().await });
     }

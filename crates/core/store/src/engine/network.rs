@@ -43,6 +43,17 @@ pub trait Transport: Send + Sync + 'static {
     fn allows_sparse_heartbeats(&self) -> bool {
         false
     }
+
+    /// As [`Self::send`], for a learner that needs only sparse heartbeats. No quorum waits for it, so the transport may
+    /// queue the message.
+    fn send_to_learner(
+        &self,
+        to: NodeId,
+        message: Vec<u8>,
+        timeout: Duration,
+    ) -> BoxFuture<Result<Vec<u8>, TransportError>> {
+        self.send(to, message, timeout)
+    }
 }
 
 /// An error that prevented the transport from returning a response.
@@ -167,6 +178,10 @@ impl<R: AsyncRuntime> Link<R> {
         }
     }
 
+    fn is_sparse_learner(&self) -> bool {
+        self.transport.allows_sparse_heartbeats() && self.quorum.is_learner(self.target)
+    }
+
     /// Fails if this node has lost acknowledged entries, and therefore must not request votes.
     fn ensure_may_campaign(&self) -> Result<(), RPCError<Types<R>>> {
         match self.logs.lost_entries() {
@@ -209,13 +224,14 @@ impl<R: AsyncRuntime> Link<R> {
         message: Vec<u8>,
         timeout: Duration,
     ) -> Result<PeerResponse<R>, RPCError<Types<R>>> {
-        let response =
-            self.transport.send(self.target, message, timeout).await.map_err(|error| match error {
-                TransportError::Unreachable(reason) => {
-                    RPCError::Unreachable(Unreachable::from_string(reason))
-                }
-                TransportError::Interrupted(reason) => network_error(reason),
-            })?;
+        let sent = match self.is_sparse_learner() {
+            true => self.transport.send_to_learner(self.target, message, timeout),
+            false => self.transport.send(self.target, message, timeout),
+        };
+        let response = sent.await.map_err(|error| match error {
+            TransportError::Unreachable(reason) => RPCError::Unreachable(Unreachable::from_string(reason)),
+            TransportError::Interrupted(reason) => network_error(reason),
+        })?;
         match decode(&response).map_err(network_error)? {
             PeerResponse { reply: PeerReply::Stopped(reason), .. } => {
                 Err(RPCError::Unreachable(Unreachable::from_string(reason)))
@@ -252,10 +268,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         }
         let (term, before) = (request.vote.leader_id.term, request.prev_log_id);
         let content = (term, before, request.leader_commit);
-        let is_sparse = is_heartbeat
-            && self.quorum.is_learner(self.target)
-            && !self.quorum.keepalives.is_quiescent()
-            && self.transport.allows_sparse_heartbeats();
+        let is_sparse = is_heartbeat && self.is_sparse_learner() && !self.quorum.keepalives.is_quiescent();
         if is_sparse && self.heartbeats.should_omit(content) {
             return Err(network_error("the heartbeat was omitted"));
         }

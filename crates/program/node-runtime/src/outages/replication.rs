@@ -19,6 +19,9 @@ use tokio::sync::Mutex;
 /// The minimum interval between two batches to one node. It limits the rate at which a new node is filled.
 const SEND_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The same interval in a large cluster. The history is not urgent, and is first sent this long after an election.
+const LARGE_CLUSTER_SEND_INTERVAL: Duration = Duration::from_secs(3);
+
 /// The timeout of a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -32,6 +35,21 @@ struct PeerCursor {
     ack: Option<(Arc<BatchAck>, Moment, i64)>,
     /// The change count of the local history at which the node lacked nothing.
     complete_at: Option<u64>,
+    /// In a large cluster, the earliest time for the next batch.
+    next_batch_at: Option<Moment>,
+}
+
+impl PeerCursor {
+    /// Whether a batch is due in a large cluster. The first delay depends on the node, which spreads the requests.
+    fn take_turn(&mut self, now: Moment, id: NodeId) -> bool {
+        let offset = SEND_INTERVAL * u32::try_from(id.0 % 30).unwrap_or(0);
+        let at = self.next_batch_at.get_or_insert(now.plus(LARGE_CLUSTER_SEND_INTERVAL + offset));
+        let is_due = *at <= now;
+        if is_due {
+            *at = now.plus(LARGE_CLUSTER_SEND_INTERVAL);
+        }
+        is_due
+    }
 }
 
 /// Sends until the daemon exits.
@@ -50,7 +68,9 @@ pub(crate) async fn run(outages: Arc<OutageHistory>) {
             if has_restarted {
                 *cursor = PeerCursor::default();
             }
-            if cursor.complete_at != Some(outages.change_count()) {
+            if cursor.complete_at != Some(outages.change_count())
+                && (!outages.node.is_in_large_cluster() || cursor.take_turn(clock::moment(), id))
+            {
                 let outages = outages.clone();
                 scheduling::spawn(async move { send_next_batch(&outages, id, &mut cursor).await });
             }

@@ -9,6 +9,9 @@ use model::NodeId;
 use node_data::clock;
 use std::sync::Arc;
 
+/// The delay after a failed report. Retries to a lost leader must leave CPU time to the election.
+const LARGE_CLUSTER_RETRY_HEARTBEATS: u32 = 5;
+
 /// Reports until the daemon exits.
 pub async fn run(running: Arc<LocalResources>) {
     let node = &running.node;
@@ -26,6 +29,10 @@ pub async fn run(running: Arc<LocalResources>) {
                 };
                 *running.report_acknowledged.lock() = response.is_some().then(clock::moment);
                 reporter.record_response(clock::moment(), attempt, response);
+                if response.is_none() && node.is_in_large_cluster() {
+                    let delay = node.timers().heartbeat * LARGE_CLUSTER_RETRY_HEARTBEATS;
+                    let _ = tokio::time::timeout(delay, leader_changed(node, Some(leader))).await;
+                }
             }
             None => tokio::select! {
                 _ = changes.changed() => {}
