@@ -152,14 +152,24 @@ impl ToMonitor {
     /// Whether the message may overtake earlier messages that are not urgent. A deadline must not pass, and a monitor
     /// must not count as hung, because thousands of calls are queued. Urgent messages keep their order.
     pub fn is_urgent(&self) -> bool {
-        matches!(
-            self,
+        match self {
             Self::Hello { .. }
-                | Self::Lease { .. }
-                | Self::Renew { .. }
-                | Self::Unlease { .. }
-                | Self::Ping { .. }
-        )
+            | Self::Lease { .. }
+            | Self::Renew { .. }
+            | Self::RenewAll { .. }
+            | Self::Unlease { .. }
+            | Self::Ping { .. } => true,
+            Self::List
+            | Self::Describe { .. }
+            | Self::Open { .. }
+            | Self::Close { .. }
+            | Self::Call { .. }
+            | Self::Cancel { .. }
+            | Self::Watch { .. }
+            | Self::Note { .. }
+            | Self::Cluster { .. }
+            | Self::Quit => false,
+        }
     }
 }
 

@@ -134,7 +134,7 @@ partial_state! {
 }
 
 partial_state! {
-    /// What the console's pages show.
+    /// Provides the data of the console's pages.
     pub(crate) WatchedState from ApiState => {
         node: LocalMember,
         fences: FenceDevices,

@@ -30,6 +30,11 @@ async fn wait_for_expiry(daemon: &mut Client) -> u64 {
 
 #[test]
 fn renewals_that_were_queued_during_a_stall_prevent_the_stop() {
+    assert_queued_renewals_prevent_the_stop(renew);
+    assert_queued_renewals_prevent_the_stop(|until_boot_ns| ToMonitor::RenewAll { until_boot_ns });
+}
+
+fn assert_queued_renewals_prevent_the_stop(renew: fn(u64) -> ToMonitor) {
     let script = Arc::new(Script::default());
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
