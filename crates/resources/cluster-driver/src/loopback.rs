@@ -3,6 +3,7 @@
 use crate::keeper::Keeper;
 use crate::{DriverError, Installation, NodeConfig};
 use rustix::process::{Pid, Signal, kill_process};
+use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
@@ -71,7 +72,7 @@ impl LoopbackNode {
         let (stdout, stderr) = log.map_err(DriverError::system(format!("open {path}")))?;
         let mut command = self.command(&self.installation.program);
         command.args(["--config", &self.installation.config_path(), "run"]);
-        let daemon = adjust(command.stdin(Stdio::null()).stdout(stdout).stderr(stderr)).spawn();
+        let daemon = spawn_without_gate(adjust(command.stdin(Stdio::null()).stdout(stdout).stderr(stderr)));
         let daemon = daemon.map_err(DriverError::system(format!("start the daemon of {}", self.name)))?;
         self.keeper.register(self.daemon.insert(daemon).id())
     }
@@ -128,6 +129,21 @@ impl Drop for LoopbackNode {
     }
 }
 
+/// Starts a daemon that cannot install a lease gate. All loopback nodes share this machine's interfaces, so each gate
+/// would filter the traffic of all nodes, and would stay attached after its daemon was killed.
+fn spawn_without_gate(command: &mut Command) -> std::io::Result<Child> {
+    // The bounding set belongs to a thread, and its children inherit it.
+    let spawn = || {
+        for capability in [CapabilitySet::NET_ADMIN, CapabilitySet::SYS_ADMIN, CapabilitySet::BPF] {
+            // This fails for a user other than root, who has none of them.
+            let _ = remove_capability_from_bounding_set(capability);
+        }
+        command.spawn()
+    };
+    std::thread::scope(|scope| scope.spawn(spawn).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
 fn create_dir(dir: &Path) -> Result<(), DriverError> {
     fs::create_dir_all(dir).map_err(DriverError::system(format!("create {}", dir.display())))
 }
@@ -137,4 +153,18 @@ fn create_dir(dir: &Path) -> Result<(), DriverError> {
 fn free_port() -> Result<u16, DriverError> {
     let bound = TcpListener::bind("0.0.0.0:0").and_then(|listener| listener.local_addr());
     Ok(bound.map_err(DriverError::system("find a free port"))?.port())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn daemon_lacks_the_capabilities_for_a_gate() {
+        let mut command = Command::new("grep");
+        let child = spawn_without_gate(command.args(["CapEff", "/proc/self/status"]).stdout(Stdio::piped()));
+        let line = String::from_utf8(child.unwrap().wait_with_output().unwrap().stdout).unwrap();
+        let effective = u64::from_str_radix(line.trim_start_matches("CapEff:").trim(), 16).unwrap();
+        assert_eq!(effective & (CapabilitySet::NET_ADMIN | CapabilitySet::BPF).bits(), 0);
+    }
 }
