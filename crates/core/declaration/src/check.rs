@@ -24,6 +24,7 @@ mod turns;
 mod volume_groups;
 
 use crate::findings::Findings;
+use crate::parse::RESOURCES_MAX;
 use crate::place::Located;
 use crate::read::{LocatedCluster, LocatedGroup, LocatedNode, LocatedType};
 use std::collections::BTreeMap;
@@ -55,13 +56,15 @@ fn check_groups(
     findings: &mut Findings<'_>,
 ) -> Vec<claims::GroupIndexPair> {
     check_unique(groups.iter().filter_map(|group| group.name.as_ref()), "group", "in the file", findings);
+    // The resources beyond the limit have not been read.
+    let is_truncated = groups.iter().map(|group| group.resources.len()).sum::<usize>() >= RESOURCES_MAX;
     for group in groups {
         let names = group.resources.iter().filter_map(|resource| resource.name.as_ref());
         check_unique(names, "resource", &format!("in {}", group.label()), findings);
         dependencies::check(group, groups, findings);
         resource_policy::check(group, findings);
         nfs::check(group, findings);
-        if group.resources.is_empty() {
+        if group.resources.is_empty() && !is_truncated {
             findings.warning(&group.span, format!("{} has no resources and no effect", group.label()));
         }
     }

@@ -173,3 +173,14 @@ fn maximum_number_of_groups_fits_with_an_address_each() {
     assert!(text.len() > 1 << 20);
     assert_eq!(parse(&text).unwrap().spec.groups.len(), GROUPS_MAX);
 }
+
+#[test]
+fn group_beyond_the_resource_limit_is_not_called_empty() {
+    let resources: String = (0..RESOURCES_MAX).map(|i| format!("{{name=\"{i}\",type=\"dummy\"}},")).collect();
+    let text = format!(
+        "[cluster]\nname = \"c\"\n[[group]]\nname = \"full\"\nresource = [{resources}]\n\
+         [[group]]\nname = \"last\"\nresource = [{{name = \"r\", type = \"dummy\"}}]\n"
+    );
+    let messages = Vec::from_iter(parse(&text).unwrap_err().into_iter().map(|found| found.message));
+    assert_eq!(messages, [format!("the file has too many resources; the maximum is {RESOURCES_MAX}")]);
+}

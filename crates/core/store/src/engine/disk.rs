@@ -130,21 +130,31 @@ impl Disk {
     }
 
     /// Returns the stored records of the entries in `range`, in index order.
-    pub(crate) fn entries(&self, range: Range<u64>) -> Result<Vec<(u64, Vec<u8>)>, DiskError> {
-        catch_redb_panic("reading the log", || self.read_entries(range))
+    /// It stops after the first record that brings their size to `bytes_max`.
+    pub(crate) fn entries(
+        &self,
+        range: Range<u64>,
+        bytes_max: usize,
+    ) -> Result<Vec<(u64, Vec<u8>)>, DiskError> {
+        catch_redb_panic("reading the log", || self.read_entries(range, bytes_max))
     }
 
-    fn read_entries(&self, range: Range<u64>) -> Result<Vec<(u64, Vec<u8>)>, DiskError> {
+    fn read_entries(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<(u64, Vec<u8>)>, DiskError> {
         let operation = "reading the log";
         let file = self.file.read();
         let transaction =
             file.as_ref().ok_or_else(closed_error)?.begin_read().map_err(|e| DiskError::new(operation, e))?;
         let log = transaction.open_table(LOG).map_err(|e| DiskError::new(operation, e))?;
-        log.range(range)
-            .map_err(|e| DiskError::new(operation, e))?
-            .map(|row| row.map(|(index, record)| (index.value(), record.value().to_vec())))
-            .collect::<Result<_, _>>()
-            .map_err(|e| DiskError::new(operation, e))
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        for row in log.range(range).map_err(|e| DiskError::new(operation, e))? {
+            let (index, record) = row.map_err(|e| DiskError::new(operation, e))?;
+            records.push((index.value(), record.value().to_vec()));
+            bytes += record.value().len();
+            if bytes >= bytes_max {
+                break;
+            }
+        }
+        Ok(records)
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {

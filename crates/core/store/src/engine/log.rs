@@ -127,15 +127,25 @@ impl LogStore {
     ///
     /// The overlay is read first: an entry that leaves the overlay between the two reads is in the file by then.
     pub(crate) fn read(&self, first: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.read_up_to(first, end, usize::MAX)
+    }
+
+    /// As [`Self::read`], but stops once it has read `bytes_max` from the file.
+    fn read_up_to(&self, first: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         if first >= end {
             return Ok(Vec::new());
         }
-        let pending: Vec<Entry> = self.lock_log().overlay.range(first..end).map(|(_, e)| e.clone()).collect();
+        let mut pending: Vec<Entry> =
+            self.lock_log().overlay.range(first..end).map(|(_, e)| e.clone()).collect();
         let end_on_disk = pending.first().map_or(end, Entry::index);
         let mut entries = Vec::new();
         if first < end_on_disk {
             let large = self.lock_log().large_entry.clone();
-            for (index, bytes) in self.disk.entries(first..end_on_disk)? {
+            let records = self.disk.entries(first..end_on_disk, bytes_max)?;
+            if records.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() >= bytes_max {
+                pending.clear();
+            }
+            for (index, bytes) in records {
                 if let Some((entry, _)) =
                     large.as_deref().filter(|(entry, record)| entry.index() == index && *record == bytes)
                 {
@@ -173,6 +183,16 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogStore {
         match self.disk.failure() {
             Some(failure) if (entries.len() as u64) < end.saturating_sub(first) => Err(failure.into()),
             _ => Ok(entries),
+        }
+    }
+
+    /// Reads the entries for one message to a peer. All 300 that openraft asks for may be large configurations, and
+    /// decoding them would delay heartbeats for seconds.
+    async fn limited_get_log_entries(&mut self, first: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let entries = self.read_up_to(first, end, LARGE_ENTRY_BYTES)?;
+        match self.disk.failure() {
+            Some(_) => <Self as RaftLogReader<Types<R>>>::try_get_log_entries(self, first..end).await,
+            None => Ok(entries),
         }
     }
 

@@ -53,7 +53,11 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         ));
         return Ok(Exit::Done);
     }
-    let role = if done.voter { "as a voter" } else { "as a learner; `steadfast status` shows when it votes" };
+    let role = if done.voter {
+        "as a voter"
+    } else {
+        "as a learner; `steadfast status` shows which nodes vote (at most seven)"
+    };
     out.message(&format!("{} joined cluster {} {role}", done.node, done.cluster));
     for warning in &done.warnings {
         out.message(&format!("{} {}", tone("warning:", Tone::Warning), sanitize(warning)));

@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 /// The minimum interval between two batches to one node. It limits the rate at which a new node is filled.
 const SEND_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The same interval in a large cluster. The history is not urgent, and is first sent this long after an election.
+/// The same interval for a batch that [can wait](can_wait). The first is sent this long after an election.
 const LARGE_CLUSTER_SEND_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The timeout of a request.
@@ -69,13 +69,22 @@ pub(crate) async fn run(outages: Arc<OutageHistory>) {
                 *cursor = PeerCursor::default();
             }
             if cursor.complete_at != Some(outages.change_count())
-                && (!outages.node.is_in_large_cluster() || cursor.take_turn(clock::moment(), id))
+                && (!can_wait(&outages, id) || cursor.take_turn(clock::moment(), id))
             {
                 let outages = outages.clone();
                 scheduling::spawn(async move { send_next_batch(&outages, id, &mut cursor).await });
             }
         }
     }
+}
+
+/// Whether a batch may be delayed in a large cluster. The observations of an owner must outlast that node and the leader,
+/// so they reach the leader and the voters at once.
+fn can_wait(outages: &OutageHistory, to: NodeId) -> bool {
+    let node = &outages.node;
+    let is_voter = || node.raft_status().is_some_and(|raft| raft.voters.contains(&to));
+    node.is_in_large_cluster()
+        && if node.leader() == node.id() { !is_voter() } else { outages.running.owns_nothing() }
 }
 
 fn select_targets(node: &LocalMember) -> Vec<NodeId> {

@@ -57,7 +57,7 @@ fn write_test_file(dir: &TempDir, bytes: &[u8]) -> PathBuf {
 /// Opens the file and formats all the contents that the engine would use.
 fn read_contents(path: &Path) -> Result<String, OpenError> {
     let OpenStore { disk, log, snapshot, .. } = open_file(path, NODE, IfMissing::Refuse)?;
-    let entries = disk.entries(0..u64::MAX).unwrap();
+    let entries = disk.entries(0..u64::MAX, usize::MAX).unwrap();
     // The commit pointer is allowed to lag, so it is excluded from the comparison.
     Ok(format!("{:?} {:?} {:?} {snapshot:?} {entries:?}", log.last, log.purged, log.vote))
 }

@@ -63,3 +63,25 @@ fn entries_lost_by_a_failed_write_are_an_error_instead_of_a_gap() {
         assert!(error.to_string().contains("injected failure"), "{error}");
     });
 }
+
+#[test]
+fn entries_for_one_message_are_limited_by_size() {
+    Tokio::new(2).block_on(async {
+        let (_dir, _, mut log, _) = fresh_store();
+        let large_entry = |index| {
+            let (name, value) = ("large".to_owned(), Some("x".repeat(50 << 10)));
+            let proposal = super::support::proposal(
+                index,
+                model::stored::Command::SetAttribute { node: None, name, value },
+            );
+            let payload = openraft::EntryPayload::Normal(proposal.into());
+            crate::engine::types::Entry { payload, ..blank_ent::<Types<Tokio>>(1, NODE, index) }
+        };
+        RaftLogStorageExt::<Types<Tokio>>::blocking_append(&mut log, (0..10).map(large_entry)).await.unwrap();
+        for (first, expected) in [(0, vec![0, 1, 2]), (8, vec![8, 9])] {
+            let read =
+                RaftLogReader::<Types<Tokio>>::limited_get_log_entries(&mut log, first, 10).await.unwrap();
+            assert_eq!(Vec::from_iter(read.iter().map(|entry| entry.log_id.index)), expected);
+        }
+    });
+}
