@@ -8,7 +8,7 @@
 //! This crate sends no requests, runs no commands and reads no clock. The same facts always give the same result.
 //!
 //! See `articles/0001-older-components.toml` for an example, [`Kind`] for the facts that rules can refer to, `rule`
-//! for the rule syntax, and `docs/articles.md` for how to add an article.
+//! for the rule syntax, and CONTRIBUTING.md for how to add an article.
 
 mod article;
 mod diagnosis;
