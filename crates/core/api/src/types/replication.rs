@@ -20,6 +20,9 @@ pub struct ReplicaStatus {
     /// The bytes of the primary's log that a streaming replica has not flushed yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_bytes: Option<u64>,
+    /// The bytes that a replica has flushed but not replayed yet. It must replay them before it can take over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay_lag_bytes: Option<u64>,
     /// The end of the log that the instance has applied, such as `0/3000060 on timeline 2`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<String>,
@@ -36,7 +39,12 @@ impl ReplicaStatus {
     /// disconnected one, by which an administrator chooses the replica to promote.
     pub fn describe_progress(&self) -> Option<String> {
         match self.state {
-            ReplicaState::Streaming => self.lag_bytes.map(|bytes| format!("lag {}", format_bytes(bytes))),
+            ReplicaState::Streaming => {
+                let replay =
+                    self.replay_lag_bytes.map(|bytes| format!(", {} to replay", format_bytes(bytes)));
+                self.lag_bytes
+                    .map(|bytes| format!("lag {}{}", format_bytes(bytes), replay.unwrap_or_default()))
+            }
             ReplicaState::Disconnected => self.position.as_ref().map(|position| format!("at {position}")),
             _ => self.percent_done.map(|percent| format!("{percent}% done")),
         }

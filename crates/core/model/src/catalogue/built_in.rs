@@ -280,6 +280,13 @@ pub(super) static TYPES: &[ResourceType] = &[
             )
             .live(),
             optional(
+                "flush_timeout",
+                Kind::Duration { min_ms: 3_000, max_ms: 3_600_000 },
+                "15s",
+                "How long the primary may be unable to flush WAL before a replica takes over.",
+            )
+            .live(),
+            optional(
                 "bin_directory",
                 Kind::Path,
                 "detected automatically",

@@ -138,6 +138,9 @@ pub struct ReplicationReport {
     /// On a primary: the connected replicas, each with the bytes that it has not flushed yet.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<(NodeId, u64)>,
+    /// On a replica: the bytes that it has received but not replayed yet. Since protocol 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreplayed_bytes: Option<u64>,
     /// The progress of a clone, from 0 to 100.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub percent_done: Option<u8>,

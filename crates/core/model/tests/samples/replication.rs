@@ -82,6 +82,7 @@ impl Samples for ReplicationReport {
             position: Some(position()),
             is_verified: true,
             replicas: vec![(NodeId(2), 512)],
+            unreplayed_bytes: Some(4_096),
             percent_done: Some(42),
             problem: Some("the disk is full".to_owned()),
         };

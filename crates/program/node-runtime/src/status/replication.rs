@@ -69,6 +69,7 @@ impl Instances<'_> {
             state,
             in_sync: self.tracking.map(|_| is_member && has_data),
             lag_bytes: lag.filter(|_| state == ReplicaState::Streaming),
+            replay_lag_bytes: own.and_then(|own| own.unreplayed_bytes),
             position: own.and_then(|own| own.position).map(|position| position.to_string()),
             percent_done: own.and_then(|own| own.percent_done),
             problem: own.and_then(|own| own.problem.clone()),

@@ -1,13 +1,16 @@
 //! The built-in type `postgresql`, with real servers. The chaos test runs it under systemd.
 // needs-packages: postgresql
 
+mod archive;
 mod bad_data;
 mod failover;
 mod os_update;
+mod rejoin;
 mod renames;
 mod restored_cluster;
 mod settings;
 mod shutdown;
+mod stalls;
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use serde_json::Value;
@@ -30,6 +33,26 @@ struct Shop {
     instances: u8,
     /// The tokens of all rows that the client has seen acknowledged.
     acknowledged: Mutex<Vec<String>>,
+    /// The key that selects the tested version; empty for that of the distribution.
+    version_key: &'static str,
+}
+
+/// Runs `scenario` on two nodes and a witness, for each version in `STEADFAST_POSTGRESQL_BINS`, or else for that of the
+/// distribution. No configuration has been applied.
+fn for_each_version(test: &str, scenario: impl Fn(&Shop)) {
+    let listed = std::env::var_os("STEADFAST_POSTGRESQL_BINS");
+    let dirs = listed.map_or(vec![None], |dirs| std::env::split_paths(&dirs).map(Some).collect());
+    for dir in dirs {
+        let Some(mut shop) = Shop::form(test, 2) else { return };
+        if let Some(dir) = dir {
+            // The server's user may have no access to the original.
+            for node in shop.instance_nodes() {
+                node.sh(&format!("mkdir -p /opt/pg; cd {}/..; cp -a bin lib share /opt/pg", dir.display()));
+            }
+            shop.version_key = "bin_directory = '/opt/pg/bin'";
+        }
+        scenario(&shop);
+    }
 }
 
 /// The example's configuration, with more keys for the resource.
@@ -38,12 +61,12 @@ fn configuration(keys: &str) -> String {
     text.replace("data_directory =", &format!("{keys}\ndata_directory ="))
 }
 
-/// Runs a script as the server's user, with the newest installed programs in `PATH`.
+/// Runs a script as the server's user, with the programs of the tested version in `PATH`.
 #[track_caller]
 fn run_as_postgres(node: Node<'_>, script: &str) -> String {
     node.write_file(
         "/tmp/script",
-        format!("PATH=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH\n{script}"),
+        format!("PATH=/opt/pg/bin:$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH\nexport PGHOST=$(echo /run/steadfast-postgresql/*/socket)\n{script}"),
     );
     node.sh("setpriv --reuid postgres --regid postgres --init-groups sh -e /tmp/script")
 }
@@ -60,15 +83,33 @@ impl Shop {
         if instances == 2 {
             super::witness::add_witness(&cluster);
         }
-        Some(Self { cluster, instances, acknowledged: Mutex::default() })
+        Some(Self { cluster, instances, acknowledged: Mutex::default(), version_key: "" })
     }
 
     /// Also applies the configuration, and waits until the database has a table and a replica in sync.
     fn start(test: &str, instances: u8, keys: &str) -> Option<Self> {
         let shop = Self::form(test, instances)?;
-        shop.cluster.node(1).apply(&configuration(keys)).ok();
-        shop.create_table();
+        shop.start_database(keys);
         Some(shop)
+    }
+
+    fn apply_on(&self, node: Node<'_>, keys: &str) {
+        node.apply(&configuration(&format!("{}\n{keys}", self.version_key))).ok();
+    }
+
+    /// Applies the configuration and creates the table. Returns the primary and a replica that is in sync.
+    fn start_database(&self, keys: &str) -> (Node<'_>, Node<'_>) {
+        self.apply_on(self.cluster.node(1), keys);
+        self.create_table();
+        self.wait_until_protected()
+    }
+
+    /// Opens a session on `node` that runs `sql`, and stays idle until its server ends it.
+    fn open_session(&self, node: Node<'_>, sql: &str) {
+        node.write_file("/tmp/session.sql", format!("{sql}; SET application_name = opened;\n"));
+        run_as_postgres(node, "(cat /tmp/session.sql; sleep 600) 2>&- | psql -X >/dev/null 2>&1 &");
+        let is_open = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'opened'";
+        eventually("the session", || self.query_node(node, is_open).as_deref() == Some("1"));
     }
 
     fn create_table(&self) {
@@ -120,6 +161,13 @@ impl Shop {
     /// Waits until the status of the group contains `text`.
     fn wait_for_text(&self, text: &str) {
         eventually(&format!("the status to say {text:?}"), || self.group_status().to_string().contains(text));
+    }
+
+    fn wait_until_text_is_gone(&self, text: &str) {
+        eventually(&format!("the status not to say {text:?}"), || {
+            let status = self.group_status();
+            status.is_object() && !status.to_string().contains(text)
+        });
     }
 
     /// Waits until every instance replicates. Returns the primary and a replica that is in sync.

@@ -6,22 +6,35 @@
 //!
 //! * `spec`, `host`, `preflight`: the parameters, and the installation on this node.
 //! * `data_dir`, `control_data`, `timelines`: the data directory. `config`: the generated configuration files.
-//! * `server`, `connection`: the server process, and queries to it.
+//! * `server`, `children`, `connection`: the server's processes, and queries to it.
 //! * `standby`, `repair`, `promotion`, `primary`: the roles. Every server starts as a standby that acknowledges nothing.
+//! * `recovering`, `replay`: a standby that accepts no connections, or that does not replay.
+//! * `roles`, `slots`: the objects in the database that replication needs. `flush_watch`: a hung disk.
+//! * `archive`, `archive_files`, `archive_check`: the WAL archive. `restore`: a restored backup.
 //! * `rollout`: changed settings.
 
+mod archive;
+mod archive_check;
+mod archive_files;
+mod children;
 mod config;
 mod connection;
 mod control_data;
 mod data_dir;
+mod flush_watch;
 mod host;
 mod instance;
 mod preflight;
 mod primary;
 mod promotion;
+mod recovering;
 mod repair;
+mod replay;
+mod restore;
+mod roles;
 mod rollout;
 mod server;
+mod slots;
 mod spec;
 mod standby;
 mod timelines;
@@ -33,6 +46,7 @@ use host::Host;
 use instance::{RoleFile, Supervised};
 use model::catalogue::POSTGRESQL;
 use nonpoison::Mutex;
+use resource_api::replication::{Peer, ReplicationView};
 use resource_api::{CallVerdict, Failure, Instance, Outcome, ResourceId, Role, TypeDescription, Verb};
 use spec::Spec;
 use std::collections::BTreeMap;
@@ -42,6 +56,11 @@ use std::time::Duration;
 /// A server is hung if this many connections in a row time out. The total is below the deadline of a health check.
 const HEALTH_CHECK_ATTEMPTS: u32 = 3;
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A process that remains for this long after SIGKILL is blocked in the kernel.
+const BLOCKED_PROCESS_TIMEOUT: Duration = Duration::from_millis(500);
+/// The interval at which a stalled primary looks for a successor.
+const STALL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The result of a step. The error's text is a clause.
 type Attempt<T> = Result<T, Outcome>;
@@ -64,6 +83,15 @@ struct Shared {
     instance: tokio::sync::Mutex<Option<Supervised>>,
     /// The failure that the loop or a health check has found.
     failure: Mutex<Option<Outcome>>,
+    observations: Arc<Observations>,
+}
+
+/// The observations that are made outside the loop, and reported by it.
+#[derive(Default)]
+struct Observations {
+    flush: flush_watch::FlushWatch,
+    /// Why the server refused the connection of the last health check.
+    refusal: Mutex<Option<String>>,
 }
 
 impl ResourceType for Postgresql {
@@ -156,7 +184,12 @@ impl Database {
     fn current_state(&self) -> Outcome {
         let Some(role) = self.role.read() else {
             let found = self.program.probe();
-            return if found.is_success() { failed("the server was not stopped completely") } else { found };
+            return match found.verdict {
+                CallVerdict::NotRunning => found,
+                _ if children::are_all_killed(&self.program) => Outcome::not_running(),
+                _ if found.is_success() => failed("the server was not stopped completely"),
+                _ => found,
+            };
         };
         let is_unsupervised = self.shared.instance.try_lock().is_ok_and(|slot| slot.is_none());
         let server = self.program.check_running();
@@ -172,7 +205,11 @@ impl Database {
         let socket = host::socket_path(&host::files_dir(&self.spec.id, &self.context), self.spec.port);
         for _ in 0..HEALTH_CHECK_ATTEMPTS {
             let connecting = connection::Connection::open(&socket, &self.spec.user, false);
-            if tokio::time::timeout(HEALTH_CHECK_TIMEOUT, connecting).await.is_ok() {
+            if let Ok(result) = tokio::time::timeout(HEALTH_CHECK_TIMEOUT, connecting).await {
+                let refusal = result.err().filter(|error| !error.is_transient() && !error.is_overload());
+                *self.shared.observations.refusal.lock() = refusal.map(|error| {
+                    format!("the cluster could not manage the server after a restart, because it refuses new connections: {error}")
+                });
                 return self.current_state();
             }
         }
@@ -193,9 +230,9 @@ impl Database {
             server::shut_down(&self.program, host.as_ref(), deadline).await;
         }
         // This also ends a clone, which holds the lock. The last step of the loop may start another process.
-        drop(self.program.kill().await);
+        drop(self.kill_server().await);
         let instance = self.shared.instance.lock().await.take();
-        let outcome = self.program.kill().await;
+        let outcome = self.kill_server().await;
         if let Some(instance) = instance {
             instance.clean_up().await;
         }
@@ -203,8 +240,58 @@ impl Database {
         outcome
     }
 
-    /// Runs the supervision loop until the instance fails.
+    /// A killed process that waits for a hung disk can acknowledge nothing more, and no other node uses that disk. It
+    /// therefore does not delay a failover. The next start on this node waits for it.
+    async fn kill_server(&self) -> Outcome {
+        let blocked = async {
+            loop {
+                tokio::time::sleep(BLOCKED_PROCESS_TIMEOUT).await;
+                if children::are_all_killed(&self.program) {
+                    return Outcome::done();
+                }
+            }
+        };
+        tokio::select! { biased; outcome = self.program.kill() => outcome, outcome = blocked => outcome }
+    }
+
+    /// Returns the failure once a primary cannot flush its WAL, provided that a replica can take over.
+    async fn wait_for_stall(&self) -> Outcome {
+        let has_successor = |view: &ReplicationView| {
+            let is_successor = |peer: &Peer| peer.is_up && view.record.in_sync.contains(&peer.id);
+            view.is_primary() && !view.is_frozen && view.peers.iter().any(is_successor)
+        };
+        loop {
+            let stalled = self.shared.observations.flush.stall_duration();
+            if stalled >= self.spec.flush_timeout
+                && self.role.read() == Some(Role::Primary)
+                && self
+                    .context
+                    .cluster_facts()
+                    .cluster
+                    .replication
+                    .get(&self.spec.id.group)
+                    .is_some_and(has_successor)
+            {
+                return failed(flush_watch::describe_stall(&self.spec.data_dir, self.spec.flush_timeout));
+            }
+            tokio::time::sleep(self.spec.flush_timeout.saturating_sub(stalled).max(STALL_POLL_INTERVAL))
+                .await;
+        }
+    }
+
+    /// Supervises the instance until it fails.
     async fn supervise_instance(&self) -> Outcome {
+        // Nothing was observed while the daemon did not watch the resource.
+        self.shared.observations.flush.forget_evidence();
+        let failure = tokio::select! {
+            failure = self.run_loop() => failure,
+            failure = self.wait_for_stall() => failure,
+            never = self.shared.observations.flush.probe_disk() => match never {},
+        };
+        self.recorded_failure().insert(failure).clone()
+    }
+
+    async fn run_loop(&self) -> Outcome {
         loop {
             let mut slot = self.shared.instance.lock().await;
             let step = match self.supervised(&mut slot).await {
@@ -215,7 +302,7 @@ impl Database {
             match step {
                 Ok(pause) => pause.await,
                 Err(_) if self.role.read().is_none() => return std::future::pending().await,
-                Err(failure) => return self.recorded_failure().insert(failure).clone(),
+                Err(failure) => return failure,
             }
         }
     }

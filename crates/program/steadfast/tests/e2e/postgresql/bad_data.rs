@@ -49,7 +49,7 @@ fn database_in_debians_layout_is_adopted() {
     }
     n1.sh(&format!("rm -r {dir}; echo disabled > /etc/postgresql/{version}/main/start.conf"));
     n2.sh(&format!("{control} start"));
-    run_as_postgres(n2, "psql -c 'CREATE TABLE before_adoption AS SELECT 42 AS answer'");
+    run_as_postgres(n2, "psql -h /run/postgresql -c 'CREATE TABLE before_adoption AS SELECT 42 AS answer'");
     n1.apply(&configuration("").replace(DATA_DIR, &dir)).ok();
     eventually("the remedy", || n1.ok("explain db").contains(&format!("{control} stop")));
     n2.sh(&format!("echo manual > /etc/postgresql/{version}/main/start.conf"));

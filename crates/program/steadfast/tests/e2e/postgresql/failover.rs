@@ -1,6 +1,6 @@
 //! Failovers, switchovers and the in-sync set.
 
-use super::{DATA_DIR, Shop, configuration, kept_dirs, power_on};
+use super::{DATA_DIR, Shop, configuration, for_each_version, kept_dirs, power_on};
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::components::shelf::not_ready;
 use crate::e2e::types::{monitor_pid, signal};
@@ -38,24 +38,18 @@ fn database_survives_a_switchover_and_the_loss_of_its_primary() {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn oldest_and_newest_postgresql_fail_over_and_rewind() {
-    let Some(dirs) = std::env::var_os("STEADFAST_POSTGRESQL_BINS") else {
+    if std::env::var_os("STEADFAST_POSTGRESQL_BINS").is_none() {
         return lab::skip(test_name!(), "STEADFAST_POSTGRESQL_BINS names no other versions of PostgreSQL");
-    };
-    for dir in std::env::split_paths(&dirs) {
-        let Some(shop) = Shop::form(test_name!(), 2) else { return };
-        // The server's user may have no access to the original.
-        for node in shop.instance_nodes() {
-            node.sh(&format!("mkdir -p /opt/pg; cp -a {}/../. /opt/pg", dir.display()));
-        }
-        shop.cluster.node(1).apply(&configuration("bin_directory = \"/opt/pg/bin\"")).ok();
-        shop.create_table();
-        assert_failovers_lose_nothing(&shop);
-        assert_diverged_primary_is_rewound(&shop);
     }
+    for_each_version(test_name!(), |shop| {
+        shop.start_database("");
+        assert_failovers_lose_nothing(shop);
+        assert_diverged_primary_is_rewound(shop);
+    });
 }
 
 /// Powers the primary off with WAL that its replica has not received.
-fn lose_primary_with_unreplicated_wal(shop: &Shop, primary: Node<'_>) {
+pub(super) fn lose_primary_with_unreplicated_wal(shop: &Shop, primary: Node<'_>) {
     let diverge = "SET synchronous_commit = local; CREATE TABLE diverged ()";
     let sender = shop.query("SELECT pid FROM pg_stat_replication").unwrap();
     // With the daemon's monitor stopped too, the replica stays in the set however slow this machine is.

@@ -10,7 +10,7 @@ fn two_nodes_and_a_witness_are_updated_with_one_switchover_and_no_lost_row() {
     if !std::path::Path::new("/usr/lib/postgresql").exists() {
         return lab::skip(test_name!(), "PostgreSQL is not installed");
     }
-    let shop = Shop { cluster: hosts!(3), instances: 2, acknowledged: Mutex::default() };
+    let shop = Shop { version_key: "", cluster: hosts!(3), instances: 2, acknowledged: Mutex::default() };
     let nodes = [shop.cluster.node(1), shop.cluster.node(2)];
     let Some(()) = shop.cluster.form_under_systemd(&nodes) else { return };
     crate::e2e::witness::add_witness(&shop.cluster);

@@ -3,6 +3,7 @@
 //! In increasing precedence, the server reads: the administrator's `postgresql.conf`, the cluster's defaults, the
 //! parameter `settings`, the replication settings of its role, `ALTER SYSTEM`, and its command line.
 
+use super::data_dir::setting_name;
 use super::host::Host;
 use super::spec::Spec;
 use super::{Attempt, failed};
@@ -18,6 +19,8 @@ use std::{fs, io};
 pub(super) const REPLICATION_ROLE: &str = "steadfast_replication";
 /// A standby name that no replica has, so that no commit is acknowledged.
 pub(super) const BLOCKED_NAME: &str = "steadfast_blocked";
+/// The generated file that resets the recovery targets.
+pub(super) const TARGETS_FILE: &str = "targets.conf";
 /// Marks the records of `pg_hba` in the text of a [`UserConfig`], where the server reads them as comments.
 const HBA_PREFIX: &str = "#pg_hba ";
 /// The maximum WAL that slots retain by default. On a small disk, the limit is a quarter of its size.
@@ -35,6 +38,10 @@ impl UserConfig {
         let settings =
             settings.iter().map(|setting| format!("{} = {}\n", setting.name, quote_value(&setting.value)));
         Self(settings.chain(hba.iter().map(|record| format!("{HBA_PREFIX}{record}\n"))).collect())
+    }
+
+    pub(super) fn has_setting(&self, name: &str) -> bool {
+        self.0.lines().any(|line| setting_name(line) == name)
     }
 
     pub(super) fn fingerprint(&self) -> String {
@@ -169,23 +176,61 @@ pub(super) async fn render_main(spec: &Spec, host: &Host, user: &UserConfig) -> 
         (slot_mib / 4).min(256)
     );
     text.push_str(
-        "listen_addresses = '*'\nsynchronous_commit = on\nwal_sender_timeout = '10s'\nwal_receiver_timeout = '10s'\n\
+        "listen_addresses = '*'\nsynchronous_commit = on\nwal_receiver_timeout = '10s'\n\
          wal_retrieve_retry_interval = '500ms'\n",
     );
+    if host.major == 14 {
+        // Debian's directory is in /run, where only its own start script creates it.
+        text.push_str("stats_temp_directory = 'pg_stat_tmp'\n");
+    }
     for (name, value) in fixed_settings(spec, host) {
         let _ = writeln!(text, "{name} = {}", quote_value(&value));
     }
-    let _ =
-        writeln!(text, "{}steadfast.config = '{}'\ninclude 'replication.conf'", user.0, user.fingerprint());
+    let _ = writeln!(
+        text,
+        "{}steadfast.config = '{}'\ninclude 'replication.conf'\ninclude_if_exists '{TARGETS_FILE}'",
+        user.0,
+        user.fingerprint()
+    );
     Ok(text)
+}
+
+/// Makes the relative paths in an access file absolute, because the server reads a copy in another directory. They
+/// follow `include`, `include_if_exists`, `include_dir` or `@`.
+fn resolve_includes(text: &str, dir: &Path) -> String {
+    let resolve = |path: &str| format!("\"{}\"", dir.join(path.replace('"', "")).display());
+    let resolve_line = |line: &str| {
+        let (mut resolved, mut rest, mut is_include) = (String::new(), line, false);
+        while !rest.is_empty() && !rest.starts_with('#') {
+            let mut is_quoted = false;
+            let is_separator = |c: char| {
+                is_quoted ^= c == '"';
+                !is_quoted && (c.is_ascii_whitespace() || c == ',' || c == '#')
+            };
+            let (token, after) =
+                rest.split_at(rest.find(is_separator).unwrap_or(rest.len()).max(rest.ceil_char_boundary(1)));
+            let is_first = resolved.trim().is_empty();
+            match token.strip_prefix('@').filter(|path| !path.is_empty()) {
+                _ if token.starts_with([' ', '\t', '\r', '\n', ',']) => resolved.push_str(token),
+                _ if is_include => resolved.push_str(&resolve(token)),
+                Some(path) => resolved.push_str(&format!("@{}", resolve(path))),
+                None => resolved.push_str(token),
+            }
+            is_include |= is_first && matches!(token, "include" | "include_if_exists" | "include_dir");
+            rest = after;
+        }
+        resolved + rest
+    };
+    text.split_inclusive('\n').map(resolve_line).collect()
 }
 
 /// Writes `pg_hba.conf` and `pg_ident.conf`: the cluster's records, then the administrator's. Returns whether either
 /// has changed.
 pub(super) async fn write_access_files(spec: &Spec, host: &Host, user: &UserConfig) -> Attempt<bool> {
     let dir = host.config_dir().to_owned();
-    let read =
-        move |name: &str| String::from_utf8_lossy(&fs::read(dir.join(name)).unwrap_or_default()).into_owned();
+    let read = move |name: &str| {
+        resolve_includes(&String::from_utf8_lossy(&fs::read(dir.join(name)).unwrap_or_default()), &dir)
+    };
     let (base_hba, base_ident) =
         host.with_data_dir(move |_| Ok((read("pg_hba.conf"), read("pg_ident.conf")))).await?;
     let (name, records) = (&spec.user, user.0.lines().filter_map(|line| line.strip_prefix(HBA_PREFIX)));
@@ -215,6 +260,22 @@ pub(super) async fn write_user_files(spec: &Spec, host: &Host, user: &UserConfig
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn relative_includes_of_access_files_are_resolved() {
+        let resolve = |text| resolve_includes(text, Path::new("/etc/pg"));
+        assert_eq!(
+            resolve("include_dir hba.d # x\n include \"a b\"\n"),
+            "include_dir \"/etc/pg/hba.d\" # x\n include \"/etc/pg/a b\"\n"
+        );
+        assert_eq!(
+            resolve("host db,@dbs @/etc/users all md5"),
+            "host db,@\"/etc/pg/dbs\" @\"/etc/users\" all md5"
+        );
+        let unchanged =
+            "# @file\nhost include \"@x\" all ldap ldapsuffix=@example.net\r\nmäp /^(.*)@x$ \\1\n";
+        assert_eq!(resolve(unchanged), unchanged);
+    }
 
     #[test]
     fn values_cannot_escape_their_quotes() {

@@ -46,6 +46,11 @@ impl QueryError {
             Self::Server { code, .. } => code.starts_with("57P"),
         }
     }
+
+    /// Whether the server lacks a resource, such as a free connection.
+    pub(super) fn is_overload(&self) -> bool {
+        matches!(self, Self::Server { code, .. } if code.starts_with("53"))
+    }
 }
 
 /// A row of a result. NULL is an empty string.

@@ -23,6 +23,8 @@ pub(super) struct ControlData {
     pub(super) is_backup: bool,
     /// A primary has written its shutdown checkpoint.
     pub(super) is_shut_down: bool,
+    /// A standby has shut down cleanly.
+    pub(super) is_standby_shut_down: bool,
     pub(super) segment_bytes: u64,
     /// The primary's value of each of the [`STANDBY_LIMITS`].
     pub(super) limits: Vec<(&'static str, u64)>,
@@ -64,6 +66,7 @@ impl ControlData {
                 .max(position("Min recovery ending loc's timeline", "Minimum recovery ending location")?),
             is_backup: parse_lsn(field("Backup start location")?)? != 0,
             is_shut_down: field("Database cluster state") == Some("shut down"),
+            is_standby_shut_down: field("Database cluster state") == Some("shut down in recovery"),
             segment_bytes: number("Bytes per WAL segment")
                 .filter(|bytes| (1 << 20..=1 << 30).contains(bytes))?,
             limits: limits.collect::<Option<_>>()?,

@@ -7,6 +7,7 @@ use super::preflight::find_postmaster;
 use super::timelines;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// Settings that `ALTER SYSTEM` must not override, and that the command line cannot fix because they change.
@@ -18,13 +19,54 @@ pub(super) const PROTECTED_SETTINGS: [&str; 5] = [
     "recovery_min_apply_delay",
 ];
 
-/// A file in the data directory from the end of a rewind until the server is consistent. Until then the server may need
-/// WAL from the primary, and unlike after a base backup, the control file does not say so.
-const REWOUND_MARKER: &str = "steadfast.rewound";
+/// The file that a starting server must write. Backups omit it.
+const OPTIONS_FILE: &str = "postmaster.opts";
 
-/// A file in the data directory whose server was promoted outside the cluster. The cluster may give the number of its
-/// timeline to another primary, and neither replication nor `pg_rewind` would notice that their data differs.
-const UNCLAIMED_TIMELINE_MARKER: &str = "steadfast.unclaimed-timeline";
+/// An empty file in the data directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Marker {
+    /// Exists from the end of a rewind until the server is consistent. Until then the server may need WAL from the
+    /// primary, and unlike after a base backup, the control file does not say so.
+    Rewound,
+    /// The server was promoted outside the cluster. The cluster may give the number of its timeline to another primary,
+    /// and neither replication nor `pg_rewind` would notice that their data differs.
+    UnclaimedTimeline,
+    /// The data was recovered from a backup, and has not been promoted since.
+    Restored,
+    /// An administrator accepts that the adoption empties unlogged tables.
+    DiscardUnlogged,
+    /// Makes the server start as a standby, even if an administrator starts it.
+    StandbySignal,
+    /// Makes the server recover from the archive. The server removes it at the end.
+    RecoverySignal,
+}
+
+impl Marker {
+    pub(super) fn path_in(self, dir: &Path) -> PathBuf {
+        dir.join(match self {
+            Self::Rewound => "steadfast.rewound",
+            Self::UnclaimedTimeline => "steadfast.unclaimed-timeline",
+            Self::Restored => "steadfast.restored",
+            Self::DiscardUnlogged => "steadfast.discard-unlogged",
+            Self::StandbySignal => "standby.signal",
+            Self::RecoverySignal => "recovery.signal",
+        })
+    }
+
+    pub(super) fn exists(self, dir: &Path) -> io::Result<bool> {
+        self.path_in(dir).try_exists()
+    }
+
+    /// Creates or removes the file durably.
+    pub(super) fn set(self, dir: &Path, is_wanted: bool) -> io::Result<()> {
+        let path = self.path_in(dir);
+        if is_wanted == path.try_exists()? {
+            return Ok(());
+        }
+        if is_wanted { File::create(&path).map(drop) } else { fs::remove_file(&path) }?;
+        sync_parent(&path)
+    }
+}
 
 /// The contents of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +118,7 @@ pub(super) fn discard_staging(dir: &Path) -> io::Result<()> {
 
 /// Makes the staged data the data directory. The kernel refuses this unless the data directory is empty.
 pub(super) fn install_staging(dir: &Path) -> io::Result<()> {
+    remove_replication_overrides(&staging_dir(dir))?;
     fs::rename(staging_dir(dir), dir)?;
     mark_rewinding(dir, false)
 }
@@ -89,40 +132,30 @@ pub(super) fn mark_rewinding(dir: &Path, is_rewinding: bool) -> io::Result<()> {
 /// Records that a rewind has succeeded.
 pub(super) fn finish_rewind(dir: &Path) -> io::Result<()> {
     mark_standby(dir)?;
-    let marker = dir.join(REWOUND_MARKER);
-    File::create(&marker).and_then(|_| sync_parent(&marker))?;
-    mark_timeline_unclaimed(dir, false)?;
+    remove_replication_overrides(dir)?;
+    Marker::Rewound.set(dir, true)?;
+    Marker::UnclaimedTimeline.set(dir, false)?;
     mark_rewinding(dir, false)
-}
-
-pub(super) fn mark_timeline_unclaimed(dir: &Path, is_unclaimed: bool) -> io::Result<()> {
-    let marker = dir.join(UNCLAIMED_TIMELINE_MARKER);
-    if is_unclaimed == marker.try_exists()? {
-        return Ok(());
-    }
-    if is_unclaimed { File::create(&marker).map(drop) } else { fs::remove_file(&marker) }?;
-    sync_parent(&marker)
-}
-
-pub(super) fn has_unclaimed_timeline(dir: &Path) -> io::Result<bool> {
-    dir.join(UNCLAIMED_TIMELINE_MARKER).try_exists()
-}
-
-/// Whether the data was rewound, and its server has not become consistent since.
-pub(super) fn is_rewound(dir: &Path) -> io::Result<bool> {
-    dir.join(REWOUND_MARKER).try_exists()
-}
-
-/// Records that the server is consistent. This must be durable before it can be promoted.
-pub(super) fn mark_consistent(dir: &Path) -> io::Result<()> {
-    let marker = dir.join(REWOUND_MARKER);
-    if is_rewound(dir)? { fs::remove_file(&marker).and_then(|()| sync_parent(&marker)) } else { Ok(()) }
 }
 
 /// An unused sibling such as `NAME.replaced-2`.
 pub(super) fn unused_sibling(dir: &Path, label: &str) -> PathBuf {
     let mut candidates = (1u32..).map(|number| dir.with_added_extension(format!("{label}-{number}")));
     candidates.find(|path| path.symlink_metadata().is_err()).unwrap_or_default()
+}
+
+/// The siblings that hold replaced data, which an administrator may remove.
+pub(super) fn kept_siblings(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let (parent, own) = (dir.parent().unwrap_or(dir), dir.file_name().unwrap_or_default().to_string_lossy());
+    let is_kept = |name: &String| {
+        name.strip_prefix(&*own)
+            .is_some_and(|rest| rest.starts_with(".replaced-") || rest.starts_with(".diverged-wal-"))
+    };
+    Ok(timelines::sorted_file_names(parent)?
+        .into_iter()
+        .filter(is_kept)
+        .map(|name| parent.join(name))
+        .collect())
 }
 
 /// Renames the data directory, and returns its new path.
@@ -133,16 +166,35 @@ pub(super) fn set_aside(dir: &Path) -> io::Result<PathBuf> {
     Ok(kept)
 }
 
-/// Makes the server start as a standby, even if an administrator starts it.
+/// Lets anyone start the server, but only as a standby.
 pub(super) fn mark_standby(dir: &Path) -> io::Result<()> {
-    let signal = dir.join("standby.signal");
-    match dir.join("PG_VERSION").exists() && !signal.exists() {
-        true => File::create(&signal).and_then(|_| sync_parent(&signal)),
-        false => Ok(()),
+    if !dir.join("PG_VERSION").exists() {
+        return Ok(());
     }
+    Marker::StandbySignal.set(dir, true)?;
+    set_startable(dir, true)
 }
 
-/// Removes what would prevent a start or override the replication settings. No server may be running.
+/// Permits or prevents the start of a server. Unlike `standby.signal`, this affects neither a server that is running and
+/// restarts its processes after a crash, nor the backups that are taken from it.
+pub(super) fn set_startable(dir: &Path, is_startable: bool) -> io::Result<()> {
+    let (path, mode) = (dir.join(OPTIONS_FILE), if is_startable { 0o200 } else { 0 });
+    let file = match File::open(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && is_startable => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            File::create(&path).and_then(|file| sync_parent(&path).map(|()| file))?
+        }
+        file => file?,
+    };
+    let current = file.metadata()?.permissions().mode();
+    if current & 0o200 == mode {
+        return Ok(());
+    }
+    file.set_permissions(fs::Permissions::from_mode(current & !0o222 | mode))?;
+    file.sync_all()
+}
+
+/// Removes what would prevent a start. No server may be running.
 pub(super) fn prepare_start(dir: &Path) -> io::Result<()> {
     // After a reboot, another process may have the PID, and the server would refuse to start.
     let pid_file = dir.join("postmaster.pid");
@@ -154,14 +206,23 @@ pub(super) fn prepare_start(dir: &Path) -> io::Result<()> {
     if pid.is_none_or(|pid| Path::new(&format!("/proc/{pid}")).exists()) && find_postmaster(dir).is_none() {
         ignore_missing(fs::remove_file(pid_file))?;
     }
-    timelines::remove_trailing_placeholders(&dir.join("pg_wal"))?;
+    timelines::remove_trailing_placeholders(&dir.join("pg_wal"))
+}
+
+/// The name that a line of a configuration file sets, in lower case.
+pub(super) fn setting_name(line: &str) -> String {
+    line.trim_start().split([' ', '=', '\t']).next().unwrap_or_default().to_ascii_lowercase()
+}
+
+/// Removes the `ALTER SYSTEM` settings that would override replication or end a standby's recovery.
+pub(super) fn remove_replication_overrides(dir: &Path) -> io::Result<()> {
+    remove_overrides(dir, |name| PROTECTED_SETTINGS.contains(&name) || name.starts_with("recovery_target"))
+}
+
+pub(super) fn remove_overrides(dir: &Path, is_forbidden: impl Fn(&str) -> bool) -> io::Result<()> {
     let path = dir.join("postgresql.auto.conf");
     let overrides = fs::read_to_string(&path).unwrap_or_default();
-    let is_allowed = |line: &&str| {
-        let name = line.trim_start().split([' ', '=', '\t']).next().unwrap_or_default().to_ascii_lowercase();
-        !PROTECTED_SETTINGS.contains(&name.as_str()) && !name.starts_with("recovery_target")
-    };
-    let kept: Vec<&str> = overrides.lines().filter(is_allowed).collect();
+    let kept: Vec<&str> = overrides.lines().filter(|line| !is_forbidden(&setting_name(line))).collect();
     if kept.len() != overrides.lines().count() {
         file_store::write_atomic(&path, (kept.join("\n") + "\n").as_bytes())?;
     }
@@ -197,10 +258,9 @@ mod tests {
     fn start_removes_only_the_overrides_of_replication() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("postgresql.auto.conf");
-        fs::create_dir(dir.path().join("pg_wal")).unwrap();
         fs::write(&path, "work_mem = '8MB'\nSynchronous_Standby_Names=''\nrecovery_target_name = 'x'\n")
             .unwrap();
-        prepare_start(dir.path()).unwrap();
+        remove_replication_overrides(dir.path()).unwrap();
         assert_eq!(fs::read_to_string(path).unwrap(), "work_mem = '8MB'\n");
     }
 }

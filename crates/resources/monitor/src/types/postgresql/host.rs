@@ -132,6 +132,14 @@ impl Host {
         self.create_job(self.bin_dir.join(name))
     }
 
+    /// A job that runs a command of the administrator as the server would.
+    pub(super) fn shell_job(&self, command: &str) -> Job {
+        Job {
+            working_dir: Some(self.data_dir.clone()),
+            ..self.create_job("/bin/sh".into()).arg("-c").arg(command)
+        }
+    }
+
     /// The directory of `postgresql.conf`, `pg_hba.conf` and `pg_ident.conf`.
     pub(super) fn config_dir(&self) -> &Path {
         self.debian_dir.as_deref().unwrap_or(&self.data_dir)

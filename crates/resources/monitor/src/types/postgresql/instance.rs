@@ -4,19 +4,21 @@
 //! safety is therefore in the replica record, in the data directory or in the generated files.
 
 use super::connection::{Connection, QueryError};
+use super::data_dir::{self, Marker};
 use super::host::{Host, find_error};
 use super::primary::PrimaryState;
+use super::recovering::MeasuredEnd;
 use super::rollout::Rollout;
-use super::server::{RESTART_TIMEOUT, StartOptions};
+use super::server::StartOptions;
 use super::spec::Spec;
 use super::standby::StandbyState;
-use super::{Attempt, Database, data_dir, failed, preflight};
+use super::{Attempt, Database, Observations, failed, flush_watch, preflight};
 use crate::kind::MonitorContext;
 use crate::types::process::Program;
 use crate::types::record_channel::RecordChannel;
 use model::stored::{DataIdentity, ReplicationReport, ReplicationState};
 use resource_api::replication::ReplicationView;
-use resource_api::{ResourceId, Role};
+use resource_api::{FromMonitor, Note, ResourceId, Role};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,6 +33,12 @@ const FAST_STEP_INTERVAL: Duration = Duration::from_millis(10);
 const FAST_PERIOD: Duration = Duration::from_millis(500);
 /// The interval of the checks that are not urgent.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// The longest time for which these checks keep a primary from maintaining the in-sync set.
+const PRIMARY_UPKEEP_TIMEOUT: Duration = Duration::from_secs(6);
+/// The interval at which the server's own status is read.
+const STATUS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for the final checkpoint of a server that another program shuts down. The failover waits for it.
+const FOREIGN_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first and the maximum delay after a failed start or repair. It doubles each time.
 const RETRY_DELAY_BOUNDS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 
@@ -78,6 +86,7 @@ pub(super) struct Supervised {
     pub(super) context: Arc<MonitorContext>,
     pub(super) program: Arc<Program>,
     pub(super) role: RoleFile,
+    pub(super) observed: Arc<Observations>,
     pub(super) channel: RecordChannel,
     pub(super) connection: Option<Connection>,
     pub(super) phase: Phase,
@@ -90,11 +99,15 @@ pub(super) struct Supervised {
     pub(super) rollout: Rollout,
     /// The epoch in which the data was last rewound. A second rewind would not help.
     pub(super) rewound_in: Option<u64>,
+    /// The end of the WAL of a standby that accepts no connections.
+    pub(super) measured_end: Option<MeasuredEnd>,
     /// The findings of the last upkeep.
     disk_problem: Option<String>,
     upkeep_problem: Option<String>,
     fast_until: Instant,
     upkeep_at: Instant,
+    /// When `postmaster.pid` is next read.
+    status_check_at: Instant,
     /// After a failure while the server is stopped: when to try again, and the delay that was used.
     retry: Option<(Instant, Duration)>,
 }
@@ -108,6 +121,7 @@ impl Supervised {
             context: database.context.clone(),
             program: database.program.clone(),
             role: database.role.clone(),
+            observed: database.shared.observations.clone(),
             channel: RecordChannel::new(&database.spec.id, &database.context),
             connection: None,
             phase: if is_running { Phase::Starting } else { Phase::Stopped },
@@ -118,10 +132,12 @@ impl Supervised {
             primary: PrimaryState::default(),
             rollout: Rollout::default(),
             rewound_in: None,
+            measured_end: None,
             disk_problem: None,
             upkeep_problem: None,
             fast_until: Instant::now(),
             upkeep_at: Instant::now(),
+            status_check_at: Instant::now(),
             retry: None,
         }
     }
@@ -130,6 +146,7 @@ impl Supervised {
     pub(super) fn reset_server_state(&mut self, phase: Phase) {
         (self.phase, self.connection) = (phase, None);
         (self.standby, self.primary) = Default::default();
+        self.observed.flush.set_host(None);
         self.expect_transition();
     }
 
@@ -146,10 +163,32 @@ impl Supervised {
         ReplicationReport { state, identity: self.identity.clone(), ..ReplicationReport::default() }
     }
 
+    pub(super) async fn has_marker(&self, marker: Marker) -> Attempt<bool> {
+        self.host.with_data_dir(move |dir| marker.exists(dir)).await
+    }
+
+    fn attribute_name(&self, subject: &str) -> String {
+        format!("steadfast-{subject}-{}", self.spec.id.group)
+    }
+
+    /// The value that the instance on `node` has announced about `subject`.
+    pub(super) fn read_attribute(&self, node: &str, subject: &str) -> Option<String> {
+        self.context.cluster_facts().notes.attribute(node, &self.attribute_name(subject)).map(str::to_owned)
+    }
+
+    pub(super) fn set_attribute(&self, subject: &str, value: String) {
+        let (node, name) = (self.context.place.node.clone(), self.attribute_name(subject));
+        let note = Note::Attribute { node, name, value: Some(value), lasting: false, dampening: None };
+        if self.context.cluster_facts().notes.apply(note.clone()) == Ok(true) {
+            self.context.send(FromMonitor::Note { note });
+        }
+    }
+
     /// Runs one step, and returns the pause before the next. An error is a failure of the resource.
     pub(super) async fn run_step(&mut self) -> Attempt<impl Future<Output = ()> + use<>> {
         let is_primary = self.role.read() == Some(Role::Primary);
         self.check_process().await?;
+        self.check_for_shutdown().await?;
         if self.phase == Phase::Stopped && is_primary {
             self.restart_primary().await?;
         }
@@ -182,16 +221,43 @@ impl Supervised {
                     self.delay_next_step();
                 }
             }
-            // A step was cancelled while it stopped the server.
-            Phase::Stopped if state.is_success() => self.stop_server(RESTART_TIMEOUT).await?,
+            // A former primary is still archiving, or a step was cancelled while it stopped the server.
+            Phase::Stopped if state.is_success() => self.finish_shutdown(false).await?,
             _ => {}
         }
         Ok(())
     }
 
+    /// Fails if another program has told the server to shut down. After SIGTERM, it would refuse connections for as long
+    /// as any session is open.
+    async fn check_for_shutdown(&mut self) -> Attempt<()> {
+        if self.phase != Phase::Ready || Instant::now() < self.status_check_at {
+            return Ok(());
+        }
+        self.status_check_at = Instant::now() + STATUS_CHECK_INTERVAL;
+        let reading = self.host.with_data_dir(|dir| Ok(preflight::is_stopping(dir)));
+        if tokio::time::timeout(STATUS_CHECK_INTERVAL, reading).await != Ok(Ok(true)) {
+            return Ok(());
+        }
+        if self.require_view().is_ok_and(|view| view.is_frozen) {
+            // The administrator may be waiting for the last session to end.
+            self.connection = None;
+            return Ok(());
+        }
+        self.hand_over_wal(FOREIGN_SHUTDOWN_TIMEOUT).await?;
+        Err(failed("the server was shut down by another program"))
+    }
+
     pub(super) async fn mark_ready(&mut self) -> Attempt<()> {
-        self.host.with_data_dir(data_dir::mark_consistent).await?;
-        (self.phase, self.start_error, self.retry) = (Phase::Ready, None, None);
+        let is_primary = self.role.read() == Some(Role::Primary);
+        let prepare = move |dir: &std::path::Path| {
+            // This must be durable before the server can be promoted.
+            Marker::Rewound.set(dir, false)?;
+            if is_primary { data_dir::set_startable(dir, false) } else { Ok(()) }
+        };
+        self.host.with_data_dir(prepare).await?;
+        (self.phase, self.start_error, self.retry, self.measured_end) = (Phase::Ready, None, None, None);
+        self.observed.flush.set_host(Some(&self.host));
         Ok(())
     }
 
@@ -202,8 +268,22 @@ impl Supervised {
                 self.primary.sync.record_interruption();
                 return Err(failed("the server does not respond"));
             }
-            Err(error) if error.is_transient() => return self.step_recovering(view, is_primary).await,
-            Err(error) => return Err(failed(format!("the cluster cannot connect to the server: {error}"))),
+            // After a crash of a backend, the server restarts its processes.
+            Err(error) if error.is_transient() && is_primary => {
+                self.primary.sync.record_interruption();
+                self.observed.flush.record_waiters(false);
+                // Outside maintenance mode, a shutdown is a failure.
+                let problem = view.is_frozen.then(|| format!("the server refuses connections: {error}"));
+                return Ok(ReplicationReport { problem, ..self.create_report(ReplicationState::Primary) });
+            }
+            Err(error) if error.is_transient() => {
+                let report = self.step_recovering(view).await?;
+                return self.hold_restored_data(report).await;
+            }
+            Err(error) => {
+                self.observed.flush.record_waiters(false);
+                return Err(failed(format!("the cluster cannot connect to the server: {error}")));
+            }
         };
         if self.phase == Phase::Starting {
             if self.identity.is_none() {
@@ -213,30 +293,44 @@ impl Supervised {
         }
         let report = match (is_primary, is_standby) {
             (true, _) => self.step_primary(view).await?,
-            (false, true) => self.step_standby(view).await?,
+            (false, true) => {
+                let report = self.step_standby(view).await?;
+                self.hold_restored_data(report).await?
+            }
             (false, false) => self.stop_unexpected_primary(view).await?,
         };
-        // The upkeep must not delay a failover or a switchover.
-        let is_calm = self.phase == Phase::Ready && Instant::now() >= self.fast_until;
+        self.run_upkeep_if_due(view, is_primary).await;
+        Ok(report)
+    }
+
+    async fn run_upkeep_if_due(&mut self, view: &ReplicationView, is_primary: bool) {
+        // The upkeep must not delay a failover or a switchover, and must not wait for a hung disk.
+        let is_calm = self.phase == Phase::Ready
+            && Instant::now() >= self.fast_until
+            && self.observed.flush.stall_duration() < flush_watch::PROBE_INTERVAL;
         if is_calm && (Instant::now() >= self.upkeep_at || self.rollout.has_new_config(&self.spec)) {
             self.upkeep_at = Instant::now() + UPKEEP_INTERVAL;
             self.disk_problem = preflight::check_free_space(&self.host).await.err().map(|full| full.text);
             let maintained = match is_primary {
-                true => self.maintain_primary(view).await,
+                true => {
+                    let upkeep = tokio::time::timeout(PRIMARY_UPKEEP_TIMEOUT, self.maintain_primary(view));
+                    upkeep.await.unwrap_or_else(|_| Err(failed("the disk or the server responds slowly")))
+                }
                 false => self.maintain_standby(view).await,
             };
             let rolled_out = self.roll_out_settings(view, is_primary).await;
             self.upkeep_problem = maintained.and(rolled_out).err().map(|failure| failure.text);
         }
-        Ok(report)
     }
 
     pub(super) fn publish_report(&mut self, mut report: ReplicationReport) {
         if self.phase == Phase::Ready {
+            let disk_problem = self.find_stall().or_else(|| self.disk_problem.clone());
+            let refusal = self.observed.refusal.lock().clone();
             let others =
-                [self.disk_problem.clone(), self.upkeep_problem.clone(), self.rollout.current_problem()];
+                [disk_problem.clone(), self.upkeep_problem.clone(), refusal, self.rollout.current_problem()];
             report.problem = report.problem.or_else(|| others.into_iter().flatten().next());
-            if self.disk_problem.is_some() && report.state != ReplicationState::Primary {
+            if disk_problem.is_some() && report.state != ReplicationState::Primary {
                 report.state = ReplicationState::Blocked;
             }
         }
@@ -249,6 +343,12 @@ impl Supervised {
             };
         }
         self.channel.send_report(report);
+    }
+
+    fn find_stall(&self) -> Option<String> {
+        let timeout = self.spec.flush_timeout;
+        (self.observed.flush.stall_duration() >= timeout)
+            .then(|| flush_watch::describe_stall(&self.host.data_dir, timeout))
     }
 
     /// Delays the next step while the server is stopped, for longer each time.
@@ -268,11 +368,13 @@ impl Supervised {
             self.delay_next_step();
         }
         let state = if is_primary { ReplicationState::Primary } else { ReplicationState::Blocked };
-        self.channel.send_report(ReplicationReport { problem: Some(problem), ..self.create_report(state) });
+        let problem = self.find_stall().or(Some(problem));
+        self.channel.send_report(ReplicationReport { problem, ..self.create_report(state) });
     }
 
     /// Called after the resource has stopped. Errors are ignored: the next start repeats all of this.
     pub(super) async fn clean_up(self) {
+        self.observed.flush.set_host(None);
         drop(
             tokio::time::timeout(Duration::from_millis(500), self.host.with_data_dir(data_dir::mark_standby))
                 .await,

@@ -1,5 +1,6 @@
 //! Checks that this node can run the server. A failure is an obstacle, which the daemon checks again by itself.
 
+use super::data_dir::{self, Marker};
 use super::host::Host;
 use super::spec::Spec;
 use super::{Attempt, failed};
@@ -7,7 +8,7 @@ use crate::types::port;
 use crate::types::process::Program;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// The free space below which the server is not started or promoted: four WAL segments. It stops when one does not fit.
@@ -90,6 +91,15 @@ fn find_directory_problem(dir: &Path) -> io::Result<Option<String>> {
         rustix::fs::Access::WRITE_OK,
         rustix::fs::AtFlags::EACCESS,
     );
+    let mut tablespaces = fs::read_dir(dir.join("pg_tblspc")).into_iter().flatten().flatten();
+    if let Some(missing) =
+        tablespaces.find_map(|link| fs::read_link(link.path()).ok().filter(|_| !link.path().is_dir()))
+    {
+        return Ok(Some(format!(
+            "the tablespace directory {} is missing; mount or restore it",
+            missing.display()
+        )));
+    }
     Ok(match access {
         _ if is_mount_point => {
             Some(format!("{0} is a mount point; use a subdirectory, such as {0}/data", dir.display()))
@@ -107,7 +117,7 @@ fn find_directory_problem(dir: &Path) -> io::Result<Option<String>> {
 pub(super) async fn check_free_space(host: &Host) -> Attempt<()> {
     let find_full = |dir: &Path| {
         let paths = [dir.join("pg_wal"), dir.to_owned(), dir.parent().unwrap_or(dir).to_owned()];
-        let is_full = |path: &&std::path::PathBuf| {
+        let is_full = |path: &&PathBuf| {
             rustix::fs::statvfs(*path)
                 .is_ok_and(|usage| usage.f_bavail.saturating_mul(usage.f_frsize) < FREE_SPACE_MIN_BYTES)
         };
@@ -121,6 +131,57 @@ pub(super) async fn check_free_space(host: &Host) -> Attempt<()> {
         ))),
         None => Ok(()),
     }
+}
+
+/// Fails unless a clone of `size` bytes fits beside the data directory.
+pub(super) async fn check_space_for_clone(host: &Host, size: u64) -> Attempt<()> {
+    let inspect =
+        |dir: &Path| Ok((rustix::fs::statvfs(dir.parent().unwrap_or(dir))?, data_dir::kept_siblings(dir)?));
+    let (usage, kept) = host.with_data_dir(inspect).await?;
+    let needed = size.saturating_add(FREE_SPACE_MIN_BYTES);
+    if usage.f_bavail.saturating_mul(usage.f_frsize) >= needed {
+        return Ok(());
+    }
+    let kept: Vec<_> = kept.iter().map(|path| path.display().to_string()).collect();
+    let remedy = match kept.is_empty() {
+        true => "free some space".to_owned(),
+        false => format!("if you no longer need the replaced data, run `rm -r {}`", kept.join(" ")),
+    };
+    // A rounded size keeps the text from changing with each write.
+    let (mib, dir) = ((needed >> 20).next_multiple_of(10), host.data_dir.display());
+    Err(failed(format!("a clone needs {mib} MiB, which are not free on the disk of {dir}; {remedy}")))
+}
+
+/// Fails if a database that is about to be adopted has rows in unlogged tables, which the start as a standby discards.
+pub(super) async fn check_unlogged_tables(host: &Host) -> Attempt<()> {
+    let count =
+        |dir: &Path| Ok(if Marker::DiscardUnlogged.exists(dir)? { 0 } else { count_unlogged_tables(dir) });
+    match host.with_data_dir(count).await? {
+        0 => Ok(()),
+        _ => Err(failed(format!(
+            "the database has rows in unlogged tables, which its adoption and every failover discard; keep them with \
+             `ALTER TABLE NAME SET LOGGED`, or accept that with `touch {}`",
+            Marker::DiscardUnlogged.path_in(&host.data_dir).display()
+        ))),
+    }
+}
+
+/// An unlogged table has an empty initialization fork, unlike an index or a sequence.
+fn count_unlogged_tables(dir: &Path) -> usize {
+    let children = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let size = |path: &Path| path.metadata().map_or(0, |file| file.len());
+    let has_rows = |fork: &PathBuf| {
+        fork.to_str()
+            .and_then(|fork| fork.strip_suffix("_init"))
+            .is_some_and(|main| size(fork) == 0 && size(main.as_ref()) > 0)
+    };
+    let tablespaces = children(dir.join("pg_tblspc")).flat_map(children).chain([dir.join("base")]);
+    tablespaces.flat_map(children).flat_map(children).filter(has_rows).count()
+}
+
+/// Whether `postmaster.pid` shows that the server shuts down.
+pub(super) fn is_stopping(dir: &Path) -> bool {
+    fs::read_to_string(dir.join("postmaster.pid")).is_ok_and(|text| text.lines().nth(7) == Some("stopping"))
 }
 
 /// The process that `postmaster.pid` names, if it is running with this data directory as its working directory.

@@ -1,8 +1,10 @@
-//! The steps of the primary: it keeps the in-sync set, the replication role and the slots (rules 2 to 5).
+//! The steps of the primary: it keeps the in-sync set (rules 2 to 5).
 
+use super::archive::ArchiveState;
 use super::config::{self, BLOCKED_NAME, REPLICATION_ROLE};
 use super::connection::{Connection, Row};
-use super::data_dir::PROTECTED_SETTINGS;
+use super::data_dir::{self, PROTECTED_SETTINGS};
+use super::flush_watch::WAITERS_QUERY;
 use super::instance::Supervised;
 use super::{Attempt, failed, timelines};
 use model::stored::{Lineage, LogPosition, ReplicaChange, ReplicationReport, ReplicationState};
@@ -43,6 +45,7 @@ pub(super) struct PrimaryState {
     /// The value of `synchronous_standby_names` under which the waiting commits were last examined.
     released_under: String,
     checkpoint: Option<JoinHandle<()>>,
+    pub(super) archive: ArchiveState,
 }
 
 /// The value of `synchronous_standby_names` for these replicas. All of them must confirm a commit.
@@ -124,6 +127,10 @@ impl Supervised {
             None => self.prepare_for_replicas(view).await?,
         };
         let status = self.read_status(view).await?;
+        let is_pending =
+            !self.observed.flush.record_position(status.flushed) && status.inserted > status.flushed;
+        let has_waiters = is_pending && self.query_row(WAITERS_QUERY).await?.is_true(0);
+        self.observed.flush.record_waiters(has_waiters);
         if status.applied != status.configured {
             self.primary.must_rebuild |= self.reset_overrides().await?;
             self.reload_server();
@@ -311,56 +318,41 @@ impl Supervised {
             .with_data_dir(move |dir| timelines::read_lineage(&dir.join("pg_wal"), timeline))
             .await?;
         // Writes must not depend on these. The upkeep repeats them, and reports a failure.
-        drop(self.ensure_slots(view).await);
-        drop(self.ensure_role(view).await);
+        drop(self.ensure_replica_slots(view).await);
+        drop(self.ensure_replication_role(view).await);
         Ok(self.primary.lineage.insert(lineage).clone())
     }
 
-    /// Creates a slot for each peer. Drops those of former peers, and those that have exceeded the retention limit.
-    async fn ensure_slots(&mut self, view: &ReplicationView) -> Attempt<()> {
-        let names: Vec<String> = view.peers.iter().map(|peer| config::slot_name(peer.id)).collect();
-        let names = format!("'{{{}}}'::name[]", names.join(","));
-        let sql = format!(
-            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
-             WHERE slot_name ~ '^steadfast_[0-9]+$' AND NOT active AND (slot_name <> ALL ({names}) OR wal_status = 'lost'); \
-             SELECT pg_create_physical_replication_slot(wanted, true) FROM unnest({names}) AS wanted \
-             WHERE wanted NOT IN (SELECT slot_name FROM pg_replication_slots)"
-        );
-        self.query_rows(&sql).await.map(drop)
-    }
-
-    /// Creates the role for replication, `pg_rewind` and `ask_primary`. Its comment identifies the password.
-    async fn ensure_role(&mut self, view: &ReplicationView) -> Attempt<()> {
-        let (role, password) = (REPLICATION_ROLE, view.password.expose_secret().to_owned());
-        let comment = format!("Managed by Steadfast ({})", &blake3::hash(password.as_bytes()).to_hex()[..8]);
-        let sql =
-            format!("SELECT shobj_description(oid, 'pg_authid') FROM pg_roles WHERE rolname = '{role}'");
-        let existing = self.query_rows(&sql).await?;
-        if existing.first().is_some_and(|row| row.text_at(0) == comment) {
-            return Ok(());
-        }
-        let hashing = scheduling::spawn_blocking(move || {
-            postgres_protocol::password::scram_sha_256(password.as_bytes())
-        });
-        let verifier = hashing.await.map_err(|error| failed(error.to_string()))?;
-        let sql = format!(
-            "{} ROLE {role} LOGIN REPLICATION PASSWORD '{verifier}'; COMMENT ON ROLE {role} IS '{comment}'; \
-             GRANT CONNECT ON DATABASE postgres TO {role}; \
-             GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_ls_waldir(), \
-             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean), pg_control_system(), \
-             pg_control_checkpoint() TO {role}",
-            if existing.is_empty() { "CREATE" } else { "ALTER" }
-        );
-        self.query_rows(&sql).await.map(drop)
-    }
-
+    /// Runs every part of the upkeep, and returns the first problem.
     pub(super) async fn maintain_primary(&mut self, view: &ReplicationView) -> Attempt<()> {
-        self.primary.must_rebuild |= self.reset_overrides().await?;
-        self.ensure_slots(view).await?;
-        self.ensure_role(view).await?;
+        let own_role = self.ensure_own_role().await;
+        self.primary.must_rebuild |=
+            self.reset_overrides().await.map_err(|error| own_role.clone().err().unwrap_or(error))?;
+        let status = self.read_status(view).await?;
+        let results = [
+            own_role,
+            self.host.with_data_dir(|dir| data_dir::set_startable(dir, false)).await,
+            self.ensure_replica_slots(view).await,
+            self.ensure_replication_role(view).await,
+            self.maintain_checkpoint(view, &status).await,
+            match self.primary.lineage.clone() {
+                Some(lineage) => self.maintain_archive(view, &lineage, status.flushed).await,
+                None => Ok(()),
+            },
+        ];
+        results.into_iter().collect()
+    }
+
+    /// Provides what a rewind needs, of this node or of a former primary.
+    async fn maintain_checkpoint(&mut self, view: &ReplicationView, status: &Status) -> Attempt<()> {
+        let sql = "SELECT timeline_id, checkpoint_lsn - '0/0', redo_lsn - '0/0' FROM pg_control_checkpoint()";
+        let checkpoint = self.query_row(sql).await?;
+        // A rewind reads the WAL from the last checkpoint that the successor has too.
+        let is_replicated = checkpoint.number_at(1) < self.primary.durable_offset;
+        let redo = checkpoint.number_at(2).filter(|_| is_replicated).unwrap_or(0);
+        let retained = self.retain_wal_from(redo.min(self.primary.archive.needed_from)).await;
         // The checkpoint after a promotion is spread over minutes, and a node that must be rewound waits for it.
-        let replicas = self.read_status(view).await?.replicas;
-        let timeline = self.query_row("SELECT timeline_id FROM pg_control_checkpoint()").await?.number_at(0);
+        let (timeline, replicas) = (checkpoint.number_at(0), &status.replicas);
         let is_needed = timeline != self.primary.lineage.as_ref().map(|lineage| lineage.timeline)
             && view.peers.iter().any(|peer| peer.is_up && !replicas.contains_key(&peer.id));
         if is_needed && self.primary.checkpoint.as_ref().is_none_or(JoinHandle::is_finished) {
@@ -371,7 +363,7 @@ impl Supervised {
                 }
             }));
         }
-        Ok(())
+        retained
     }
 }
 

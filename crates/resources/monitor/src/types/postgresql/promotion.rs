@@ -1,12 +1,15 @@
 //! Promotion and demotion, including the initialization of the first database (rules 1, 5 and 7).
 
-use super::data_dir::{self, Contents};
-use super::host::{Host, run_tool};
+use super::data_dir::{self, Contents, Marker};
+use super::host::{Host, find_error, run_tool};
 use super::instance::{Phase, Supervised};
+use super::server::RESTART_TIMEOUT;
 use super::{Attempt, failed, timelines};
 use model::stored::{LogPosition, ReplicaChange, ReplicationState};
 use process::Job;
 use resource_api::Role;
+use resource_api::replication::ReplicationView;
+use rustix::process::Signal;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -26,42 +29,84 @@ impl Supervised {
         if self.role.read() == Some(Role::Primary) {
             return Ok(());
         }
-        if self.phase != Phase::Ready {
-            self.start_for_promotion(deadline).await?;
-        }
-        let own = self.identify_system().await?;
+        let mut own = self.prepare_promotion(deadline).await?;
         let (token, epoch) = self.claim_epoch(own).await?;
-        self.host
-            .with_data_dir(move |dir| {
-                data_dir::mark_timeline_unclaimed(dir, false)?;
-                timelines::reserve_timeline(&dir.join("pg_wal"), own.timeline, epoch)
-            })
-            .await?;
-        // The server replays all WAL that it has received before it leaves recovery.
-        self.query_rows("SELECT pg_promote(false)").await?;
-        let mut conflict_deadline = Instant::now() + QUERY_CONFLICT_TIMEOUT;
-        while self.query_row("SELECT pg_is_in_recovery()").await?.is_true(0) {
-            if Instant::now() >= conflict_deadline {
-                conflict_deadline = Instant::now() + QUERY_CONFLICT_TIMEOUT;
-                let sessions = "pg_stat_activity WHERE backend_xmin IS NOT NULL AND pid <> pg_backend_pid()";
-                self.query_rows(&format!(
-                    "SELECT pg_terminate_backend(pid) FROM {sessions} AND backend_type = 'client backend'"
-                ))
-                .await?;
-            }
-            sleep(POLL_INTERVAL).await;
+        while !self.end_recovery(own.timeline, epoch).await? {
+            own = self.prepare_promotion(deadline).await?;
         }
         self.role.write(Role::Primary)?;
+        self.mark_ready().await?;
         (self.standby, self.primary) = Default::default();
         self.primary.sync.record_request(token);
         self.expect_transition();
         Ok(())
     }
 
-    /// Starts a server that was not running because the group had no database yet, or another one.
-    async fn start_for_promotion(&mut self, deadline: Duration) -> Attempt<()> {
+    /// Returns the end of the standby's WAL, after starting the server if necessary.
+    async fn prepare_promotion(&mut self, deadline: Duration) -> Attempt<LogPosition> {
         let view = self.require_view()?;
         let has_consent = view.record.identity.is_none() || view.record.consent == Some(view.me);
+        if !has_consent && self.has_marker(Marker::Restored).await? {
+            return Err(failed("a restored backup is promoted only with `steadfast group promote`"));
+        }
+        if self.phase != Phase::Ready {
+            self.ensure_database(has_consent, deadline).await?;
+            if let Some(end) = self.start_for_promotion(&view).await? {
+                return Ok(end);
+            }
+        }
+        self.find_position().await
+    }
+
+    /// Promotes the server to timeline `epoch`. Returns `false` if it had to be stopped for higher limits instead.
+    async fn end_recovery(&mut self, timeline: u64, epoch: u64) -> Attempt<bool> {
+        if self.phase == Phase::Ready {
+            // The checkpoint after the promotion would remove the WAL that a rewind of the former primary needs.
+            let view = self.require_view()?;
+            drop(self.ensure_replica_slots(&view).await);
+        }
+        self.host
+            .with_data_dir(move |dir| {
+                Marker::UnclaimedTimeline.set(dir, false)?;
+                Marker::Restored.set(dir, false)?;
+                timelines::reserve_timeline(&dir.join("pg_wal"), timeline, epoch)?;
+                data_dir::set_startable(dir, false)?;
+                std::fs::write(dir.join("promote"), "")
+            })
+            .await?;
+        // The server replays all WAL that it has received before it leaves recovery.
+        drop(self.program.main_process().map(|postmaster| postmaster.signal(Signal::USR1)));
+        let mut conflict_deadline = Instant::now() + QUERY_CONFLICT_TIMEOUT;
+        loop {
+            match self.try_query("SELECT pg_is_in_recovery()").await {
+                Ok(rows) if rows.first().is_some_and(|row| !row.is_true(0)) => return Ok(true),
+                Ok(_) if Instant::now() >= conflict_deadline => {
+                    conflict_deadline = Instant::now() + QUERY_CONFLICT_TIMEOUT;
+                    if self.is_paused_for_limits().await? {
+                        return self.stop_server(RESTART_TIMEOUT).await.map(|()| false);
+                    }
+                    self.end_conflicting_sessions().await?;
+                }
+                Ok(_) => sleep(POLL_INTERVAL).await,
+                Err(error) if error.is_transient() && self.phase == Phase::Starting => {
+                    if !self.program.check_running().is_success() {
+                        return Err(failed(format!(
+                            "the promotion failed: {}",
+                            find_error(&self.program.log_tail())
+                        )));
+                    }
+                    sleep(START_POLL_INTERVAL).await;
+                }
+                Err(error) => return Err(failed(format!("a query to the server failed: {error}"))),
+            }
+        }
+    }
+
+    /// Makes sure that the data directory holds a database, and that no former primary still runs in it.
+    async fn ensure_database(&mut self, has_consent: bool, deadline: Duration) -> Attempt<()> {
+        if self.phase == Phase::Stopped && self.program.check_running().is_success() {
+            self.finish_shutdown(true).await?;
+        }
         match self.host.with_data_dir(data_dir::inspect_contents).await? {
             Contents::Database => {}
             Contents::Empty if has_consent => self.initialize_database(deadline).await?,
@@ -72,23 +117,39 @@ impl Supervised {
                 )));
             }
         }
-        let mut starts = 0;
+        Ok(())
+    }
+
+    /// Starts the server, and waits until it accepts connections. If it never will, returns the end of its WAL.
+    async fn start_for_promotion(&mut self, view: &ReplicationView) -> Attempt<Option<LogPosition>> {
+        let mut failed_starts = 0;
         loop {
             if self.phase == Phase::Stopped {
-                if starts == START_ATTEMPTS {
+                failed_starts = if self.start_error.is_some() { failed_starts + 1 } else { 0 };
+                if failed_starts == START_ATTEMPTS {
                     return Err(failed(format!(
                         "the server does not start: {}",
                         self.start_error.as_deref().unwrap_or_default()
                     )));
                 }
-                starts += 1;
                 let control = self.read_control_data().await?;
-                self.start_standby(&view, &control).await?;
+                if self.start_restore(view).await?.is_none() {
+                    self.start_standby(view, &control).await?;
+                }
             }
-            if self.try_query("SELECT 1").await.is_ok() {
-                self.read_control_data().await?;
-                self.mark_ready().await?;
-                return Ok(());
+            match self.try_query("SELECT pg_is_in_recovery()").await {
+                Ok(rows) if rows.first().is_some_and(|row| row.is_true(0)) => {
+                    self.read_control_data().await?;
+                    return self.mark_ready().await.map(|()| None);
+                }
+                // The recovery of a backup has ended.
+                Ok(_) => drop(self.stop_unexpected_primary(view).await?),
+                Err(_) if self.has_marker(Marker::RecoverySignal).await? => {}
+                Err(_) => {
+                    if let Some(end) = self.measure_end().await? {
+                        return Ok(Some(end));
+                    }
+                }
             }
             sleep(START_POLL_INTERVAL).await;
             self.check_process().await?;
@@ -139,7 +200,7 @@ impl Supervised {
         if self.role.read() == Some(Role::Primary) {
             self.role.write(Role::Replica)?;
             self.channel.send_report(self.create_report(ReplicationState::Recovering));
-            self.stop_server(deadline).await?;
+            self.hand_over_wal(deadline).await?;
         }
         Ok(())
     }

@@ -40,13 +40,8 @@ impl Supervised {
         Ok(config::connection_string(&self.host, source, self.spec.port, TOOL_NAME))
     }
 
-    /// Queries the primary, and verifies that it is the primary of the group's database.
-    pub(super) async fn ask_primary(&self, view: &ReplicationView, offset: u64) -> Attempt<PrimaryFacts> {
-        let sql = format!(
-            "SELECT (pg_control_system()).system_identifier, (pg_control_checkpoint()).timeline_id, \
-             (SELECT min(right(name, 16) COLLATE \"C\") FROM pg_ls_waldir() WHERE length(name) = 24) \
-             <= right(pg_walfile_name('0/1'::pg_lsn + {offset}), 16)"
-        );
+    /// Returns the only row of a query to the primary, with `|` between its columns.
+    async fn query_primary(&self, view: &ReplicationView, sql: &str) -> Attempt<String> {
         let job = self
             .host
             .tool_job("psql")
@@ -60,7 +55,19 @@ impl Supervised {
             failed(format!("the primary on {name} is not reachable: {}", error.text))
         };
         let output = run_tool(&job, REMOTE_QUERY_TIMEOUT).await.map_err(unreachable)?;
-        let columns: Vec<&str> = output.lines().last().unwrap_or_default().split('|').collect();
+        Ok(output.lines().last().unwrap_or_default().to_owned())
+    }
+
+    /// Queries the primary, and verifies that it is the primary of the group's database.
+    pub(super) async fn ask_primary(&self, view: &ReplicationView, offset: u64) -> Attempt<PrimaryFacts> {
+        let sql = format!(
+            "SELECT (pg_control_system()).system_identifier, (pg_control_checkpoint()).timeline_id, \
+             (SELECT min(right(name, 16) COLLATE \"C\") FROM pg_ls_waldir() WHERE length(name) = 24) \
+             <= right(pg_walfile_name('0/1'::pg_lsn + {offset}), 16)"
+        );
+        let (name, row) =
+            (view.source().map_or("", |source| &source.name), self.query_primary(view, &sql).await?);
+        let columns: Vec<&str> = row.split('|').collect();
         let (record, timeline) = (&view.record, view.record.lineage.as_ref().map(|lineage| lineage.timeline));
         match columns[..] {
             [id, checkpoint, has_wal] if record.identity.as_ref().is_some_and(|known| known.id == id) => {
@@ -105,6 +112,13 @@ impl Supervised {
         self.host.with_data_dir(data_dir::discard_staging).await?;
         preflight::check_node(&self.spec, &self.host, &self.program).await?;
         self.ask_primary(view, 0).await?;
+        // If the size is not available in time, the clone itself shows whether it fits.
+        let size = self.query_primary(view, "SELECT pg_tablespace_size('pg_default')").await;
+        preflight::check_space_for_clone(
+            &self.host,
+            size.ok().and_then(|size| size.parse().ok()).unwrap_or(0),
+        )
+        .await?;
         let job = self.host.tool_job("pg_basebackup").arg("-d").arg(self.tool_connection(view)?);
         let job = job
             .arg("-D")

@@ -10,13 +10,15 @@ use super::instance::Supervised;
 use super::server::{RESTART_TIMEOUT, StartOptions};
 use super::spec::Spec;
 use super::{Attempt, failed};
+use resource_api::Role;
 use resource_api::replication::{Peer, ReplicationView};
-use resource_api::{FromMonitor, Note, Role};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The file in the data directory with the last configuration that the server ran with.
 const WORKING_CONFIG_FILE: &str = "steadfast-settings.conf";
+/// The node attribute with the fingerprint of the configuration that the server runs with.
+const ATTRIBUTE: &str = "settings";
 /// The delay before a rejected configuration is tried again. An administrator may have installed a missing library.
 const REJECTION_RETRY_DELAY: Duration = Duration::from_secs(60);
 
@@ -173,7 +175,7 @@ impl Supervised {
         {
             return Ok(());
         }
-        self.announce_config(&wanted);
+        self.set_attribute(ATTRIBUTE, wanted.fingerprint());
         Ok(())
     }
 
@@ -211,7 +213,7 @@ impl Supervised {
             .peers
             .iter()
             .filter(is_earlier)
-            .find(|peer| self.announced_config(&peer.name) != Some(wanted.fingerprint()));
+            .find(|peer| self.read_attribute(&peer.name, ATTRIBUTE) != Some(wanted.fingerprint()));
         let cause = match awaited {
             _ if view.is_frozen => "the end of maintenance mode".to_owned(),
             Some(peer) => format!("the instance on {}", peer.name),
@@ -222,22 +224,5 @@ impl Supervised {
         };
         self.rollout.problem = Some(format!("the restart for {} waits for {cause}", row.text_at(1)));
         Ok(false)
-    }
-
-    fn attribute_name(&self) -> String {
-        format!("steadfast-settings-{}", self.spec.id.group)
-    }
-
-    fn announced_config(&self, node: &str) -> Option<String> {
-        self.context.cluster_facts().notes.attribute(node, &self.attribute_name()).map(str::to_owned)
-    }
-
-    fn announce_config(&self, running: &UserConfig) {
-        let (node, value) = (self.context.place.node.clone(), Some(running.fingerprint()));
-        let note =
-            Note::Attribute { node, name: self.attribute_name(), value, lasting: false, dampening: None };
-        if self.context.cluster_facts().notes.apply(note.clone()) == Ok(true) {
-            self.context.send(FromMonitor::Note { note });
-        }
     }
 }

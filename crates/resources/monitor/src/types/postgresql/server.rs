@@ -1,20 +1,21 @@
 //! Starts, stops, reloads and queries the server process.
 
+use super::children::Child;
 use super::config::{self, BLOCKED_NAME};
 use super::connection::{Connection, QueryError, Row};
 use super::control_data::ControlData;
 use super::host::{Host, TOOL_TIMEOUT, run_tool, socket_path};
 use super::instance::{Phase, Supervised};
-use super::{Attempt, data_dir, failed, preflight};
+use super::{Attempt, data_dir, failed, preflight, restore};
 use crate::types::process::Program;
-use process::{Job, ProcessIdentity};
+use process::Job;
 use resource_api::Role;
 use resource_api::replication::ReplicationView;
 use rustix::process::Signal;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 /// The timeout of a query of the supervision loop. All of them read only shared memory or small catalogs.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,6 +23,10 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 const SHUTDOWN_MARGIN: Duration = Duration::from_secs(3);
 /// How long replicas get to confirm the final checkpoint.
 const FINAL_WAL_TIMEOUT: Duration = Duration::from_millis(500);
+/// The interval at which the control file is read during a shutdown.
+const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a former primary may take for the file that it is archiving.
+const LAST_FILE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for the final checkpoint when the loop itself restarts the server.
 pub(super) const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -35,26 +40,32 @@ pub(super) async fn shut_down(program: &Program, host: Option<&Host>, deadline: 
         }
         tokio::select! {
             () = postmaster.wait_for_exit() => return,
-            _ = timeout(limit, end_stuck_senders(program, host)) => {}
+            _ = timeout(limit, async {
+                wait_for_final_wal(program, host).await;
+                std::future::pending::<()>().await;
+            }) => {}
         }
     }
 }
 
+/// Returns once a primary that shuts down has sent its last WAL. It may go on archiving.
+///
 /// After its final checkpoint, the server waits for every replica, and for a lost one until `wal_sender_timeout`. This
-/// terminates the WAL senders that remain shortly after that checkpoint. It never returns.
-async fn end_stuck_senders(program: &Program, host: Option<&Host>) {
-    let mut is_shut_down = false;
+/// terminates the WAL senders that remain shortly after that checkpoint.
+async fn wait_for_final_wal(program: &Program, host: Option<&Host>) {
+    let Some(host) = host else { return std::future::pending().await };
     loop {
-        tokio::time::sleep(FINAL_WAL_TIMEOUT).await;
-        let is_sender = |pid: &i32| {
-            std::fs::read(format!("/proc/{pid}/cmdline"))
-                .is_ok_and(|title| String::from_utf8_lossy(&title).contains(" walsender "))
-        };
-        let senders = program.members().into_iter().filter(|pid| is_shut_down && is_sender(pid));
-        senders.filter_map(ProcessIdentity::from_pid).for_each(|sender| _ = sender.signal(Signal::TERM));
-        if let Some(host) = host.filter(|_| !is_shut_down) {
-            is_shut_down = ControlData::read(host).await.is_ok_and(|control| control.is_shut_down);
+        sleep(SHUTDOWN_POLL_INTERVAL).await;
+        if ControlData::read(host).await.is_ok_and(|control| control.is_shut_down) {
+            break;
         }
+    }
+    let deadline = Instant::now() + FINAL_WAL_TIMEOUT;
+    while !Child::WalSender.find_all(program).is_empty() {
+        if Instant::now() >= deadline {
+            Child::WalSender.terminate_all(program);
+        }
+        sleep(SHUTDOWN_POLL_INTERVAL / 10).await;
     }
 }
 
@@ -63,10 +74,23 @@ async fn end_stuck_senders(program: &Program, host: Option<&Host>) {
 pub(super) struct StartOptions {
     /// The data has diverged from the latest timeline for which it has a history file.
     pub(super) stays_on_timeline: bool,
+    /// The data is a backup, which the server recovers up to its target.
+    pub(super) is_restore: bool,
     /// The parameters with which the running server was started; not an input.
     pub(super) config: Option<config::UserConfig>,
     /// Settings that are raised to the primary's values.
     pub(super) raised_limits: Vec<(&'static str, u64)>,
+}
+
+impl StartOptions {
+    /// The settings for the command line.
+    fn recovery_settings(&self) -> Vec<String> {
+        let timeline = if self.stays_on_timeline { "current" } else { "latest" };
+        match self.is_restore {
+            true => restore::SETTINGS.map(str::to_owned).into(),
+            false => vec![format!("recovery_target_timeline={timeline}")],
+        }
+    }
 }
 
 impl Supervised {
@@ -94,19 +118,36 @@ impl Supervised {
         config::write_replication(&self.host, BLOCKED_NAME, None)?;
         let user = self.rollout.config_to_start(&self.spec);
         config::write_user_files(&self.spec, &self.host, &user).await?;
+        // A target that a restore has left in `postgresql.conf` would end the recovery of a standby.
+        let targets = restore::RECOVERY_TARGETS.iter().filter(|_| !options.is_restore);
+        config::write_file(
+            &self.host,
+            config::TARGETS_FILE,
+            &targets.map(|name| format!("{name} = ''\n")).collect::<String>(),
+        )?;
+        let is_restore = options.is_restore;
         let prepare = move |dir: &Path| {
             data_dir::prepare_start(dir)?;
-            if role == Role::Primary { Ok(()) } else { data_dir::mark_standby(dir) }
+            match role {
+                _ if is_restore => restore::prepare_recovery(dir)?,
+                Role::Primary => data_dir::remove_replication_overrides(dir)?,
+                _ => {
+                    data_dir::remove_replication_overrides(dir).and_then(|()| data_dir::mark_standby(dir))?;
+                }
+            }
+            data_dir::set_startable(dir, true)
         };
         self.host.with_data_dir(prepare).await?;
-        let timeline = if options.stays_on_timeline { "current" } else { "latest" };
         let job = self.server_job(&self.host.files_dir.join("postgresql.conf"));
-        let job = job.arg("-c").arg(format!("recovery_target_timeline={timeline}"));
+        let job =
+            options.recovery_settings().into_iter().fold(job, |job, setting| job.arg("-c").arg(setting));
+        self.measured_end.take_if(|_| options.stays_on_timeline != self.started_with.stays_on_timeline);
         let job = options
             .raised_limits
             .iter()
             .fold(job, |job, (name, value)| job.arg("-c").arg(format!("{name}={value}")));
         self.reset_server_state(Phase::Starting);
+        self.standby.is_known = true;
         self.started_with = StartOptions { config: Some(user), ..options.clone() };
         // An early exit is found by the next step, like any other failed start.
         drop(self.program.start(job).await);
@@ -117,6 +158,37 @@ impl Supervised {
     pub(super) async fn stop_server(&mut self, deadline: Duration) -> Attempt<()> {
         self.reset_server_state(Phase::Stopped);
         shut_down(&self.program, Some(&self.host), deadline).await;
+        self.program.kill_leftovers().await
+    }
+
+    /// Shuts a primary down, and returns as soon as its replicas have all WAL. [`Self::finish_shutdown`] must follow.
+    pub(super) async fn hand_over_wal(&mut self, deadline: Duration) -> Attempt<()> {
+        self.reset_server_state(Phase::Stopped);
+        tokio::select! {
+            () = shut_down(&self.program, None, deadline) => self.program.kill_leftovers().await,
+            () = wait_for_final_wal(&self.program, Some(&self.host)) => Ok(()),
+        }
+    }
+
+    /// Waits for a server that shuts down. It archives its remaining WAL, unless another primary takes that over.
+    pub(super) async fn finish_shutdown(&mut self, is_promoted_again: bool) -> Attempt<()> {
+        let (program, channel) = (&self.program, &mut self.channel);
+        let cut_archiving_short = async {
+            while !is_promoted_again
+                && channel.current_view().is_none_or(|view| view.record.primary == Some(view.me))
+            {
+                channel.wait_for_view(SHUTDOWN_POLL_INTERVAL).await;
+            }
+            Child::Archiver.terminate_all(program);
+            sleep(LAST_FILE_TIMEOUT).await;
+            if Child::Archiver.find_all(program).is_empty() {
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            () = shut_down(program, Some(&self.host), RESTART_TIMEOUT) => {}
+            () = cut_archiving_short => {}
+        }
         self.program.kill_leftovers().await
     }
 

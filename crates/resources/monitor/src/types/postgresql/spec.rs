@@ -6,6 +6,7 @@ use crate::types::params;
 use model::desired::PostgresqlSetting;
 use resource_api::{Instance, ResourceId};
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// The validated parameters.
 #[derive(Debug)]
@@ -17,6 +18,7 @@ pub(super) struct Spec {
     pub(super) user: String,
     pub(super) synchronous_replicas: usize,
     pub(super) is_strict: bool,
+    pub(super) flush_timeout: Duration,
     pub(super) config: UserConfig,
 }
 
@@ -52,6 +54,7 @@ impl Spec {
             user: params::string_or_default(instance, "user")?.to_owned(),
             synchronous_replicas: params::number(instance, "synchronous_replicas")? as usize,
             is_strict: params::flag(instance, "synchronous_strict") == Ok(true),
+            flush_timeout: params::duration(instance, "flush_timeout")?,
             config: UserConfig::new(&settings, hba),
         })
     }

@@ -5,11 +5,12 @@
 
 use super::config::{self, BLOCKED_NAME};
 use super::control_data::ControlData;
-use super::data_dir::{self, Contents};
+use super::data_dir::{self, Contents, Marker};
 use super::host::Host;
 use super::instance::Supervised;
+use super::recovering::RecoveringState;
 use super::server::{RESTART_TIMEOUT, StartOptions};
-use super::{Attempt, failed};
+use super::{Attempt, archive, failed, preflight};
 use model::stored::{LogPosition, ReplicationReport, ReplicationState};
 use replication::repair::{Repair, choose_repair, has_diverged};
 use resource_api::Role;
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 /// is more than twice `wal_retrieve_retry_interval`, after which the server reads `pg_wal` again.
 const REPLAY_IDLE_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// How long a standby may fail to stream before the cause is investigated.
-const STREAMING_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const STREAMING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The startup process waits in this state when it has found no more WAL. It must be read before the positions.
 const STATUS_QUERY: &str = "SELECT \
@@ -33,9 +34,9 @@ const STATUS_QUERY: &str = "SELECT \
 #[derive(Debug, Default)]
 pub(super) struct StandbyState {
     /// The connection string in the configuration file.
-    following: Option<String>,
+    pub(super) following: Option<String>,
     /// Whether the file has been written or read by this monitor.
-    is_known: bool,
+    pub(super) is_known: bool,
     /// The replay offset, and since when it has not changed.
     replayed: Option<(u64, Instant)>,
     pub(super) position: Option<LogPosition>,
@@ -45,7 +46,18 @@ pub(super) struct StandbyState {
     /// Since when it should have been streaming, but has not.
     disconnected_since: Option<Instant>,
     /// The reason why it does not stream.
-    problem: Option<String>,
+    pub(super) problem: Option<String>,
+    pub(super) recovering: RecoveringState,
+}
+
+impl StandbyState {
+    /// Returns since when replay has been at `offset`.
+    fn record_replayed(&mut self, offset: u64) -> Instant {
+        let since =
+            self.replayed.filter(|(known, _)| *known == offset).map_or_else(Instant::now, |(_, at)| at);
+        self.replayed = Some((offset, since));
+        since
+    }
 }
 
 /// Whether a WAL receiver with this status receives nothing. One that has reached the end of a timeline stays in the
@@ -74,6 +86,13 @@ impl Supervised {
             Contents::HalfRewound => Ok(self.create_report(ReplicationState::Rewinding)),
             Contents::Database => {
                 let control = self.read_control_data().await?;
+                if let Some(report) = self.start_restore(view).await? {
+                    return Ok(report);
+                }
+                self.announce_final_progress(view, &control).await;
+                if view.record.identity.is_none() && control.is_shut_down {
+                    preflight::check_unlogged_tables(&self.host).await?;
+                }
                 let problem = match &view.record.identity {
                     Some(recorded) if *recorded == control.identity => return self.start_standby(view, &control).await,
                     recorded => recorded.as_ref().map(|recorded| {
@@ -123,37 +142,7 @@ impl Supervised {
         Ok(self.create_report(ReplicationState::Recovering))
     }
 
-    /// The server does not accept connections yet. A clone or rewound data may need WAL from the primary first.
-    pub(super) async fn step_recovering(
-        &mut self,
-        view: &ReplicationView,
-        is_primary: bool,
-    ) -> Attempt<ReplicationReport> {
-        if is_primary {
-            // After a crash of a backend, the server restarts its processes.
-            self.primary.sync.record_interruption();
-            return Ok(self.create_report(ReplicationState::Primary));
-        }
-        let since = *self.standby.disconnected_since.get_or_insert_with(Instant::now);
-        if since.elapsed() >= STREAMING_TIMEOUT && self.may_replace_data(view) {
-            self.standby.disconnected_since = None;
-            let control = ControlData::read(&self.host).await?;
-            let is_prefix = choose_repair(&view.record, view.me, control.reached) == Repair::NotNeeded;
-            let needs_wal = control.is_backup || self.host.with_data_dir(data_dir::is_rewound).await?;
-            if self.standby.following.is_some()
-                && self.program.log_tail().contains("has already been removed")
-            {
-                return self.set_data_aside("the primary no longer has the WAL that it needs").await;
-            } else if is_prefix && needs_wal {
-                self.follow_primary(view, true)?;
-            } else if needs_wal {
-                return self.set_data_aside("it is an incomplete copy of another timeline").await;
-            }
-        }
-        Ok(self.create_report(ReplicationState::Recovering))
-    }
-
-    /// Stops a server that was promoted by hand, or whose monitor exited during a promotion. It has acknowledged nothing.
+    /// Stops a server that has recovered a backup, that was promoted by hand, or whose monitor exited during a promotion. It has acknowledged nothing.
     pub(super) async fn stop_unexpected_primary(
         &mut self,
         view: &ReplicationView,
@@ -161,7 +150,7 @@ impl Supervised {
         let timeline = self.identify_system().await.ok().map(|own| own.timeline);
         let is_claimed = view.is_primary() && timeline == Some(view.record.epoch);
         let marked =
-            self.host.with_data_dir(move |dir| data_dir::mark_timeline_unclaimed(dir, !is_claimed)).await;
+            self.host.with_data_dir(move |dir| Marker::UnclaimedTimeline.set(dir, !is_claimed)).await;
         self.stop_server(RESTART_TIMEOUT).await?;
         marked.map(|()| self.create_report(ReplicationState::Recovering))
     }
@@ -171,11 +160,23 @@ impl Supervised {
         let connection = config::connection_string(&self.host, view.source()?, self.spec.port, &name);
         // A WAL sender that is terminated while it cannot send would keep its slot, and block checkpoints, for as long
         // as TCP retransmits.
-        Some(format!("{connection} options='-c tcp_user_timeout=10s'"))
+        let mut options = "-c tcp_user_timeout=10s".to_owned();
+        // The primary's own setting also applies to its logical consumers.
+        if !self.spec.config.has_setting("wal_sender_timeout") {
+            options.push_str(" -c wal_sender_timeout=10s");
+        }
+        Some(format!("{connection} options='{options}'"))
+    }
+
+    pub(super) fn follows_former_primary(&self, view: &ReplicationView) -> bool {
+        self.standby.following.is_some() && self.standby.following != self.source_connection(view)
     }
 
     /// Makes the server follow the current primary, or none.
-    fn follow_primary(&mut self, view: &ReplicationView, follows: bool) -> Attempt<()> {
+    pub(super) async fn follow_primary(&mut self, view: &ReplicationView, follows: bool) -> Attempt<()> {
+        if follows {
+            self.host.with_data_dir(archive::give_up_archiving).await?;
+        }
         let following = self.source_connection(view).filter(|_| follows);
         let slot = config::slot_name(view.me);
         config::write_replication(
@@ -186,31 +187,31 @@ impl Supervised {
         self.reload_server();
         self.expect_transition();
         let StandbyState { position, is_verified, .. } = self.standby;
-        self.standby =
-            StandbyState { following, is_known: true, position, is_verified, ..StandbyState::default() };
+        let recovering = std::mem::take(&mut self.standby.recovering);
+        self.standby = StandbyState {
+            following,
+            is_known: true,
+            position,
+            is_verified,
+            recovering,
+            ..StandbyState::default()
+        };
         Ok(())
     }
 
     /// The step of a standby that accepts connections.
     pub(super) async fn step_standby(&mut self, view: &ReplicationView) -> Attempt<ReplicationReport> {
-        let source = self.source_connection(view);
+        self.standby.recovering = RecoveringState::default();
         if !self.standby.is_known {
-            // A previous monitor may have connected it to this primary already.
-            let configured = self.query_row("SHOW primary_conninfo").await?;
-            self.standby.following = Some(configured.text_at(0).to_owned()).filter(|text| !text.is_empty());
-            (self.standby.is_known, self.standby.disconnected_since) = (true, None);
+            self.read_configured_primary().await?;
         }
-        if self.standby.following.is_some() && self.standby.following != source {
-            self.follow_primary(view, false)?;
+        if self.follows_former_primary(view) {
+            self.follow_primary(view, false).await?;
         }
         let status = self.query_row(STATUS_QUERY).await?;
         let (replayed, received) = (status.number_at(1).unwrap_or(0), status.number_at(2).unwrap_or(0));
-        let since = self
-            .standby
-            .replayed
-            .filter(|(offset, _)| *offset == replayed)
-            .map_or_else(Instant::now, |(_, at)| at);
-        self.standby.replayed = Some((replayed, since));
+        self.observed.flush.record_position(received);
+        let since = self.standby.record_replayed(replayed);
         let is_streaming = status.text_at(4) == "streaming" && self.standby.following.is_some();
         let is_replayed = status.is_true(0)
             && status.is_true(3)
@@ -224,8 +225,15 @@ impl Supervised {
             (standby.disconnected_since, standby.problem) = (None, None);
         } else if self.standby.following.is_some() {
             self.standby.disconnected_since.get_or_insert_with(Instant::now);
-        } else if is_replayed && let Some(report) = self.join_primary(view, replayed).await? {
-            return Ok(report);
+        } else if is_replayed {
+            let is_known = |position: &LogPosition| position.offset == replayed && view.source().is_none();
+            let end = match self.standby.position.filter(is_known) {
+                Some(known) => known,
+                None => LogPosition { offset: replayed, ..self.find_position().await? },
+            };
+            if let Some(report) = self.join_primary(view, end).await? {
+                return Ok(report);
+            }
         }
         let StandbyState { position, is_verified, .. } = self.standby;
         let state = match position {
@@ -236,39 +244,62 @@ impl Supervised {
         Ok(ReplicationReport {
             position,
             is_verified,
+            unreplayed_bytes: Some(received.saturating_sub(replayed)).filter(|bytes| *bytes > 0),
             problem: self.standby.problem.clone(),
             ..self.create_report(state)
         })
     }
 
-    /// Follows the primary, if there is one, once the standby has replayed its WAL. Returns a report after a repair.
-    async fn join_primary(
+    /// A previous monitor may have connected the standby to a primary already.
+    async fn read_configured_primary(&mut self) -> Attempt<()> {
+        let configured = self.query_row("SHOW primary_conninfo").await?;
+        self.standby.following = Some(configured.text_at(0).to_owned()).filter(|text| !text.is_empty());
+        (self.standby.is_known, self.standby.disconnected_since) = (true, None);
+        Ok(())
+    }
+
+    /// The end of a standby's WAL. If the server refuses a new connection, the open session and the timeline that was
+    /// last streamed suffice.
+    pub(super) async fn find_position(&mut self) -> Attempt<LogPosition> {
+        match (self.identify_system().await, self.standby.position) {
+            (Err(_), Some(known)) => {
+                let row = self
+                    .query_row("SELECT greatest(pg_last_wal_replay_lsn(), pg_last_wal_receive_lsn()) - '0/0'")
+                    .await?;
+                Ok(LogPosition { offset: row.number_at(0).unwrap_or(known.offset), ..known })
+            }
+            (position, _) => position,
+        }
+    }
+
+    /// Follows the primary, if there is one, once the standby has replayed its WAL up to `end`. Returns a report after a
+    /// repair.
+    pub(super) async fn join_primary(
         &mut self,
         view: &ReplicationView,
-        replayed: u64,
+        end: LogPosition,
     ) -> Attempt<Option<ReplicationReport>> {
-        let is_known = |position: &LogPosition| position.offset == replayed && view.source().is_none();
-        let end = match self.standby.position.filter(is_known) {
-            Some(known) => known,
-            None => LogPosition { offset: replayed, ..self.identify_system().await? },
-        };
         self.standby.position = Some(end);
         if view.source().is_none() {
             return Ok(None);
         }
         // Timelines are compared by number, which shows nothing if the primary's history has the same number.
-        let is_incomparable = view.record.lineage.as_ref().is_some_and(|it| it.timeline >= end.timeline)
-            && self.host.with_data_dir(data_dir::has_unclaimed_timeline).await?;
+        let is_incomparable = (view.record.lineage.as_ref().is_some_and(|it| it.timeline >= end.timeline)
+            && self.has_marker(Marker::UnclaimedTimeline).await?)
+            || self.has_marker(Marker::Restored).await?;
         match choose_repair(&view.record, view.me, end) {
             _ if view.record.identity != self.identity => self.stop_server(RESTART_TIMEOUT).await?,
             _ if is_incomparable && self.may_replace_data(view) => {
-                return self.set_data_aside("it was promoted outside the cluster").await.map(Some);
+                return self
+                    .set_data_aside("it was promoted or restored outside the cluster")
+                    .await
+                    .map(Some);
             }
             _ if is_incomparable => {}
             Repair::NotNeeded if self.started_with.stays_on_timeline => {
                 self.stop_server(RESTART_TIMEOUT).await?;
             }
-            Repair::NotNeeded => self.follow_primary(view, true)?,
+            Repair::NotNeeded => self.follow_primary(view, true).await?,
             Repair::Rewind(fork) if self.may_replace_data(view) => {
                 return self.rewind_data(view, fork, end).await;
             }
@@ -280,13 +311,9 @@ impl Supervised {
         Ok(None)
     }
 
-    /// Drops the slots of an earlier time as primary, undoes overrides, and finds out why the standby does not stream.
+    /// Maintains the slots, undoes overrides, and finds out why the standby does not replay or stream.
     pub(super) async fn maintain_standby(&mut self, view: &ReplicationView) -> Attempt<()> {
-        let unused = "slot_name ~ '^steadfast_[0-9]+$' AND NOT active";
-        self.query_rows(&format!(
-            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE {unused}"
-        ))
-        .await?;
+        self.drop_replica_slots().await?;
         self.reset_overrides().await?;
         if !self.started_with.raised_limits.is_empty() && self.standby.is_verified && !view.is_frozen {
             let control = ControlData::read(&self.host).await?;
@@ -294,6 +321,15 @@ impl Supervised {
             if !self.started_with.raised_limits.iter().all(is_still_needed) {
                 return self.stop_server(RESTART_TIMEOUT).await;
             }
+        }
+        if let Some((replayed, since)) = self.standby.replayed {
+            let replay = self.check_replay(view, since.elapsed()).await;
+            // Until a former primary streams, it may need its WAL for a rewind.
+            if self.standby.catch_up_offset.is_some() && self.standby.disconnected_since.is_none() {
+                let archived = self.follow_archive(view).await?;
+                self.retain_wal_from(archived.min(replayed)).await?;
+            }
+            replay?;
         }
         let is_overdue =
             self.standby.disconnected_since.is_some_and(|since| since.elapsed() >= STREAMING_TIMEOUT);

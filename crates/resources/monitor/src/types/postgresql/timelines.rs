@@ -15,8 +15,12 @@ const PLACEHOLDER: &str = "# Steadfast: this timeline was used by another node, 
 /// The number of ancestors in the record. A replica that missed more promotions is cloned again.
 const FORKS_MAX: usize = 64;
 
+pub(super) fn history_name(timeline: u64) -> String {
+    format!("{timeline:08X}.history")
+}
+
 fn history_path(wal_dir: &Path, timeline: u64) -> PathBuf {
-    wal_dir.join(format!("{timeline:08X}.history"))
+    wal_dir.join(history_name(timeline))
 }
 
 fn parse_fork(line: &str) -> Option<LogPosition> {
@@ -47,7 +51,7 @@ pub(super) fn reserve_timeline(wal_dir: &Path, timeline: u64, epoch: u64) -> io:
     Ok(())
 }
 
-fn sorted_file_names(dir: &Path) -> io::Result<Vec<String>> {
+pub(super) fn sorted_file_names(dir: &Path) -> io::Result<Vec<String>> {
     let mut names: Vec<String> =
         fs::read_dir(dir)?.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.sort_unstable();
@@ -61,8 +65,13 @@ pub(super) fn remove_trailing_placeholders(wal_dir: &Path) -> io::Result<()> {
     histories.map(|name| wal_dir.join(name)).take_while(is_placeholder).try_for_each(fs::remove_file)
 }
 
+/// The file name of the WAL segment that contains `offset`.
+pub(super) fn segment_name(timeline: u64, offset: u64, segment_bytes: u64) -> String {
+    format!("{timeline:08X}{:08X}{:08X}", offset >> 32, (offset & 0xffff_ffff) / segment_bytes)
+}
+
 /// The offset at which a WAL segment with this file name starts.
-fn segment_offset(name: &str, segment_bytes: u64) -> Option<u64> {
+pub(super) fn segment_offset(name: &str, segment_bytes: u64) -> Option<u64> {
     let part = |range| u64::from_str_radix(name.get(range).filter(|_| name.len() == 24)?, 16).ok();
     (part(8..16)? << 32).checked_add(part(16..24)?.checked_mul(segment_bytes)?)
 }

@@ -1,0 +1,124 @@
+//! Instances that start under adverse conditions: after a power cut, behind the cluster's back, or for an adoption.
+
+use super::failover::lose_primary_with_unreplicated_wal;
+use super::{DATA_DIR, for_each_version, kept_dirs, power_on, run_as_postgres};
+use crate::e2e::cluster::eventually;
+
+/// Starts a server as a unit of the distribution would, and prints whether it is a standby.
+fn outside_start() -> String {
+    format!(
+        "if pg_ctl -D {DATA_DIR} -l /tmp/outside.log -o '-k /tmp' start >/dev/null 2>&1; then
+             psql -h /tmp -XAtc 'SELECT pg_is_in_recovery()'; pg_ctl -D {DATA_DIR} stop >/dev/null
+         else cat /tmp/outside.log; fi"
+    )
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn start_outside_the_cluster_gives_no_writable_server() {
+    for_each_version(test_name!(), |shop| {
+        let (first, second) = shop.start_database("");
+        // The crash of a backend restarts the server's processes, which the protection must not prevent.
+        shop.write_during(|| drop(first.sh("pkill -KILL -f 'postgres: walwrite[r]'")));
+        let (primary, _) = shop.wait_until_protected();
+        assert_eq!(primary.name(), first.name());
+
+        shop.write_during(|| first.power_off());
+        first.host().start().unwrap();
+        let output = run_as_postgres(first, &outside_start());
+        assert!(output.contains("postmaster.opts"), "{output}");
+        first.start();
+        shop.wait_until_protected();
+
+        first.ok("group offline db");
+        assert_eq!(run_as_postgres(second, &outside_start()).trim(), "t");
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn database_returns_after_a_checkpoint_with_many_open_subtransactions() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, replica) = shop.start_database("");
+        shop.open_session(
+            primary,
+            &format!("BEGIN{}", "; SAVEPOINT s; INSERT INTO paid DEFAULT VALUES".repeat(100)),
+        );
+        shop.query("CHECKPOINT").unwrap();
+        let checkpoint = |node| shop.query_node(node, "SELECT checkpoint_lsn FROM pg_control_checkpoint()");
+        eventually("a restartpoint", || {
+            shop.query_node(replica, "CHECKPOINT").is_some() && checkpoint(replica) == checkpoint(primary)
+        });
+        shop.assert_no_row_is_lost();
+        [replica, primary].into_iter().for_each(|node| node.power_off());
+        [replica, primary].into_iter().for_each(power_on);
+        shop.assert_no_row_is_lost();
+        shop.wait_until_protected();
+        shop.instance_nodes()
+            .for_each(|node| assert!(!kept_dirs(node).contains("replaced"), "{}", node.name()));
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn primary_is_rewound_although_much_wal_follows_its_last_checkpoint() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, _) = shop.start_database("settings = ['wal_keep_size = 0']");
+        shop.query("CHECKPOINT").unwrap();
+        for _ in 0..5 {
+            shop.assert_no_row_is_lost();
+            shop.query("SELECT pg_switch_wal()").unwrap();
+        }
+        shop.assert_no_row_is_lost();
+        lose_primary_with_unreplicated_wal(shop, primary);
+        shop.query("CHECKPOINT").unwrap();
+        power_on(primary);
+        shop.wait_until_protected();
+        let kept = kept_dirs(primary);
+        assert!(kept.contains("diverged-wal") && !kept.contains("replaced"), "{kept}");
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn clone_that_does_not_fit_is_not_begun_and_names_the_data_to_remove() {
+    for_each_version(test_name!(), |shop| {
+        let (_, replica) = shop.start_database("");
+        shop.query("CREATE TABLE ballast AS SELECT repeat('x', 1000) FROM generate_series(1, 50000)")
+            .unwrap();
+        replica.power_off();
+        replica.host().start().unwrap();
+        let _disk = replica.host().small_disk("/var/lib/postgresql", 300 << 20).unwrap();
+        replica.sh(&format!("chown postgres /var/lib/postgresql; fallocate -l 200M {DATA_DIR}.replaced-1"));
+        replica.start();
+        shop.wait_for_text(&format!("run `rm -r {DATA_DIR}.replaced-1`"));
+        replica.sh(&format!("rm -r {DATA_DIR}.replaced-1"));
+        shop.wait_until_protected();
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn adoption_reports_a_missing_tablespace_and_unlogged_tables_beforehand() {
+    for_each_version(test_name!(), |shop| {
+        let n1 = shop.cluster.node(1);
+        let script = format!(
+            "initdb --no-sync -D {DATA_DIR}; mkdir /var/lib/postgresql/space
+             pg_ctl -D {DATA_DIR} -l /tmp/log -o '-k /tmp' start
+             psql -h /tmp -X -c \"CREATE TABLESPACE space LOCATION '/var/lib/postgresql/space'\" \
+                 -c 'CREATE UNLOGGED TABLE cache TABLESPACE space AS SELECT 1'
+             pg_ctl -D {DATA_DIR} stop; mv /var/lib/postgresql/space /var/lib/postgresql/unmounted
+             if grep -qx 14 {DATA_DIR}/PG_VERSION; then
+                 echo \"stats_temp_directory = '/run/postgresql/14-main.pg_stat_tmp'\" >> {DATA_DIR}/postgresql.conf
+             fi"
+        );
+        run_as_postgres(n1, &script);
+        shop.apply_on(n1, "");
+        eventually("the tablespace", || n1.ok("explain db").contains("/var/lib/postgresql/space"));
+        n1.sh("mv /var/lib/postgresql/unmounted /var/lib/postgresql/space");
+        shop.wait_for_text("has rows in unlogged tables");
+        n1.sh(&format!("touch {DATA_DIR}/steadfast.discard-unlogged"));
+        shop.create_table();
+        assert!(!n1.ok("logs db").contains("pg_stat_tmp"));
+    });
+}

@@ -1,0 +1,76 @@
+//! The database roles that a failover or a rejoin needs. Open sessions outlive a change of their role, so such a change
+//! would otherwise go unnoticed until the next fault.
+
+use super::config::REPLICATION_ROLE;
+use super::instance::Supervised;
+use super::{Attempt, failed};
+use resource_api::replication::ReplicationView;
+
+/// The functions that `pg_rewind` and `ask_primary` call.
+const FUNCTIONS: [&str; 7] = [
+    "pg_ls_dir(text, boolean, boolean)",
+    "pg_stat_file(text, boolean)",
+    "pg_ls_waldir()",
+    "pg_read_binary_file(text)",
+    "pg_read_binary_file(text, bigint, bigint, boolean)",
+    "pg_control_system()",
+    "pg_control_checkpoint()",
+];
+
+/// The comment of the replication role. It changes with the cluster's password, and with the one that the server has.
+fn render_comment(password: &str, verifier: &str) -> String {
+    let hash = blake3::hash(format!("{password}\0{verifier}").as_bytes());
+    format!("Managed by Steadfast ({})", &hash.to_hex()[..8])
+}
+
+impl Supervised {
+    /// Creates or repairs the role for replication, `pg_rewind` and `ask_primary`.
+    pub(super) async fn ensure_replication_role(&mut self, view: &ReplicationView) -> Attempt<()> {
+        let (role, password) = (REPLICATION_ROLE, view.password.expose_secret().to_owned());
+        let sql = format!(
+            "SELECT shobj_description(oid, 'pg_authid'), rolpassword, \
+             rolcanlogin AND rolreplication AND rolconnlimit < 0 AND coalesce(rolvaliduntil, 'infinity') = 'infinity' \
+             AND has_database_privilege(oid, 'postgres', 'CONNECT') \
+             AND (SELECT bool_and(has_function_privilege(oid, name, 'EXECUTE')) FROM unnest(ARRAY['{}']) AS name) \
+             FROM pg_authid WHERE rolname = '{role}'",
+            FUNCTIONS.join("', '")
+        );
+        let existing = self.query_rows(&sql).await?;
+        if existing
+            .first()
+            .is_some_and(|row| row.is_true(2) && row.text_at(0) == render_comment(&password, row.text_at(1)))
+        {
+            return Ok(());
+        }
+        let secret = password.clone();
+        let hashing =
+            scheduling::spawn_blocking(move || postgres_protocol::password::scram_sha_256(secret.as_bytes()));
+        let verifier = hashing.await.map_err(|error| failed(error.to_string()))?;
+        let sql = format!(
+            "{} ROLE {role} LOGIN REPLICATION CONNECTION LIMIT -1 VALID UNTIL 'infinity' PASSWORD '{verifier}'; \
+             COMMENT ON ROLE {role} IS '{}'; GRANT CONNECT ON DATABASE postgres TO {role}; \
+             GRANT EXECUTE ON FUNCTION {} TO {role}",
+            if existing.is_empty() { "CREATE" } else { "ALTER" },
+            render_comment(&password, &verifier),
+            FUNCTIONS.join(", ")
+        );
+        self.query_rows(&sql).await.map(drop)
+    }
+
+    /// Restores the login of the cluster's own role, and reports the loss of its privileges.
+    pub(super) async fn ensure_own_role(&mut self) -> Attempt<()> {
+        let role =
+            self.query_row("SELECT rolsuper, rolcanlogin FROM pg_roles WHERE rolname = session_user").await?;
+        let user = self.spec.user.clone();
+        if !role.is_true(0) {
+            return Err(failed(format!(
+                "the role {user} is not a superuser, so a failover would fail; as a superuser, run `ALTER ROLE {user} SUPERUSER`"
+            )));
+        }
+        if !role.is_true(1) {
+            tracing::warn!(id = %self.spec.id, user, "undoing NOLOGIN for the role that a failover needs");
+            self.query_rows("ALTER ROLE SESSION_USER LOGIN").await?;
+        }
+        Ok(())
+    }
+}

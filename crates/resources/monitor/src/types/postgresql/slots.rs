@@ -1,0 +1,44 @@
+//! The replication slots: one for each replica on the primary, and one on every instance for the WAL that a rewind or
+//! the archive may still need. `max_slot_wal_keep_size` limits all of them.
+
+use super::instance::Supervised;
+use super::{Attempt, config};
+use resource_api::replication::ReplicationView;
+
+const RETENTION_SLOT: &str = "steadfast_retention";
+const IS_REPLICA_SLOT: &str = "slot_name ~ '^steadfast_[0-9]+$'";
+
+impl Supervised {
+    /// Creates a slot for each peer. Drops those of former peers, and those that have exceeded the retention limit.
+    pub(super) async fn ensure_replica_slots(&mut self, view: &ReplicationView) -> Attempt<()> {
+        let names: Vec<String> = view.peers.iter().map(|peer| config::slot_name(peer.id)).collect();
+        let names = format!("'{{{}}}'::name[]", names.join(","));
+        let sql = format!(
+            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
+             WHERE {IS_REPLICA_SLOT} AND NOT active AND (slot_name <> ALL ({names}) OR wal_status = 'lost'); \
+             SELECT pg_create_physical_replication_slot(wanted, true) FROM unnest({names}) AS wanted \
+             WHERE wanted NOT IN (SELECT slot_name FROM pg_replication_slots)"
+        );
+        self.query_rows(&sql).await.map(drop)
+    }
+
+    /// Drops the slots of an earlier time as primary.
+    pub(super) async fn drop_replica_slots(&mut self) -> Attempt<()> {
+        let unused = format!("pg_replication_slots WHERE {IS_REPLICA_SLOT} AND NOT active");
+        self.query_rows(&format!("SELECT pg_drop_replication_slot(slot_name) FROM {unused}")).await.map(drop)
+    }
+
+    /// Lets the server remove the WAL before `offset`. The slot never moves back.
+    pub(super) async fn retain_wal_from(&mut self, offset: u64) -> Attempt<()> {
+        let (own, position) = (
+            format!("pg_replication_slots WHERE slot_name = '{RETENTION_SLOT}'"),
+            format!("'0/0'::pg_lsn + {offset}"),
+        );
+        let sql = format!(
+            "SELECT pg_drop_replication_slot(slot_name) FROM {own} AND wal_status = 'lost'; \
+             SELECT pg_create_physical_replication_slot('{RETENTION_SLOT}', true) WHERE NOT EXISTS (SELECT FROM {own}); \
+             SELECT pg_replication_slot_advance(slot_name, {position}) FROM {own} AND restart_lsn < {position}"
+        );
+        self.query_rows(&sql).await.map(drop)
+    }
+}
