@@ -1,6 +1,6 @@
 //! Time from one `apply` until many groups are online, and leader changes during that time. Then measures the idle
-//! daemons, the failover of the third of the groups that one node owns, and whether a large `apply` interrupts a
-//! running group.
+//! daemons, the failover of the third of the groups that one node owns, and whether adding or removing many groups
+//! interrupts a running one.
 
 use crate::cluster::{BenchSettings, Cluster};
 use crate::daemon::Daemon;
@@ -55,7 +55,7 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
         figures.push(taken_over(&mut cluster, size).await?);
     }
     for added in ADDED_GROUPS {
-        figures.extend(added_beside_running_group(place, added).await?);
+        figures.extend(edited_beside_running_group(place, added).await?);
     }
     figures.push(addresses_stored(place).await?);
     Ok(figures)
@@ -99,8 +99,8 @@ async fn idle_usage(cluster: &Cluster) -> Result<[Figure; 2], BenchError> {
     ])
 }
 
-/// Adds many groups to a cluster that runs a program, which counts its own starts.
-async fn added_beside_running_group(place: &BenchSettings, added: usize) -> Result<[Figure; 2], BenchError> {
+/// Adds many groups to a cluster that runs a program, and removes them again. The program counts its own starts.
+async fn edited_beside_running_group(place: &BenchSettings, added: usize) -> Result<[Figure; 3], BenchError> {
     let mut cluster = Cluster::form(place).await?;
     let starts = cluster.dir.join("starts");
     let program = format!(
@@ -114,10 +114,24 @@ async fn added_beside_running_group(place: &BenchSettings, added: usize) -> Resu
             .note(format!("{leaders} changes of the leader seen")),
         Measured::Late(online, leaders) => late_figure(1 + added, online, leaders),
     };
-    let starts = std::fs::read(&starts).with_context(|| format!("read {}", starts.display()))?;
-    #[expect(clippy::cast_precision_loss, reason = "there are few starts")]
-    let restarts = Figure::number("restarts of a running program meanwhile", starts.len() as f64 - 1.0, "");
-    Ok([time, restarts.against(Target::AtMost(0.0))])
+    let count_starts = || {
+        std::fs::read(&starts).map(|lines| lines.len()).with_context(|| format!("read {}", starts.display()))
+    };
+    let after_addition = count_starts()?;
+    all_online(&mut cluster, file(0) + &program, 1).await?;
+    // The status omits removed groups while they are still stopping.
+    tokio::time::sleep(SETTLE).await;
+    Ok([
+        time,
+        restarts_figure("meanwhile", after_addition.saturating_sub(1)),
+        restarts_figure("during their removal", count_starts()?.saturating_sub(after_addition)),
+    ])
+}
+
+#[expect(clippy::cast_precision_loss, reason = "there are few starts")]
+fn restarts_figure(period: &str, restarts: usize) -> Figure {
+    Figure::number(format!("restarts of a running program {period}"), restarts as f64, "")
+        .against(Target::AtMost(0.0))
 }
 
 /// The result of a round in which only `online` groups came online.
