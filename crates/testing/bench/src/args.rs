@@ -69,7 +69,7 @@ pub(crate) enum FigureGroup {
     Import,
     /// Stability of three nodes under CPU and disk saturation
     Busy,
-    /// Idle clusters of 3, 9, 18 and 60 nodes on this machine
+    /// Formation, idle cost and takeover of clusters of up to 64 nodes on this machine
     Sizes,
     /// Memory and CPU usage of idle daemons
     Idle,
