@@ -4,7 +4,7 @@
 //! the lock, passes the input, and applies all resulting effects before releasing it. Gates are therefore written in
 //! the order of the decisions, and no resource starts before its gate is open. Slow operations (monitor calls, database
 //! writes) run as separate tasks, whose results are new input. The only effects that are applied later are the
-//! registrations and probes of a large edit (`execution::runner::Backlog`).
+//! registrations, probes and stops of a large edit (`execution::runner::Backlog`).
 //!
 //! * `effects`: applies the effects. `writes`: those that change the database.
 //! * `agents`: the view of the cluster that agents query. `notes`: the scores and attributes that they set.

@@ -55,8 +55,8 @@ impl Cluster {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let own = format!("bench-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
         let dir = place.dir.join(&own);
-        // A socket path is limited to 107 bytes, which the build directory alone may exceed.
-        let sockets = std::env::temp_dir().join(format!("steadfast-{own}"));
+        // A tmpfs, like `/run` in an installation. The build directory may also exceed the 107 bytes of a socket path.
+        let sockets = std::path::Path::new("/dev/shm").join(format!("steadfast-{own}"));
         std::fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
         let dir = dir.canonicalize().with_context(|| format!("find {}", dir.display()))?;
         let nodes = LoopbackNode::create_all(nodes, &[&dir, &sockets], |name| {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
-/// The longest wait for the probes of one batch, so that slow agents do not hold up the others.
+/// The longest wait for the calls of one batch, so that slow agents do not hold up the others.
 const BATCH_WAIT_MAX: Duration = Duration::from_millis(50);
 
 const BATCH_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -37,7 +37,7 @@ pub(crate) async fn drain_backlog(running: Arc<LocalResources>) {
         while running.lock().calls.len() > earlier_calls && began.elapsed() < BATCH_WAIT_MAX {
             tokio::time::sleep(BATCH_POLL_INTERVAL).await;
         }
-        // Probes run at real-time priority, and must leave time to the threads below it.
+        // Calls run at real-time priority, and must leave time to the threads below it.
         tokio::time::sleep(began.elapsed().min(BATCH_WAIT_MAX) / 4).await;
     }
 }
@@ -49,7 +49,7 @@ pub(super) fn apply_effects(running: &Arc<LocalResources>, inner: &mut Inner, mu
     loop {
         // Update the watchdog deadline first: groups that the effects open depend on it.
         running.watchdog.update_deadline(|| runner.watchdog_deadline(&inner.gates.capabilities()));
-        let admitted = inner.backlog.admit(runner.take_effects());
+        let admitted = inner.backlog.admit(runner.take_effects(), runner);
         if effects.is_empty() && admitted.is_empty() {
             break;
         }
