@@ -28,7 +28,7 @@ Usage: cargo xtask TASK [ARGS]
                   run the simulations with new seeds until Ctrl-C; print the seed that fails
   agents [WORDS]  run the lifecycle of the installed OCF agents, or of those whose names contain a word
   chaos [WORKLOAD] [--seed N] [--steps N] [--topology three-nodes|witness] [--own-kernels] [--program PATH]
-        [--gate ebpf|nftables] [--dry-run]
+        [--gate ebpf|nftables] [--postgresql DIR] [--dry-run]
                   run random faults and administrator actions against a real cluster (docs/chaos.md)
   prereqs [--full]
                   install the packages that the tests need
@@ -112,9 +112,17 @@ fn demo(args: &[&str]) -> Result<(), Failure> {
 /// Builds the chaos test and, unless `--program` names another one, the program that it tests.
 fn chaos(rest: &[&str]) -> Result<(), Failure> {
     needs::for_chaos(rest).ensure()?;
-    let has_program = rest.iter().any(|arg| arg.split('=').next() == Some("--program"));
-    let tested: &[&str] = if has_program { &[] } else { &["steadfast", "plugin-host"] };
-    cargo::run_program("chaos", &[&["chaos", "lab", "example-plugin"], tested].concat(), rest)
+    let has = |option: &str| rest.iter().any(|arg| arg.split('=').next() == Some(option));
+    let tested: &[&str] = if has("--program") { &[] } else { &["steadfast", "plugin-host"] };
+    // Only the newest PostgreSQL has the slots that a logical subscriber needs to survive a failover.
+    let wants_newest = has("postgresql")
+        && !["--postgresql", "--program", "--own-kernels", "--dry-run"].into_iter().any(has);
+    let newest = wants_newest
+        .then(suite::newest_postgresql)
+        .flatten()
+        .map(|dir| format!("--postgresql={}", dir.display()));
+    let args: Vec<&str> = rest.iter().copied().chain(newest.as_deref()).collect();
+    cargo::run_program("chaos", &[&["chaos", "lab", "example-plugin"], tested].concat(), &args)
 }
 
 /// Builds the benchmarks and the optimised program that they measure, and runs them.

@@ -83,6 +83,7 @@ const PACKAGES: &[(&str, Marker)] = &[
     ("pacemaker", Marker::Program("pacemakerd")),
     ("pacemaker-cli-utils", Marker::Program("crm_mon")),
     ("patroni", Marker::Program("patroni")),
+    ("pgbackrest", Marker::Program("pgbackrest")),
     ("podman", Marker::Program("podman")),
     ("postgresql", Marker::Versioned("postgresql", "bin/initdb")),
     ("procps", Marker::Program("pgrep")),

@@ -142,8 +142,12 @@ fn postgresql_versions() -> Option<OsString> {
     if std::env::var_os(POSTGRESQL_BINS).is_some() {
         return None;
     }
-    let dirs = ["postgresql=14", "postgresql=18"].map(|package| install_conda_package(package, "postgres"));
-    std::env::join_paths(dirs.into_iter().collect::<Option<Vec<_>>>()?).ok()
+    std::env::join_paths([install_conda_package("postgresql=14", "postgres")?, newest_postgresql()?]).ok()
+}
+
+/// The `bin` directory of the newest PostgreSQL, from conda-forge.
+pub(crate) fn newest_postgresql() -> Option<PathBuf> {
+    install_conda_package("postgresql=18", "postgres")
 }
 
 /// Installs a package under `target` if `micromamba` is available, and returns the directory of `program`.

@@ -90,7 +90,9 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
             "`fence`, `[[notify]]` and `[[check]]` have no effect until you run `steadfast cluster upgrade`";
         findings.warning(&parsed.cluster_span, message);
     }
-    for (subject, required) in unsupported_keys(spec, version) {
+    for (subject, required) in
+        unsupported_keys(spec, version).into_iter().chain(unsupported_parameters(spec, version))
+    {
         findings.error(&parsed.cluster_span, upgrade_message(&subject, required));
     }
     if version < 4 && spec.groups.iter().any(|group| group.policy.drill != model::desired::DrillPolicy::Start)
@@ -145,6 +147,25 @@ fn unsupported_keys(spec: &model::desired::ClusterSpec, version: u32) -> Vec<(St
         }
     }
     subjects
+}
+
+/// The same for the parameters of built-in types.
+fn unsupported_parameters(
+    spec: &model::desired::ClusterSpec,
+    version: u32,
+) -> std::collections::BTreeMap<String, u32> {
+    let resources = spec.groups.iter().flat_map(|group| &group.resources);
+    let parameters = resources.flat_map(|resource| {
+        resource.parameters.keys().filter_map(|name| resource.kind.find_parameter(name))
+    });
+    parameters
+        .filter_map(|parameter| {
+            Some((
+                format!("`{}`", parameter.name),
+                parameter.since_protocol.filter(|since| *since > version)?,
+            ))
+        })
+        .collect()
 }
 
 /// The features of protocol 3 that the group uses, each as the subject of "requires protocol 3".

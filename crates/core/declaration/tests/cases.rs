@@ -82,6 +82,18 @@ fn postgresql_and_promote_stale_require_protocol_3() {
 }
 
 #[test]
+fn clone_command_requires_protocol_4() {
+    let parsed =
+        parse(include_str!("../../../../examples/pgbackrest/cluster.toml")).expect("a valid example");
+    assert_eq!((&parsed.warnings[..], &declaration::check_protocol(&parsed, 4)[..]), (&[][..], &[][..]));
+    let found = declaration::check_protocol(&parsed, 3);
+    assert!(
+        found.len() == 1 && found[0].message.starts_with("`clone_command` requires protocol 4"),
+        "{found:?}"
+    );
+}
+
+#[test]
 fn volume_group_requires_protocol_3() {
     let text = include_str!("cases/refused_a_shared_volume_group.toml");
     let first_group = text.split("[[group]]\nname = \"web\"").next().expect("the text has a beginning");

@@ -281,3 +281,22 @@ fn dependent_of_a_group_that_becomes_a_clone_may_keep_running() {
     let lines = interruptions(&spec(&file("", "/bin/old")), &spec(&file("clones = {}", "/bin/new")));
     assert_eq!(lines[1], "web/site may be restarted: its group starts after db");
 }
+
+#[test]
+fn settings_of_postgresql_announce_a_rolling_restart_only_if_they_need_one() {
+    let with = |settings: &str| {
+        spec(&format!(
+            "[cluster]\nname = 'shop'\n[[group]]\nname = 'db'\n[[group.resource]]\nname = 'server'\ntype = 'postgresql'\n\
+             data_directory = '/srv/db'\nsettings = [{settings}]"
+        ))
+    };
+    let changed =
+        |settings: &str| interruptions(&with("'max_connections = 200', 'work_mem = 8MB'"), &with(settings));
+    let line = |text: &str| [format!("db/server {text}: the replicas one at a time, then the primary")];
+    assert_eq!(changed("'work_mem = 9MB', 'Max_Connections=200'"), [""; 0]);
+    assert_eq!(changed("'wal_level = logical'"), line("is restarted for max_connections, wal_level"));
+    assert_eq!(
+        changed("'max_connections = 200', 'cron.database_name = a'"),
+        line("may be restarted for cron.database_name")
+    );
+}

@@ -16,6 +16,9 @@ use replication::record::{RecordError, check_node};
 /// The promotion score of a current instance of a built-in type. Each preferred owner before it subtracts one.
 const CURRENT_SCORE: i32 = 1_000;
 
+/// The assumed speed of replay. PostgreSQL replays with one process, and is slower than this only if it waits for a disk.
+const REPLAY_BYTES_PER_SEC: u64 = 16 << 20;
+
 /// The nodes that may own a group, the preferred ones first.
 pub fn possible_owners(state: &ClusterState, spec: &GroupSpec) -> Vec<NodeId> {
     let may_own = |name: &NodeName| spec.possible_owners.is_empty() || spec.possible_owners.contains(name);
@@ -73,6 +76,8 @@ impl<'a> ReplicatedGroup<'a> {
     pub(crate) fn restrict_promotions(&self, view: &mut GroupView) {
         let has_primary =
             view.instances.iter().any(|instance| instance.primary && instance.is_running(self.spec));
+        let needs_checkpoint =
+            self.candidates.iter().any(|own| own.report.is_some_and(|it| it.needs_checkpoint));
         let mut reports = Vec::new();
         for instance in &mut view.instances {
             let id = self.state.node_named(&instance.node).map(|(id, _)| id);
@@ -86,7 +91,10 @@ impl<'a> ReplicatedGroup<'a> {
             }
             // The state of an instance changes during its promotion, which the cluster database checks itself.
             let is_promoted = instance.primary || (instance.chosen && own.report.is_some());
-            if let Some(veto) = self.find_veto(own).filter(|_| !is_promoted) {
+            let awaits_checkpoint =
+                has_primary && needs_checkpoint && view.move_target.as_ref() == Some(&instance.node);
+            let veto = self.find_veto(own).or(awaits_checkpoint.then_some(Veto::AwaitsCheckpoint));
+            if let Some(veto) = veto.filter(|_| !is_promoted) {
                 instance.promotion = None;
                 if has_primary && own.report.is_some_and(|report| report.state == ReplicationState::Streaming)
                 {
@@ -99,6 +107,10 @@ impl<'a> ReplicatedGroup<'a> {
             reports.extend(own.report.map(|report| (instance.node.clone(), report)));
         }
         view.replication.problems = describe_problems(&reports, has_primary);
+        view.replication.replay_secs = reports
+            .iter()
+            .filter_map(|(node, report)| Some((node.clone(), estimate_replay_secs(report)?)))
+            .collect();
         if self.spec.promotes_stale() && self.record.identity.is_some() {
             let ranked = rank_stale_replicas(&self.record, &self.candidates).into_iter();
             view.replication.last_resort = ranked.filter_map(|node| node_name(self.state, node)).collect();
@@ -109,10 +121,19 @@ impl<'a> ReplicatedGroup<'a> {
         match (self.tracking, own.report) {
             (ReplicaTracking::Agent, _) => check_node(&self.record, own.node, false).err().map(Veto::Record),
             (ReplicaTracking::BuiltIn, None) => Some(Veto::NotReady(ReplicationState::Recovering)),
+            (ReplicaTracking::BuiltIn, Some(_))
+                if self.follows_source() && self.record.consent != Some(own.node) =>
+            {
+                Some(Veto::FollowsSource)
+            }
             (ReplicaTracking::BuiltIn, Some(report)) => {
                 check_candidate(&self.record, own.node, report, &self.candidates).err()
             }
         }
+    }
+
+    fn follows_source(&self) -> bool {
+        self.record.identity.is_none() && self.spec.has_outside_source()
     }
 
     fn display_name(&self, node: NodeId) -> String {
@@ -162,6 +183,11 @@ impl<'a> ReplicatedGroup<'a> {
             Veto::AwaitsComparison(other) => {
                 format!("{node} must be compared with {}, which is starting", self.display_name(*other))
             }
+            Veto::FollowsSource => format!(
+                "{node} follows the outside primary until `steadfast group promote {} --on {node}`",
+                self.spec.name
+            ),
+            Veto::AwaitsCheckpoint => format!("the move to {node} waits for a checkpoint on the primary"),
             Veto::Behind(other) => format!("{node} is behind {}", self.display_name(*other)),
             Veto::AwaitsFirstReport(other) => {
                 risky(format!("waits for {} to report whether it has data", self.display_name(*other)))
@@ -174,6 +200,11 @@ impl<'a> ReplicatedGroup<'a> {
             }
         }
     }
+}
+
+/// `None` if it is less than a second.
+fn estimate_replay_secs(report: &ReplicationReport) -> Option<u64> {
+    Some(report.unreplayed_bytes? / REPLAY_BYTES_PER_SEC).filter(|secs| *secs > 0)
 }
 
 /// The reason why the cluster cannot keep a stale DRBD replica of the group from being promoted, if it cannot.

@@ -20,6 +20,7 @@ mod migration;
 mod name_index;
 mod placing;
 mod policy;
+mod postgresql;
 mod replicated;
 mod route;
 mod routed;
@@ -46,7 +47,10 @@ pub use placing::{
     SCORE_MAX, Score, SeparationScope, Target,
 };
 pub use policy::{ParseStallPolicyError, Profile, StallPolicy, WhenNoneReady, parse_duration};
-pub use replicated::{PostgresqlSetting, ReplicaTracking, SettingError, postgresql_bin_dirs};
+pub use postgresql::{
+    PostgresqlServer, PostgresqlSetting, ServerSyntaxError, SettingError, postgresql_bin_dirs,
+};
+pub use replicated::ReplicaTracking;
 pub use route::{ParseRouteError, Route, RouteKind};
 pub use rule::{Condition, Date, Day, Effect, ParseConditionError, ParseDateError, Rule, TimeWindow};
 pub use secret_reference::{PLACEMENT_PARAMETERS, SecretReference, SecretUser, TextOrSecret};

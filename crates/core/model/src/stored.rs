@@ -85,7 +85,7 @@ pub use outcome::Outcome;
 pub use rejection::Rejection;
 pub use replication::{
     DataIdentity, Lineage, LogPosition, ReplicaChange, ReplicaRecord, ReplicaRequest, ReplicationReport,
-    ReplicationState,
+    ReplicationState, SourceState,
 };
 pub use reservation::{FormerDiskOwner, ReservationChange, ReservationRecord, Reservations};
 pub use rollout::{

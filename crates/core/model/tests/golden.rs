@@ -122,6 +122,7 @@ types! {
     RestartGrace
     RuntimeNames RuntimeGroup RemovedData
     ReplicaRecord DataIdentity LogPosition Lineage ReplicaRequest ReplicaChange ReplicationReport ReplicationState
+    SourceState
     Reservations ReservationRecord FormerDiskOwner ReservationChange
     GroupChange
     MigrationRecord MigrationStage MigrationResult FailedMigration
@@ -201,6 +202,9 @@ fn replica_commands_and_records_round_trip() {
     let commands = samples::replication::commands();
     assert!(commands.iter().all(|command| command.since_version() == 3));
     check_samples("replica-commands", &commands);
+    let restart = Command::RestartInstances { group: "db".parse().unwrap() };
+    assert_eq!(restart.since_version(), 4);
+    check_samples("restart-commands", &[restart]);
     check_samples("cluster-state-with-replicas", &[samples::replication::cluster_state()]);
 }
 

@@ -264,6 +264,9 @@ pub struct ReplicaFacts {
     pub catching_up: Vec<NodeName>,
     /// The ways in which replication is broken, as clauses.
     pub problems: Vec<String>,
+    /// The estimated seconds for which each of these replicas would replay its log before it could be promoted.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub replay_secs: BTreeMap<NodeName, u64>,
 }
 
 impl ReplicaFacts {
@@ -273,6 +276,7 @@ impl ReplicaFacts {
         last_resort: Vec::new(),
         catching_up: Vec::new(),
         problems: Vec::new(),
+        replay_secs: BTreeMap::new(),
     };
 
     fn is_empty(&self) -> bool {

@@ -47,6 +47,10 @@ pub enum Veto {
     DataElsewhere(NodeId),
     /// There is no data set yet, and both the instance and this node have data.
     SeveralDatabases(NodeId),
+    /// There is no data set yet, and the group follows an outside primary. Only an administrator ends that.
+    FollowsSource,
+    /// It is the target of a move, for which the running primary is still making a checkpoint.
+    AwaitsCheckpoint,
 }
 
 fn is_running(state: ReplicationState) -> bool {

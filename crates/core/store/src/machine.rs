@@ -198,6 +198,7 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         | Command::SetPrimary { .. }
         | Command::ChangeReplicas { .. }
         | Command::AllowPromotion { .. }
+        | Command::RestartInstances { .. }
         | Command::DistrustReplicas {}
         | Command::ChangeReservation { .. }
         | Command::ConfirmConfiguration { .. }
@@ -262,6 +263,7 @@ fn apply_to_writers(state: &mut ClusterState, ctx: &CommandContext, command: &Co
             replicas::apply_request(state, group, (*node, *generation), request)
         }
         Command::AllowPromotion { group, node } => replicas::allow_promotion(state, ctx, group, node),
+        Command::RestartInstances { group } => replicas::request_restart(state, ctx, group),
         Command::DistrustReplicas {} => {
             let accepted = replicas::distrust_records(state);
             Ok(Accepted { changed: reservations::distrust_records(state) || accepted.changed, ..accepted })

@@ -79,6 +79,7 @@ fn replication_table(frame: &Frame, group: &str, replicas: &[ReplicaStatus]) -> 
         let state = html! {
             (mark.with_label(replica.state.as_str()))
             @if let Some(progress) = replica.describe_progress() { span .quiet { (progress) } }
+            @if let Some(warning) = replica.describe_missing_slots() { span .quiet { (warning) } }
             @if let Some(problem) = &replica.problem { span .quiet { (render_inline_code(problem)) } }
         };
         let in_sync = replica.in_sync.map_or("unknown", |in_sync| if in_sync { "yes" } else { "no" });

@@ -10,6 +10,7 @@ use cluster_driver::{DriverError, Installation, Node};
 use lab::{Host, Init, Lab};
 
 use crate::configuration::PLUGIN_LIBRARY;
+use crate::consumers::Consumers;
 use crate::data_disk::DataDisk;
 use crate::error::{Context as _, Error};
 use crate::programs::Programs;
@@ -19,7 +20,7 @@ use crate::topology::{CLIENT_HOST, Gate, HostId, MEMBERS, Topology};
 use crate::workload::{Workload, source_path};
 
 /// A directory that all lab hosts share.
-const SHARED_DIR: &str = "/srv/shared";
+pub(crate) const SHARED_DIR: &str = "/srv/shared";
 
 /// The timeouts of commands.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -46,6 +47,8 @@ pub(crate) struct Cluster<'lab> {
     pub(crate) workload: &'static Workload,
     /// Whether the nodes have the plug-in host and the example plug-in.
     pub(crate) has_plugin: bool,
+    /// `None` unless the workload is `postgresql`, on hosts that share a directory.
+    pub(crate) consumers: Option<Consumers>,
     installation: Installation,
     data_disks: Vec<DataDisk<'lab>>,
 }
@@ -73,6 +76,7 @@ impl<'lab> Cluster<'lab> {
             gate,
             workload,
             has_plugin,
+            consumers: None,
             installation: Installation::packaged("steadfast"),
             data_disks: data_disks.collect::<Result<_, _>>()?,
         };

@@ -9,6 +9,7 @@ mod client;
 mod cluster;
 mod condition;
 mod configuration;
+mod consumers;
 mod data_disk;
 mod error;
 mod names;
@@ -71,6 +72,9 @@ struct Args {
     /// The program `steadfast` to test [default: the one built from this source tree]
     #[arg(long, value_name = "PATH")]
     program: Option<PathBuf>,
+    /// The `bin` directory of the PostgreSQL to run [default: version 18 from conda-forge, or else the distribution's]
+    #[arg(long, value_name = "DIR", conflicts_with = "own_kernels")]
+    postgresql: Option<PathBuf>,
     /// Where to keep the logs [default: target/chaos/WORKLOAD-TOPOLOGY-SEED]
     #[arg(long, value_name = "DIR")]
     logs: Option<PathBuf>,
@@ -104,6 +108,8 @@ impl Args {
         let (workload, topology) = (self.workload.name, self.topology());
         let program = self.program.as_ref().map(|path| format!(" --program {}", path.display()));
         let program = program.unwrap_or_default() + if self.own_kernels { " --own-kernels" } else { "" };
+        let postgresql = self.postgresql.as_ref().map(|dir| format!(" --postgresql {}", dir.display()));
+        let program = program + &postgresql.unwrap_or_default();
         let gate = if self.gate == Gate::Nftables { " --gate nftables" } else { "" };
         format!(
             "cargo xtask chaos {workload} --topology {topology}{gate} --seed {seed} --steps {steps}{program}"
@@ -160,7 +166,10 @@ fn test(args: &Args, seed: u64, last_step: &mut u32) -> Result<(), Error> {
     if args.workload.storage == Some(Storage::Multipath) {
         lab::Lab::boot_own_kernels(&lab.hosts()[topology::STORAGE_HOST.index()..])?;
     }
-    let cluster = cluster::Cluster::install(&lab, args.topology(), args.gate, args.workload, &programs)?;
+    let mut cluster = cluster::Cluster::install(&lab, args.topology(), args.gate, args.workload, &programs)?;
+    if args.workload.name == "postgresql" && !args.own_kernels {
+        cluster.consumers = Some(consumers::Consumers::install(&cluster, args.postgresql.as_deref())?);
+    }
     drop(programs);
     let steps = schedule::generate(seed, args.steps);
     let result = run::execute(&cluster, &steps, &timeline, last_step);

@@ -9,6 +9,7 @@ pub(crate) mod interruption;
 pub(crate) mod owners;
 pub(crate) mod primaries;
 pub(crate) mod recovery;
+pub(crate) mod slots;
 pub(crate) mod writes;
 
 /// A violated guarantee, with the evidence.

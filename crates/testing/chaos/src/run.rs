@@ -1,11 +1,12 @@
 //! Executes a schedule, and feeds the oracles while it waits.
 //!
-//! `actions`, `renames` and `stalls` carry out the steps; `checks` and `outages` wait for the required reaction. Nothing
-//! here repairs the cluster: the end of a condition removes its cause and nothing else. The exception is a node
-//! that has paused itself.
+//! `actions`, `renames` and `stalls` carry out the steps; `checks`, `outages` and `consumers` wait for the required
+//! reaction. Nothing here repairs the cluster: the end of a condition removes its cause and nothing else. The exception is
+//! a node that has paused itself.
 
 mod actions;
 mod checks;
+mod consumers;
 mod drills;
 mod outages;
 mod renames;
@@ -25,6 +26,7 @@ use crate::oracle::alarms::AlarmOracle;
 use crate::oracle::owners;
 use crate::oracle::primaries::PrimaryOracle;
 use crate::oracle::recovery::Episode;
+use crate::oracle::slots::SlotOracle;
 use crate::oracle::writes::ConfigurationHistory;
 use crate::record_store::RecordStore;
 use crate::schedule::Step;
@@ -74,6 +76,7 @@ struct Run<'a> {
     serving_since: Option<Duration>,
 
     alarms: AlarmOracle,
+    slots: SlotOracle,
     configurations: ConfigurationHistory,
     /// The acknowledged writes to the cluster database, which are the names of credentials.
     database_writes: BTreeSet<String>,
@@ -94,7 +97,10 @@ pub(crate) fn execute(
 ) -> Result<(), Error> {
     cluster.form()?;
     let mut run = Run::start(cluster, timeline)?;
-    let result = run.execute_steps(steps, last_step).and_then(|()| run.check_file_system());
+    let result = run
+        .execute_steps(steps, last_step)
+        .and_then(|()| run.check_file_system())
+        .and_then(|()| run.check_backup());
     match &result {
         Ok(()) => timeline.print(format_args!(
             "PASSED: {} steps, {} acknowledged records, {} acknowledged cluster changes, {} confirmed forecasts, \
@@ -144,6 +150,7 @@ impl<'a> Run<'a> {
             last_seen_write: None,
             serving_since: None,
             alarms: AlarmOracle::new(cluster.workload.group, cluster.workload.leading_group()),
+            slots: SlotOracle::default(),
             configurations: ConfigurationHistory::default(),
             database_writes: BTreeSet::new(),
             database_write_attempts: 0,
@@ -155,7 +162,9 @@ impl<'a> Run<'a> {
 
     fn execute_steps(&mut self, steps: &[Step], last_step: &mut u32) -> Result<(), Error> {
         self.apply_configuration(MEMBERS[0])?.context("apply the workload")?;
-        self.await_recovery()?;
+        self.await_healthy_cluster()?;
+        self.cluster.consumers.as_ref().map(|consumers| consumers.start(self.cluster)).transpose()?;
+        self.check_subscriber()?;
         for step in steps {
             *last_step = step.number;
             // The fault of this step then hits a change that was acknowledged a moment ago.
@@ -227,6 +236,11 @@ impl<'a> Run<'a> {
             let last_write = self.client.last_write().map_or(Duration::ZERO, |write| write.at);
             let verdict =
                 self.alarms.observe(requested, node, status.as_ref(), last_write.max(self.detectable_from()));
+            status
+                .iter()
+                .filter(|status| status.is_leader())
+                .flat_map(Status::replicas)
+                .for_each(|it| self.slots.observe(it));
             self.statuses.remove(&node);
             self.statuses.extend(status.map(|status| (node, status)));
             verdict?;

@@ -60,6 +60,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) state: String,
     #[serde(default)]
     pub(crate) in_sync: bool,
+    #[serde(default)]
+    pub(crate) missing_slots: Vec<String>,
     pub(crate) problem: Option<String>,
 }
 
@@ -104,6 +106,11 @@ pub(crate) struct Alarm {
 }
 
 impl Status {
+    /// The instances of all groups whose replicas the cluster tracks.
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &ReplicaStatus> {
+        self.groups.iter().flat_map(|group| &group.replication)
+    }
+
     /// Whether the responding node is a member that has quorum.
     pub(crate) fn is_quorate(&self) -> bool {
         self.quorum.has && self.membership.phase == "member"

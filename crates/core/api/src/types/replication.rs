@@ -26,6 +26,12 @@ pub struct ReplicaStatus {
     /// The end of the log that the instance has applied, such as `0/3000060 on timeline 2`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<String>,
+    /// The logical replication slots of the primary that a promotion of this instance would lose.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_slots: Vec<String>,
+    /// The state of the outside primary that the instance follows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<SourceStatus>,
     /// The progress of a clone, from 0 to 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub percent_done: Option<u8>,
@@ -39,6 +45,10 @@ impl ReplicaStatus {
     /// disconnected one, by which an administrator chooses the replica to promote.
     pub fn describe_progress(&self) -> Option<String> {
         match self.state {
+            ReplicaState::Streaming | ReplicaState::Disconnected if let Some(source) = self.source => {
+                let position = self.position.as_ref().map(|position| format!("at {position}, "));
+                Some(format!("{}outside primary: {source}", position.unwrap_or_default()))
+            }
             ReplicaState::Streaming => {
                 let replay =
                     self.replay_lag_bytes.map(|bytes| format!(", {} to replay", format_bytes(bytes)));
@@ -48,6 +58,18 @@ impl ReplicaStatus {
             ReplicaState::Disconnected => self.position.as_ref().map(|position| format!("at {position}")),
             _ => self.percent_done.map(|percent| format!("{percent}% done")),
         }
+    }
+
+    /// Warns of the [`Self::missing_slots`], as a clause.
+    pub fn describe_missing_slots(&self) -> Option<String> {
+        let noun = if self.missing_slots.len() == 1 { "slot" } else { "slots" };
+        (!self.missing_slots.is_empty()).then(|| {
+            format!(
+                "a promotion of {} loses the logical replication {noun} {}",
+                self.node,
+                self.missing_slots.join(", ")
+            )
+        })
     }
 }
 
@@ -96,13 +118,26 @@ word_enum! {
     }
 }
 
+word_enum! {
+    /// The state of a primary outside the cluster.
+    pub enum SourceStatus {
+        /// The instance streams from it.
+        Running = "running",
+        /// The instance has replayed its shutdown checkpoint, and all its servers refuse connections.
+        Stopped = "stopped",
+        /// Neither: it may accept writes that the instance does not receive.
+        Unknown = "unknown",
+    }
+}
+
 /// A request to promote an instance although it may lack acknowledged writes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PromoteRequest {
     /// The node of the instance.
     #[schema(value_type = String)]
     pub on: NodeName,
-    /// Accept the loss. Without it the request is rejected with a description of what would be lost.
+    /// Accept the loss. Without it the request is rejected with a description of what would be lost, unless the
+    /// instance has all data of an outside primary that is stopped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_data_loss: bool,
     /// Check the request and describe the loss without promoting the instance.

@@ -1,7 +1,8 @@
 //! Determines which running resources a configuration change would interrupt.
 
 use super::groups_by_name;
-use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
+use model::catalogue::Feature;
+use model::desired::{ClusterSpec, GroupSpec, PostgresqlSetting, ResourceSpec, Value};
 use model::{GroupName, ResourceName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,12 +44,34 @@ pub fn interruptions(before: &ClusterSpec, after: &ClusterSpec) -> Vec<String> {
     stop_dependent_groups(before, after, &mut stopped);
     explain_moves(before, after, &mut stopped);
     let lines = before.groups.iter().flat_map(|group| {
-        let stopped = &stopped[&group.name];
-        let all =
-            group.resources.iter().filter_map(|resource| Some((resource, stopped.get(&resource.name)?)));
-        all.map(|(resource, cause)| format!("{}/{} {}", group.name, resource.name, cause.describe()))
+        let (stopped, new) = (&stopped[&group.name], new_groups.get(&group.name).copied());
+        group.resources.iter().filter_map(move |resource| {
+            let stop = stopped.get(&resource.name).map(StopReason::describe);
+            let text = stop.or_else(|| describe_rolling_restart(resource, new?))?;
+            Some(format!("{}/{} {text}", group.name, resource.name))
+        })
     });
     lines.collect()
+}
+
+/// The restart with which a `postgresql` resource applies its new `settings` by itself, if it needs one.
+fn describe_rolling_restart(old: &ResourceSpec, new_group: &GroupSpec) -> Option<String> {
+    let settings_of = |resource: &ResourceSpec| -> BTreeMap<String, PostgresqlSetting> {
+        let Some(Value::List(items)) = resource.parameters.get("settings") else { return BTreeMap::new() };
+        let settings = items.iter().filter_map(|item| item.parse::<PostgresqlSetting>().ok());
+        settings.map(|setting| (setting.name.clone(), setting)).collect()
+    };
+    let before = old.kind.has(Feature::Postgresql).then(|| settings_of(old))?;
+    let after = settings_of(new_group.resources.iter().find(|new| new.name == old.name)?);
+    let changed = |is_listed: fn(&PostgresqlSetting) -> bool| {
+        let all = before.values().chain(after.values()).filter(|it| is_listed(it));
+        let names: BTreeSet<&str> =
+            all.filter(|it| before.get(&it.name) != after.get(&it.name)).map(|it| it.name.as_str()).collect();
+        Some(Vec::from_iter(names).join(", ")).filter(|names| !names.is_empty())
+    };
+    let certain = changed(PostgresqlSetting::needs_restart).map(|names| ("is", names));
+    let (verb, names) = certain.or_else(|| Some(("may be", changed(|it| it.name.contains('.'))?)))?;
+    Some(format!("{verb} restarted for {names}: the replicas one at a time, then the primary"))
 }
 
 /// Replaces the reason of each removed resource that another group acquires.

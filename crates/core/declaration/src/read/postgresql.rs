@@ -5,7 +5,7 @@ use crate::findings::Findings;
 use crate::place::{Located, excerpt};
 use model::catalogue::Feature;
 use model::catalogue::POSTGRESQL;
-use model::desired::{Clones, PostgresqlSetting, Value};
+use model::desired::{Clones, PostgresqlServer, PostgresqlSetting, Value};
 
 /// The first words that a record in `pg_hba.conf` can have.
 const HBA_TYPES: [&str; 6] = ["local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"];
@@ -45,6 +45,7 @@ pub(super) fn complete_group(
     clones.value.primaries = 1;
     policy.value.clones = Some(clones.value);
     check_lists(server, findings);
+    check_wal_directory(server, findings);
 }
 
 /// The values of `synchronous_replicas`, each with the index of its group.
@@ -59,12 +60,30 @@ pub(crate) fn find_synchronous_replicas(groups: &[LocatedGroup]) -> Vec<(usize, 
     groups.iter().enumerate().filter_map(find_value).collect()
 }
 
+/// The data directory is renamed when it is replaced, and backups copy all that it contains.
+fn check_wal_directory(server: &LocatedResource, findings: &mut Findings<'_>) {
+    let path_of = |key: &str| match server.parameters.iter().find(|(name, _)| name == key)? {
+        (_, Located { value: Value::Text(text), span }) => Some((std::path::Path::new(text), span)),
+        _ => None,
+    };
+    if let Some(((wal, span), (data, _))) = path_of("wal_directory").zip(path_of("data_directory"))
+        && (wal.starts_with(data) || data.starts_with(wal))
+    {
+        let label = server.label();
+        findings.error(
+            span,
+            format!("`wal_directory` and `data_directory` of {label} overlap; use two separate directories"),
+        );
+    }
+}
+
 fn check_lists(server: &LocatedResource, findings: &mut Findings<'_>) {
     for (name, list) in &server.parameters {
         let Value::List(items) = &list.value else { continue };
         for item in items {
             let problem = match name.as_str() {
                 "settings" => item.parse::<PostgresqlSetting>().err().map(|error| error.to_string()),
+                "source" => item.parse::<PostgresqlServer>().err().map(|error| error.to_string()),
                 "pg_hba" if !is_hba_record(item) => {
                     Some("is not a record such as \"host all all 10.0.0.0/24 scram-sha-256\"".to_owned())
                 }

@@ -63,7 +63,9 @@ pub(super) fn read_builtin_parameter(
 ) -> Option<Value> {
     let label = format!("`{}` of {resource}", parameter.name);
     let problem = match (parameter.kind, value.get_ref().as_array()) {
-        (Kind::Url, None) => return read_reference(value, &label, findings).map(Value::Secret),
+        (Kind::Url | Kind::Password, None) => {
+            return read_reference(value, &label, findings).map(Value::Secret);
+        }
         (Kind::Variables, Some(items)) => {
             let items = items.iter().filter_map(|item| read_variable(item, &label, findings));
             return Some(Value::ListWithSecrets(items.collect()));
@@ -73,7 +75,7 @@ pub(super) fn read_builtin_parameter(
             "cannot refer to a secret, because every user can read the arguments of a process"
         }
         _ => {
-            "cannot refer to a secret; only `environment`, `url` and the parameters of agents and plug-ins can"
+            "cannot refer to a secret; only `environment`, `url`, passwords and the parameters of agents and plug-ins can"
         }
     };
     findings.error(&value.span(), format!("{label} {problem}"));

@@ -113,7 +113,7 @@ fn accepts(kind: Kind, text: &str) -> bool {
         Kind::Url => is_url(text),
         Kind::HostName => is_host_name(text),
         Kind::User => is_user(text),
-        Kind::Text => is_line(text),
+        Kind::Text | Kind::Password => is_line(text),
         Kind::OneOf { words } => words.contains(&text),
         Kind::Duration { min_ms, max_ms } => parse_duration(text)
             .is_some_and(|given| (u128::from(min_ms)..=u128::from(max_ms)).contains(&given.as_millis())),

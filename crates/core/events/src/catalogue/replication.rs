@@ -67,6 +67,16 @@ catalogue! {
             had no database yet.",
     remedy: "No action is needed. `steadfast plan --history` shows why the primary changed.";
 
+    20967 RollingRestartRequested "ROLLING_RESTART_REQUESTED" Information {
+        /// the group
+        group: GroupName,
+        /// the user who made the request
+        by: String,
+    } => "A rolling restart of group {group} was requested by {by}."
+    cause: "`steadfast resource restart` was run for a `postgresql` resource.",
+    remedy: "No action is needed. The replicas restart one at a time, and then the primary. `steadfast group show \
+             GROUP` shows which instance the others wait for.";
+
     20965 ReplicaRecordDistrusted "REPLICA_RECORD_DISTRUSTED" Warning {
         /// the group
         group: GroupName,

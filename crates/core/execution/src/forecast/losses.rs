@@ -110,10 +110,18 @@ impl Scenario<'_> {
             },
             Impact::Takeover { to, after_ms, doubt } => {
                 let (objection, remedy) = doubt.map(|doubt| describe_doubt(group, &to, &doubt)).unzip();
-                let text = format!("{to} takes over {}{}", when(after_ms), objection.unwrap_or_default());
+                let replay_ms = self.replay_ms(group, &to);
+                let replay =
+                    replay_ms.map(|ms| format!(" and about {} of replay", HumanDuration::from_ms(ms)));
+                let text = format!(
+                    "{to} takes over {}{}{}",
+                    when(after_ms),
+                    replay.unwrap_or_default(),
+                    objection.unwrap_or_default()
+                );
                 NodeLoss {
                     is_fatal: remedy.is_some(),
-                    after_ms: (!is_fenced).then_some(after_ms),
+                    after_ms: (!is_fenced).then_some(after_ms.saturating_add(replay_ms.unwrap_or(0))),
                     remedy,
                     successor: Some(to),
                     ..self.new_loss(LossOutcome::Takeover, &text)
@@ -121,6 +129,13 @@ impl Scenario<'_> {
             }
             Impact::Down { reason } => self.loss_without_takeover(group, &reason, terms),
         }
+    }
+
+    /// The time for which the group, or one that it starts after, replays its log on `successor`.
+    fn replay_ms(&self, group: &GroupSpec, successor: &NodeName) -> Option<u64> {
+        let prerequisites = group.policy.start_after.iter().flat_map(|any| any.names()).map(|it| &it.group);
+        let secs_of = |name| self.view.groups.get(name)?.replication.replay_secs.get(successor);
+        prerequisites.chain([&group.name]).filter_map(secs_of).max().map(|secs| secs.saturating_mul(1_000))
     }
 
     fn loss_without_takeover(

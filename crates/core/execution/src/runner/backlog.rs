@@ -70,7 +70,9 @@ impl Backlog {
 /// The stops after a lease has expired never wait, because a watchdog may reset the node until they have finished.
 fn may_wait(effect: &Effect, runner: &Runner) -> bool {
     match effect {
-        Effect::RegisterResource(_) | Effect::UnregisterResource(_) | Effect::Call { verb: Verb::Probe, .. } => true,
+        Effect::RegisterResource(_)
+        | Effect::UnregisterResource(_)
+        | Effect::Call { verb: Verb::Probe, .. } => true,
         Effect::SetHealthChecks(id, false) | Effect::Call { id, verb: Verb::Offline, .. } => {
             runner.groups.get(&id.group).is_some_and(|local| local.spec.is_none())
         }

@@ -293,6 +293,29 @@ pub(super) static TYPES: &[ResourceType] = &[
                 "The directory of the server's programs.",
             ),
             optional("user", Kind::User, "postgres", "The user that the server runs as, and its superuser."),
+            optional_without_default("wal_directory", Kind::Path, "The directory of the WAL on each node.")
+                .since(4),
+            optional_without_default(
+                "clone_command",
+                Kind::Text,
+                "A shell command that restores a backup into $PGDATA.",
+            )
+            .live()
+            .since(4),
+            optional(
+                "source",
+                Kind::Texts,
+                "[]",
+                "The servers of an outside primary to follow, each as HOST:PORT.",
+            )
+            .live()
+            .since(4),
+            optional("source_user", Kind::Text, "replicator", "The replication role on `source`.")
+                .live()
+                .since(4),
+            optional_without_default("source_password", Kind::Password, "The password of `source_user`.")
+                .live()
+                .since(4),
         ],
         exactly_one: &[],
         facts: TypeFacts {

@@ -24,6 +24,9 @@ pub struct Parameter {
     /// How a new value takes effect.
     #[serde(skip)]
     pub on_change: OnChange,
+    /// The first protocol version in which it may be set, if that is later than the version of its type.
+    #[serde(skip)]
+    pub since_protocol: Option<u32>,
 }
 
 /// How a new value of a parameter takes effect in a running resource.
@@ -63,6 +66,7 @@ pub(super) const fn optional_without_default(
         description,
         is_unique: false,
         on_change: OnChange::Restart,
+        since_protocol: None,
     }
 }
 
@@ -78,6 +82,10 @@ impl Parameter {
 
     pub(super) const fn reloadable(self) -> Self {
         Self { on_change: OnChange::Reload, ..self }
+    }
+
+    pub(super) const fn since(self, protocol: u32) -> Self {
+        Self { since_protocol: Some(protocol), ..self }
     }
 
     pub(super) const fn live(self) -> Self {
@@ -109,6 +117,8 @@ pub enum Kind {
     User,
     /// One line of text.
     Text,
+    /// One line of text, or a reference to a secret.
+    Password,
     /// A list of single-line strings.
     Texts,
     /// A list of `NAME=value`.
@@ -153,6 +163,7 @@ impl fmt::Display for Kind {
             Self::HostName => "a host name, such as \"shop.example.org\"",
             Self::User => "a user name, such as \"www-data\"",
             Self::Text => "a quoted, single-line string",
+            Self::Password => "a string, or a reference such as { secret = \"db\" }",
             Self::Texts => "a list of strings, such as [\"a\", \"b\"]",
             Self::Variables => "a list of variables, such as [\"LANG=C\"]",
             Self::Command => "a list of an absolute path and arguments, such as [\"/usr/bin/sleep\", \"60\"]",

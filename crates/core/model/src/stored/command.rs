@@ -311,6 +311,11 @@ pub enum Command {
         /// The node.
         node: NodeName,
     },
+    /// Makes the instances of a replicated group restart their servers one at a time. Since protocol 4.
+    RestartInstances {
+        /// The group.
+        group: GroupName,
+    },
     /// Marks all replica and reservation records as possibly out of date. Since protocol 3.
     DistrustReplicas {},
     /// Changes the reservation record of a disk resource on behalf of its owner. Since protocol 3.

@@ -12,8 +12,8 @@ impl Command {
             | Self::BeginRestartGrace { .. }
             | Self::EndRestartGrace { .. } => 3,
             Self::BeginMigration { .. } | Self::AdvanceMigration { .. } => 3,
-            Self::SetStopped { .. } => 3,
-            Self::SetSecret { .. } => 3,
+            Self::RestartInstances { .. } => 4,
+            Self::SetStopped { .. } | Self::SetSecret { .. } => 3,
             Self::Configure { spec, .. } if spec.profile == Profile::Dedicated => 3,
             Self::StartRollout { purpose: RolloutPurpose::OsUpdate(_), .. }
             | Self::AdvanceRollout {
@@ -78,6 +78,7 @@ impl Command {
             Self::SetPrimary { .. } => "set the primary",
             Self::ChangeReplicas { .. } | Self::DistrustReplicas {} => "change the replica record",
             Self::AllowPromotion { .. } => "allow a promotion with data loss",
+            Self::RestartInstances { .. } => "request a rolling restart",
             Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => "change a reservation record",
             Self::RecordFailure { .. } => "record a failure",
             Self::SetAttribute { .. } => "set an attribute",

@@ -1,7 +1,7 @@
 //! Replicated data: the record of which replicas are current, its changes, and the state that each instance reports.
 //! All of it exists since protocol 3. Crate `replication` has the rules.
 
-use crate::NodeId;
+use crate::{NodeId, Revision};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -38,6 +38,9 @@ pub struct ReplicaRecord {
     /// Quorum was forced or the cluster was restored from a backup, so the record may be out of date.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_distrusted: bool,
+    /// The revision of the latest request for a rolling restart. It does not change `version`. Since protocol 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restart_requested: Option<Revision>,
 }
 
 /// The identity of a data set. Only copies with the same identity can replicate from each other.
@@ -141,12 +144,33 @@ pub struct ReplicationReport {
     /// On a replica: the bytes that it has received but not replayed yet. Since protocol 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreplayed_bytes: Option<u64>,
+    /// The logical replication slots that the instance would have as the primary. Since protocol 4.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub logical_slots: Vec<String>,
+    /// On a primary: a planned switchover should wait for a checkpoint, which shortens its shutdown. Since protocol 4.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_checkpoint: bool,
+    /// The state of the outside primary that the instance follows. Since protocol 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<SourceState>,
     /// The progress of a clone, from 0 to 100.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub percent_done: Option<u8>,
     /// A problem that needs an administrator, as a clause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+}
+
+/// The state of a primary outside the cluster, as an instance that follows it has observed it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SourceState {
+    /// The instance streams from it.
+    Running,
+    /// The instance has replayed its shutdown checkpoint, and all its servers refuse connections.
+    Stopped,
+    /// Neither: it may accept writes that the instance does not receive.
+    Unknown,
 }
 
 /// The activity of an instance of a replicated group.

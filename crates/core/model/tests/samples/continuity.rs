@@ -25,7 +25,10 @@ impl Samples for RemovedData {
         let spec = json!({"name": "data", "type": "ocf:heartbeat:redis", "exclusive": "process"});
         let (group, spec) = ("cache".parse().unwrap(), serde_json::from_value(spec).unwrap());
         let local = Self { group, spec, home: Some(NodeId(1)), replicas: None };
-        vec![local.clone(), Self { home: None, replicas: ReplicaRecord::samples().pop(), ..local }]
+        vec![
+            local.clone(),
+            Self { home: None, replicas: ReplicaRecord::samples().into_iter().nth(1), ..local },
+        ]
     }
 }
 

@@ -3,9 +3,9 @@
 use super::Samples;
 use model::stored::{
     ClusterState, Command, DataIdentity, Lineage, LogPosition, ReplicaChange, ReplicaRecord, ReplicaRequest,
-    ReplicationReport, ReplicationState,
+    ReplicationReport, ReplicationState, SourceState,
 };
-use model::{Generation, NodeId};
+use model::{Generation, NodeId, Revision};
 
 fn identity() -> DataIdentity {
     DataIdentity { id: "7301234567890123456".to_owned(), format: 15 }
@@ -51,8 +51,9 @@ impl Samples for ReplicaRecord {
             lossy_epoch: 2,
             consent: Some(NodeId(3)),
             is_distrusted: true,
+            restart_requested: None,
         };
-        vec![Self::default(), full]
+        vec![Self::default(), full, Self { restart_requested: Some(Revision(12)), ..Self::default() }]
     }
 }
 
@@ -83,10 +84,19 @@ impl Samples for ReplicationReport {
             is_verified: true,
             replicas: vec![(NodeId(2), 512)],
             unreplayed_bytes: Some(4_096),
+            logical_slots: vec!["orders".to_owned()],
+            needs_checkpoint: true,
+            source: Some(SourceState::Stopped),
             percent_done: Some(42),
             problem: Some("the disk is full".to_owned()),
         };
         vec![Self::default(), full]
+    }
+}
+
+impl Samples for SourceState {
+    fn samples() -> Vec<Self> {
+        vec![Self::Running, Self::Stopped, Self::Unknown]
     }
 }
 

@@ -95,6 +95,17 @@ pub(super) fn allow_promotion(
     Ok(Accepted::changed(PromotionAllowed { group: group.clone(), node: name.clone(), by: ctx.actor_name() }))
 }
 
+/// Records a request for a rolling restart, which the instances carry out themselves.
+pub(super) fn request_restart(
+    state: &mut ClusterState,
+    ctx: &CommandContext,
+    group: &GroupName,
+) -> CommandResult {
+    replicated_group(state, group).ok_or_else(|| Rejection::UnknownGroup { name: group.clone() })?;
+    state.replicas.entry(group.clone()).or_default().restart_requested = Some(state.revision.next());
+    Ok(Accepted::changed(events::RollingRestartRequested { group: group.clone(), by: ctx.actor_name() }))
+}
+
 /// Marks every record as possibly out of date.
 pub(super) fn distrust_records(state: &mut ClusterState) -> Accepted {
     let changed = state.replica_records_mut().map(record::distrust).count() > 0;

@@ -49,6 +49,8 @@ pub(crate) enum Command {
     /// The cluster promotes only a replica that is in sync. If none is left, the group has no primary until one
     /// returns or you accept the loss with this command. Without `--accept-data-loss`, the command describes the loss
     /// and changes nothing. To change the primary of a healthy group, use `steadfast group move`.
+    ///
+    /// A `postgresql` group that follows an outside primary needs no option once that primary has shut down cleanly.
     Promote {
         /// Group name
         #[arg(value_name = "GROUP")]
@@ -114,6 +116,15 @@ fn describe_doubt(view: &planner::View, group: &GroupName, to: &NodeName) -> Opt
     Some(format!("{group} will probably not start on {to}: {}", crate::paint::sanitize(&doubt.reason)))
 }
 
+fn describe_lost_slots(groups: &[GroupStatus], group: &GroupName, to: &NodeName) -> Option<String> {
+    let target = find_group(groups, group)?
+        .replication
+        .iter()
+        .flatten()
+        .find(|replica| replica.node == to.as_str())?;
+    target.describe_missing_slots().as_deref().map(crate::paint::sanitize)
+}
+
 async fn move_group(
     name: &GroupName,
     to: Option<NodeName>,
@@ -124,12 +135,18 @@ async fn move_group(
     let request = MoveRequest { to, dry_run: options.dry_run, ..MoveRequest::default() };
     // Read first, because the move changes it. If the read fails, so does the move, with a more specific error.
     let inputs = client.plan_inputs(&api::PlanInputsQuery::default()).await.ok();
+    let is_replicated =
+        |it: &api::PlanInputs| it.spec.group(name).is_some_and(|spec| spec.replicated_resource().is_some());
+    let groups = match inputs.as_ref().is_some_and(is_replicated) {
+        true => context.groups().await.unwrap_or_default(),
+        false => Vec::new(),
+    };
     let changed = client.group_move(name, &request).await?;
     let to = move_target(&changed)?;
     let request = Request::Move(name.clone(), to.clone());
     let warnings =
         inputs.map(|it| [request.describe_data_left_behind(&it.view), describe_doubt(&it.view, name, &to)]);
-    for warning in warnings.into_iter().flatten().flatten() {
+    for warning in warnings.into_iter().flatten().flatten().chain(describe_lost_slots(&groups, name, &to)) {
         context
             .out
             .message(&format!("{} {warning}", crate::paint::tone("warning:", crate::paint::Tone::Warning)));

@@ -39,6 +39,8 @@ pub(crate) enum Command {
         format: Format,
     },
     /// Restart a resource and its dependents on their current node
+    ///
+    /// For `postgresql`, only the servers restart: the replicas one at a time, then the primary.
     Restart {
         /// Resource name, or GROUP/RESOURCE if the name is ambiguous
         #[arg(value_name = "RESOURCE")]

@@ -11,9 +11,19 @@ pub(crate) fn summary(groups: &[GroupStatus], width: Option<u16>) -> String {
         let tracked = group.replication.iter().flatten().filter(|replica| replica.in_sync.is_some());
         let parts: Vec<String> = tracked.map(summarize_replica).collect();
         let text = format!("replication of {}: {}", sanitize(&group.name), parts.join("; "));
-        (!parts.is_empty()).then(|| format!("{}\n", wrap(&text, width, 2)))
+        (!parts.is_empty()).then(|| format!("{}\n{}", wrap(&text, width, 2), slot_warnings(group, width)))
     };
     groups.iter().filter_map(line).collect()
+}
+
+fn slot_warnings(group: &GroupStatus, width: Option<u16>) -> String {
+    let line = |warning: String| {
+        format!(
+            "{}\n",
+            wrap(&format!("{} {}", tone("warning:", Tone::Warning), sanitize(&warning)), width, 2)
+        )
+    };
+    group.replication.iter().flatten().filter_map(ReplicaStatus::describe_missing_slots).map(line).collect()
 }
 
 fn summarize_replica(replica: &ReplicaStatus) -> String {
@@ -36,7 +46,10 @@ pub(crate) fn details(group: &GroupStatus, width: Option<u16>) -> String {
     let rows: Vec<_> = group.replication.iter().flatten().map(row).collect();
     match rows.is_empty() {
         true => String::new(),
-        false => format!("\n{}", table(&["NODE", "ROLE", "REPLICATION", "IN SYNC", "DETAIL"], rows, width)),
+        false => {
+            let table = table(&["NODE", "ROLE", "REPLICATION", "IN SYNC", "DETAIL"], rows, width);
+            format!("\n{table}{}", slot_warnings(group, width))
+        }
     }
 }
 
@@ -79,7 +92,8 @@ mod tests {
         let mut sample = status_with(json!([
             {"node": "n1", "role": "primary", "state": "primary", "in_sync": true, "position": "0/5 on timeline 2"},
             {"node": "n2", "role": "replica", "state": "streaming", "in_sync": true, "lag_bytes": 16_384},
-            {"node": "n3", "role": "replica", "state": "cloning", "in_sync": false, "percent_done": 42},
+            {"node": "n3", "role": "replica", "state": "cloning", "in_sync": false, "percent_done": 42,
+             "missing_slots": ["orders"]},
         ]));
         check_screen("status_replication.txt", &status::status(&sample, Some(80)));
         sample = status_with(json!([

@@ -1,11 +1,11 @@
 //! The replication state of a group's instances, from the replica record and the nodes' reports.
 
-use api::{ReplicaRole, ReplicaState, ReplicaStatus};
+use api::{ReplicaRole, ReplicaState, ReplicaStatus, SourceStatus};
 use execution::overview::node_name;
 use execution::{InstanceReport, Report};
 use model::NodeId;
 use model::desired::{GroupSpec, ReplicaTracking};
-use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState};
+use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState, SourceState};
 use planner::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,7 +58,8 @@ impl Instances<'_> {
         let lag =
             self.primary_report().and_then(|primary| primary.replicas.iter().find(|(peer, _)| *peer == id));
         let lag = lag.map(|(_, bytes)| *bytes);
-        let state = self.derive_state(role, own, lag.is_some());
+        let source = own.and_then(|own| own.source);
+        let state = self.derive_state(role, own, lag.is_some() || source.is_some());
         let is_member =
             self.record.is_some_and(|record| !record.is_distrusted && record.in_sync.contains(&id));
         // The record still lists a member whose directory was emptied or replaced, but it cannot be promoted.
@@ -71,9 +72,22 @@ impl Instances<'_> {
             lag_bytes: lag.filter(|_| state == ReplicaState::Streaming),
             replay_lag_bytes: own.and_then(|own| own.unreplayed_bytes),
             position: own.and_then(|own| own.position).map(|position| position.to_string()),
+            missing_slots: own
+                .filter(|_| role == ReplicaRole::Replica)
+                .map_or_else(Vec::new, |own| self.missing_slots(own)),
+            source: source.map(|source| match source {
+                SourceState::Running => SourceStatus::Running,
+                SourceState::Stopped => SourceStatus::Stopped,
+                SourceState::Unknown => SourceStatus::Unknown,
+            }),
             percent_done: own.and_then(|own| own.percent_done),
             problem: own.and_then(|own| own.problem.clone()),
         }
+    }
+
+    fn missing_slots(&self, replica: &ReplicationReport) -> Vec<String> {
+        let of_primary = self.primary_report().into_iter().flat_map(|primary| &primary.logical_slots);
+        of_primary.filter(|slot| !replica.logical_slots.contains(slot)).cloned().collect()
     }
 
     fn primary_report(&self) -> Option<&ReplicationReport> {
@@ -179,6 +193,17 @@ mod tests {
         assert_eq!(statuses(&state, &[primary()])[1], down);
         state.replicas.values_mut().for_each(|record| record.is_distrusted = true);
         assert_eq!(statuses(&state, &[primary()])[1]["in_sync"], false);
+    }
+
+    #[test]
+    fn replica_misses_the_logical_slots_that_only_the_primary_has() {
+        let primary = (1, json!({"state": "primary", "logical_slots": ["audit", "orders"]}));
+        let replica = (2, json!({"state": "streaming", "logical_slots": ["orders", "own"]}));
+        let found = statuses(&state_with("postgresql", 1), &[primary, replica]);
+        assert_eq!(
+            [&found[0]["missing_slots"], &found[1]["missing_slots"]],
+            [&Value::Null, &json!(["audit"])]
+        );
     }
 
     #[test]

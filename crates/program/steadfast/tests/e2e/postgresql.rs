@@ -4,13 +4,17 @@
 mod archive;
 mod bad_data;
 mod failover;
+mod logical_slots;
+mod migration;
 mod os_update;
+mod pgbackrest;
 mod rejoin;
 mod renames;
 mod restored_cluster;
 mod settings;
 mod shutdown;
 mod stalls;
+mod storage;
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use serde_json::Value;
@@ -46,7 +50,7 @@ fn for_each_version(test: &str, scenario: impl Fn(&Shop)) {
         let Some(mut shop) = Shop::form(test, 2) else { return };
         if let Some(dir) = dir {
             // The server's user may have no access to the original.
-            for node in shop.instance_nodes() {
+            for node in shop.cluster.nodes() {
                 node.sh(&format!("mkdir -p /opt/pg; cd {}/..; cp -a bin lib share /opt/pg", dir.display()));
             }
             shop.version_key = "bin_directory = '/opt/pg/bin'";
@@ -78,12 +82,15 @@ impl Shop {
             lab::skip(test, "PostgreSQL is not installed");
             return None;
         }
-        let cluster = Cluster::prepare_or_skip(test, 3)?;
+        Some(Self::form_on(Cluster::prepare_or_skip(test, 3)?, instances))
+    }
+
+    fn form_on(cluster: Cluster, instances: u8) -> Self {
         cluster.form(1..=instances);
         if instances == 2 {
             super::witness::add_witness(&cluster);
         }
-        Some(Self { cluster, instances, acknowledged: Mutex::default(), version_key: "" })
+        Self { cluster, instances, acknowledged: Mutex::default(), version_key: "" }
     }
 
     /// Also applies the configuration, and waits until the database has a table and a replica in sync.
@@ -156,6 +163,10 @@ impl Shop {
     fn find_node(&self, status: &Value, holds: impl Fn(&Value) -> bool) -> Option<Node<'_>> {
         let name = Self::instances_of(status).find(|instance| holds(instance))?["node"].as_str()?;
         self.cluster.nodes().find(|node| node.name() == name)
+    }
+
+    fn major_version(&self) -> u32 {
+        self.query("SHOW server_version_num").unwrap().parse::<u32>().unwrap() / 10_000
     }
 
     /// Waits until the status of the group contains `text`.

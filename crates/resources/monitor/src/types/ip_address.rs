@@ -6,6 +6,7 @@
 //! * Netlink notifications show immediately that the address was removed or its interface went down (`rtnetlink.rs`,
 //!   parsed by `message.rs`). An address that another program removes during the lease is restored (`restore.rs`).
 //! * Routes (`routes.rs`) and a MAC address (`virtual_mac.rs`) can move with the address.
+//! * Connection requests that arrive during a planned move are passed to the next owner (`relay.rs`).
 //! * A routed address is announced by the node's routing daemon instead (`routed.rs`).
 //!
 //! Arguments of `online`: `skip-probe=true` skips duplicate address detection after a graceful release by the previous
@@ -24,6 +25,7 @@ mod frames;
 mod interfaces;
 mod message;
 mod probe;
+mod relay;
 mod restore;
 mod routed;
 mod routes;
@@ -354,8 +356,16 @@ impl AddressResource {
     }
 
     fn offline(&self) -> Result<Outcome, Outcome> {
-        self.announcing.lock().take();
+        let was_announced = self.announcing.lock().take().is_some();
         let mut snapshot = self.take_snapshot()?;
+        // With a virtual MAC or a route, the requests do not reach this node.
+        if was_announced
+            && self.mac.is_none()
+            && !self.is_routed
+            && let Some((_, link)) = self.find_assignments(&snapshot).next()
+        {
+            relay::start_relay(link, self.network.address);
+        }
         let assignments: Vec<InterfaceAddress> =
             self.find_assignments(&snapshot).map(|(assigned, _)| assigned.clone()).collect();
         for assigned in assignments {

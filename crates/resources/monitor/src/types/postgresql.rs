@@ -5,18 +5,23 @@
 //! lost its daemon changes nothing. Crate `replication` makes the decisions; these modules observe and act:
 //!
 //! * `spec`, `host`, `preflight`: the parameters, and the installation on this node.
-//! * `data_dir`, `control_data`, `timelines`: the data directory. `config`: the generated configuration files.
+//! * `data_dir`, `control_data`, `timelines`: the data directory. `linked_dirs`: its tablespaces and WAL directory.
+//! * `config`: the generated configuration files. `tls`: the encryption of replication.
 //! * `server`, `children`, `connection`: the server's processes, and queries to it.
 //! * `standby`, `repair`, `promotion`, `primary`: the roles. Every server starts as a standby that acknowledges nothing.
+//! * `clone`: the first copy of the data. `source`: following a primary outside the cluster.
 //! * `recovering`, `replay`: a standby that accepts no connections, or that does not replay.
-//! * `roles`, `slots`: the objects in the database that replication needs. `flush_watch`: a hung disk.
+//! * `roles`, `slots`: the objects in the database that replication needs. `logical_slots`: those of subscribers.
+//! * `checkpoints`: the checkpoints that the cluster requests. `flush_watch`: a hung disk.
 //! * `archive`, `archive_files`, `archive_check`: the WAL archive. `restore`: a restored backup.
-//! * `rollout`: changed settings.
+//! * `rollout`: changed settings, and rolling restarts.
 
 mod archive;
 mod archive_check;
 mod archive_files;
+mod checkpoints;
 mod children;
+mod clone;
 mod config;
 mod connection;
 mod control_data;
@@ -24,6 +29,8 @@ mod data_dir;
 mod flush_watch;
 mod host;
 mod instance;
+mod linked_dirs;
+mod logical_slots;
 mod preflight;
 mod primary;
 mod promotion;
@@ -35,9 +42,11 @@ mod roles;
 mod rollout;
 mod server;
 mod slots;
+mod source;
 mod spec;
 mod standby;
 mod timelines;
+mod tls;
 
 use super::params;
 use super::process::{Children, Program};
@@ -129,7 +138,8 @@ impl Database {
     async fn handle_request(&self, request: Request) -> Attempt<Outcome> {
         match request.verb {
             Verb::Validate if request.arguments.contains_key(Verb::CANDIDATE_ARGUMENT) => {
-                preflight::check_candidate(&Host::resolve(&self.spec, &self.context).await?).await?;
+                preflight::check_candidate(&self.spec, &Host::resolve(&self.spec, &self.context).await?)
+                    .await?;
             }
             Verb::Validate => self.validate_node().await.map(drop)?,
             Verb::Probe => return Ok(self.current_state()),

@@ -344,3 +344,39 @@ fn routed_address_has_the_metric_of_its_generation() {
         assert!(!routes.contains(strip_prefix_length(address)), "{routes}");
     }
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn connection_request_during_a_move_reaches_the_next_owner_if_its_port_outlived_the_address() {
+    use std::net::{SocketAddr, TcpListener, TcpStream};
+    let name = "connection_request_during_a_move_reaches_the_next_owner_if_its_port_outlived_the_address";
+    let Some(lab) = lab::or_skip(name, 3) else { return };
+    let [n1, n2, client] = lab.hosts() else { unreachable!("the lab has three hosts") };
+    let listen = |host: &Host, port: u16| host.within(|| TcpListener::bind(("::", port))).unwrap().unwrap();
+    let _listeners = [listen(n1, 4000), listen(n2, 4000), listen(n2, 4001)];
+    for address in [V4, V6] {
+        let [mut former, mut next] = [n1, n2].map(|host| start_monitor(host, address));
+        let server = |port| SocketAddr::new(strip_prefix_length(address).parse().unwrap(), port);
+        assert_eq!(former.call_with(Verb::Online, PLANNED).0, Outcome::done());
+        client.within(|| TcpStream::connect(server(4000))).unwrap().unwrap();
+        assert_eq!(former.call(Verb::Offline), Outcome::done());
+        let [other, request] = [4001, 4000].map(|port| {
+            let open = || {
+                socket2::Socket::new(socket2::Domain::for_address(server(port)), socket2::Type::STREAM, None)
+            };
+            let socket = client.within(open).unwrap().unwrap();
+            socket.set_nonblocking(true).unwrap();
+            socket.connect(&server(port).into()).unwrap_err();
+            socket
+        });
+        // The client's own retransmissions must not make the connection.
+        let rules = "add table inet t; add chain inet t out { type filter hook output priority 0; }; \
+                     add rule inet t out tcp flags == syn drop";
+        run_on(client, "nft", &[rules]);
+        assert_eq!(next.call_with(Verb::Online, PLANNED).0, Outcome::done());
+        lab::eventually("the relayed request", TEST_TIMEOUT, || request.peer_addr().is_ok());
+        assert!(other.peer_addr().is_err());
+        run_on(client, "nft", &["delete table inet t"]);
+        assert_eq!(next.call(Verb::Offline), Outcome::done());
+    }
+}

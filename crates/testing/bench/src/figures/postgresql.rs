@@ -2,9 +2,11 @@
 //!
 //! Both run a primary and a synchronous replica on `n1` and `n2`, with a tiebreaker on `n3`. A client on `n4` commits
 //! 20 rows a second. An outage is the longest time between two acknowledgements, so it includes the 50 ms between rows.
-//! A lost node is the Raft leader in some rounds only.
+//! A lost node is the Raft leader in some rounds only. The last rounds add the load of pgbench.
 
 mod built_in;
+mod by_hand;
+mod libpq;
 mod patroni;
 mod writer;
 
@@ -15,6 +17,7 @@ use crate::report::{Figure, Target, in_ms};
 use crate::sample::Sample;
 use built_in::BuiltIn;
 use lab::{Host, Lab, Network};
+use libpq::Libpq;
 use patroni::Patroni;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -26,6 +29,9 @@ pub(crate) use patroni::missing;
 const CLIENT_HOST: usize = 3;
 /// A round with Patroni takes about two minutes.
 const PATRONI_ROUNDS_MAX: usize = 3;
+const LOADED_ROUNDS_MAX: usize = 3;
+/// How long pgbench runs before each fault.
+const LOAD_PERIOD: Duration = Duration::from_secs(8);
 /// How long the client writes before a fault, and after writes have resumed.
 const STEADY_PERIOD: Duration = Duration::from_secs(2);
 
@@ -58,41 +64,49 @@ struct Results {
     replica_lost: Vec<Duration>,
     /// From the boot of the former primary until it is a synchronous replica, if it became one.
     rejoin: Vec<Duration>,
+    /// The switchovers again, as a client sees them that connects with libpq for each row.
+    switchover_with_libpq: Vec<Duration>,
+    primary_lost_under_load: Vec<Duration>,
+    switchover_under_load: Vec<Duration>,
     lost_rows: usize,
 }
 
 /// Runs the benchmark.
 pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
-    let default = run_rounds(&BuiltIn::form(&place.binary, "default").await?, place.rounds)?;
-    let fast = run_rounds(&BuiltIn::form(&place.binary, "fast").await?, place.rounds)?;
-    let patroni = run_rounds(&Patroni::form()?, place.rounds.min(PATRONI_ROUNDS_MAX))?;
+    let default = run_rounds(&BuiltIn::form(&place.binary, "default").await?, place.rounds, true)?;
+    let fast = run_rounds(&BuiltIn::form(&place.binary, "fast").await?, place.rounds, false)?;
+    let patroni = run_rounds(&Patroni::form()?, place.rounds.min(PATRONI_ROUNDS_MAX), true)?;
     let peer = |all: &[Duration]| in_ms(Sample::from(all.to_vec()).median());
-    let row = |name, own: &[Duration], theirs: &[Duration], target| {
-        Figure::time(name, Sample::from(own.to_vec()).median()).against(target).note(format!(
+    let row = |name, own: &Results, of: fn(&Results) -> &[Duration], target| {
+        let theirs = of(&patroni);
+        let note = format!(
             "{}; Patroni {:.0} ms, {}",
-            describe_range(own),
+            describe_range(of(own)),
             peer(theirs),
             describe_range(theirs)
-        ))
+        );
+        Figure::time(name, Sample::from(of(own).to_vec()).median()).against(target).note(note)
     };
+    let mut figures = vec![
+        row("primary's node lost", &default, |all| &all.primary_lost, Target::AtMost(3_000.0)),
+        row("primary's node lost, fast", &fast, |all| &all.primary_lost, Target::AtMost(1_000.0)),
+        row("planned switchover", &default, |all| &all.switchover, Target::AtMost(peer(&patroni.switchover))),
+        row("planned switchover, libpq", &default, |all| &all.switchover_with_libpq, Target::AtMost(600.0)),
+        row("primary's node lost, under load", &default, |all| &all.primary_lost_under_load, Target::None),
+        row("planned switchover, under load", &default, |all| &all.switchover_under_load, Target::None),
+        row("synchronous replica lost", &default, |all| &all.replica_lost, Target::AtMost(3_000.0)),
+        row("from its boot until it is in sync", &default, |all| &all.rejoin, Target::None),
+    ];
+    figures.extend(safety_figures(&default, &fast, &patroni));
+    figures.push(measure_throughput(place).await?);
+    Ok(figures)
+}
+
+fn safety_figures(default: &Results, fast: &Results, patroni: &Results) -> [Figure; 2] {
     let percent = |count: usize, total: usize| count as f64 * 100.0 / total.max(1) as f64;
     let (rejoins, losses) =
         (default.rejoin.len() + fast.rejoin.len(), default.primary_lost.len() + fast.primary_lost.len());
-    Ok(vec![
-        row("primary's node lost", &default.primary_lost, &patroni.primary_lost, Target::AtMost(3_000.0)),
-        row("primary's node lost, fast", &fast.primary_lost, &patroni.primary_lost, Target::AtMost(1_000.0)),
-        row(
-            "planned switchover",
-            &default.switchover,
-            &patroni.switchover,
-            Target::AtMost(peer(&patroni.switchover)),
-        ),
-        row(
-            "synchronous replica lost",
-            &default.replica_lost,
-            &patroni.replica_lost,
-            Target::AtMost(3_000.0),
-        ),
+    [
         Figure::number("old primary rejoins by itself", percent(rejoins, losses), "%")
             .against(Target::AtLeast(100.0))
             .note(format!(
@@ -100,11 +114,30 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
                 patroni.rejoin.len(),
                 patroni.primary_lost.len()
             )),
-        row("from its boot until it is in sync", &default.rejoin, &patroni.rejoin, Target::None),
         Figure::number("acknowledged rows lost", (default.lost_rows + fast.lost_rows) as f64, "rows")
             .against(Target::AtMost(0.0))
             .note(format!("Patroni {}", patroni.lost_rows)),
-    ])
+    ]
+}
+
+/// Compares the transactions per second with those of the same replication without a cluster manager.
+async fn measure_throughput(place: &BenchSettings) -> Result<Figure, BenchError> {
+    let (mut own, mut by_hand) = (Vec::new(), Vec::new());
+    // Only one of them exists at a time, and they alternate so that a drift of the machine affects both.
+    for _ in 0..place.rounds {
+        let cluster = BuiltIn::form(&place.binary, "default").await?;
+        until("a synchronous replica", || cluster.check_protected())?;
+        own.push(Libpq::new(cluster.host(CLIENT_HOST), &cluster.client_addresses()).measure_throughput()?);
+        drop(cluster);
+        let lab = by_hand::start_replication()?;
+        let primary = lab.hosts()[0].ipv4(Network::First);
+        by_hand.push(Libpq::new(&lab.hosts()[CLIENT_HOST], &[primary]).measure_throughput()?);
+    }
+    let note = format!("transactions per second: {own:.0?}; by hand {by_hand:.0?}");
+    let percent = 100.0 * crate::sample::median(own) / crate::sample::median(by_hand);
+    Ok(Figure::number("throughput, of replication set up by hand", percent, "%")
+        .against(Target::AtLeast(97.0))
+        .note(note))
 }
 
 fn describe_range(all: &[Duration]) -> String {
@@ -112,12 +145,15 @@ fn describe_range(all: &[Duration]) -> String {
     format!("{:.0} to {:.0}, {} times", in_ms(all.minimum()), in_ms(all.maximum()), all.count())
 }
 
-fn run_rounds(manager: &impl Manager, rounds: usize) -> Result<Results, BenchError> {
+fn run_rounds(manager: &impl Manager, rounds: usize, has_load: bool) -> Result<Results, BenchError> {
     let writer = Writer::start(manager.host(CLIENT_HOST), &manager.client_addresses())?;
     let (database, mut results) = (Database { manager, writer }, Results::default());
+    let libpq = Libpq::new(manager.host(CLIENT_HOST), &manager.client_addresses());
     database.wait_until_protected()?;
     for _ in 0..rounds {
-        results.switchover.push(database.measure_switchover()?);
+        let (outage, with_libpq) = libpq.observe_outage(|| database.measure_switchover())?;
+        results.switchover.push(outage);
+        results.switchover_with_libpq.push(with_libpq);
         let replica = 1 - database.writer.wait_for_write(Instant::now())?;
         results.replica_lost.push(database.measure_power_loss(replica)?);
         database.measure_rejoin(replica)?;
@@ -127,6 +163,17 @@ fn run_rounds(manager: &impl Manager, rounds: usize) -> Result<Results, BenchErr
             // That is a result, but no further round is possible.
             Err(BenchError::Timeout { .. }) => break,
             Err(error) => return Err(error),
+        }
+    }
+    if has_load && results.rejoin.len() == rounds {
+        libpq.start_load()?;
+        for _ in 0..rounds.min(LOADED_ROUNDS_MAX) {
+            std::thread::sleep(LOAD_PERIOD);
+            results.switchover_under_load.push(database.measure_switchover()?);
+            std::thread::sleep(LOAD_PERIOD);
+            let primary = database.writer.wait_for_write(Instant::now())?;
+            results.primary_lost_under_load.push(database.measure_power_loss(primary)?);
+            database.measure_rejoin(primary)?;
         }
     }
     let primary = database.writer.wait_for_write(Instant::now())?;

@@ -258,7 +258,9 @@ impl Run<'_> {
             _ => None,
         });
         let (names, gate, has_plugin) = (self.renames.names, self.cluster.gate, self.cluster.has_plugin);
-        Configuration { edits: edits.collect(), names, gate, has_plugin }.text(self.cluster.workload)
+        let text =
+            Configuration { edits: edits.collect(), names, gate, has_plugin }.text(self.cluster.workload)?;
+        Ok(self.cluster.consumers.iter().fold(text, |text, consumers| consumers.adapt_configuration(&text)))
     }
 
     pub(super) fn apply_text(&mut self, node: HostId, text: &str) -> Result<String, CommandError> {

@@ -73,8 +73,14 @@ impl Run<'_> {
             && copies.is_none_or(|copies| self.episode.requires_data(&in_force, &copies))
     }
 
-    /// Waits until the cluster is fully healthy and has every acknowledged write. No condition may be active.
+    /// Waits for the cluster, and then for its subscriber. No condition may be active.
     pub(super) fn await_recovery(&mut self) -> Result<(), Error> {
+        self.await_healthy_cluster()?;
+        self.check_subscriber()
+    }
+
+    /// Waits until the cluster is fully healthy and has every acknowledged write.
+    pub(super) fn await_healthy_cluster(&mut self) -> Result<(), Error> {
         let mut examined = Duration::ZERO;
         self.wait_until(|run| {
             if run.statuses_polled <= examined.max(run.last_action) {

@@ -107,7 +107,7 @@ fn value_schema(kind: Kind) -> Value {
         Kind::OneOf { words } => one_of(words),
         Kind::Texts | Kind::Command | Kind::Arguments => list(&string()),
         Kind::Variables => list(&string_or_secret(&[&VARIABLE_NAME])),
-        Kind::Url => string_or_secret(&[]),
+        Kind::Url | Kind::Password => string_or_secret(&[]),
         _ => string(),
     }
 }

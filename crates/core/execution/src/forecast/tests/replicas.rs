@@ -33,6 +33,11 @@ fn cluster_with(group: Value, in_sync: &[u64]) -> Cluster {
 impl Cluster {
     /// Rebuilds the view of the groups from the state of each node's instance. `None` is a lost node.
     fn report(&mut self, states: [Option<ReplicationState>; 3]) {
+        self.report_with(states, &ReplicationReport::default());
+    }
+
+    /// As [`Self::report`], with the other fields of each report from `rest`.
+    fn report_with(&mut self, states: [Option<ReplicationState>; 3], rest: &ReplicationReport) {
         let (mut reports, mut availabilities) = (Reports::default(), BTreeMap::new());
         for ((number, state), view) in (1..).zip(states).zip(&mut self.view.nodes) {
             let node = NodeId(number);
@@ -51,12 +56,7 @@ impl Cluster {
                 primary: state == Primary,
                 promotion: Some(5),
                 resources: [("r".parse().unwrap(), online)].into(),
-                replication: Some(ReplicationReport {
-                    state,
-                    identity,
-                    is_verified: true,
-                    ..Default::default()
-                }),
+                replication: Some(ReplicationReport { state, identity, is_verified: true, ..rest.clone() }),
                 ..InstanceReport::default()
             };
             let (incarnation, revision) = (Incarnation([1; 8]), Revision(1));
@@ -193,4 +193,49 @@ fn apply_does_not_call_an_asynchronous_database_protected() {
     cluster.report([Some(Primary), Some(Streaming), Some(Streaming)]);
     assert_eq!(cluster.forecast_for("web").protection, ProtectionState::ByDesign);
     assert_eq!(cluster.forecast_with(&synchronous).protection, ProtectionState::Protected);
+}
+
+#[test]
+fn takeover_time_includes_the_replay_of_the_successor() {
+    let mut cluster = cluster_with(database(false, 1), &[1, 3]);
+    let mut loss_with = |mib: u64| {
+        let behind = ReplicationReport { unreplayed_bytes: Some(mib << 20), ..Default::default() };
+        cluster.report_with([Some(Primary), Some(Streaming), Some(Streaming)], &behind);
+        cluster.expect(ProtectionState::Protected, "n3 takes over")
+    };
+    let (current, behind) = (loss_with(15), loss_with(200));
+    assert_eq!(behind.reason, format!("{} and about 12 s of replay", current.reason));
+    assert_eq!(behind.after_ms, current.after_ms.map(|ms| ms + 12_000));
+}
+
+#[test]
+fn move_waits_for_a_checkpoint_but_a_failover_does_not() {
+    let mut cluster = cluster_with(database(false, 1), &[1, 3]);
+    cluster.state.groups.values_mut().for_each(|record| record.move_target = Some(NodeId(3)));
+    let mut primary_with = |first: Option<ReplicationState>, needs_checkpoint: bool| {
+        let rest = ReplicationReport { needs_checkpoint, ..Default::default() };
+        cluster.report_with([first, Some(Streaming), Some(Streaming)], &rest);
+        cluster.planned_primary().unwrap()
+    };
+    assert_eq!(
+        [primary_with(Some(Primary), true), primary_with(Some(Primary), false), primary_with(None, true)],
+        ["n1", "n3", "n3"]
+    );
+}
+
+#[test]
+fn copy_of_an_outside_primary_is_promoted_only_with_consent() {
+    let mut group = database(true, 1);
+    group["resources"][0]["parameters"]["source"] = json!(["old:5432"]);
+    let mut cluster = cluster_with(group, &[]);
+    cluster.state.replicas.values_mut().for_each(|record| record.identity = None);
+    cluster.report([None, Some(Disconnected), Some(Streaming)]);
+    let reason = cluster.planned_primary().unwrap_err();
+    assert!(
+        reason.contains("n2 follows the outside primary until `steadfast group promote web --on n2`"),
+        "{reason}"
+    );
+    cluster.state.replicas.values_mut().for_each(|record| record.consent = Some(NodeId(2)));
+    cluster.report([None, Some(Disconnected), Some(Streaming)]);
+    assert_eq!(cluster.planned_primary().as_deref(), Ok("n2"));
 }

@@ -5,6 +5,7 @@ use crate::http::ApiState;
 use crate::http::caller::Administrator;
 use api::{
     Changed, PlanInputs, Problem, ProblemKind, PromoteRequest, ReplicaRole, ReplicaState, ReplicaStatus,
+    SourceStatus,
 };
 use api_server::body::Body;
 use api_server::problem::ApiResult;
@@ -44,9 +45,10 @@ pub async fn promote(
     if request.dry_run {
         return Ok(Json(Changed { revision, text: loss }));
     }
-    if !request.accept_data_loss {
+    if !request.accept_data_loss && target.source != Some(SourceStatus::Stopped) {
         let text = format!("group {group} was not promoted on {on}: {loss}");
-        let next = format!("steadfast group promote {group} --on {on} --accept-data-loss");
+        let option = if target.source == Some(SourceStatus::Running) { "" } else { " --accept-data-loss" };
+        let next = format!("steadfast group promote {group} --on {on}{option}");
         return Err(Problem::new(ProblemKind::Conflict, text).next(next).into());
     }
     let text = format!("group {group} will be promoted on {on}");
@@ -134,6 +136,17 @@ fn describe_loss(target: &ReplicaStatus, replicas: &[ReplicaStatus]) -> String {
     let members = replicas.iter().filter(|replica| replica.in_sync == Some(true) && replica.node != *node);
     let members: Vec<&str> = members.map(|replica| replica.node.as_str()).collect();
     let loss = match (target.state, &target.position) {
+        _ if target.source == Some(SourceStatus::Running) => {
+            "the outside primary is running, and its further writes would be lost; shut it down first"
+                .to_owned()
+        }
+        _ if target.source == Some(SourceStatus::Stopped) => {
+            format!("the outside primary is stopped, and {node} has all its writes")
+        }
+        _ if target.source.is_some() => format!(
+            "the outside primary may have writes that {node} lacks, and may accept more: {}",
+            target.problem.as_deref().unwrap_or("its state is not known yet; try again in a few seconds")
+        ),
         (ReplicaState::Empty, _) => {
             format!("{node} has no data, so the group would start with an empty database")
         }

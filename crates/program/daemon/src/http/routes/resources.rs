@@ -7,6 +7,7 @@ use api_server::body::Body;
 use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
+use model::desired::ReplicaTracking;
 use model::stored::{ClusterState, Command, OwnershipStage};
 use model::{GroupName, NodeId, ResourceName};
 use node_runtime::member::LocalMember;
@@ -53,17 +54,16 @@ pub async fn act(
             .into());
     }
     let id = ResourceId { group, resource };
+    let restarts_itself =
+        known.is_some_and(|known| known.replica_tracking() == Some(ReplicaTracking::BuiltIn));
+    if verb == ResourceVerb::Restart && restarts_itself && state.supports_protocol(4) {
+        let written = node.write(actor, Command::RestartInstances { group: id.group.clone() }).await?;
+        let text = format!("{id} will restart: the replicas one at a time, then the primary");
+        return Ok(Json(Changed { revision: written.revision.0, text }));
+    }
+    let request = ResourceRequest { id: id.clone(), verb, by: actor.to_string() };
     for owner in owners {
-        let request = ResourceRequest { id: id.clone(), verb, by: actor.to_string() };
-        if Some(owner) == node.id() {
-            execute_locally(&api, &request)?;
-        } else {
-            let response = node.call(owner, peer_endpoints::RESOURCE, &request, PEER_TIMEOUT).await;
-            response.map_err(|error| {
-                let text = format!("the request to {} failed: {error}", node.members.name(owner));
-                Problem::new(ProblemKind::Unavailable, text).next("steadfast status")
-            })?;
-        }
+        execute_on(&api, owner, &request).await?;
     }
     let text = match verb {
         ResourceVerb::Fail => format!("a failure was injected into {id}"),
@@ -71,6 +71,17 @@ pub async fn act(
         ResourceVerb::Clear => String::new(),
     };
     Ok(Json(Changed { revision: state.revision.0, text }))
+}
+
+async fn execute_on(api: &ApiState, owner: NodeId, request: &ResourceRequest) -> Result<(), Problem> {
+    let node = &api.node;
+    if Some(owner) == node.id() {
+        return execute_locally(api, request);
+    }
+    node.call(owner, peer_endpoints::RESOURCE, request, PEER_TIMEOUT).await.map_err(|error| {
+        let text = format!("the request to {} failed: {error}", node.members.name(owner));
+        Problem::new(ProblemKind::Unavailable, text).next("steadfast status")
+    })
 }
 
 /// The command of `resource clear`. If the group is down, failures of its other resources may block the next start, so

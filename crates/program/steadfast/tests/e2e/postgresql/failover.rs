@@ -313,3 +313,26 @@ fn standby_without_an_extension_library_is_not_ready() {
     shop.write_during(|| primary.power_off());
     assert_eq!(shop.query_node(successor, "SELECT pg_is_in_recovery()").as_deref(), Some("f"));
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn switchover_after_many_writes_begins_with_a_checkpoint() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, replica) =
+            shop.start_database("settings = ['log_checkpoints = on', 'wal_level = logical']");
+        shop.query("CREATE TABLE ballast AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)")
+            .unwrap();
+        // Once the status shows this slot, the primary has also noticed the writes.
+        shop.query("SELECT pg_create_logical_replication_slot('mark', 'pgoutput')").unwrap();
+        shop.wait_for_text("missing_slots");
+        shop.write_during(|| drop(primary.ok(&format!("group move db --to {}", replica.name()))));
+        let logs = primary.ok(&format!("logs db --node {} --lines 500", primary.name()));
+        let before_shutdown = logs.rsplit_once("received fast shutdown request").unwrap().0;
+        let last_checkpoint = before_shutdown.rsplit_once("checkpoint starting:").unwrap().1;
+        assert!(last_checkpoint.contains("checkpoint complete"), "{logs}");
+        let buffers = last_checkpoint
+            .split_once("wrote ")
+            .and_then(|(_, rest)| rest.split(' ').next()?.parse::<u32>().ok());
+        assert!(buffers > Some(1_000), "{logs}");
+    });
+}

@@ -122,3 +122,50 @@ fn adoption_reports_a_missing_tablespace_and_unlogged_tables_beforehand() {
         assert!(!n1.ok("logs db").contains("pg_stat_tmp"));
     });
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn replica_rejoins_although_restore_command_is_slow() {
+    for_each_version(test_name!(), |shop| {
+        let (_, replica) = shop.start_database("");
+        replica.stop();
+        run_as_postgres(
+            replica,
+            &format!(
+                "echo \"restore_command = 'sleep 0.6; cp /absent/%f %p'\" >>{DATA_DIR}/postgresql.auto.conf"
+            ),
+        );
+        shop.wait_until_stale(replica);
+        replica.start();
+        shop.wait_until_protected();
+        assert_eq!(kept_dirs(replica), "");
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn primary_is_rewound_although_all_ordinary_connections_are_taken() {
+    for_each_version(test_name!(), |shop| {
+        let (first, second) =
+            shop.start_database("settings = ['max_connections = 20', 'superuser_reserved_connections = 5']");
+        shop.query("CREATE ROLE app LOGIN").unwrap();
+        lose_primary_with_unreplicated_wal(shop, first);
+        let psql = "psql -h 10.99.0.100 -U app -d postgres -X";
+        run_as_postgres(
+            second,
+            &format!(
+                "for n in $(seq 20); do (while :; do {psql} -c 'SELECT pg_sleep(600)' || sleep 1; done) >/dev/null 2>&1 & done"
+            ),
+        );
+        eventually("a refused connection", || {
+            second.try_sh(&format!("{psql} -c SELECT")).stderr.contains("reserved")
+        });
+        power_on(first);
+        shop.wait_until_protected();
+        assert!(!kept_dirs(first).contains("replaced"), "the former primary was cloned again");
+        eventually("the role to lose its privilege", || {
+            shop.query("SELECT rolsuper FROM pg_roles WHERE rolname = 'steadfast_replication'").as_deref()
+                == Some("f")
+        });
+    });
+}

@@ -1,6 +1,6 @@
 //! Changes of `settings` and `pg_hba`, and settings that others make.
 
-use super::{Shop, configuration};
+use super::{Shop, configuration, for_each_version};
 use crate::e2e::cluster::eventually;
 
 fn apply_settings(shop: &Shop, settings: &str) {
@@ -99,4 +99,87 @@ fn apply_validates_a_database_and_waits_for_its_settings() {
     }
     apply("--rollback-on-failure --timeout 30s", "settings = ['work_mam = 9MB', 'max_connections = 150']")
         .refused(&["unrecognized configuration parameter", "version 2 was restored and is in effect"]);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn requested_restart_takes_the_replicas_first_and_waits_for_maintenance_mode() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, replica) = shop.start_database("");
+        let restart = || {
+            let before = start_times(shop);
+            primary.ok("resource restart db/postgres");
+            before
+        };
+        let assert_restarted = |before: [String; 2]| {
+            eventually("the restart of the primary", || {
+                shop.query("SELECT pg_postmaster_start_time()").is_some_and(|time| time != before[0])
+            });
+            let [of_primary, of_replica] = start_times(shop);
+            assert!(
+                before[1] < of_replica && of_replica < of_primary,
+                "{before:?} {of_replica} {of_primary}"
+            );
+            assert_eq!(shop.wait_until_protected().0.name(), primary.name());
+            shop.wait_until_text_is_gone("restart");
+        };
+        shop.write_during(|| assert_restarted(restart()));
+        replica.wait_for_event(events::RollingRestartRequested::ENTRY);
+
+        primary.ok("maintenance on db");
+        let before = restart();
+        shop.wait_for_text("the requested restart waits for the end of maintenance mode");
+        assert_eq!(start_times(shop), before);
+        primary.ok("maintenance off db");
+        assert_restarted(before);
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn apply_knows_which_settings_need_a_restart() {
+    for_each_version(test_name!(), |shop| {
+        shop.start_database("");
+        let sql =
+            "SELECT name, context = 'postmaster' FROM pg_settings WHERE category <> 'Developer Options'";
+        for row in shop.query(sql).unwrap().lines() {
+            let (name, needs_restart) = row.split_once('|').unwrap();
+            let Ok(setting) = format!("{name} = replica").parse::<model::desired::PostgresqlSetting>() else {
+                continue;
+            };
+            // Version 18 has replaced it with `autovacuum_worker_slots`.
+            if name != "autovacuum_max_workers" {
+                assert_eq!(setting.needs_restart(), needs_restart == "t", "{name}");
+            }
+        }
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn replication_is_encrypted_unless_tls_is_turned_off() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, replica) = shop.start_database("");
+        let wait_for_tls = |expected: &str| {
+            eventually(&format!("TLS to be {expected}"), || {
+                let used = shop.query("SELECT ssl FROM pg_stat_ssl JOIN pg_stat_replication USING (pid)");
+                let required = "SELECT current_setting('primary_conninfo') LIKE '%channel_binding=require%'";
+                [used, shop.query_node(replica, required)].iter().all(|it| it.as_deref() == Some(expected))
+            });
+        };
+        wait_for_tls("t");
+        shop.apply_on(primary, "settings = ['ssl = off']");
+        wait_for_tls("f");
+
+        // The administrator's own certificate takes precedence, and no authority has to know it.
+        for node in shop.instance_nodes() {
+            let script = "/usr/bin/openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own -keyout /tmp/own.key -out /tmp/own.crt 2>&1
+                mkdir -p /var/lib/postgresql/.postgresql; cp /etc/ssl/certs/ca-certificates.crt /var/lib/postgresql/.postgresql/root.crt";
+            super::run_as_postgres(node, script);
+        }
+        shop.apply_on(primary, "settings = ['ssl_cert_file = /tmp/own.crt', 'ssl_key_file = /tmp/own.key']");
+        wait_for_tls("t");
+        assert_eq!(shop.query("SHOW ssl_cert_file").as_deref(), Some("/tmp/own.crt"));
+        shop.write_during(|| primary.power_off());
+    });
 }

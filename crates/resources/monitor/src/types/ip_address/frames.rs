@@ -114,7 +114,7 @@ fn ethernet_header(to: Mac, from: Mac, kind: u16) -> Vec<u8> {
 }
 
 /// Computes the Internet checksum. Every part must have an even length.
-fn checksum(parts: &[&[u8]]) -> [u8; 2] {
+pub(super) fn checksum(parts: &[&[u8]]) -> [u8; 2] {
     let pairs = parts.iter().flat_map(|part| part.chunks(2));
     let mut sum: u32 = pairs.map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
     while sum > 0xffff {

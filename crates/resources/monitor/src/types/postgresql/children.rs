@@ -1,15 +1,20 @@
 //! The server's child processes, as `/proc` shows them. They can be observed while the server accepts no connections.
 
+use super::config::REPLICATION_ROLE;
 use crate::types::process::Program;
 use process::ProcessIdentity;
 use rustix::process::Signal;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 /// A kind of child process.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Child {
     Archiver,
+    SlotSync,
     Startup,
+    /// A WAL sender for a logical subscriber, or another one that streams neither to a replica nor physically.
+    Subscriber,
     WalReceiver,
     WalSender,
 }
@@ -19,9 +24,10 @@ impl Child {
     fn title(self) -> &'static str {
         match self {
             Self::Archiver => "archiver",
+            Self::SlotSync => "slotsync",
             Self::Startup => "startup",
             Self::WalReceiver => "walreceiver",
-            Self::WalSender => "walsender",
+            Self::WalSender | Self::Subscriber => "walsender",
         }
     }
 
@@ -29,7 +35,9 @@ impl Child {
     fn has_title(self, title: &str) -> bool {
         let Some(rest) = title.strip_prefix("postgres: ") else { return false };
         let begins = |text: &str| text.split([' ', '\0']).next() == Some(self.title());
-        begins(rest) || rest.split_once(": ").is_some_and(|(_, rest)| begins(rest))
+        let is_physical = || rest.split(' ').any(|word| word == REPLICATION_ROLE || word == "streaming");
+        (begins(rest) || rest.split_once(": ").is_some_and(|(_, rest)| begins(rest)))
+            && !(matches!(self, Self::Subscriber) && is_physical())
     }
 
     pub(super) fn find_all(self, program: &Program) -> Vec<ProcessIdentity> {
@@ -53,12 +61,58 @@ fn read_state(pid: i32) -> Option<(char, i32)> {
     Some((fields.next()?.chars().next()?, fields.next()?.parse().ok()?))
 }
 
-/// Whether the startup process sleeps, and not because it runs `restore_command`.
-pub(super) fn is_startup_sleeping(program: &Program) -> bool {
-    Child::Startup.find_all(program).first().is_some_and(|startup| {
-        read_state(startup.pid).is_some_and(|(state, _)| state == 'S')
-            && program.members().into_iter().filter_map(read_state).all(|(_, parent)| parent != startup.pid)
-    })
+/// The activity of the startup process.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum StartupActivity {
+    #[default]
+    Working,
+    Sleeping,
+    /// It runs `restore_command`, which may deliver more WAL.
+    Restoring,
+    /// It runs a `restore_command` that has failed repeatedly. The server sleeps between two attempts only if they take
+    /// less than `wal_retrieve_retry_interval`.
+    Retrying,
+}
+
+/// The runs of `restore_command` since it was last given a new file.
+#[derive(Debug, Default)]
+pub(super) struct StartupWatch(BTreeMap<Vec<u8>, BTreeSet<i32>>);
+
+impl StartupWatch {
+    /// The server requests a file up to twice even if it exists.
+    const RETRY_RUNS_MIN: usize = 3;
+    const COMMANDS_MAX: usize = 256;
+
+    pub(super) fn sample(&mut self, program: &Program) -> StartupActivity {
+        let Some(startup) = Child::Startup.find_all(program).pop() else { return StartupActivity::Working };
+        let is_child = |pid: &i32| read_state(*pid).is_some_and(|(_, parent)| parent == startup.pid);
+        match program.members().into_iter().find(is_child) {
+            Some(pid) => self.record_run(pid, fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default()),
+            None if read_state(startup.pid).is_some_and(|(state, _)| state == 'S') => {
+                StartupActivity::Sleeping
+            }
+            None => StartupActivity::Working,
+        }
+    }
+
+    fn record_run(&mut self, pid: i32, command: Vec<u8>) -> StartupActivity {
+        // The process has not executed the command yet, or has exited.
+        if command.is_empty() || command.starts_with(b"postgres: ") {
+            return StartupActivity::Restoring;
+        }
+        if !self.0.contains_key(&command) {
+            // A round of attempts consists of several commands, so the earlier ones stay known.
+            self.0.values_mut().for_each(BTreeSet::clear);
+            if self.0.len() >= Self::COMMANDS_MAX {
+                self.0.clear();
+            }
+        }
+        let runs = self.0.entry(command).or_default();
+        if runs.len() < Self::RETRY_RUNS_MIN {
+            runs.insert(pid);
+        }
+        if runs.len() < Self::RETRY_RUNS_MIN { StartupActivity::Restoring } else { StartupActivity::Retrying }
+    }
 }
 
 /// Whether the server has processes, but none that can execute another instruction. A killed process remains for as long
@@ -89,6 +143,39 @@ mod tests {
         assert!(Child::Archiver.has_title("postgres: 15/main: archiver \0\0"));
         assert!(!Child::Startup.has_title("postgres: app startup 10.0.0.9(4242) idle\0"));
         assert!(!Child::Startup.has_title("sh\0-c\0startup\0"));
+    }
+
+    #[test]
+    fn physical_sender_is_no_subscriber() {
+        assert!(
+            Child::Subscriber.has_title("postgres: walsender app shop 10.0.0.9(4242) START_REPLICATION\0")
+        );
+        assert!(
+            !Child::Subscriber.has_title("postgres: walsender barman 10.0.0.9(4242) streaming 0/3000060\0")
+        );
+        assert!(!Child::Subscriber.has_title("postgres: walsender steadfast_replication 10.0.0.2(4242) \0"));
+    }
+
+    #[test]
+    fn restore_command_is_retrying_only_in_its_third_round_without_a_new_file() {
+        let mut watch = StartupWatch::default();
+        let runs = [
+            (1, "a"),
+            (1, "a"),
+            (1, "a"),
+            (2, "a"),
+            (3, "b"),
+            (4, "a"),
+            (5, "b"),
+            (6, "a"),
+            (7, "b"),
+            (8, "c"),
+            (9, "b"),
+        ];
+        let is_retrying = |(pid, file): &(i32, &str)| {
+            watch.record_run(*pid, file.as_bytes().into()) == StartupActivity::Retrying
+        };
+        assert_eq!(runs.into_iter().filter(is_retrying).collect::<Vec<_>>(), [(7, "b")]);
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! The generated configuration files. They are in `/run`, so that a full data disk cannot prevent a change.
 //!
-//! In increasing precedence, the server reads: the administrator's `postgresql.conf`, the cluster's defaults, the
-//! parameter `settings`, the replication settings of its role, `ALTER SYSTEM`, and its command line.
+//! In increasing precedence, the server reads: the cluster's certificate, the administrator's `postgresql.conf`, the
+//! cluster's defaults, the parameter `settings`, the replication settings of its role, `ALTER SYSTEM`, and its
+//! command line.
 
 use super::data_dir::setting_name;
 use super::host::Host;
 use super::spec::Spec;
-use super::{Attempt, failed};
+use super::{Attempt, failed, tls};
 use model::NodeId;
 use model::desired::PostgresqlSetting;
 use resource_api::replication::{Peer, ReplicationView};
@@ -25,6 +26,10 @@ pub(super) const TARGETS_FILE: &str = "targets.conf";
 const HBA_PREFIX: &str = "#pg_hba ";
 /// The maximum WAL that slots retain by default. On a small disk, the limit is a quarter of its size.
 const SLOT_WAL_MAX_MIB: u64 = 16 << 10;
+
+/// The options with which a connection to a primary notices its loss.
+pub(super) const CONNECTION_TIMEOUTS: &str =
+    "connect_timeout=3 keepalives_idle=5 keepalives_interval=2 keepalives_count=3";
 
 /// The socket directory that the distributions' clients use.
 const DEFAULT_SOCKET_DIR: &str = "/var/run/postgresql";
@@ -50,11 +55,11 @@ impl UserConfig {
 }
 
 /// Quotes a value for `postgresql.conf`.
-fn quote_value(value: &str) -> String {
+pub(super) fn quote_value(value: &str) -> String {
     format!("'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
 }
 
-fn quote_path(path: &Path) -> String {
+pub(super) fn quote_path(path: &Path) -> String {
     quote_value(&path.to_string_lossy())
 }
 
@@ -71,12 +76,17 @@ pub(super) fn slot_name(node: NodeId) -> String {
 /// The connection string for the primary, through its own addresses.
 pub(super) fn connection_string(host: &Host, source: &Peer, port: u16, name: &str) -> String {
     let addresses: Vec<String> = source.addresses.iter().map(ToString::to_string).collect();
-    let passfile = host.files_dir.join("pgpass").to_string_lossy().replace('\\', "\\\\").replace('\'', "\\'");
+    let passfile = quote_option(&host.files_dir.join("pgpass").to_string_lossy());
     format!(
-        "host={} port={port} user={REPLICATION_ROLE} dbname=postgres passfile='{passfile}' application_name={name} \
-         connect_timeout=3 keepalives_idle=5 keepalives_interval=2 keepalives_count=3",
+        "host={} port={port} user={REPLICATION_ROLE} dbname=postgres passfile={passfile} application_name={name} \
+         {CONNECTION_TIMEOUTS}",
         addresses.join(",")
     )
+}
+
+/// Quotes a value for a connection string.
+pub(super) fn quote_option(value: &str) -> String {
+    format!("'{}'", value.replace('\\', "\\\\").replace('\'', "\\'"))
 }
 
 /// Writes a file atomically, readable only by the server's user.
@@ -115,20 +125,38 @@ pub(super) fn create_files_dir(host: &Host, view: &ReplicationView) -> Attempt<(
         .map(drop)
 }
 
-/// Writes the settings of a role. `source` is the connection string and slot of a standby that follows a primary.
-pub(super) fn write_replication(
-    host: &Host,
-    standby_names: &str,
-    source: Option<(&str, &str)>,
-) -> Attempt<()> {
-    let (connection, slot) = source.unwrap_or_default();
-    let text = format!(
-        "synchronous_standby_names = {}\nprimary_conninfo = {}\nprimary_slot_name = {}\nrecovery_min_apply_delay = 0\n",
-        quote_value(standby_names),
-        quote_value(connection),
-        quote_value(slot)
-    );
-    write_file(host, "replication.conf", &text).map(drop)
+/// The settings of a role.
+#[derive(Debug, Default)]
+pub(super) struct RoleSettings {
+    pub(super) standby_names: String,
+    /// The connection string and the slot of a standby that follows a primary.
+    pub(super) connection: String,
+    pub(super) slot: String,
+    /// The settings that not every version has, or that only some instances need.
+    pub(super) others: Vec<(&'static str, String)>,
+}
+
+impl RoleSettings {
+    /// Returns whether the file has changed.
+    pub(super) fn write(self, host: &Host) -> Attempt<bool> {
+        let common = [
+            ("synchronous_standby_names", self.standby_names),
+            ("primary_conninfo", self.connection),
+            ("primary_slot_name", self.slot),
+            ("recovery_min_apply_delay", "0".to_owned()),
+        ];
+        let all = common.into_iter().chain(self.others);
+        let text: String = all.map(|(name, value)| format!("{name} = {}\n", quote_value(&value))).collect();
+        update_file(host, "replication.conf", &text)
+    }
+}
+
+/// Writes a file unless it has this text already. Returns whether it has changed.
+pub(super) fn update_file(host: &Host, name: &str, text: &str) -> Attempt<bool> {
+    match read_file(host, name).as_deref() == Some(text) {
+        true => Ok(false),
+        false => write_file(host, name, text).map(|_| true),
+    }
 }
 
 /// The value of `synchronous_standby_names` in the file.
@@ -169,7 +197,7 @@ pub(super) async fn render_main(spec: &Spec, host: &Host, user: &UserConfig) -> 
         )));
     }
     let slot_mib = (usage.f_blocks.saturating_mul(usage.f_frsize) >> 22).clamp(64, SLOT_WAL_MAX_MIB);
-    let mut text = format!("include {}\n", quote_path(&base));
+    let mut text = format!("{}include {}\n", tls::default_settings(host).await?, quote_path(&base));
     let _ = writeln!(
         text,
         "max_slot_wal_keep_size = '{slot_mib}MB'\nwal_keep_size = '{}MB'",
@@ -240,14 +268,7 @@ pub(super) async fn write_access_files(spec: &Spec, host: &Host, user: &UserConf
         records.collect::<Vec<_>>().join("\n")
     );
     let ident = format!("steadfast root \"{name}\"\nsteadfast \"{name}\" \"{name}\"\n{base_ident}");
-    let mut has_changed = false;
-    for (file, text) in [("pg_hba.conf", hba), ("pg_ident.conf", ident)] {
-        if read_file(host, file).as_ref() != Some(&text) {
-            write_file(host, file, &text)?;
-            has_changed = true;
-        }
-    }
-    Ok(has_changed)
+    Ok(update_file(host, "pg_hba.conf", &hba)? | update_file(host, "pg_ident.conf", &ident)?)
 }
 
 /// Writes all files that depend on the parameters.

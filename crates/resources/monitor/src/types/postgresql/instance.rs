@@ -101,7 +101,10 @@ pub(super) struct Supervised {
     pub(super) rewound_in: Option<u64>,
     /// The end of the WAL of a standby that accepts no connections.
     pub(super) measured_end: Option<MeasuredEnd>,
+    /// The data is from `clone_command`, and has not caught up yet. If it is replaced, the next clone uses the primary.
+    pub(super) is_from_backup: bool,
     /// The findings of the last upkeep.
+    pub(super) logical_slots: Vec<String>,
     disk_problem: Option<String>,
     upkeep_problem: Option<String>,
     fast_until: Instant,
@@ -133,6 +136,8 @@ impl Supervised {
             rollout: Rollout::default(),
             rewound_in: None,
             measured_end: None,
+            is_from_backup: false,
+            logical_slots: Vec::new(),
             disk_problem: None,
             upkeep_problem: None,
             fast_until: Instant::now(),
@@ -145,7 +150,7 @@ impl Supervised {
     /// Forgets what was known about the previous server process.
     pub(super) fn reset_server_state(&mut self, phase: Phase) {
         (self.phase, self.connection) = (phase, None);
-        (self.standby, self.primary) = Default::default();
+        (self.standby, self.primary, self.logical_slots) = Default::default();
         self.observed.flush.set_host(None);
         self.expect_transition();
     }
@@ -160,7 +165,8 @@ impl Supervised {
     }
 
     pub(super) fn create_report(&self, state: ReplicationState) -> ReplicationReport {
-        ReplicationReport { state, identity: self.identity.clone(), ..ReplicationReport::default() }
+        let (identity, logical_slots) = (self.identity.clone(), self.logical_slots.clone());
+        ReplicationReport { state, identity, logical_slots, ..ReplicationReport::default() }
     }
 
     pub(super) async fn has_marker(&self, marker: Marker) -> Attempt<bool> {
@@ -200,7 +206,10 @@ impl Supervised {
                 Phase::Starting | Phase::Ready => self.step_running(&view, is_primary).await,
             };
             match result {
-                Ok(report) => self.publish_report(report),
+                Ok(report) => self.publish_report(ReplicationReport {
+                    source: self.source_state(&view, &report),
+                    ..report
+                }),
                 Err(failure) => self.publish_problem(failure.text, is_primary),
             }
         }
@@ -299,6 +308,7 @@ impl Supervised {
             }
             (false, false) => self.stop_unexpected_primary(view).await?,
         };
+        self.is_from_backup &= !self.standby.is_verified;
         self.run_upkeep_if_due(view, is_primary).await;
         Ok(report)
     }
@@ -311,6 +321,7 @@ impl Supervised {
         if is_calm && (Instant::now() >= self.upkeep_at || self.rollout.has_new_config(&self.spec)) {
             self.upkeep_at = Instant::now() + UPKEEP_INTERVAL;
             self.disk_problem = preflight::check_free_space(&self.host).await.err().map(|full| full.text);
+            let announced = self.announce_tls().await;
             let maintained = match is_primary {
                 true => {
                     let upkeep = tokio::time::timeout(PRIMARY_UPKEEP_TIMEOUT, self.maintain_primary(view));
@@ -319,7 +330,7 @@ impl Supervised {
                 false => self.maintain_standby(view).await,
             };
             let rolled_out = self.roll_out_settings(view, is_primary).await;
-            self.upkeep_problem = maintained.and(rolled_out).err().map(|failure| failure.text);
+            self.upkeep_problem = maintained.and(announced).and(rolled_out).err().map(|failure| failure.text);
         }
     }
 

@@ -3,13 +3,14 @@
 use super::data_dir::{self, Marker};
 use super::host::Host;
 use super::spec::Spec;
-use super::{Attempt, failed};
+use super::{Attempt, failed, linked_dirs};
 use crate::types::port;
 use crate::types::process::Program;
+use std::collections::BTreeMap;
+use std::fs;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 /// The free space below which the server is not started or promoted: four WAL segments. It stops when one does not fit.
 const FREE_SPACE_MIN_BYTES: u64 = 64 << 20;
@@ -18,10 +19,7 @@ const FREE_SPACE_MIN_BYTES: u64 = 64 << 20;
 pub(super) async fn check_node(spec: &Spec, host: &Host, program: &Program) -> Attempt<()> {
     check_debian_cluster(host).await?;
     create_parent(host).await;
-    let problem = host.with_data_dir(find_directory_problem).await?;
-    if let Some(problem) = problem {
-        return Err(failed(problem));
-    }
+    check_directories(spec, host, true).await?;
     check_free_space(host).await?;
     if program.check_running().is_success() {
         return Ok(());
@@ -36,11 +34,20 @@ pub(super) async fn check_node(spec: &Spec, host: &Host, program: &Program) -> A
 }
 
 /// Runs the checks that create nothing, and that are valid while the server runs with other parameters.
-pub(super) async fn check_candidate(host: &Host) -> Attempt<()> {
+pub(super) async fn check_candidate(spec: &Spec, host: &Host) -> Attempt<()> {
     check_debian_cluster(host).await?;
-    let find_problem = |dir: &Path| match dir.parent().is_some_and(Path::exists) {
-        true => find_directory_problem(dir),
-        false => Ok(None),
+    check_directories(spec, host, false).await
+}
+
+/// Without `needs_parent`, the parent of the data directory may be missing.
+async fn check_directories(spec: &Spec, host: &Host, needs_parent: bool) -> Attempt<()> {
+    let wal_dir = spec.wal_dir.clone();
+    let find_problem = move |dir: &Path| {
+        let own = Some(dir).filter(|_| needs_parent || dir.parent().is_some_and(Path::exists));
+        match own.into_iter().chain(wal_dir.as_deref()).find_map(find_directory_problem) {
+            None => linked_dirs::find_problem(dir, wal_dir.as_deref()),
+            problem => Ok(problem),
+        }
     };
     host.with_data_dir(find_problem).await?.map_or(Ok(()), |problem| Err(failed(problem)))
 }
@@ -81,7 +88,7 @@ async fn create_parent(host: &Host) {
 }
 
 /// Clones are prepared next to the data directory and then renamed, and replaced data is kept there too.
-fn find_directory_problem(dir: &Path) -> io::Result<Option<String>> {
+fn find_directory_problem(dir: &Path) -> Option<String> {
     let parent = dir.parent().unwrap_or(dir);
     let is_mount_point =
         fs::metadata(dir).is_ok_and(|own| fs::metadata(parent).is_ok_and(|of| of.dev() != own.dev()));
@@ -91,26 +98,19 @@ fn find_directory_problem(dir: &Path) -> io::Result<Option<String>> {
         rustix::fs::Access::WRITE_OK,
         rustix::fs::AtFlags::EACCESS,
     );
-    let mut tablespaces = fs::read_dir(dir.join("pg_tblspc")).into_iter().flatten().flatten();
-    if let Some(missing) =
-        tablespaces.find_map(|link| fs::read_link(link.path()).ok().filter(|_| !link.path().is_dir()))
-    {
-        return Ok(Some(format!(
-            "the tablespace directory {} is missing; mount or restore it",
-            missing.display()
-        )));
-    }
-    Ok(match access {
+    let (path, parent) = (dir.display(), parent.display());
+    match access {
         _ if is_mount_point => {
-            Some(format!("{0} is a mount point; use a subdirectory, such as {0}/data", dir.display()))
+            Some(format!("{path} is a mount point; use a subdirectory, such as {path}/data"))
+        }
+        Err(rustix::io::Errno::NOENT) => {
+            Some(format!("{parent} is missing; mount it, or create it for the server's user"))
         }
         Err(error) => Some(format!(
-            "the server's user cannot write to {0}, the parent of the data directory ({error}); run `chown postgres \
-             {0}`, or choose a path whose parent does not exist yet",
-            parent.display()
+            "the server's user cannot write to {parent}, the parent of {path} ({error}); run `chown postgres {parent}`"
         )),
         Ok(()) => None,
-    })
+    }
 }
 
 /// Fails if the file system of the data or of the WAL is almost full.
@@ -133,22 +133,30 @@ pub(super) async fn check_free_space(host: &Host) -> Attempt<()> {
     }
 }
 
-/// Fails unless a clone of `size` bytes fits beside the data directory.
-pub(super) async fn check_space_for_clone(host: &Host, size: u64) -> Attempt<()> {
-    let inspect =
-        |dir: &Path| Ok((rustix::fs::statvfs(dir.parent().unwrap_or(dir))?, data_dir::kept_siblings(dir)?));
-    let (usage, kept) = host.with_data_dir(inspect).await?;
-    let needed = size.saturating_add(FREE_SPACE_MIN_BYTES);
-    if usage.f_bavail.saturating_mul(usage.f_frsize) >= needed {
-        return Ok(());
-    }
+/// Fails unless a clone fits. It `needs` these numbers of bytes in these directories.
+pub(super) async fn check_space_for_clone(host: &Host, needs: Vec<(PathBuf, u64)>) -> Attempt<()> {
+    let inspect = move |dir: &Path| {
+        let mut by_disk = BTreeMap::new();
+        for (path, size) in needs {
+            let needed = by_disk.entry(path.metadata()?.dev()).or_insert(FREE_SPACE_MIN_BYTES);
+            *needed = needed.saturating_add(size);
+            let usage = rustix::fs::statvfs(&path)?;
+            if usage.f_bavail.saturating_mul(usage.f_frsize) < *needed {
+                let mut kept = data_dir::kept_siblings(dir)?;
+                kept.extend(kept.clone().iter().flat_map(|kept| linked_dirs::kept_targets(kept)));
+                return Ok(Some((path, *needed, kept)));
+            }
+        }
+        Ok(None)
+    };
+    let Some((path, needed, kept)) = host.with_data_dir(inspect).await? else { return Ok(()) };
     let kept: Vec<_> = kept.iter().map(|path| path.display().to_string()).collect();
     let remedy = match kept.is_empty() {
         true => "free some space".to_owned(),
         false => format!("if you no longer need the replaced data, run `rm -r {}`", kept.join(" ")),
     };
     // A rounded size keeps the text from changing with each write.
-    let (mib, dir) = ((needed >> 20).next_multiple_of(10), host.data_dir.display());
+    let (mib, dir) = ((needed >> 20).next_multiple_of(10), path.display());
     Err(failed(format!("a clone needs {mib} MiB, which are not free on the disk of {dir}; {remedy}")))
 }
 

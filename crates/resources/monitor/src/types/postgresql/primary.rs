@@ -1,7 +1,8 @@
 //! The steps of the primary: it keeps the in-sync set (rules 2 to 5).
 
 use super::archive::ArchiveState;
-use super::config::{self, BLOCKED_NAME, REPLICATION_ROLE};
+use super::checkpoints::Checkpoints;
+use super::config::{self, BLOCKED_NAME, REPLICATION_ROLE, RoleSettings};
 use super::connection::{Connection, Row};
 use super::data_dir::{self, PROTECTED_SETTINGS};
 use super::flush_watch::WAITERS_QUERY;
@@ -15,7 +16,6 @@ use resource_api::replication::ReplicationView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// The standby name with which a strict primary blocks commits while it has no replica.
@@ -35,16 +35,16 @@ pub(super) struct PrimaryState {
     pub(super) sync: SyncSet,
     selector: Selector,
     /// Set once the role and the slots exist.
-    lineage: Option<Lineage>,
+    pub(super) lineage: Option<Lineage>,
     /// The end of a WAL record that some member has not flushed yet, and the latest one that all have.
     pending_offset: Option<u64>,
-    durable_offset: Option<u64>,
+    pub(super) durable_offset: Option<u64>,
     position_sent_at: Option<Instant>,
     /// Commits may have been acknowledged without the replicas, so all of them must leave the set and join again.
     must_rebuild: bool,
     /// The value of `synchronous_standby_names` under which the waiting commits were last examined.
     released_under: String,
-    checkpoint: Option<JoinHandle<()>>,
+    pub(super) checkpoints: Checkpoints,
     pub(super) archive: ArchiveState,
 }
 
@@ -150,6 +150,7 @@ impl Supervised {
         Ok(ReplicationReport {
             position: Some(LogPosition { timeline: lineage.timeline, offset: status.flushed }),
             is_verified: true,
+            needs_checkpoint: self.prepare_switchover(view),
             replicas: status.replicas.iter().map(lag).collect(),
             problem: is_blocked.then(|| {
                 "commits are blocked, because no replica is in sync (`synchronous_strict`)".to_owned()
@@ -243,11 +244,9 @@ impl Supervised {
         let new = replicas.iter().filter(|id| !before.contains(id));
         let order: Vec<NodeId> =
             new.chain(before.iter().filter(|id| replicas.contains(id))).copied().collect();
-        config::write_replication(
-            &self.host,
-            &render_standby_names(&order, view.record.epoch, self.spec.is_strict),
-            None,
-        )?;
+        let standby_names = render_standby_names(&order, view.record.epoch, self.spec.is_strict);
+        RoleSettings { standby_names, others: self.subscriber_wait(Some(&order)), ..RoleSettings::default() }
+            .write(&self.host)?;
         self.reload_server();
         self.expect_transition();
         Ok(())
@@ -329,41 +328,22 @@ impl Supervised {
         self.primary.must_rebuild |=
             self.reset_overrides().await.map_err(|error| own_role.clone().err().unwrap_or(error))?;
         let status = self.read_status(view).await?;
+        let is_rejoining =
+            view.peers.iter().any(|peer| peer.is_up && !status.replicas.contains_key(&peer.id));
         let results = [
             own_role,
             self.host.with_data_dir(|dir| data_dir::set_startable(dir, false)).await,
             self.ensure_replica_slots(view).await,
             self.ensure_replication_role(view).await,
-            self.maintain_checkpoint(view, &status).await,
+            self.lend_reserved_connections(is_rejoining).await,
+            self.maintain_checkpoint(status.flushed, is_rejoining).await,
+            self.announce_logical_slots(view).await,
             match self.primary.lineage.clone() {
                 Some(lineage) => self.maintain_archive(view, &lineage, status.flushed).await,
                 None => Ok(()),
             },
         ];
         results.into_iter().collect()
-    }
-
-    /// Provides what a rewind needs, of this node or of a former primary.
-    async fn maintain_checkpoint(&mut self, view: &ReplicationView, status: &Status) -> Attempt<()> {
-        let sql = "SELECT timeline_id, checkpoint_lsn - '0/0', redo_lsn - '0/0' FROM pg_control_checkpoint()";
-        let checkpoint = self.query_row(sql).await?;
-        // A rewind reads the WAL from the last checkpoint that the successor has too.
-        let is_replicated = checkpoint.number_at(1) < self.primary.durable_offset;
-        let redo = checkpoint.number_at(2).filter(|_| is_replicated).unwrap_or(0);
-        let retained = self.retain_wal_from(redo.min(self.primary.archive.needed_from)).await;
-        // The checkpoint after a promotion is spread over minutes, and a node that must be rewound waits for it.
-        let (timeline, replicas) = (checkpoint.number_at(0), &status.replicas);
-        let is_needed = timeline != self.primary.lineage.as_ref().map(|lineage| lineage.timeline)
-            && view.peers.iter().any(|peer| peer.is_up && !replicas.contains_key(&peer.id));
-        if is_needed && self.primary.checkpoint.as_ref().is_none_or(JoinHandle::is_finished) {
-            let (socket, user) = (self.socket_path(), self.spec.user.clone());
-            self.primary.checkpoint = Some(scheduling::spawn(async move {
-                if let Ok(mut session) = Connection::open(&socket, &user, false).await {
-                    drop(session.run_query("CHECKPOINT").await);
-                }
-            }));
-        }
-        retained
     }
 }
 

@@ -1,5 +1,6 @@
 //! Promotion and demotion, including the initialization of the first database (rules 1, 5 and 7).
 
+use super::children::Child;
 use super::data_dir::{self, Contents, Marker};
 use super::host::{Host, find_error, run_tool};
 use super::instance::{Phase, Supervised};
@@ -49,6 +50,11 @@ impl Supervised {
         if !has_consent && self.has_marker(Marker::Restored).await? {
             return Err(failed("a restored backup is promoted only with `steadfast group promote`"));
         }
+        if self.outside_source(&view).is_some() && view.record.consent != Some(view.me) {
+            return Err(failed(
+                "a copy of an outside primary is promoted only with `steadfast group promote`",
+            ));
+        }
         if self.phase != Phase::Ready {
             self.ensure_database(has_consent, deadline).await?;
             if let Some(end) = self.start_for_promotion(&view).await? {
@@ -85,6 +91,7 @@ impl Supervised {
                     if self.is_paused_for_limits().await? {
                         return self.stop_server(RESTART_TIMEOUT).await.map(|()| false);
                     }
+                    Child::SlotSync.terminate_all(&self.program);
                     self.end_conflicting_sessions().await?;
                 }
                 Ok(_) => sleep(POLL_INTERVAL).await,

@@ -5,7 +5,7 @@
 //! Such a standby must still follow a primary or be promoted, so the end of its WAL is found without a query.
 
 use super::Attempt;
-use super::children::{self, Child};
+use super::children::{Child, StartupActivity, StartupWatch};
 use super::control_data::ControlData;
 use super::data_dir::{self, Marker};
 use super::instance::{Phase, Supervised};
@@ -27,6 +27,7 @@ pub(super) struct RecoveringState {
     refusing_since: Option<Instant>,
     examined_at: Option<Instant>,
     sleeping_since: Option<Instant>,
+    startup: StartupWatch,
     /// Whether the data is not consistent without the primary's WAL.
     needs_wal: Option<bool>,
 }
@@ -43,8 +44,10 @@ impl Supervised {
     fn is_waiting_for_wal(&mut self) -> bool {
         let state = &mut self.standby.recovering;
         let since = state.sleeping_since.unwrap_or_else(Instant::now);
-        state.sleeping_since = children::is_startup_sleeping(&self.program).then_some(since);
-        state.sleeping_since.is_some_and(|since| since.elapsed() >= IDLE_TIMEOUT)
+        let activity = state.startup.sample(&self.program);
+        state.sleeping_since = (activity == StartupActivity::Sleeping).then_some(since);
+        activity == StartupActivity::Retrying
+            || state.sleeping_since.is_some_and(|since| since.elapsed() >= IDLE_TIMEOUT)
     }
 
     /// Returns the end of the WAL of a standby that follows no primary. Until it is known, this may stop the server.
@@ -121,6 +124,8 @@ impl Supervised {
                 return self.set_data_aside("it is an incomplete copy of another timeline").await;
             }
             self.follow_primary(view, true).await?;
+        } else if self.outside_source(view).is_some() {
+            self.follow_primary(view, true).await?;
         }
         Ok(self.create_report(ReplicationState::Recovering))
     }
@@ -129,7 +134,7 @@ impl Supervised {
     async fn examine_follower(&mut self, view: &ReplicationView) -> Attempt<ReplicationReport> {
         let is_stuck = self.is_waiting_for_wal() && Child::WalReceiver.find_all(&self.program).is_empty();
         let examined_at = self.standby.recovering.examined_at.get_or_insert_with(Instant::now);
-        if is_stuck && examined_at.elapsed() >= STREAMING_TIMEOUT {
+        if is_stuck && examined_at.elapsed() >= STREAMING_TIMEOUT && view.source().is_some() {
             *examined_at = Instant::now();
             let offset = ControlData::read(&self.host).await?.reached.offset;
             self.standby.problem = match self.ask_primary(view, offset).await {

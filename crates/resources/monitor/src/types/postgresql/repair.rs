@@ -1,10 +1,10 @@
-//! Clones the primary, rewinds diverged data, and sets aside data that cannot be rewound (rules 6 and 8).
+//! Rewinds diverged data, and sets aside data that cannot be rewound (rules 6 and 8).
 
 use super::control_data::ControlData;
-use super::host::{Host, TOOL_TIMEOUT, find_error, run_tool};
+use super::host::{TOOL_TIMEOUT, find_error, run_tool};
 use super::instance::Supervised;
 use super::server::RESTART_TIMEOUT;
-use super::{Attempt, config, data_dir, failed, preflight, timelines};
+use super::{Attempt, config, data_dir, failed, linked_dirs, timelines};
 use model::stored::{LogPosition, ReplicationReport, ReplicationState};
 use process::{Job, Termination};
 use resource_api::replication::{ReplicationMessage, ReplicationView};
@@ -34,14 +34,19 @@ impl Supervised {
         view.source().is_some() && !view.record.in_sync.contains(&view.me) && !view.is_frozen
     }
 
-    fn tool_connection(&self, view: &ReplicationView) -> Attempt<String> {
+    pub(super) fn tool_connection(&self, view: &ReplicationView) -> Attempt<String> {
         config::create_files_dir(&self.host, view)?;
-        let source = view.source().ok_or_else(|| failed("there is no primary"))?;
-        Ok(config::connection_string(&self.host, source, self.spec.port, TOOL_NAME))
+        if let Some(source) = self.outside_source(view) {
+            source.write_password(&self.host)?;
+            return Ok(source.connection_string(&self.host, &self.context.place.node));
+        }
+        let primary = view.source().ok_or_else(|| failed("there is no primary"))?;
+        Ok(config::connection_string(&self.host, primary, self.spec.port, TOOL_NAME)
+            + &self.tls_options(primary))
     }
 
     /// Returns the only row of a query to the primary, with `|` between its columns.
-    async fn query_primary(&self, view: &ReplicationView, sql: &str) -> Attempt<String> {
+    pub(super) async fn query_primary(&self, view: &ReplicationView, sql: &str) -> Attempt<String> {
         let job = self
             .host
             .tool_job("psql")
@@ -81,15 +86,20 @@ impl Supervised {
     }
 
     /// Runs a tool that copies from the primary, and reports its progress. It is killed if the primary changes.
-    async fn run_copy(&mut self, view: &ReplicationView, job: Job, state: ReplicationState) -> Attempt<()> {
+    pub(super) async fn run_copy(
+        &mut self,
+        view: &ReplicationView,
+        job: Job,
+        report: ReplicationReport,
+    ) -> Attempt<()> {
         let log = config::write_file(&self.host, "copy.log", "")?;
         let name = job.program.file_name().unwrap_or_default().display().to_string();
         let pid_file = Some(self.host.files_dir.join("copy.pid"));
         let job = self.program.attach_job(Job { output_file: Some(log.clone()), pid_file, ..job })?;
         let mut run = std::pin::pin!(process::run(&job, COPY_TIMEOUT));
         let result = loop {
-            let percent_done = Some(parse_progress(&read_tail(&log)).unwrap_or(0));
-            self.channel.send_report(ReplicationReport { percent_done, ..self.create_report(state) });
+            let percent_done = parse_progress(&read_tail(&log)).or(report.percent_done);
+            self.channel.send_report(ReplicationReport { percent_done, ..report.clone() });
             tokio::select! {
                 result = &mut run => break result.map_err(|error| failed(error.to_string()))?,
                 () = self.channel.wait_for_view(PROGRESS_INTERVAL) => {}
@@ -104,38 +114,6 @@ impl Supervised {
             Termination::Exited(0) => Ok(()),
             _ => Err(failed(format!("{name} failed: {}", find_error(&read_tail(&log).replace('\r', "\n"))))),
         }
-    }
-
-    /// Clones the primary into the empty data directory.
-    pub(super) async fn clone_primary(&mut self, view: &ReplicationView) -> Attempt<ReplicationReport> {
-        self.host = Host::resolve(&self.spec, &self.context).await?;
-        self.host.with_data_dir(data_dir::discard_staging).await?;
-        preflight::check_node(&self.spec, &self.host, &self.program).await?;
-        self.ask_primary(view, 0).await?;
-        // If the size is not available in time, the clone itself shows whether it fits.
-        let size = self.query_primary(view, "SELECT pg_tablespace_size('pg_default')").await;
-        preflight::check_space_for_clone(
-            &self.host,
-            size.ok().and_then(|size| size.parse().ok()).unwrap_or(0),
-        )
-        .await?;
-        let job = self.host.tool_job("pg_basebackup").arg("-d").arg(self.tool_connection(view)?);
-        let job = job
-            .arg("-D")
-            .arg(data_dir::staging_dir(&self.host.data_dir))
-            .arg("-S")
-            .arg(config::slot_name(view.me));
-        let options =
-            ["--wal-method=stream", "--checkpoint=fast", "--progress", "--no-manifest", "--no-password"];
-        let copied =
-            self.run_copy(view, options.into_iter().fold(job, Job::arg), ReplicationState::Cloning).await;
-        self.host
-            .with_data_dir(if copied.is_ok() { data_dir::install_staging } else { data_dir::discard_staging })
-            .await?;
-        copied?;
-        self.rewound_in = None;
-        self.expect_transition();
-        Ok(self.create_report(ReplicationState::Recovering))
     }
 
     /// Rewinds data that diverges at `fork` and ends at `end`. Returns `None` if the primary is not ready for that.
@@ -179,7 +157,12 @@ impl Supervised {
             return Ok(Some(self.create_report(ReplicationState::Recovering)));
         }
         self.host.with_data_dir(|dir| data_dir::mark_rewinding(dir, true)).await?;
-        self.run_copy(view, job, ReplicationState::Rewinding).await?;
+        self.run_copy(
+            view,
+            job,
+            ReplicationReport { percent_done: Some(0), ..self.create_report(ReplicationState::Rewinding) },
+        )
+        .await?;
         self.host.with_data_dir(data_dir::finish_rewind).await?;
         self.expect_transition();
         Ok(Some(self.create_report(ReplicationState::Recovering)))
@@ -190,7 +173,11 @@ impl Supervised {
         let view = self.require_view()?;
         self.ask_primary(&view, 0).await?;
         self.stop_server(RESTART_TIMEOUT).await?;
-        let kept = self.host.with_data_dir(data_dir::set_aside).await?;
+        let (major, wal_dir) = (self.host.major, self.spec.wal_dir.clone());
+        let set_aside = move |dir: &Path| {
+            linked_dirs::set_aside(dir, major, wal_dir.as_deref()).and_then(|()| data_dir::set_aside(dir))
+        };
+        let kept = self.host.with_data_dir(set_aside).await?;
         self.announce_kept(
             &kept,
             format!("the former data directory, which is replaced by a clone because {why}"),

@@ -24,13 +24,13 @@ fn render_comment(password: &str, verifier: &str) -> String {
 }
 
 impl Supervised {
-    /// Creates or repairs the role for replication, `pg_rewind` and `ask_primary`.
+    /// Creates or repairs the role for replication, `pg_rewind`, `ask_primary` and the sizes of tablespaces.
     pub(super) async fn ensure_replication_role(&mut self, view: &ReplicationView) -> Attempt<()> {
         let (role, password) = (REPLICATION_ROLE, view.password.expose_secret().to_owned());
         let sql = format!(
             "SELECT shobj_description(oid, 'pg_authid'), rolpassword, \
              rolcanlogin AND rolreplication AND rolconnlimit < 0 AND coalesce(rolvaliduntil, 'infinity') = 'infinity' \
-             AND has_database_privilege(oid, 'postgres', 'CONNECT') \
+             AND has_database_privilege(oid, 'postgres', 'CONNECT') AND pg_has_role(oid, 'pg_read_all_stats', 'USAGE') \
              AND (SELECT bool_and(has_function_privilege(oid, name, 'EXECUTE')) FROM unnest(ARRAY['{}']) AS name) \
              FROM pg_authid WHERE rolname = '{role}'",
             FUNCTIONS.join("', '")
@@ -49,12 +49,30 @@ impl Supervised {
         let sql = format!(
             "{} ROLE {role} LOGIN REPLICATION CONNECTION LIMIT -1 VALID UNTIL 'infinity' PASSWORD '{verifier}'; \
              COMMENT ON ROLE {role} IS '{}'; GRANT CONNECT ON DATABASE postgres TO {role}; \
-             GRANT EXECUTE ON FUNCTION {} TO {role}",
+             GRANT pg_read_all_stats TO {role}; GRANT EXECUTE ON FUNCTION {} TO {role}",
             if existing.is_empty() { "CREATE" } else { "ALTER" },
             render_comment(&password, &verifier),
             FUNCTIONS.join(", ")
         );
         self.query_rows(&sql).await.map(drop)
+    }
+
+    /// Lets a node that must be rewound or cloned use the connections that are reserved for superusers, while the others
+    /// are taken. Only a superuser can before version 16.
+    pub(super) async fn lend_reserved_connections(&mut self, is_rejoining: bool) -> Attempt<()> {
+        let sql = format!(
+            "SELECT rolsuper, (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') >= 0.9 * \
+             (SELECT sum(setting::int * CASE name WHEN 'max_connections' THEN 1 ELSE -1 END) FROM pg_settings \
+             WHERE name IN ('max_connections', 'reserved_connections', 'superuser_reserved_connections')) \
+             FROM pg_roles WHERE rolname = '{REPLICATION_ROLE}'"
+        );
+        let state = self.query_row(&sql).await?;
+        let is_needed = is_rejoining && state.is_true(1);
+        if is_needed != state.is_true(0) {
+            let attribute = if is_needed { "SUPERUSER" } else { "NOSUPERUSER" };
+            self.query_rows(&format!("ALTER ROLE {REPLICATION_ROLE} {attribute}")).await?;
+        }
+        Ok(())
     }
 
     /// Restores the login of the cluster's own role, and reports the loss of its privileges.

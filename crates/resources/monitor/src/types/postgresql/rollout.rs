@@ -1,4 +1,5 @@
 //! Applies changes of `settings` and `pg_hba`: by a reload, or by restarts of one instance at a time, the primary last.
+//! A restart that an administrator requests proceeds in the same way.
 //!
 //! An instance that cannot run with the new configuration returns to the last one that worked, which is kept in its
 //! data directory, and reports the problem. Instances learn of each other's progress through a node attribute.
@@ -19,6 +20,8 @@ use tokio::time::Instant;
 const WORKING_CONFIG_FILE: &str = "steadfast-settings.conf";
 /// The node attribute with the fingerprint of the configuration that the server runs with.
 const ATTRIBUTE: &str = "settings";
+/// The generated file with the restart request that was current when the server was started.
+const REQUEST_FILE: &str = "restart-request";
 /// The delay before a rejected configuration is tried again. An administrator may have installed a missing library.
 const REJECTION_RETRY_DELAY: Duration = Duration::from_secs(60);
 
@@ -76,7 +79,24 @@ fn pending_restart_query(wanted: &UserConfig, is_primary: bool) -> String {
     )
 }
 
+/// The value of [`ATTRIBUTE`] for a server that runs with `config`, and needs no restart.
+fn progress_mark(view: &ReplicationView, config: &UserConfig) -> String {
+    let request = view.record.restart_requested.map(|revision| format!("-{revision}"));
+    config.fingerprint() + &request.unwrap_or_default()
+}
+
 impl Supervised {
+    /// Records that the server which starts now fulfils the latest restart request.
+    pub(super) fn record_start(&self, view: &ReplicationView) -> Attempt<()> {
+        let request = view.record.restart_requested.unwrap_or_default();
+        config::write_file(&self.host, REQUEST_FILE, &request.0.to_string()).map(drop)
+    }
+
+    fn is_restart_requested(&self, view: &ReplicationView) -> bool {
+        let fulfilled = || config::read_file(&self.host, REQUEST_FILE)?.parse().ok();
+        view.record.restart_requested.is_some_and(|request| Some(request.0) > fulfilled())
+    }
+
     /// A database that has never run under the cluster worked without any parameters.
     async fn read_working_config(&self) -> Attempt<UserConfig> {
         let read = |dir: &std::path::Path| {
@@ -170,12 +190,17 @@ impl Supervised {
         self.rollout.problem =
             self.find_hba_error().await?.map(|error| format!("pg_hba.conf has an error: {error}"));
         let has_raised_limits = is_primary && !self.started_with.raised_limits.is_empty();
-        if (has_raised_limits || self.read_working_config().await? != wanted)
+        if (has_raised_limits
+            || self.is_restart_requested(view)
+            || self.read_working_config().await? != wanted)
             && !self.finish_config(view, &wanted, is_primary).await?
         {
             return Ok(());
         }
-        self.set_attribute(ATTRIBUTE, wanted.fingerprint());
+        // The next restart must leave a replica that can take over.
+        if is_primary || view.source().is_none() || self.standby.is_verified {
+            self.set_attribute(ATTRIBUTE, progress_mark(view, &wanted));
+        }
         Ok(())
     }
 
@@ -194,7 +219,8 @@ impl Supervised {
         // A restart cannot apply more than the last one did, unless that was a standby's with raised limits.
         let has_raised_limits = is_primary && !self.started_with.raised_limits.is_empty();
         let is_applied = self.started_with.config.as_ref() == Some(wanted) && !has_raised_limits;
-        if row.text_at(1).is_empty() || is_applied {
+        let settings = Some(row.text_at(1)).filter(|names| !names.is_empty() && !is_applied);
+        if settings.is_none() && !self.is_restart_requested(view) {
             if is_primary {
                 self.started_with.raised_limits.clear();
             }
@@ -206,6 +232,19 @@ impl Supervised {
                 .await?;
             return Ok(true);
         }
+        let subject =
+            settings.map_or("the requested restart".to_owned(), |names| format!("the restart for {names}"));
+        self.restart_in_turn(view, &progress_mark(view, wanted), &subject, is_primary).await.map(|()| false)
+    }
+
+    /// Stops the server once the instances before it have announced `mark`. The next step starts it.
+    async fn restart_in_turn(
+        &mut self,
+        view: &ReplicationView,
+        mark: &str,
+        subject: &str,
+        is_primary: bool,
+    ) -> Attempt<()> {
         let is_earlier = |peer: &&Peer| {
             peer.is_up && (is_primary || (peer.id < view.me && view.designated != Some(peer.id)))
         };
@@ -213,16 +252,16 @@ impl Supervised {
             .peers
             .iter()
             .filter(is_earlier)
-            .find(|peer| self.read_attribute(&peer.name, ATTRIBUTE) != Some(wanted.fingerprint()));
+            .find(|peer| self.read_attribute(&peer.name, ATTRIBUTE).as_deref() != Some(mark));
         let cause = match awaited {
             _ if view.is_frozen => "the end of maintenance mode".to_owned(),
             Some(peer) => format!("the instance on {}", peer.name),
             None => {
                 self.rollout.is_restarting = is_primary;
-                return self.stop_server(RESTART_TIMEOUT).await.map(|()| false);
+                return self.stop_server(RESTART_TIMEOUT).await;
             }
         };
-        self.rollout.problem = Some(format!("the restart for {} waits for {cause}", row.text_at(1)));
-        Ok(false)
+        self.rollout.problem = Some(format!("{subject} waits for {cause}"));
+        Ok(())
     }
 }

@@ -1,12 +1,12 @@
 //! Starts, stops, reloads and queries the server process.
 
 use super::children::Child;
-use super::config::{self, BLOCKED_NAME};
+use super::config;
 use super::connection::{Connection, QueryError, Row};
 use super::control_data::ControlData;
 use super::host::{Host, TOOL_TIMEOUT, run_tool, socket_path};
 use super::instance::{Phase, Supervised};
-use super::{Attempt, data_dir, failed, preflight, restore};
+use super::{Attempt, data_dir, failed, linked_dirs, preflight, restore};
 use crate::types::process::Program;
 use process::Job;
 use resource_api::Role;
@@ -51,13 +51,18 @@ pub(super) async fn shut_down(program: &Program, host: Option<&Host>, deadline: 
 /// Returns once a primary that shuts down has sent its last WAL. It may go on archiving.
 ///
 /// After its final checkpoint, the server waits for every replica, and for a lost one until `wal_sender_timeout`. This
-/// terminates the WAL senders that remain shortly after that checkpoint.
+/// terminates the WAL senders that remain shortly after that checkpoint. The checkpoint itself waits for the logical
+/// subscribers, which get as long.
 async fn wait_for_final_wal(program: &Program, host: Option<&Host>) {
     let Some(host) = host else { return std::future::pending().await };
+    let subscribers_deadline = Instant::now() + FINAL_WAL_TIMEOUT;
     loop {
         sleep(SHUTDOWN_POLL_INTERVAL).await;
         if ControlData::read(host).await.is_ok_and(|control| control.is_shut_down) {
             break;
+        }
+        if Instant::now() >= subscribers_deadline {
+            Child::Subscriber.terminate_all(program);
         }
     }
     let deadline = Instant::now() + FINAL_WAL_TIMEOUT;
@@ -67,6 +72,16 @@ async fn wait_for_final_wal(program: &Program, host: Option<&Host>) {
         }
         sleep(SHUTDOWN_POLL_INTERVAL / 10).await;
     }
+}
+
+fn prepare_data_dir(dir: &Path, role: Role, is_restore: bool) -> io::Result<()> {
+    data_dir::prepare_start(dir)?;
+    match role {
+        _ if is_restore => restore::prepare_recovery(dir)?,
+        Role::Primary => data_dir::remove_replication_overrides(dir)?,
+        _ => data_dir::remove_replication_overrides(dir).and_then(|()| data_dir::mark_standby(dir))?,
+    }
+    data_dir::set_startable(dir, true)
 }
 
 /// How a server is started.
@@ -115,7 +130,11 @@ impl Supervised {
     ) -> Attempt<()> {
         preflight::check_node(&self.spec, &self.host, &self.program).await?;
         config::create_files_dir(&self.host, view)?;
-        config::write_replication(&self.host, BLOCKED_NAME, None)?;
+        let wal_dir = self.spec.wal_dir.clone();
+        self.host.with_data_dir(move |dir| linked_dirs::prepare_start(dir, wal_dir.as_deref())).await?;
+        self.outside_source(view).map(|source| source.write_password(&self.host)).transpose()?;
+        self.blocked_settings().write(&self.host)?;
+        self.record_start(view)?;
         let user = self.rollout.config_to_start(&self.spec);
         config::write_user_files(&self.spec, &self.host, &user).await?;
         // A target that a restore has left in `postgresql.conf` would end the recovery of a standby.
@@ -126,18 +145,7 @@ impl Supervised {
             &targets.map(|name| format!("{name} = ''\n")).collect::<String>(),
         )?;
         let is_restore = options.is_restore;
-        let prepare = move |dir: &Path| {
-            data_dir::prepare_start(dir)?;
-            match role {
-                _ if is_restore => restore::prepare_recovery(dir)?,
-                Role::Primary => data_dir::remove_replication_overrides(dir)?,
-                _ => {
-                    data_dir::remove_replication_overrides(dir).and_then(|()| data_dir::mark_standby(dir))?;
-                }
-            }
-            data_dir::set_startable(dir, true)
-        };
-        self.host.with_data_dir(prepare).await?;
+        self.host.with_data_dir(move |dir| prepare_data_dir(dir, role, is_restore)).await?;
         let job = self.server_job(&self.host.files_dir.join("postgresql.conf"));
         let job =
             options.recovery_settings().into_iter().fold(job, |job, setting| job.arg("-c").arg(setting));

@@ -5,7 +5,7 @@ use super::instance::Supervised;
 use super::{Attempt, config};
 use resource_api::replication::ReplicationView;
 
-const RETENTION_SLOT: &str = "steadfast_retention";
+pub(super) const RETENTION_SLOT: &str = "steadfast_retention";
 const IS_REPLICA_SLOT: &str = "slot_name ~ '^steadfast_[0-9]+$'";
 
 impl Supervised {

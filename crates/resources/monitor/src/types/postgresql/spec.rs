@@ -3,7 +3,8 @@
 use super::Attempt;
 use super::config::UserConfig;
 use crate::types::params;
-use model::desired::PostgresqlSetting;
+use model::Secret;
+use model::desired::{PostgresqlServer, PostgresqlSetting};
 use resource_api::{Instance, ResourceId};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,6 +21,44 @@ pub(super) struct Spec {
     pub(super) is_strict: bool,
     pub(super) flush_timeout: Duration,
     pub(super) config: UserConfig,
+    pub(super) wal_dir: Option<PathBuf>,
+    pub(super) clone_command: Option<String>,
+    pub(super) source: Option<Source>,
+}
+
+/// A primary outside the cluster.
+#[derive(Debug, Clone)]
+pub(super) struct Source {
+    /// The servers that can be that primary. There is at least one.
+    pub(super) servers: Vec<PostgresqlServer>,
+    pub(super) user: String,
+    pub(super) password: Secret,
+}
+
+impl Source {
+    fn from_instance(instance: &Instance) -> Attempt<Option<Self>> {
+        let servers: Vec<PostgresqlServer> = parse_list(instance, "source")?;
+        let line = |name: &str, text: &str| match text.contains(char::is_control) {
+            true => Err(params::invalid_parameter(name, "must be one line")),
+            false => Ok(text.to_owned()),
+        };
+        let user = line("source_user", params::string_or_default(instance, "source_user")?)?;
+        let password = line(
+            "source_password",
+            params::optional_string(instance, "source_password")?.unwrap_or_default(),
+        )?;
+        Ok((!servers.is_empty()).then(|| Self { servers, user, password: Secret::new(password) }))
+    }
+}
+
+fn parse_list<T: std::str::FromStr<Err: std::fmt::Display>>(
+    instance: &Instance,
+    name: &str,
+) -> Attempt<Vec<T>> {
+    let parse = |text: &String| {
+        text.parse().map_err(|error| params::invalid_parameter(name, &format!("has `{text}`, which {error}")))
+    };
+    params::string_list(instance, name)?.iter().map(parse).collect()
 }
 
 impl Spec {
@@ -33,13 +72,7 @@ impl Spec {
                 "must be an absolute path, such as \"/srv/postgresql/data\"",
             )),
         };
-        let setting = |text: &String| {
-            let invalid =
-                |error| params::invalid_parameter("settings", &format!("has `{text}`, which {error}"));
-            text.parse::<PostgresqlSetting>().map_err(invalid)
-        };
-        let settings: Vec<_> =
-            params::string_list(instance, "settings")?.iter().map(setting).collect::<Result<_, _>>()?;
+        let settings: Vec<PostgresqlSetting> = parse_list(instance, "settings")?;
         let hba = params::string_list(instance, "pg_hba")?;
         if hba.iter().any(|line| line.contains(char::is_control)) {
             return Err(params::invalid_parameter("pg_hba", "must have one record in each item"));
@@ -56,6 +89,11 @@ impl Spec {
             is_strict: params::flag(instance, "synchronous_strict") == Ok(true),
             flush_timeout: params::duration(instance, "flush_timeout")?,
             config: UserConfig::new(&settings, hba),
+            wal_dir: params::optional_string(instance, "wal_directory")?
+                .map(|text| absolute("wal_directory", text))
+                .transpose()?,
+            clone_command: params::optional_string(instance, "clone_command")?.map(str::to_owned),
+            source: Source::from_instance(instance)?,
         })
     }
 }

@@ -3,14 +3,15 @@
 //! A standby connects only after it has replayed its own WAL and found it to be a prefix of the primary's. A diverged
 //! standby would report positions beyond the fork, and the primary would take them as acknowledgements.
 
-use super::config::{self, BLOCKED_NAME};
+use super::children::{Child, StartupActivity, StartupWatch};
+use super::config::{self, BLOCKED_NAME, RoleSettings};
 use super::control_data::ControlData;
 use super::data_dir::{self, Contents, Marker};
 use super::host::Host;
 use super::instance::Supervised;
 use super::recovering::RecoveringState;
 use super::server::{RESTART_TIMEOUT, StartOptions};
-use super::{Attempt, archive, failed, preflight};
+use super::{Attempt, archive, failed, logical_slots, preflight, tls};
 use model::stored::{LogPosition, ReplicationReport, ReplicationState};
 use replication::repair::{Repair, choose_repair, has_diverged};
 use resource_api::Role;
@@ -33,7 +34,7 @@ const STATUS_QUERY: &str = "SELECT \
 /// The state of a standby since its server was started.
 #[derive(Debug, Default)]
 pub(super) struct StandbyState {
-    /// The connection string in the configuration file.
+    /// The connection string in the configuration file, without its TLS options.
     pub(super) following: Option<String>,
     /// Whether the file has been written or read by this monitor.
     pub(super) is_known: bool,
@@ -48,9 +49,20 @@ pub(super) struct StandbyState {
     /// The reason why it does not stream.
     pub(super) problem: Option<String>,
     pub(super) recovering: RecoveringState,
+    /// The startup process, as last sampled while the standby did not stream.
+    startup: StartupWatch,
+    activity: StartupActivity,
+    /// The server must copy the primary's logical slots.
+    pub(super) copies_slots: bool,
+    /// The replay offset at which the outside primary was found to be stopped.
+    pub(super) source_stopped_at: Option<u64>,
 }
 
 impl StandbyState {
+    pub(super) fn is_streaming(&self) -> bool {
+        self.catch_up_offset.is_some() && self.disconnected_since.is_none()
+    }
+
     /// Returns since when replay has been at `offset`.
     fn record_replayed(&mut self, offset: u64) -> Instant {
         let since =
@@ -78,7 +90,9 @@ impl Supervised {
             Contents::Other => {
                 Err(failed(format!("{dir} is not empty and is not a data directory; move its files away")))
             }
-            Contents::Empty if self.may_replace_data(view) => self.clone_primary(view).await,
+            Contents::Empty if self.may_replace_data(view) || self.outside_source(view).is_some() => {
+                self.clone_primary(view).await
+            }
             Contents::Empty => Ok(self.create_report(ReplicationState::Empty)),
             Contents::HalfRewound if self.may_replace_data(view) => {
                 self.set_data_aside("its rewind was interrupted").await
@@ -88,6 +102,9 @@ impl Supervised {
                 let control = self.read_control_data().await?;
                 if let Some(report) = self.start_restore(view).await? {
                     return Ok(report);
+                }
+                if self.outside_source(view).is_some() {
+                    return self.start_standby(view, &control).await;
                 }
                 self.announce_final_progress(view, &control).await;
                 if view.record.identity.is_none() && control.is_shut_down {
@@ -156,6 +173,9 @@ impl Supervised {
     }
 
     fn source_connection(&self, view: &ReplicationView) -> Option<String> {
+        if let Some(source) = self.outside_source(view) {
+            return Some(source.connection_string(&self.host, &self.context.place.node));
+        }
         let name = config::standby_name(view.me, view.record.epoch);
         let connection = config::connection_string(&self.host, view.source()?, self.spec.port, &name);
         // A WAL sender that is terminated while it cannot send would keep its slot, and block checkpoints, for as long
@@ -178,15 +198,12 @@ impl Supervised {
             self.host.with_data_dir(archive::give_up_archiving).await?;
         }
         let following = self.source_connection(view).filter(|_| follows);
-        let slot = config::slot_name(view.me);
-        config::write_replication(
-            &self.host,
-            BLOCKED_NAME,
-            following.as_deref().map(|source| (source, slot.as_str())),
-        )?;
+        self.standby_settings(view, following.as_deref()).write(&self.host)?;
         self.reload_server();
+        // It would wait for a lost primary until TCP gives up, and a promotion waits for it.
+        Child::SlotSync.terminate_all(&self.program);
         self.expect_transition();
-        let StandbyState { position, is_verified, .. } = self.standby;
+        let StandbyState { position, is_verified, copies_slots, .. } = self.standby;
         let recovering = std::mem::take(&mut self.standby.recovering);
         self.standby = StandbyState {
             following,
@@ -194,9 +211,38 @@ impl Supervised {
             position,
             is_verified,
             recovering,
+            copies_slots,
             ..StandbyState::default()
         };
         Ok(())
+    }
+
+    /// The settings with which a server follows no primary and acknowledges nothing.
+    pub(super) fn blocked_settings(&self) -> RoleSettings {
+        RoleSettings {
+            standby_names: BLOCKED_NAME.to_owned(),
+            others: self.subscriber_wait(None),
+            ..RoleSettings::default()
+        }
+    }
+
+    fn standby_settings(&self, view: &ReplicationView, following: Option<&str>) -> RoleSettings {
+        let mut settings = self.blocked_settings();
+        let Some(connection) = following else { return settings };
+        let enabled: &[&str] = match view.source() {
+            Some(primary) => {
+                settings.connection = format!("{connection}{}", self.tls_options(primary));
+                settings.slot = config::slot_name(view.me);
+                if self.standby.copies_slots { &logical_slots::SYNC_SETTINGS } else { &[] }
+            }
+            // The manager of an outside primary may drop a permanent slot.
+            None => {
+                connection.clone_into(&mut settings.connection);
+                &["wal_receiver_create_temp_slot"]
+            }
+        };
+        settings.others.extend(enabled.iter().map(|name| (*name, "on".to_owned())));
+        settings
     }
 
     /// The step of a standby that accepts connections.
@@ -213,7 +259,10 @@ impl Supervised {
         self.observed.flush.record_position(received);
         let since = self.standby.record_replayed(replayed);
         let is_streaming = status.text_at(4) == "streaming" && self.standby.following.is_some();
-        let is_replayed = status.is_true(0)
+        if !is_streaming {
+            self.standby.activity = self.standby.startup.sample(&self.program);
+        }
+        let is_replayed = (status.is_true(0) || self.standby.activity == StartupActivity::Retrying)
             && status.is_true(3)
             && is_receiver_idle(status.text_at(4))
             && (replayed >= received || since.elapsed() >= REPLAY_IDLE_TIMEOUT);
@@ -221,8 +270,9 @@ impl Supervised {
             let standby = &mut self.standby;
             standby.position = status.number_at(5).map(|timeline| LogPosition { timeline, offset: replayed });
             standby.catch_up_offset = standby.catch_up_offset.or(status.number_at(6));
-            standby.is_verified |= standby.catch_up_offset.is_some_and(|offset| received >= offset);
-            (standby.disconnected_since, standby.problem) = (None, None);
+            standby.is_verified |=
+                view.source().is_some() && standby.catch_up_offset.is_some_and(|offset| received >= offset);
+            (standby.disconnected_since, standby.problem, standby.source_stopped_at) = (None, None, None);
         } else if self.standby.following.is_some() {
             self.standby.disconnected_since.get_or_insert_with(Instant::now);
         } else if is_replayed {
@@ -235,25 +285,30 @@ impl Supervised {
                 return Ok(report);
             }
         }
+        Ok(self.create_standby_report(is_streaming, received.saturating_sub(replayed)))
+    }
+
+    fn create_standby_report(&self, is_streaming: bool, unreplayed_bytes: u64) -> ReplicationReport {
         let StandbyState { position, is_verified, .. } = self.standby;
         let state = match position {
             _ if is_streaming => ReplicationState::Streaming,
             Some(_) => ReplicationState::Disconnected,
             None => ReplicationState::Recovering,
         };
-        Ok(ReplicationReport {
+        ReplicationReport {
             position,
             is_verified,
-            unreplayed_bytes: Some(received.saturating_sub(replayed)).filter(|bytes| *bytes > 0),
+            unreplayed_bytes: Some(unreplayed_bytes).filter(|bytes| *bytes > 0),
             problem: self.standby.problem.clone(),
             ..self.create_report(state)
-        })
+        }
     }
 
     /// A previous monitor may have connected the standby to a primary already.
     async fn read_configured_primary(&mut self) -> Attempt<()> {
         let configured = self.query_row("SHOW primary_conninfo").await?;
-        self.standby.following = Some(configured.text_at(0).to_owned()).filter(|text| !text.is_empty());
+        self.standby.following =
+            Some(tls::without_options(configured.text_at(0)).to_owned()).filter(|text| !text.is_empty());
         (self.standby.is_known, self.standby.disconnected_since) = (true, None);
         Ok(())
     }
@@ -280,7 +335,9 @@ impl Supervised {
         end: LogPosition,
     ) -> Attempt<Option<ReplicationReport>> {
         self.standby.position = Some(end);
-        if view.source().is_none() {
+        if self.outside_source(view).is_some() {
+            return self.follow_primary(view, true).await.map(|()| None);
+        } else if view.source().is_none() {
             return Ok(None);
         }
         // Timelines are compared by number, which shows nothing if the primary's history has the same number.
@@ -315,6 +372,10 @@ impl Supervised {
     pub(super) async fn maintain_standby(&mut self, view: &ReplicationView) -> Attempt<()> {
         self.drop_replica_slots().await?;
         self.reset_overrides().await?;
+        self.follow_logical_slots(view).await?;
+        if self.standby_settings(view, self.standby.following.as_deref()).write(&self.host)? {
+            self.reload_server();
+        }
         if !self.started_with.raised_limits.is_empty() && self.standby.is_verified && !view.is_frozen {
             let control = ControlData::read(&self.host).await?;
             let is_still_needed = |limit: &(&str, u64)| control.limits.contains(limit);
@@ -322,24 +383,30 @@ impl Supervised {
                 return self.stop_server(RESTART_TIMEOUT).await;
             }
         }
-        if let Some((replayed, since)) = self.standby.replayed {
-            let replay = self.check_replay(view, since.elapsed()).await;
-            // Until a former primary streams, it may need its WAL for a rewind.
-            if self.standby.catch_up_offset.is_some() && self.standby.disconnected_since.is_none() {
-                let archived = self.follow_archive(view).await?;
-                self.retain_wal_from(archived.min(replayed)).await?;
-            }
-            replay?;
+        let Some((replayed, since)) = self.standby.replayed else { return Ok(()) };
+        let replay = self.check_replay(view, since.elapsed()).await;
+        if let Some(source) = self.outside_source(view).cloned() {
+            self.retain_wal_from(replayed).await?;
+            return replay.and(self.examine_source(&source, replayed).await);
         }
-        let is_overdue =
-            self.standby.disconnected_since.is_some_and(|since| since.elapsed() >= STREAMING_TIMEOUT);
-        let Some((offset, _)) =
-            self.standby.replayed.filter(|(_, since)| is_overdue && since.elapsed() >= STREAMING_TIMEOUT)
-        else {
-            return Ok(());
-        };
+        // Until a former primary streams, it may need its WAL for a rewind.
+        if self.standby.is_streaming() {
+            let archived = self.follow_archive(view).await?;
+            self.retain_wal_from(archived.min(replayed)).await?;
+        }
+        replay?;
+        let is_overdue = |since: Instant| since.elapsed() >= STREAMING_TIMEOUT;
+        if self.standby.disconnected_since.is_some_and(is_overdue) && is_overdue(since) {
+            self.examine_disconnection(view, replayed).await?;
+        }
+        Ok(())
+    }
+
+    /// Finds out why a standby that has replayed up to `offset` does not stream.
+    async fn examine_disconnection(&mut self, view: &ReplicationView, offset: u64) -> Attempt<()> {
+        let may_get_wal = self.standby.activity == StartupActivity::Restoring;
         match self.ask_primary(view, offset).await {
-            Ok(primary) if !primary.has_wal && self.may_replace_data(view) => {
+            Ok(primary) if !primary.has_wal && !may_get_wal && self.may_replace_data(view) => {
                 self.set_data_aside("the primary no longer has the WAL that it needs").await.map(drop)
             }
             answer => {

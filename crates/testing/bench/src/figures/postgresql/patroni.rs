@@ -29,7 +29,7 @@ pub(crate) fn missing() -> Option<String> {
 }
 
 /// The programs of the newest version, which the built-in type selects too.
-fn find_bin_dir() -> Option<PathBuf> {
+pub(super) fn find_bin_dir() -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
     versions.map(|version| version.path().join("bin")).filter(|dir| dir.join("initdb").is_file()).max()
 }

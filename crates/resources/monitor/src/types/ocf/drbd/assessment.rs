@@ -82,9 +82,9 @@ impl Assessment<'_> {
                 && !status.connections.is_empty()
                 && status.connections.iter().all(|peer| peer.disk() != Disk::Unknown),
             replicas: connected.filter_map(lag).collect(),
-            unreplayed_bytes: None,
             percent_done: source.and_then(percent_done),
             problem: (!problems.is_empty()).then(|| problems.join("; ")),
+            ..ReplicationReport::default()
         }
     }
 

@@ -1,0 +1,143 @@
+//! Follows a primary outside the cluster, until an administrator promotes one of the instances.
+//!
+//! Each instance clones that primary and streams from it. A promotion loses nothing only if the primary has shut down
+//! cleanly and has not been started again. An instance that has merely lost its connection can tell neither.
+
+use super::config::{self, CONNECTION_TIMEOUTS, quote_option};
+use super::host::{Host, TOOL_TIMEOUT, run_tool};
+use super::instance::Supervised;
+use super::spec::Source;
+use super::{Attempt, failed};
+use model::desired::PostgresqlServer;
+use model::stored::{ReplicationReport, ReplicationState, SourceState};
+use resource_api::replication::ReplicationView;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+const PASSWORD_FILE: &str = "source.pgpass";
+/// The time in which a server must accept or refuse a connection.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Source {
+    /// The connection string for whichever server is the primary. `node` is the name of this node.
+    pub(super) fn connection_string(&self, host: &Host, node: &str) -> String {
+        let list =
+            |of: fn(&PostgresqlServer) -> String| self.servers.iter().map(of).collect::<Vec<_>>().join(",");
+        format!(
+            "host={} port={} user={} dbname=postgres passfile={} application_name=steadfast_{node} \
+             target_session_attrs=primary {CONNECTION_TIMEOUTS}",
+            list(|server| server.host.clone()),
+            list(|server| server.port.to_string()),
+            quote_option(&self.user),
+            quote_option(&host.files_dir.join(PASSWORD_FILE).to_string_lossy()),
+        )
+    }
+
+    pub(super) fn write_password(&self, host: &Host) -> Attempt<()> {
+        let password = self.password.expose_secret().replace('\\', "\\\\").replace(':', "\\:");
+        config::update_file(host, PASSWORD_FILE, &format!("*:*:*:*:{password}\n")).map(drop)
+    }
+}
+
+/// Fails unless the host of `server` refuses a connection, which shows that no server runs there now.
+async fn check_stopped(server: &PostgresqlServer, last_error: &str) -> Attempt<()> {
+    let PostgresqlServer { host, port } = server;
+    let connecting = tokio::net::TcpStream::connect((host.as_str(), *port));
+    match tokio::time::timeout(PROBE_TIMEOUT, connecting).await {
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Ok(()),
+        Ok(Ok(_)) => {
+            Err(failed(format!("a server runs on port {port} of {host}, but sends no WAL{last_error}")))
+        }
+        _ => Err(failed(format!(
+            "port {port} of {host} is unreachable, so the outside primary may be running there"
+        ))),
+    }
+}
+
+/// The last error of the WAL receiver in the server's log, as the end of a sentence.
+fn find_receiver_error(log: &str) -> String {
+    let is_about_wal = |text: &&str| ["primary", "WAL", "timeline"].iter().any(|word| text.contains(word));
+    let errors = log.lines().rev().filter_map(|line| Some(line.split_once("FATAL:")?.1.trim()));
+    errors.take(1).find(is_about_wal).map_or_else(String::new, |error| format!(" ({error})"))
+}
+
+/// Whether the output of `pg_waldump` has one record, which is a shutdown checkpoint.
+fn is_shutdown_only(output: &str) -> bool {
+    let records: Vec<&str> = output.lines().filter(|line| line.starts_with("rmgr:")).collect();
+    matches!(records[..], [only] if only.contains("desc: CHECKPOINT_SHUTDOWN"))
+}
+
+impl Supervised {
+    /// The outside primary, as long as the group has had no primary of its own.
+    pub(super) fn outside_source(&self, view: &ReplicationView) -> Option<&Source> {
+        self.spec.source.as_ref().filter(|_| view.record.identity.is_none())
+    }
+
+    pub(super) fn source_state(
+        &self,
+        view: &ReplicationView,
+        report: &ReplicationReport,
+    ) -> Option<SourceState> {
+        self.outside_source(view)?;
+        Some(match report.state {
+            ReplicationState::Streaming => SourceState::Running,
+            ReplicationState::Disconnected if self.standby.source_stopped_at.is_some() => {
+                SourceState::Stopped
+            }
+            _ => SourceState::Unknown,
+        })
+    }
+
+    /// Finds out why a standby that has replayed up to `replayed` does not stream. Fails unless the primary is stopped.
+    pub(super) async fn examine_source(&mut self, source: &Source, replayed: u64) -> Attempt<()> {
+        source.write_password(&self.host)?;
+        let was_stopped = self.standby.source_stopped_at.take() == Some(replayed);
+        if self.standby.is_streaming() {
+            return Ok(());
+        }
+        let last_error = find_receiver_error(&self.program.log_tail());
+        for server in &source.servers {
+            check_stopped(server, &last_error).await?;
+        }
+        if !was_stopped && !self.ends_with_shutdown().await? {
+            return Err(failed(
+                "the outside primary is not running, but its shutdown checkpoint has not arrived; start it, and shut it \
+                 down cleanly once this instance streams",
+            ));
+        }
+        self.standby.source_stopped_at = Some(replayed);
+        Ok(())
+    }
+
+    /// Whether the last record that the standby has received is a shutdown checkpoint, and has been replayed.
+    async fn ends_with_shutdown(&mut self) -> Attempt<bool> {
+        // The restartpoint makes the control file name the last checkpoint that was replayed.
+        let sql = "CHECKPOINT; SELECT timeline_id, checkpoint_lsn, pg_last_wal_replay_lsn(), \
+                   pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn() FROM pg_control_checkpoint()";
+        let end = self.query_row(sql).await?;
+        let job = self
+            .host
+            .tool_job("pg_waldump")
+            .arg("-p")
+            .arg(self.host.data_dir.join("pg_wal"))
+            .arg("--limit=2");
+        let job =
+            job.arg("-t").arg(end.text_at(0)).arg("-s").arg(end.text_at(1)).arg("-e").arg(end.text_at(2));
+        Ok(!end.is_true(3) && is_shutdown_only(&run_tool(&job, TOOL_TIMEOUT).await?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shutdown_checkpoint_counts_only_as_the_last_record() {
+        let record =
+            |kind: &str| format!("rmgr: XLOG len (rec/tot): 114/ 114, tx: 0, desc: {kind} redo 0/28\n");
+        assert!(is_shutdown_only(&record("CHECKPOINT_SHUTDOWN")));
+        assert!(!is_shutdown_only(&record("CHECKPOINT_ONLINE")));
+        assert!(!is_shutdown_only(&(record("CHECKPOINT_SHUTDOWN") + &record("PARAMETER_CHANGE"))));
+        assert!(!is_shutdown_only(""));
+    }
+}

@@ -1,0 +1,151 @@
+//! What surrounds the database of the workload `postgresql`: pgbench, a WAL archive with a backup, and a logical
+//! subscriber. They run on the client's host, and need a directory that all hosts share.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use crate::cluster::{Cluster, SHARED_DIR};
+use crate::error::{Context as _, Error};
+use crate::topology::CLIENT_HOST;
+use crate::workload::VIRTUAL_IP;
+
+/// The first version whose logical slots survive a failover.
+const SLOT_SYNC_VERSION_MIN: u32 = 17;
+
+/// The transactions per second of pgbench.
+const PGBENCH_RATE: u32 = 40;
+
+/// Makes a client notice a lost server.
+const TIMEOUTS: &str = "connect_timeout=2 tcp_user_timeout=3000 keepalives_idle=1 keepalives_interval=1";
+
+/// A server that the test queries.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Server {
+    Primary,
+    Subscriber,
+    /// The one that recovers the backup.
+    Restored,
+}
+
+impl Server {
+    fn connection(self) -> String {
+        match self {
+            Self::Primary => format!("host={VIRTUAL_IP} user=postgres dbname=postgres {TIMEOUTS}"),
+            Self::Subscriber => "host=/tmp port=5433".to_owned(),
+            Self::Restored => "host=/tmp port=5434".to_owned(),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Consumers {
+    bin_dir: String,
+    pub(crate) has_subscriber: bool,
+}
+
+impl Consumers {
+    /// Makes the programs in `bin_dir`, or else those of the distribution, and the archive available on all hosts.
+    pub(crate) fn install(cluster: &Cluster<'_>, bin_dir: Option<&Path>) -> Result<Self, Error> {
+        // The server's user may have no access to the original.
+        let find = bin_dir.map_or("ls -d /usr/lib/postgresql/*/bin | tail -n 1".to_owned(), |dir| {
+            let dir = dir.display();
+            format!("mkdir {SHARED_DIR}/pg; cd '{dir}/..'; cp -a bin lib share {SHARED_DIR}/pg; echo {SHARED_DIR}/pg/bin")
+        });
+        let script = format!("install -d -o postgres {SHARED_DIR}/archive; {find}");
+        let bin_dir = cluster.shell(CLIENT_HOST, &script).context("install PostgreSQL")?.trim().to_owned();
+        let version =
+            cluster.shell(CLIENT_HOST, &format!("{bin_dir}/postgres --version")).context("run postgres")?;
+        let major = version.split([' ', '.']).find_map(|word| word.trim().parse::<u32>().ok());
+        Ok(Self { bin_dir, has_subscriber: major >= Some(SLOT_SYNC_VERSION_MIN) })
+    }
+
+    /// Adds archiving, logical decoding and access for the backup to the example's cluster configuration.
+    pub(crate) fn adapt_configuration(&self, text: &str) -> String {
+        let keys = format!(
+            "bin_directory = '{}'\nsettings = ['wal_level = logical', 'archive_mode = on', 'restore_command = {}', \
+             'archive_command = cd {SHARED_DIR}/archive && gzip -1 <$OLDPWD/%p >part.$(hostname) && mv part.$(hostname) %f']\n\
+             pg_hba = ['host replication postgres samenet trust', ",
+            self.bin_dir,
+            restore_command()
+        );
+        text.replace("pg_hba = [", &keys)
+    }
+
+    fn run_script(&self, cluster: &Cluster<'_>, action: &str, script: &str) -> Result<String, Error> {
+        let script = format!(
+            "cd /tmp; PATH={}:$PATH setpriv --reuid postgres --regid postgres --init-groups sh -e <<'SCRIPT'\n{script}\nSCRIPT",
+            self.bin_dir
+        );
+        cluster.shell(CLIENT_HOST, &script).context(action)
+    }
+
+    /// Runs one statement, which has no double quotes or dollar signs.
+    pub(crate) fn query(&self, cluster: &Cluster<'_>, server: Server, sql: &str) -> Result<String, Error> {
+        let script = format!("timeout 20 psql '{}' -XAtqc \"{sql}\"", server.connection());
+        Ok(self.run_script(cluster, &format!("run `{sql}`"), &script)?.trim().to_owned())
+    }
+
+    pub(crate) fn read_records(&self, cluster: &Cluster<'_>, server: Server) -> Result<BTreeSet<u64>, Error> {
+        let ids = self.query(cluster, server, "SELECT id FROM records")?;
+        ids.lines().map(|id| id.parse().context("parse a record")).collect()
+    }
+
+    /// Takes the backup, and starts pgbench and the subscriber. The client must have created its table.
+    pub(crate) fn start(&self, cluster: &Cluster<'_>) -> Result<(), Error> {
+        let primary = Server::Primary.connection();
+        let script = format!(
+            "pg_basebackup -d '{primary}' --checkpoint=fast --no-sync -D backup
+             pgbench -iq '{primary}' 2>&1
+             psql '{primary}' -Xqc 'GRANT ALL ON ALL TABLES IN SCHEMA public TO application'
+             (while :; do pgbench -n -R {PGBENCH_RATE} -L 500 -c 2 -T 3600 '{primary} user=application' || sleep 1; done) \\
+                 </dev/null >/dev/null 2>&1 &"
+        );
+        self.run_script(cluster, "take the backup and start pgbench", &script)?;
+        if !self.has_subscriber {
+            return Ok(());
+        }
+        let script = "initdb --no-sync -D subscriber
+            pg_ctl -D subscriber -l subscriber.log -o '-k /tmp -p 5433 -c fsync=off -c wal_retrieve_retry_interval=1s' start";
+        self.run_script(cluster, "start the subscriber", script)?;
+        self.query(cluster, Server::Primary, "CREATE PUBLICATION records FOR TABLE records")?;
+        self.query(cluster, Server::Subscriber, "CREATE TABLE records (id bigint PRIMARY KEY)")?;
+        self.subscribe(cluster)
+    }
+
+    fn subscribe(&self, cluster: &Cluster<'_>) -> Result<(), Error> {
+        let primary = Server::Primary.connection();
+        let sql =
+            format!("CREATE SUBSCRIPTION records CONNECTION '{primary}' PUBLICATION records WITH (failover)");
+        self.query(cluster, Server::Subscriber, &sql).map(drop)
+    }
+
+    /// Starts the subscription again, after its slot was lost.
+    pub(crate) fn resubscribe(&self, cluster: &Cluster<'_>) -> Result<(), Error> {
+        let steps = [
+            "ALTER SUBSCRIPTION records DISABLE",
+            "ALTER SUBSCRIPTION records SET (slot_name = NONE)",
+            "DROP SUBSCRIPTION records",
+            "TRUNCATE records",
+        ];
+        steps.iter().try_for_each(|sql| self.query(cluster, Server::Subscriber, sql).map(drop))?;
+        self.subscribe(cluster)
+    }
+
+    pub(crate) fn is_archived(cluster: &Cluster<'_>, segment: &str) -> bool {
+        cluster.shell(CLIENT_HOST, &format!("test -e {SHARED_DIR}/archive/{segment}")).is_ok()
+    }
+
+    /// Starts a server that recovers the backup up to the end of the archive.
+    pub(crate) fn restore_backup(&self, cluster: &Cluster<'_>) -> Result<(), Error> {
+        let script = format!(
+            "touch backup/recovery.signal; echo \"restore_command = '{}'\" >>backup/postgresql.auto.conf
+             pg_ctl -D backup -l backup.log -o '-k /tmp -p 5434 -c fsync=off -c hot_standby=off' --no-wait start",
+            restore_command()
+        );
+        self.run_script(cluster, "restore the backup", &script).map(drop)
+    }
+}
+
+fn restore_command() -> String {
+    format!("test -e {SHARED_DIR}/archive/%f && gzip -d <{SHARED_DIR}/archive/%f >%p")
+}

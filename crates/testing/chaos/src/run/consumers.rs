@@ -1,0 +1,96 @@
+//! Checks the logical subscriber after each recovery, and the backup at the end.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::Run;
+use crate::consumers::{Consumers, Server};
+use crate::error::Error;
+use crate::oracle::{Violation, writes};
+
+/// The time for a subscriber to catch up, for a slot to be copied, and for the archiver.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(600);
+
+impl Run<'_> {
+    fn acknowledged_records(&self) -> BTreeSet<u64> {
+        writes::select_durable(&self.client.all_writes(0), None)
+    }
+
+    /// Repeats `check` after each poll of the statuses until it succeeds. Returns its last error at the timeout.
+    fn await_success(
+        &mut self,
+        timeout: Duration,
+        check: impl Fn(&Self) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (deadline, mut examined) = (self.timeline.now() + timeout, Duration::ZERO);
+        self.wait_until(|run| {
+            if std::mem::replace(&mut examined, run.statuses_polled) == run.statuses_polled {
+                return Ok(false);
+            }
+            check(run)
+                .map(|()| true)
+                .or_else(|error| if examined < deadline { Ok(false) } else { Err(error) })
+        })
+    }
+
+    /// The subscriber must have no record that the primary lacks, and must get all others. Its slot may be lost only
+    /// after a warning.
+    pub(super) fn check_subscriber(&mut self) -> Result<(), Error> {
+        let cluster = self.cluster;
+        let Some(consumers) = cluster.consumers.as_ref().filter(|it| it.has_subscriber) else {
+            return Ok(());
+        };
+        let received = consumers.read_records(cluster, Server::Subscriber)?;
+        let stored = consumers.read_records(cluster, Server::Primary)?;
+        writes::check_stored("compared with its subscriber, the service", &received, &stored)?;
+        let sql = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'records' AND invalidation_reason IS NULL";
+        if consumers.query(cluster, Server::Primary, sql)? == "0" {
+            self.slots.check_loss()?;
+            self.timeline.print("  the subscriber's slot was lost, as the status had warned");
+            consumers.resubscribe(cluster)?;
+        }
+        let acknowledged = self.acknowledged_records();
+        self.await_success(CATCH_UP_TIMEOUT, |run| {
+            writes::check_stored(
+                "the subscriber",
+                &acknowledged,
+                &consumers.read_records(cluster, Server::Subscriber)?,
+            )?;
+            // A copy becomes usable when the slot passes such a snapshot, which the server logs only every 15 s.
+            consumers.query(cluster, Server::Primary, "SELECT pg_log_standby_snapshot()")?;
+            let is_copied =
+                run.statuses.values().all(|status| status.replicas().all(|it| it.missing_slots.is_empty()));
+            is_copied.then_some(()).ok_or_else(|| {
+                Violation::NotRecovered("a replica lacks the subscriber's slot".to_owned()).into()
+            })
+        })?;
+        self.slots = Default::default();
+        Ok(())
+    }
+
+    /// Restores the first backup from the archive. It must have every acknowledged record.
+    pub(super) fn check_backup(&mut self) -> Result<(), Error> {
+        let cluster = self.cluster;
+        let Some(consumers) = &cluster.consumers else { return Ok(()) };
+        let acknowledged = self.acknowledged_records();
+        let last =
+            consumers.query(cluster, Server::Primary, "SELECT pg_walfile_name(pg_switch_wal() - 1)")?;
+        self.await_success(CATCH_UP_TIMEOUT, |_| match Consumers::is_archived(cluster, &last) {
+            true => Ok(()),
+            false => Err(Violation::NotRecovered(format!("{last} is not archived")).into()),
+        })?;
+        consumers.restore_backup(cluster)?;
+        self.await_success(RESTORE_TIMEOUT, |_| {
+            consumers.query(cluster, Server::Restored, "SELECT").map(drop)
+        })?;
+        writes::check_stored(
+            "the restored backup",
+            &acknowledged,
+            &consumers.read_records(cluster, Server::Restored)?,
+        )?;
+        self.timeline
+            .print(format_args!("the first backup restores all {} acknowledged records", acknowledged.len()));
+        Ok(())
+    }
+}
