@@ -202,7 +202,7 @@ fn replica_commands_and_records_round_trip() {
     let commands = samples::replication::commands();
     assert!(commands.iter().all(|command| command.since_version() == 3));
     check_samples("replica-commands", &commands);
-    let restart = Command::RestartInstances { group: "db".parse().unwrap() };
+    let restart = model::stored::Command::RestartInstances { group: "db".parse().unwrap() };
     assert_eq!(restart.since_version(), 4);
     check_samples("restart-commands", &[restart]);
     check_samples("cluster-state-with-replicas", &[samples::replication::cluster_state()]);
