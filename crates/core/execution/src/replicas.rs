@@ -76,8 +76,7 @@ impl<'a> ReplicatedGroup<'a> {
     pub(crate) fn restrict_promotions(&self, view: &mut GroupView) {
         let has_primary =
             view.instances.iter().any(|instance| instance.primary && instance.is_running(self.spec));
-        let needs_checkpoint =
-            self.candidates.iter().any(|own| own.report.is_some_and(|it| it.needs_checkpoint));
+        let delays_move = self.candidates.iter().any(|own| own.report.is_some_and(|it| it.delays_move));
         let mut reports = Vec::new();
         for instance in &mut view.instances {
             let id = self.state.node_named(&instance.node).map(|(id, _)| id);
@@ -91,9 +90,9 @@ impl<'a> ReplicatedGroup<'a> {
             }
             // The state of an instance changes during its promotion, which the cluster database checks itself.
             let is_promoted = instance.primary || (instance.chosen && own.report.is_some());
-            let awaits_checkpoint =
-                has_primary && needs_checkpoint && view.move_target.as_ref() == Some(&instance.node);
-            let veto = self.find_veto(own).or(awaits_checkpoint.then_some(Veto::AwaitsCheckpoint));
+            let awaits_primary =
+                has_primary && delays_move && view.move_target.as_ref() == Some(&instance.node);
+            let veto = self.find_veto(own).or(awaits_primary.then_some(Veto::AwaitsPrimary));
             if let Some(veto) = veto.filter(|_| !is_promoted) {
                 instance.promotion = None;
                 if has_primary && own.report.is_some_and(|report| report.state == ReplicationState::Streaming)
@@ -121,10 +120,14 @@ impl<'a> ReplicatedGroup<'a> {
         match (self.tracking, own.report) {
             (ReplicaTracking::Agent, _) => check_node(&self.record, own.node, false).err().map(Veto::Record),
             (ReplicaTracking::BuiltIn, None) => Some(Veto::NotReady(ReplicationState::Recovering)),
-            (ReplicaTracking::BuiltIn, Some(_))
+            (ReplicaTracking::BuiltIn, Some(report))
                 if self.follows_source() && self.record.consent != Some(own.node) =>
             {
-                Some(Veto::FollowsSource)
+                let is_following = matches!(
+                    report.state,
+                    ReplicationState::Streaming | ReplicationState::Disconnected | ReplicationState::Empty
+                );
+                Some(if is_following { Veto::FollowsSource } else { Veto::NotReady(report.state) })
             }
             (ReplicaTracking::BuiltIn, Some(report)) => {
                 check_candidate(&self.record, own.node, report, &self.candidates).err()
@@ -171,7 +174,7 @@ impl<'a> ReplicatedGroup<'a> {
             Veto::NotReady(ReplicationState::Empty) => format!("{node} has no data"),
             Veto::NotReady(ReplicationState::Cloning) => format!("{node} is being cloned"),
             Veto::NotReady(ReplicationState::Rewinding) => format!("{node} is being rewound"),
-            Veto::NotReady(ReplicationState::Idle) => risky("has outdated data".to_owned()),
+            Veto::NotReady(ReplicationState::Idle) => risky("has outdated or restored data".to_owned()),
             Veto::NotReady(ReplicationState::Blocked) => format!("the instance on {node} cannot run"),
             Veto::NotReady(_) => format!("the instance on {node} is starting"),
             Veto::Record(RecordError::OtherIdentity) => risky("holds another database".to_owned()),
@@ -187,7 +190,9 @@ impl<'a> ReplicatedGroup<'a> {
                 "{node} follows the outside primary until `steadfast group promote {} --on {node}`",
                 self.spec.name
             ),
-            Veto::AwaitsCheckpoint => format!("the move to {node} waits for a checkpoint on the primary"),
+            Veto::AwaitsPrimary => {
+                format!("the move to {node} waits for a checkpoint, or for copies of logical slots")
+            }
             Veto::Behind(other) => format!("{node} is behind {}", self.display_name(*other)),
             Veto::AwaitsFirstReport(other) => {
                 risky(format!("waits for {} to report whether it has data", self.display_name(*other)))

@@ -49,8 +49,8 @@ pub enum Veto {
     SeveralDatabases(NodeId),
     /// There is no data set yet, and the group follows an outside primary. Only an administrator ends that.
     FollowsSource,
-    /// It is the target of a move, for which the running primary is still making a checkpoint.
-    AwaitsCheckpoint,
+    /// It is the target of a move, which the running primary is still preparing.
+    AwaitsPrimary,
 }
 
 fn is_running(state: ReplicationState) -> bool {

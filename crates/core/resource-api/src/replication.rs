@@ -71,6 +71,8 @@ pub enum ReplicationMessage {
         /// A description of the data, with the reason why it is no longer used.
         reason: String,
     },
+    /// The instance was promoted without these logical replication slots of its predecessor.
+    SlotsLost(Vec<String>),
 }
 
 impl ReplicationMessage {
@@ -81,6 +83,7 @@ impl ReplicationMessage {
             Self::Request(_) => 1,
             Self::Reservation(_) => 8,
             Self::DataKept { .. } => 2,
+            Self::SlotsLost(_) => 9,
         }
     }
 }

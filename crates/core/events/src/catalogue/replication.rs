@@ -30,7 +30,7 @@ catalogue! {
         node: NodeName,
         /// the administrator
         by: String,
-    } => "The promotion of group {group} on {node}, with possible data loss, was allowed by {by}."
+    } => "The promotion of group {group} on {node} was allowed by {by}; any writes that it lacks are lost."
     cause: "An administrator ran `steadfast group promote`.",
     remedy: "No action is needed. `steadfast group show GROUP` shows the promotion, and event 20963 records it.";
 
@@ -76,6 +76,16 @@ catalogue! {
     cause: "`steadfast resource restart` was run for a `postgresql` resource.",
     remedy: "No action is needed. The replicas restart one at a time, and then the primary. `steadfast group show \
              GROUP` shows which instance the others wait for.";
+
+    20968 LogicalSlotsLost "LOGICAL_SLOTS_LOST" Warning {
+        /// the group
+        group: GroupName,
+        /// the names of the slots
+        slots: String,
+    } => "The new primary of group {group} lacks these logical replication slots of its predecessor: {slots}."
+    cause: "PostgreSQL is older than version 17, the slots were created without `failover`, or their copies on this \
+            node were not complete yet.",
+    remedy: "Their subscribers receive nothing more. Create each subscription again, and copy its data.";
 
     20965 ReplicaRecordDistrusted "REPLICA_RECORD_DISTRUSTED" Warning {
         /// the group

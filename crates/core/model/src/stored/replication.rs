@@ -147,9 +147,9 @@ pub struct ReplicationReport {
     /// The logical replication slots that the instance would have as the primary. Since protocol 4.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub logical_slots: Vec<String>,
-    /// On a primary: a planned switchover should wait for a checkpoint, which shortens its shutdown. Since protocol 4.
+    /// On a primary: a move must wait for a checkpoint, or for the copies of logical slots. Since protocol 4.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub needs_checkpoint: bool,
+    pub delays_move: bool,
     /// The state of the outside primary that the instance follows. Since protocol 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<SourceState>,

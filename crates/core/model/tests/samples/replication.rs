@@ -85,7 +85,7 @@ impl Samples for ReplicationReport {
             replicas: vec![(NodeId(2), 512)],
             unreplayed_bytes: Some(4_096),
             logical_slots: vec!["orders".to_owned()],
-            needs_checkpoint: true,
+            delays_move: true,
             source: Some(SourceState::Stopped),
             percent_done: Some(42),
             problem: Some("the disk is full".to_owned()),

@@ -77,6 +77,10 @@ pub(super) fn handle_message(running: &Arc<LocalResources>, id: &ResourceId, mes
             }
         }
         ReplicationMessage::Reservation(change) => super::reservations::propose_change(running, id, change),
+        ReplicationMessage::SlotsLost(slots) => {
+            let group = node.state().runtime_names.configured_group(&id.group).clone();
+            node.log.raise(events::LogicalSlotsLost { group, slots: slots.join(", ") });
+        }
         ReplicationMessage::DataKept { path, reason } => {
             let group = node.state().runtime_names.configured_group(&id.group).clone();
             node.log.raise(events::ReplicaDataKept { group, path, reason });

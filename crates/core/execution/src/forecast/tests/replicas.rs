@@ -165,7 +165,7 @@ fn outdated_drbd_replica_is_not_promoted_although_it_is_a_member() {
     assert_eq!(cluster.planned_primary().as_deref(), Ok("n2"));
     cluster.report([None, Some(ReplicationState::Idle), Some(Disconnected)]);
     let reason = cluster.planned_primary().unwrap_err();
-    assert!(reason.contains(&format!("n2 has outdated data; {PROMOTE_N2}")), "{reason}");
+    assert!(reason.contains(&format!("n2 has outdated or restored data; {PROMOTE_N2}")), "{reason}");
 }
 
 #[test]
@@ -212,8 +212,8 @@ fn takeover_time_includes_the_replay_of_the_successor() {
 fn move_waits_for_a_checkpoint_but_a_failover_does_not() {
     let mut cluster = cluster_with(database(false, 1), &[1, 3]);
     cluster.state.groups.values_mut().for_each(|record| record.move_target = Some(NodeId(3)));
-    let mut primary_with = |first: Option<ReplicationState>, needs_checkpoint: bool| {
-        let rest = ReplicationReport { needs_checkpoint, ..Default::default() };
+    let mut primary_with = |first: Option<ReplicationState>, delays_move: bool| {
+        let rest = ReplicationReport { delays_move, ..Default::default() };
         cluster.report_with([first, Some(Streaming), Some(Streaming)], &rest);
         cluster.planned_primary().unwrap()
     };

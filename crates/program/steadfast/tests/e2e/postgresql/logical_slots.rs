@@ -57,6 +57,39 @@ fn lose_primary_with_unreplicated_row(shop: &Shop, primary: Node<'_>) {
     primary.power_off();
 }
 
+/// The feedback for the copies must carry neither the slots of a former primary nor the snapshot of a lost replica.
+fn assert_nothing_blocks_vacuum(shop: &Shop) {
+    let (first, second) = shop.wait_until_protected();
+    shop.query("SELECT pg_create_logical_replication_slot('plain', 'pgoutput')").unwrap();
+    shop.wait_for_text("\"plain\"");
+    first.ok(&format!("group move db --to {}", second.name()));
+    let count = |node, condition: &str| {
+        shop.query_node(node, &format!("SELECT count(*) FROM pg_replication_slots WHERE {condition}"))
+    };
+    eventually("the lost slot to be dropped", || count(first, "slot_name = 'plain'").as_deref() == Some("0"));
+    wait_until_slot_is_copied(shop);
+    let holding = "slot_type = 'physical' AND coalesce(xmin, catalog_xmin) IS NOT NULL";
+    eventually("the feedback", || count(second, holding).as_deref() == Some("1"));
+    first.power_off();
+    eventually("the slot to release its xmin", || count(second, holding).as_deref() == Some("0"));
+    power_on(first);
+    // The move itself waits for the copy of a slot that is new.
+    shop.wait_until_protected();
+    query_subscriber(shop, "DROP SUBSCRIPTION orders");
+    query_subscriber(shop, "TRUNCATE paid");
+    query_subscriber(
+        shop,
+        "CREATE SUBSCRIPTION renewed CONNECTION 'host=10.99.0.100 user=postgres' PUBLICATION everything WITH (failover)",
+    );
+    eventually("the monitor to notice the slot", || {
+        second.sh(&format!("cat {}/steadfast.primary-slots || true", super::DATA_DIR)) == "renewed"
+    });
+    second.ok(&format!("group move db --to {}", first.name()));
+    query_subscriber(shop, "ALTER SUBSCRIPTION renewed RENAME TO orders");
+    wait_until_subscriber_is_equal(shop);
+    wait_until_slot_is_copied(shop);
+}
+
 fn assert_slot_survives(shop: &Shop) {
     let (first, second) = wait_until_slot_is_copied(shop);
     shop.write_during(|| {
@@ -70,6 +103,7 @@ fn assert_slot_survives(shop: &Shop) {
     wait_until_subscriber_is_equal(shop);
     power_on(second);
     wait_until_slot_is_copied(shop);
+    assert_nothing_blocks_vacuum(shop);
 
     query_subscriber(shop, "DROP SUBSCRIPTION orders");
     eventually("the copy to be dropped, and the feedback to end", || {
@@ -114,6 +148,10 @@ fn subscriber_keeps_its_slot_from_version_17_on_and_other_slots_cause_a_warning(
         let moved = primary.run(&format!("group move db --to {}", replica.name()));
         assert!(moved.code == Some(0) && moved.stderr.contains(&warning), "{}", moved.stderr);
         shop.wait_until_protected();
+        eventually("the event", || {
+            let events = replica.events_with_id(events::LogicalSlotsLost::ENTRY.id);
+            events.iter().any(|event| event.text.ends_with(": orders."))
+        });
         assert!(!primary.ok("logs db").contains("immediate shutdown"));
     });
 }

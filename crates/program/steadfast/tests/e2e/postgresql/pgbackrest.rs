@@ -30,7 +30,7 @@ fn set_up_backups(shop: &Shop) -> SmallDisk<'_> {
     let repository = shop.cluster.node(3).host().small_disk("/srv/backup", 2 << 30).unwrap();
     for node in shop.instance_nodes() {
         repository.attach(node.host(), "/srv/backup").unwrap();
-        node.sh("install -d -o postgres /run/postgresql /var/log/pgbackrest /srv/backup");
+        node.sh("install -d -o postgres /run/postgresql /var/log/pgbackrest /srv/backup /srv/space");
         node.write_file("/etc/pgbackrest.conf", read_example("pgbackrest.conf"));
         node.write_file(&format!("{}/shop-backup.service", Init::UNITS), read_example("shop-backup.service"));
         // It fires again after each failure, and not after a success.
@@ -44,6 +44,7 @@ fn set_up_backups(shop: &Shop) -> SmallDisk<'_> {
     }
     shop.cluster.node(1).apply(&read_example("cluster.toml")).ok();
     shop.create_table();
+    shop.query("CREATE TABLESPACE space LOCATION '/srv/space'").unwrap();
     let (primary, replica) = shop.wait_until_protected();
     pgbackrest(primary, "stanza-create");
     pgbackrest(primary, "check");
@@ -54,7 +55,7 @@ fn set_up_backups(shop: &Shop) -> SmallDisk<'_> {
 
 fn erase_replica(shop: &Shop, replica: Node<'_>) {
     replica.stop();
-    replica.sh(&format!("rm -r {DATA_DIR}"));
+    replica.sh(&format!("rm -r {DATA_DIR} /srv/space/*"));
     shop.wait_until_stale(replica);
     replica.start();
     shop.wait_until_protected();
@@ -76,14 +77,19 @@ fn replica_is_cloned_from_an_old_backup_or_else_from_the_primary() {
     });
     erase_replica(&shop, first);
     assert!(is_from_backup(first));
-    assert!(!first.sh(&format!("cat {DATA_DIR}/postgresql.auto.conf")).contains("incomplete"));
+    assert!(!first.sh(&format!("cat {DATA_DIR}/postgresql.auto.conf")).contains("\nrestore_command"));
     shop.write_during(|| drop(first.ok(&format!("group move db --to {}", first.name()))));
 
-    for broken in ["exit 1; ", "exit 0; ", "exec /usr/lib/postgresql/*/bin/initdb --no-sync; "] {
+    let unusable = [
+        "pgbackrest --stanza=shop --pg1-path=$PGDATA restore; exit 1",
+        "exit 0",
+        "exec /usr/lib/postgresql/*/bin/initdb",
+    ];
+    for broken in unusable {
         first
             .apply(
                 &read_example("cluster.toml")
-                    .replace("clone_command = '", &format!("clone_command = '{broken}")),
+                    .replace("clone_command = '", &format!("clone_command = '{broken}; ")),
             )
             .ok();
         erase_replica(&shop, second);
@@ -103,7 +109,9 @@ fn group_is_restored_to_a_point_in_time_after_a_switchover() {
     shop.query("DROP TABLE paid").unwrap();
 
     first.ok("group offline db");
-    shop.instance_nodes().for_each(|node| drop(node.sh(&format!("mv {DATA_DIR} /var/lib/postgresql/old"))));
+    shop.instance_nodes().for_each(|node| {
+        drop(node.sh(&format!("mv {DATA_DIR} /var/lib/postgresql/old; rm -r /srv/space/*")));
+    });
     pgbackrest(first, &format!("--type=time --target='{time}' restore"));
     first.ok("group online db --no-wait");
     shop.wait_for_text("a restored backup has been recovered");

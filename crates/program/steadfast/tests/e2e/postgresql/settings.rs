@@ -56,6 +56,7 @@ fn bad_settings_leave_the_primary_running() {
     for (settings, message) in [
         ("\"work_mam = 9MB\"", "unrecognized configuration parameter"),
         ("\"shared_preload_libraries = no_such_library\"", "no_such_library"),
+        ("\"ssl_cert_file = /absent.crt\"", "cannot read /absent.crt"),
     ] {
         apply_settings(&shop, settings);
         shop.wait_for_text(message);
@@ -181,5 +182,54 @@ fn replication_is_encrypted_unless_tls_is_turned_off() {
         wait_for_tls("t");
         assert_eq!(shop.query("SHOW ssl_cert_file").as_deref(), Some("/tmp/own.crt"));
         shop.write_during(|| primary.power_off());
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn server_starts_although_it_has_reloaded_a_setting_that_prevents_a_start() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, replica) = shop.start_database("");
+        let wait_for_file = |name: &str, text: &str| {
+            let script = format!("grep -q '{text}' {}/steadfast-settings.{name}", super::DATA_DIR);
+            eventually(name, || shop.instance_nodes().all(|node| node.try_sh(&script).code == Some(0)));
+        };
+        shop.apply_on(primary, "settings = ['ssl_cert_file = /etc/passwd']");
+        wait_for_file("conf", "passwd");
+        shop.write_during(|| drop(primary.ok(&format!("group move db --to {}", replica.name()))));
+        shop.wait_for_text("keeps its previous `settings`");
+        shop.wait_until_protected();
+
+        // A correction is tried at once, even if the server does not start with any earlier settings.
+        primary.stop();
+        primary
+            .sh(&format!("echo 'shared_preload_libraries = absent' >>{}/postgresql.conf", super::DATA_DIR));
+        primary.start();
+        shop.wait_for_text("the server does not start");
+        shop.apply_on(replica, "settings = ['shared_preload_libraries =']");
+        shop.wait_until_protected();
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn idle_database_completes_a_rolling_restart_and_a_trailing_slash_causes_none() {
+    let Some(shop) = Shop::form(test_name!(), 3) else { return };
+    let apply = |keys: &str| {
+        let text = configuration(keys).replace("postgresql/shop", "postgresql/shop/");
+        shop.cluster.node(1).run_with("apply --file - --wait", &text).ok()
+    };
+    let start_times = || -> Vec<_> {
+        shop.instance_nodes().map(|node| shop.query_node(node, "SELECT pg_postmaster_start_time()")).collect()
+    };
+    apply("");
+    let (primary, _) = shop.wait_until_protected();
+    let before = start_times();
+    apply("settings = ['work_mem = 9MB']");
+    wait_for_setting(&shop, "work_mem", "9MB");
+    assert_eq!(start_times(), before);
+    primary.ok("resource restart db/postgres");
+    eventually("all restarts", || {
+        start_times().iter().zip(&before).all(|(now, before)| now.is_some() && now != before)
     });
 }

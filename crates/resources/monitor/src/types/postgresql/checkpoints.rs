@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// With less WAL since the last checkpoint, the one of a shutdown takes only milliseconds.
 const SWITCHOVER_WAL_MAX_BYTES: u64 = 4 << 20;
-/// The longest time for which a checkpoint delays a switchover.
+/// The longest time for which a primary delays a move.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The state of a primary since its server was started or promoted.
@@ -44,23 +44,23 @@ impl Supervised {
         }));
     }
 
-    /// Makes a checkpoint for a move while clients still write. Returns whether a move must wait, now or if it began.
+    /// Makes a checkpoint for a move while clients still write. Returns whether a move must wait for that or for the
+    /// copies of logical slots, now or if it began.
     pub(super) fn prepare_switchover(&mut self, view: &ReplicationView) -> bool {
         let is_target =
             |peer: &&Peer| peer.is_move_target && peer.is_up && view.record.in_sync.contains(&peer.id);
         let state = &mut self.primary.checkpoints;
-        let Some(target) = view.peers.iter().find(is_target).map(|peer| peer.id) else {
+        let Some(target) = view.peers.iter().find(is_target) else {
             state.move_target = None;
-            return state.is_dirty;
+            return state.is_dirty || !self.primary.failover_slots.is_empty();
         };
-        if let Some((_, since)) = state.move_target.filter(|(known, _)| *known == target) {
-            return state.is_running() && since.elapsed() < SWITCHOVER_TIMEOUT;
-        }
-        state.move_target = Some((target, Instant::now()));
-        if state.is_dirty {
+        let known = state.move_target.filter(|(known, _)| *known == target.id);
+        let (_, since) = *state.move_target.insert(known.unwrap_or((target.id, Instant::now())));
+        if known.is_none() && state.is_dirty {
             self.request_checkpoint();
         }
-        self.primary.checkpoints.is_running()
+        since.elapsed() < SWITCHOVER_TIMEOUT
+            && (self.primary.checkpoints.is_running() || self.lacks_copies(target))
     }
 
     /// Provides what a rewind needs, of this node or of a former primary. The WAL ends at `flushed`.

@@ -26,14 +26,15 @@ fn render_mapping(location: &Path) -> String {
 }
 
 /// Makes a restored backup a standby, and removes the name of the staging directory from the settings that the restore
-/// has written. pgBackRest repeats it in `restore_command`.
-fn adapt_backup(dir: &Path) -> io::Result<()> {
+/// has written. pgBackRest repeats it in a `restore_command`, which must not override one in `settings` either.
+fn adapt_backup(dir: &Path, has_restore_command: bool) -> io::Result<()> {
     let staging = data_dir::staging_dir(dir);
     let path = staging.join("postgresql.auto.conf");
     if let Ok(text) = fs::read_to_string(&path) {
         let text = text.replace(&*staging.to_string_lossy(), &dir.to_string_lossy());
         file_store::write_atomic(&path, text.as_bytes())?;
     }
+    data_dir::remove_overrides(&staging, |name| has_restore_command && name == "restore_command")?;
     Marker::StandbySignal.set(&staging, true)?;
     Marker::RecoverySignal.set(&staging, false)?;
     // The command may not have synced its files.
@@ -57,6 +58,10 @@ impl Supervised {
             None => None,
         };
         self.is_from_backup = restored == Some(Ok(()));
+        if matches!(restored, Some(Err(_))) {
+            let (major, locations) = (self.host.major, tablespaces.clone());
+            self.host.with_data_dir(move |_| linked_dirs::discard_restored(&locations, major)).await?;
+        }
         if !self.is_from_backup {
             let problem = restored.and_then(Result::err).map(|error| error.text);
             self.copy_primary(view, tablespaces, problem).await?;
@@ -98,7 +103,8 @@ impl Supervised {
         } else if view.record.lineage.as_ref().is_none_or(|lineage| has_diverged(lineage, control.reached)) {
             return Err(unusable("a backup of an abandoned timeline"));
         }
-        self.host.with_data_dir(adapt_backup).await
+        let has_restore_command = self.spec.config.has_setting("restore_command");
+        self.host.with_data_dir(move |dir| adapt_backup(dir, has_restore_command)).await
     }
 
     /// Copies the primary into the staging directories. `backup_problem` is the reason why no backup is used.

@@ -192,7 +192,8 @@ pub(super) async fn render_main(spec: &Spec, host: &Host, user: &UserConfig) -> 
         host.with_data_dir(move |dir| Ok((path.exists(), rustix::fs::statvfs(dir.join("pg_wal"))?))).await?;
     if !has_base {
         return Err(failed(format!(
-            "{} is missing; for a database in Debian's layout, copy its directory in /etc/postgresql from the primary",
+            "{} is missing; for a database in Debian's layout, copy its directory in /etc/postgresql from the primary, and \
+             set `data_directory` there to this resource's",
             base.display()
         )));
     }

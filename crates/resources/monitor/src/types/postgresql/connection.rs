@@ -14,7 +14,7 @@ const MESSAGE_MAX_BYTES: usize = 1 << 20;
 
 /// Session settings that override whatever the database and the role define. Commits do not wait for replicas, because
 /// this session must repair replication, and statements are not logged, because one contains a password verifier.
-const SESSION_SETTINGS: [(&str, &str); 11] = [
+const SESSION_SETTINGS: [(&str, &str); 12] = [
     ("application_name", "steadfast"),
     ("client_encoding", "UTF8"),
     ("default_transaction_isolation", "read committed"),
@@ -23,6 +23,7 @@ const SESSION_SETTINGS: [(&str, &str); 11] = [
     ("log_min_duration_statement", "-1"),
     ("log_min_error_statement", "panic"),
     ("log_statement", "none"),
+    ("pg_stat_statements.track_utility", "off"),
     ("search_path", "pg_catalog"),
     ("statement_timeout", "0"),
     ("synchronous_commit", "local"),
@@ -93,6 +94,19 @@ impl Connection {
         let mut request = BytesMut::new();
         frontend::query(sql, &mut request)?;
         self.exchange_messages(&request).await
+    }
+
+    /// In a replication session: makes an inactive physical slot release its `xmin`, and keep its WAL. No function does
+    /// that, so this sends the feedback of a standby that has no snapshot. `position` is the end of the server's WAL.
+    pub(super) async fn clear_slot_xmin(mut self, slot: &str, position: &str) -> io::Result<()> {
+        // The tag, the time, and the two transaction IDs with their epochs.
+        let feedback = [&b"h"[..], &[0; 24]].concat();
+        let mut request = BytesMut::new();
+        frontend::query(&format!("START_REPLICATION SLOT {slot} PHYSICAL {position}"), &mut request)?;
+        frontend::CopyData::new(&feedback[..])?.write(&mut request);
+        frontend::terminate(&mut request);
+        self.socket.write_all(&request).await?;
+        tokio::io::copy(&mut self.socket, &mut tokio::io::sink()).await.map(drop)
     }
 
     async fn exchange_messages(&mut self, request: &[u8]) -> Result<Vec<Row>, QueryError> {

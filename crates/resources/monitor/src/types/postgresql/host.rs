@@ -201,6 +201,7 @@ pub(super) fn find_error(output: &str) -> &str {
     });
     let is_file_error = output.contains("contains errors") || output.contains("could not load /");
     (invalid.next().filter(|_| is_file_error))
+        .or_else(|| after("LOG:").filter(|_| output.contains("contains errors")))
         .or_else(|| ["PANIC:", "error:", "FATAL:"].into_iter().find_map(after))
         .or_else(|| lines().rfind(|line| !line.trim().is_empty()))
         .unwrap_or("no output")
@@ -259,6 +260,10 @@ mod tests {
         assert_eq!(find_error(start), "could not map memory");
         let file = "LOG:  unrecognized configuration parameter \"x\"\nFATAL:  configuration file \"f\" contains errors";
         assert_eq!(find_error(file), "unrecognized configuration parameter \"x\"");
+        assert_eq!(
+            find_error(&file.replace("unrecognized", "0 is outside the range of")).split(' ').next(),
+            Some("0")
+        );
         assert_eq!(find_error("pg_basebackup: error: no space left\n\n"), "no space left");
         assert_eq!(find_error(""), "no output");
     }

@@ -105,6 +105,7 @@ pub(super) struct Supervised {
     pub(super) is_from_backup: bool,
     /// The findings of the last upkeep.
     pub(super) logical_slots: Vec<String>,
+    pub(super) slots_of_primary: Vec<String>,
     disk_problem: Option<String>,
     upkeep_problem: Option<String>,
     fast_until: Instant,
@@ -138,6 +139,7 @@ impl Supervised {
             measured_end: None,
             is_from_backup: false,
             logical_slots: Vec::new(),
+            slots_of_primary: Vec::new(),
             disk_problem: None,
             upkeep_problem: None,
             fast_until: Instant::now(),
@@ -308,6 +310,7 @@ impl Supervised {
             }
             (false, false) => self.stop_unexpected_primary(view).await?,
         };
+        self.remember_primary_slots(view);
         self.is_from_backup &= !self.standby.is_verified;
         self.run_upkeep_if_due(view, is_primary).await;
         Ok(report)

@@ -75,6 +75,13 @@ pub(super) fn discard_staging(locations: &[PathBuf]) -> io::Result<()> {
     locations.iter().try_for_each(|location| ignore_missing(fs::remove_dir_all(tablespace_staging(location))))
 }
 
+/// Removes what `clone_command` has restored. [`prepare_clone`] must have found no problem just before it ran.
+pub(super) fn discard_restored(locations: &[PathBuf], major: u32) -> io::Result<()> {
+    let mut restored =
+        locations.iter().filter_map(|location| Some(location.join(find_version_dir(location, major)?)));
+    restored.try_for_each(fs::remove_dir_all)
+}
+
 /// Removes what an interrupted clone has left. Returns the reason why these tablespaces cannot be cloned, if any.
 pub(super) fn prepare_clone(locations: &[PathBuf], major: u32) -> io::Result<Option<String>> {
     let describe = |location: &PathBuf| match find_version_dir(location, major) {

@@ -6,14 +6,21 @@
 
 use super::instance::Supervised;
 use super::slots::RETENTION_SLOT;
-use super::{Attempt, config};
+use super::{Attempt, config, data_dir};
 use model::NodeId;
-use resource_api::replication::ReplicationView;
+use resource_api::replication::{Peer, ReplicationMessage, ReplicationView};
+use std::fs;
+use std::path::Path;
 
 /// The first version that synchronizes slots.
 const SYNC_VERSION_MIN: u32 = 17;
 /// The node attribute with the epoch in which a primary has slots with `failover`.
 const ATTRIBUTE: &str = "failover-slots";
+/// The node attribute with the slots that an instance reports. It has room for this many.
+const NAMES_ATTRIBUTE: &str = "logical-slots";
+const ANNOUNCED_NAMES_MAX: usize = 60;
+/// The file in the data directory that lists the slots of its latest time as primary. A standby can have its own, too.
+const PRIMARY_SLOTS_FILE: &str = "steadfast.primary-slots";
 const USABLE_SLOTS: &str = "pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary AND wal_status IS DISTINCT FROM 'lost'";
 
 /// The settings of a standby that copies slots.
@@ -33,6 +40,29 @@ impl Supervised {
         vec![(NAME, names.join(","))]
     }
 
+    fn set_logical_slots(&mut self, names: Vec<String>) {
+        self.set_attribute(NAMES_ATTRIBUTE, names[..names.len().min(ANNOUNCED_NAMES_MAX)].join(","));
+        self.logical_slots = names;
+    }
+
+    fn announced_slots(&self, peer: &Peer) -> Vec<String> {
+        let names = self.read_attribute(&peer.name, NAMES_ATTRIBUTE).unwrap_or_default();
+        names.split_terminator(',').map(str::to_owned).collect()
+    }
+
+    /// On a standby: remembers the slots that its promotion could lose. Attributes end with their node.
+    pub(super) fn remember_primary_slots(&mut self, view: &ReplicationView) {
+        if let Some(primary) = view.source().filter(|primary| primary.is_up && self.standby.is_streaming()) {
+            self.slots_of_primary = self.announced_slots(primary);
+        }
+    }
+
+    /// Whether `replica` has yet to copy a slot of this primary.
+    pub(super) fn lacks_copies(&self, replica: &Peer) -> bool {
+        let copies = self.announced_slots(replica);
+        self.primary.failover_slots.iter().any(|slot| !copies.contains(slot))
+    }
+
     /// On the primary: lists its slots, and tells the replicas whether there are any to copy.
     pub(super) async fn announce_logical_slots(&mut self, view: &ReplicationView) -> Attempt<()> {
         let sql = match self.host.major >= SYNC_VERSION_MIN {
@@ -42,10 +72,50 @@ impl Supervised {
             false => format!("SELECT slot_name FROM {USABLE_SLOTS} ORDER BY 1"),
         };
         let slots = self.query_rows(&sql).await?;
-        self.logical_slots = slots.iter().map(|slot| slot.text_at(0).to_owned()).collect();
+        let names: Vec<String> = slots.iter().map(|slot| slot.text_at(0).to_owned()).collect();
+        if self.host.major >= SYNC_VERSION_MIN && names != self.logical_slots {
+            let text = names.join(",");
+            self.host
+                .with_data_dir(move |dir| {
+                    file_store::write_atomic(&dir.join(PRIMARY_SLOTS_FILE), text.as_bytes())
+                })
+                .await?;
+        }
+        let mut lost = std::mem::take(&mut self.slots_of_primary);
+        lost.retain(|name| !names.contains(name));
+        if !lost.is_empty() {
+            self.channel.send_message(ReplicationMessage::SlotsLost(lost));
+        }
+        self.primary.failover_slots = slots
+            .iter()
+            .take(ANNOUNCED_NAMES_MAX)
+            .filter(|slot| slot.is_true(1))
+            .map(|slot| slot.text_at(0).to_owned())
+            .collect();
+        self.set_logical_slots(names);
+        if view.peers.iter().any(|peer| peer.is_up && peer.is_move_target && self.lacks_copies(peer)) {
+            // A copy becomes usable when its slot passes such a snapshot, which the server logs only every 15 s.
+            self.query_rows("SELECT pg_log_standby_snapshot()").await?;
+        }
         let epoch = slots.iter().any(|slot| slot.is_true(1)).then_some(view.record.epoch);
         self.set_attribute(ATTRIBUTE, epoch.map_or("none".to_owned(), |epoch| epoch.to_string()));
         Ok(())
+    }
+
+    /// The slots with `failover` have the names that their copies need. Through `hot_standby_feedback`, the others would
+    /// keep the primary from vacuuming its catalogs.
+    async fn drop_slots_of_former_primary(&mut self) -> Attempt<()> {
+        let read = |dir: &Path| Ok(fs::read_to_string(dir.join(PRIMARY_SLOTS_FILE)).unwrap_or_default());
+        let mut names = self.host.with_data_dir(read).await?;
+        names.retain(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | ','));
+        let sql = format!(
+            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'logical' \
+             AND NOT synced AND NOT active AND (failover OR slot_name::text = ANY (string_to_array('{names}', ',')))"
+        );
+        self.query_rows(&sql).await?;
+        self.host
+            .with_data_dir(|dir| data_dir::ignore_missing(fs::remove_file(dir.join(PRIMARY_SLOTS_FILE))))
+            .await
     }
 
     /// On a standby: lists the copies that are complete, and decides whether the server must copy slots.
@@ -56,9 +126,7 @@ impl Supervised {
         let announced = view.source().and_then(|primary| self.read_attribute(&primary.name, ATTRIBUTE));
         let has_slots_to_copy = announced == Some(view.record.epoch.to_string());
         if has_slots_to_copy && self.standby.is_streaming() {
-            // The originals of a former primary have the names that their copies need.
-            let originals = "pg_replication_slots WHERE failover AND NOT synced AND NOT active";
-            self.query_rows(&format!("SELECT pg_drop_replication_slot(slot_name) FROM {originals}")).await?;
+            self.drop_slots_of_former_primary().await?;
         }
         let sql = format!(
             "SELECT current_setting('wal_level') = 'logical', EXISTS (SELECT FROM pg_replication_slots WHERE synced); \
@@ -68,7 +136,7 @@ impl Supervised {
         let own = rows.next().unwrap_or_default();
         // Only the synchronization can drop the copy of a slot that the primary has dropped.
         self.standby.copies_slots = own.is_true(0) && (has_slots_to_copy || own.is_true(1));
-        self.logical_slots = rows.map(|slot| slot.text_at(0).to_owned()).collect();
+        self.set_logical_slots(rows.map(|slot| slot.text_at(0).to_owned()).collect());
         Ok(())
     }
 }

@@ -45,6 +45,8 @@ pub(super) struct PrimaryState {
     /// The value of `synchronous_standby_names` under which the waiting commits were last examined.
     released_under: String,
     pub(super) checkpoints: Checkpoints,
+    /// The logical slots that the replicas copy.
+    pub(super) failover_slots: Vec<String>,
     pub(super) archive: ArchiveState,
 }
 
@@ -150,7 +152,7 @@ impl Supervised {
         Ok(ReplicationReport {
             position: Some(LogPosition { timeline: lineage.timeline, offset: status.flushed }),
             is_verified: true,
-            needs_checkpoint: self.prepare_switchover(view),
+            delays_move: self.prepare_switchover(view),
             replicas: status.replicas.iter().map(lag).collect(),
             problem: is_blocked.then(|| {
                 "commits are blocked, because no replica is in sync (`synchronous_strict`)".to_owned()
@@ -338,6 +340,7 @@ impl Supervised {
             self.lend_reserved_connections(is_rejoining).await,
             self.maintain_checkpoint(status.flushed, is_rejoining).await,
             self.announce_logical_slots(view).await,
+            self.release_absent_replicas(view).await,
             match self.primary.lineage.clone() {
                 Some(lineage) => self.maintain_archive(view, &lineage, status.flushed).await,
                 None => Ok(()),

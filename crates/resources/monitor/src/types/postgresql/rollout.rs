@@ -18,6 +18,8 @@ use tokio::time::Instant;
 
 /// The file in the data directory with the last configuration that the server ran with.
 const WORKING_CONFIG_FILE: &str = "steadfast-settings.conf";
+/// The same for the last configuration that it started with. A reload only logs some errors that prevent a start.
+const STARTED_CONFIG_FILE: &str = "steadfast-settings.started.conf";
 /// The node attribute with the fingerprint of the configuration that the server runs with.
 const ATTRIBUTE: &str = "settings";
 /// The generated file with the restart request that was current when the server was started.
@@ -30,6 +32,8 @@ const REJECTION_RETRY_DELAY: Duration = Duration::from_secs(60);
 pub(super) struct Rollout {
     /// The configuration that the last step has handled.
     handled: Option<UserConfig>,
+    /// The content of [`STARTED_CONFIG_FILE`], once this monitor has written it.
+    saved_start: Option<UserConfig>,
     rejection: Option<Rejection>,
     /// The reason why a restart is pending, or the error in the administrator's `pg_hba.conf`.
     problem: Option<String>,
@@ -48,6 +52,11 @@ struct Rejection {
 impl Rollout {
     pub(super) fn has_new_config(&self, spec: &Spec) -> bool {
         self.handled.as_ref() != Some(&spec.config)
+    }
+
+    fn expire_rejection(&mut self, spec: &Spec) {
+        self.rejection
+            .take_if(|old| old.config != spec.config || old.retry_at.is_some_and(|at| at <= Instant::now()));
     }
 
     /// The parameters, or their fallback if they were rejected.
@@ -98,29 +107,52 @@ impl Supervised {
     }
 
     /// A database that has never run under the cluster worked without any parameters.
-    async fn read_working_config(&self) -> Attempt<UserConfig> {
-        let read = |dir: &std::path::Path| {
-            Ok(std::fs::read_to_string(dir.join(WORKING_CONFIG_FILE)).unwrap_or_default())
-        };
+    async fn read_config(&self, name: &'static str) -> Attempt<UserConfig> {
+        let read =
+            move |dir: &std::path::Path| Ok(std::fs::read_to_string(dir.join(name)).unwrap_or_default());
         self.host.with_data_dir(read).await.map(UserConfig)
     }
 
-    /// Rejects the parameters because of `error`. Returns `false` if they are known to work or were rejected already.
-    pub(super) async fn reject_settings(&mut self, error: &str, may_retry: bool) -> Attempt<bool> {
-        let (config, fallback) = (self.spec.config.clone(), self.read_working_config().await?);
+    async fn save_config(&self, name: &'static str, config: &UserConfig) -> Attempt<()> {
+        let text = config.0.clone();
+        self.host.with_data_dir(move |dir| file_store::write_atomic(&dir.join(name), text.as_bytes())).await
+    }
+
+    /// Returns to `fallback` because of `error`. Returns `false` if that is the configuration in use already.
+    fn reject_settings(&mut self, fallback: UserConfig, error: &str, may_retry: bool) -> bool {
         if self.rollout.config_to_start(&self.spec) == fallback {
-            return Ok(false);
+            return false;
         }
         let reason = format!("it does not accept the new ones ({error})");
         let retry_at = may_retry.then(|| Instant::now() + REJECTION_RETRY_DELAY);
-        self.rollout.rejection = Some(Rejection { config, fallback, reason, retry_at });
-        Ok(true)
+        self.rollout.rejection =
+            Some(Rejection { config: self.spec.config.clone(), fallback, reason, retry_at });
+        true
+    }
+
+    /// Chooses the configuration for the start that follows a failed one. Returns `false` if there is no other to try.
+    pub(super) async fn choose_other_settings(&mut self, error: &str, may_retry: bool) -> Attempt<bool> {
+        self.rollout.expire_rejection(&self.spec);
+        let next = self.rollout.config_to_start(&self.spec);
+        if self.started_with.config.as_ref().is_some_and(|failed| *failed != next) {
+            return Ok(true);
+        }
+        let (working, started) =
+            (self.read_config(WORKING_CONFIG_FILE).await?, self.read_config(STARTED_CONFIG_FILE).await?);
+        let is_exhausted = next == working || (next == started && self.rollout.rejection.is_some());
+        // Earlier versions did not record the starts.
+        let has_started = self.host.with_data_dir(|dir| dir.join(STARTED_CONFIG_FILE).try_exists()).await?;
+        Ok(self.reject_settings(
+            if is_exhausted && has_started { started } else { working },
+            error,
+            may_retry,
+        ))
     }
 
     /// Starts a primary that was stopped for its settings. Any other stopped primary has failed.
     pub(super) async fn restart_primary(&mut self) -> Attempt<()> {
         if let Some(error) = self.start_error.take()
-            && !self.reject_settings(&error, false).await?
+            && !self.choose_other_settings(&error, false).await?
         {
             return Err(failed(format!("the server does not start: {error}")));
         }
@@ -158,6 +190,7 @@ impl Supervised {
             let text = error.text.trim_start_matches("postgres failed: ");
             failed(text.split_once(" in file \"").map_or(text, |(cause, _)| cause))
         })?;
+        self.check_tls_files(&candidate).await?;
         config::write_user_files(&self.spec, &self.host, wanted).await?;
         self.find_hba_error().await?.map_or(Ok(()), |error| Err(failed(error)))
     }
@@ -170,16 +203,18 @@ impl Supervised {
         if self.phase != super::instance::Phase::Ready {
             return Ok(());
         }
-        let parameters = self.spec.config.clone();
-        let is_over = |old: &mut Rejection| {
-            old.config != parameters || old.retry_at.is_some_and(|at| at <= Instant::now())
-        };
-        self.rollout.rejection.take_if(is_over);
-        (self.rollout.handled, self.rollout.is_restarting) = (Some(parameters.clone()), false);
+        self.rollout.expire_rejection(&self.spec);
+        (self.rollout.handled, self.rollout.is_restarting) = (Some(self.spec.config.clone()), false);
+        if let Some(started) = self.started_with.config.clone()
+            && self.rollout.saved_start.as_ref() != Some(&started)
+        {
+            self.save_config(STARTED_CONFIG_FILE, &started).await?;
+            self.rollout.saved_start = Some(started);
+        }
         let mut wanted = self.rollout.config_to_start(&self.spec);
         if config::read_file(&self.host, "parameters").as_ref() != Some(&wanted.0) {
             if let Err(error) = self.install_config(&wanted).await {
-                self.reject_settings(&error.text, true).await?;
+                self.reject_settings(self.read_config(WORKING_CONFIG_FILE).await?, &error.text, true);
                 wanted = self.rollout.config_to_start(&self.spec);
                 config::write_user_files(&self.spec, &self.host, &wanted).await?;
             }
@@ -192,7 +227,7 @@ impl Supervised {
         let has_raised_limits = is_primary && !self.started_with.raised_limits.is_empty();
         if (has_raised_limits
             || self.is_restart_requested(view)
-            || self.read_working_config().await? != wanted)
+            || self.read_config(WORKING_CONFIG_FILE).await? != wanted)
             && !self.finish_config(view, &wanted, is_primary).await?
         {
             return Ok(());
@@ -224,12 +259,7 @@ impl Supervised {
             if is_primary {
                 self.started_with.raised_limits.clear();
             }
-            let text = wanted.0.clone();
-            self.host
-                .with_data_dir(move |dir| {
-                    file_store::write_atomic(&dir.join(WORKING_CONFIG_FILE), text.as_bytes())
-                })
-                .await?;
+            self.save_config(WORKING_CONFIG_FILE, wanted).await?;
             return Ok(true);
         }
         let subject =

@@ -249,13 +249,18 @@ impl Supervised {
         position.ok_or_else(|| failed("the server reported no timeline"))
     }
 
+    /// The value that a server would have if it started with `config_file`.
+    pub(super) async fn read_setting(&self, config_file: &Path, name: &str) -> Attempt<String> {
+        let job = Job { separate_stderr: true, ..self.server_job(config_file).arg("-C").arg(name) };
+        Ok(run_tool(&job, TOOL_TIMEOUT).await?.trim().to_owned())
+    }
+
     /// The limits that the generated configuration sets lower than the primary did. A standby cannot start with those.
     pub(super) async fn find_low_limits(&self, control: &ControlData) -> Attempt<Vec<(&'static str, u64)>> {
         let mut low = Vec::new();
         for (name, needed) in &control.limits {
-            let job = self.server_job(&self.host.files_dir.join("postgresql.conf")).arg("-C").arg(name);
-            let output = run_tool(&Job { separate_stderr: true, ..job }, TOOL_TIMEOUT).await?;
-            if output.trim().parse().is_ok_and(|configured: u64| configured < *needed) {
+            let output = self.read_setting(&self.host.files_dir.join("postgresql.conf"), name).await?;
+            if output.parse().is_ok_and(|configured: u64| configured < *needed) {
                 low.push((*name, *needed));
             }
         }

@@ -1,6 +1,7 @@
 //! The replication slots: one for each replica on the primary, and one on every instance for the WAL that a rewind or
 //! the archive may still need. `max_slot_wal_keep_size` limits all of them.
 
+use super::connection::Connection;
 use super::instance::Supervised;
 use super::{Attempt, config};
 use resource_api::replication::ReplicationView;
@@ -20,6 +21,24 @@ impl Supervised {
              WHERE wanted NOT IN (SELECT slot_name FROM pg_replication_slots)"
         );
         self.query_rows(&sql).await.map(drop)
+    }
+
+    /// Keeps the last feedback of a replica that has left from blocking `VACUUM`.
+    pub(super) async fn release_absent_replicas(&mut self, view: &ReplicationView) -> Attempt<()> {
+        let sql = format!(
+            "SELECT slot_name, pg_current_wal_flush_lsn() FROM pg_replication_slots \
+             WHERE {IS_REPLICA_SLOT} AND NOT active AND coalesce(xmin, catalog_xmin) IS NOT NULL"
+        );
+        let members: Vec<String> = view.record.in_sync.iter().copied().map(config::slot_name).collect();
+        for slot in
+            self.query_rows(&sql).await?.iter().filter(|slot| members.iter().all(|it| it != slot.text_at(0)))
+        {
+            // The next upkeep repeats an attempt that fails.
+            if let Ok(session) = Connection::open(&self.socket_path(), &self.spec.user, true).await {
+                drop(session.clear_slot_xmin(slot.text_at(0), slot.text_at(1)).await);
+            }
+        }
+        Ok(())
     }
 
     /// Drops the slots of an earlier time as primary.

@@ -58,7 +58,10 @@ async fn check_stopped(server: &PostgresqlServer, last_error: &str) -> Attempt<(
 fn find_receiver_error(log: &str) -> String {
     let is_about_wal = |text: &&str| ["primary", "WAL", "timeline"].iter().any(|word| text.contains(word));
     let errors = log.lines().rev().filter_map(|line| Some(line.split_once("FATAL:")?.1.trim()));
-    errors.take(1).find(is_about_wal).map_or_else(String::new, |error| format!(" ({error})"))
+    errors.take(1).find(is_about_wal).map_or_else(String::new, |error| match error.contains("already been removed") {
+        true => format!(" ({error}); raise its `wal_keep_size`, stop this node's daemon, and move the data directory away"),
+        false => format!(" ({error})"),
+    })
 }
 
 /// Whether the output of `pg_waldump` has one record, which is a shutdown checkpoint.

@@ -65,7 +65,8 @@ impl Spec {
     pub(super) fn from_instance(instance: &Instance) -> Attempt<Self> {
         let absolute = |name: &str, text: &str| match PathBuf::from(text) {
             path if path.is_absolute() && path.file_name().is_some() && !text.contains(char::is_control) => {
-                Ok(path)
+                // The server removes a trailing slash, and would report the difference as a pending restart.
+                Ok(path.components().collect::<PathBuf>())
             }
             _ => Err(params::invalid_parameter(
                 name,

@@ -148,7 +148,7 @@ impl Supervised {
             options.stays_on_timeline |= error.contains("timeline");
             let is_same = options.raised_limits == self.started_with.raised_limits
                 && options.stays_on_timeline == self.started_with.stays_on_timeline;
-            if is_same && !self.reject_settings(&error, true).await? {
+            if is_same && !self.choose_other_settings(&error, true).await? {
                 if is_diverged && self.may_replace_data(view) {
                     return self.set_data_aside("it has diverged, and its server does not start").await;
                 }
@@ -270,8 +270,8 @@ impl Supervised {
             let standby = &mut self.standby;
             standby.position = status.number_at(5).map(|timeline| LogPosition { timeline, offset: replayed });
             standby.catch_up_offset = standby.catch_up_offset.or(status.number_at(6));
-            standby.is_verified |=
-                view.source().is_some() && standby.catch_up_offset.is_some_and(|offset| received >= offset);
+            standby.is_verified |= view.source().is_some()
+                && standby.catch_up_offset.is_some_and(|offset| received.max(replayed) >= offset);
             (standby.disconnected_since, standby.problem, standby.source_stopped_at) = (None, None, None);
         } else if self.standby.following.is_some() {
             self.standby.disconnected_since.get_or_insert_with(Instant::now);

@@ -10,6 +10,7 @@ use super::instance::Supervised;
 use super::{Attempt, failed};
 use process::Job;
 use resource_api::replication::Peer;
+use std::path::Path;
 
 /// The node attribute with the server's value of `ssl`.
 const ATTRIBUTE: &str = "tls";
@@ -52,6 +53,22 @@ impl Supervised {
     pub(super) async fn announce_tls(&mut self) -> Attempt<()> {
         let setting = self.query_row("SHOW ssl").await?;
         self.set_attribute(ATTRIBUTE, setting.text_at(0).to_owned());
+        Ok(())
+    }
+
+    /// Fails if the server could not read a TLS file that `config_file` names. A reload would only log that.
+    pub(super) async fn check_tls_files(&self, config_file: &Path) -> Attempt<()> {
+        if self.read_setting(config_file, "ssl").await? != "on" {
+            return Ok(());
+        }
+        for name in ["ssl_cert_file", "ssl_key_file", "ssl_ca_file"] {
+            let path = self.read_setting(config_file, name).await?;
+            let check = move |dir: &Path| {
+                let error = std::fs::File::open(dir.join(&path)).err();
+                Ok(error.map(|error| format!("cannot read {path}, the `{name}`: {error}")))
+            };
+            self.host.with_data_dir(check).await?.map_or(Ok(()), |problem| Err(failed(problem)))?;
+        }
         Ok(())
     }
 
