@@ -85,7 +85,8 @@ catalogue! {
     } => "The new primary of group {group} lacks these logical replication slots of its predecessor: {slots}."
     cause: "PostgreSQL is older than version 17, the slots were created without `failover`, or their copies on this \
             node were not complete yet.",
-    remedy: "Their subscribers receive nothing more. Create each subscription again, and copy its data.";
+    remedy: "Their subscribers receive nothing more. Create each subscription again, and copy its data. Before a \
+             planned change, `steadfast group show GROUP` names the slots at risk.";
 
     20965 ReplicaRecordDistrusted "REPLICA_RECORD_DISTRUSTED" Warning {
         /// the group
