@@ -49,6 +49,11 @@ impl UserConfig {
         self.0.lines().any(|line| setting_name(line) == name)
     }
 
+    /// The last value of a numeric setting.
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
+        self.0.lines().rfind(|line| setting_name(line) == name)?.split('\'').nth(1)?.parse().ok()
+    }
+
     pub(super) fn fingerprint(&self) -> String {
         blake3::hash(self.0.as_bytes()).to_hex()[..16].to_owned()
     }

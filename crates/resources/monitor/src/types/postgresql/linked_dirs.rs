@@ -82,14 +82,15 @@ pub(super) fn discard_restored(locations: &[PathBuf], major: u32) -> io::Result<
     restored.try_for_each(fs::remove_dir_all)
 }
 
-/// Removes what an interrupted clone has left. Returns the reason why these tablespaces cannot be cloned, if any.
+/// Removes what an interrupted clone has left, and creates missing directories. Returns the reason why these tablespaces
+/// cannot be cloned, if any.
 pub(super) fn prepare_clone(locations: &[PathBuf], major: u32) -> io::Result<Option<String>> {
     let describe = |location: &PathBuf| match find_version_dir(location, major) {
         Some(name) => Some(format!(
             "{} holds a tablespace of an earlier data directory; move it away",
             location.join(name).display()
         )),
-        None if !location.is_dir() => Some(format!(
+        None if fs::DirBuilder::new().recursive(true).mode(0o700).create(location).is_err() => Some(format!(
             "the tablespace directory {} is missing; mount it, or create it for the server's user",
             location.display()
         )),

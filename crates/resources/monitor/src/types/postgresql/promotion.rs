@@ -1,6 +1,7 @@
 //! Promotion and demotion, including the initialization of the first database (rules 1, 5 and 7).
 
 use super::children::Child;
+use super::control_data::STANDBY_LIMITS;
 use super::data_dir::{self, Contents, Marker};
 use super::host::{Host, find_error, run_tool};
 use super::instance::{Phase, Supervised};
@@ -176,7 +177,24 @@ impl Supervised {
             "--auth-host=scram-sha-256",
         ];
         run_tool(&self.program.attach_job(options.into_iter().fold(job, Job::arg))?, deadline).await?;
+        self.record_limits(deadline).await;
         self.host.with_data_dir(data_dir::install_staging).await
+    }
+
+    /// Writes the limits in `settings` to the control file of a new database. Its first start, as a standby, would otherwise
+    /// need the defaults, and the primary would restart for lower values. An invalid value is reported by that start.
+    async fn record_limits(&self, deadline: Duration) {
+        let option = |(name, _): &(&str, &str)| Some(format!("--{name}={}", self.spec.config.number(name)?));
+        let options: Vec<String> = STANDBY_LIMITS.iter().filter_map(option).collect();
+        if !options.is_empty() {
+            let job = self
+                .host
+                .tool_job("postgres")
+                .arg("--single")
+                .arg("-D")
+                .arg(data_dir::staging_dir(&self.host.data_dir));
+            drop(run_tool(&options.into_iter().fold(job, Job::arg).arg("postgres"), deadline).await);
+        }
     }
 
     /// Begins a new epoch in the record. Returns the token of the request, and the epoch.
