@@ -95,7 +95,7 @@ struct AddressResource {
     routes: Vec<Route>,
     mac: Option<VirtualMac>,
     is_routed: bool,
-    announcing: Mutex<Option<AnnounceTask>>,
+    announcing: Mutex<Option<(AnnounceTask, relay::EarlyPorts)>>,
 }
 
 /// A snapshot of the kernel's interfaces and addresses.
@@ -351,20 +351,20 @@ impl AddressResource {
         });
         let announcing =
             start_announcing(link, address, own, report).map_err(|error| failed(&what(), &error))?;
-        *self.announcing.lock() = announcing;
+        *self.announcing.lock() = announcing.map(|task| (task, relay::EarlyPorts::read()));
         Ok(())
     }
 
     fn offline(&self) -> Result<Outcome, Outcome> {
-        let was_announced = self.announcing.lock().take().is_some();
+        let early_ports = self.announcing.lock().take().map(|(_, ports)| ports);
         let mut snapshot = self.take_snapshot()?;
         // With a virtual MAC or a route, the requests do not reach this node.
-        if was_announced
+        if let Some(ports) = early_ports
             && self.mac.is_none()
             && !self.is_routed
             && let Some((_, link)) = self.find_assignments(&snapshot).next()
         {
-            relay::start_relay(link, self.network.address);
+            relay::start_relay(link, self.network.address, ports);
         }
         let assignments: Vec<InterfaceAddress> =
             self.find_assignments(&snapshot).map(|(assigned, _)| assigned.clone()).collect();

@@ -347,9 +347,9 @@ fn routed_address_has_the_metric_of_its_generation() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn connection_request_during_a_move_reaches_the_next_owner_if_its_port_outlived_the_address() {
+fn connection_request_during_a_move_reaches_the_next_owner_if_its_port_preceded_the_address() {
     use std::net::{SocketAddr, TcpListener, TcpStream};
-    let name = "connection_request_during_a_move_reaches_the_next_owner_if_its_port_outlived_the_address";
+    let name = "connection_request_during_a_move_reaches_the_next_owner_if_its_port_preceded_the_address";
     let Some(lab) = lab::or_skip(name, 3) else { return };
     let [n1, n2, client] = lab.hosts() else { unreachable!("the lab has three hosts") };
     let listen = |host: &Host, port: u16| host.within(|| TcpListener::bind(("::", port))).unwrap().unwrap();

@@ -3,8 +3,8 @@
 //! Until that node announces the address, clients send their SYN to the former owner, which drops it. They would repeat it
 //! only after a second. The former owner therefore holds these packets, and sends them on when it sees the announcement.
 //!
-//! That is done only for ports that were still listening when the address was removed. A service that stops before its
-//! address starts after it, and would refuse a request that a retransmission gets through.
+//! That is done only for ports that were already listening when the address was added. A service that starts after its
+//! address would refuse a request that a retransmission gets through.
 
 use super::frames::{self, Mac};
 use super::wire::FrameSender;
@@ -13,6 +13,7 @@ use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, BufRead as _, Read as _};
 use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
@@ -32,14 +33,33 @@ const ICMPV6: u8 = 58;
 const FLAG_MASK: u8 = 0x17;
 const SYN: u8 = 0x02;
 
+/// The ports that were listening when an address was added. They are read in the background.
+#[derive(Default)]
+pub(super) struct EarlyPorts(Arc<OnceLock<BTreeSet<u16>>>);
+
+impl EarlyPorts {
+    pub(super) fn read() -> Self {
+        let ports = Self::default();
+        if let Ok(permit) = RELAY_PERMITS.try_acquire() {
+            let shared = ports.0.clone();
+            // Without the thread, there is no relay.
+            drop(std::thread::Builder::new().name("relay".to_owned()).spawn(move || {
+                shared.get_or_init(listening_ports);
+                drop(permit);
+            }));
+        }
+        ports
+    }
+}
+
 /// Starts the relay. Call it before the address is removed. It is an optimization, so a failure is only logged.
-pub(super) fn start_relay(link: &Link, address: IpAddr) {
+pub(super) fn start_relay(link: &Link, address: IpAddr, ports: EarlyPorts) {
     let (Some(own), Ok(permit)) = (link.mac.map(Mac), RELAY_PERMITS.try_acquire()) else { return };
     let link = link.clone();
     let started = open_socket().and_then(|socket| {
         // Closing a packet socket blocks for milliseconds.
         std::thread::Builder::new().name("relay".to_owned()).spawn(move || {
-            if let Err(error) = relay_requests(&socket, &link, own, address) {
+            if let Err(error) = relay_requests(&socket, &link, own, address, &ports) {
                 tracing::debug!(%address, %error, "no connection requests were relayed");
             }
             drop(permit);
@@ -84,8 +104,14 @@ fn open_socket() -> io::Result<Socket> {
     Ok(socket)
 }
 
-fn relay_requests(mut socket: &Socket, link: &Link, own: Mac, address: IpAddr) -> io::Result<()> {
-    let (deadline, ports) = (Instant::now() + RELAY_TIMEOUT, listening_ports());
+fn relay_requests(
+    mut socket: &Socket,
+    link: &Link,
+    own: Mac,
+    address: IpAddr,
+    ports: &EarlyPorts,
+) -> io::Result<()> {
+    let deadline = Instant::now() + RELAY_TIMEOUT;
     let (mut requests, mut buffer) = (VecDeque::new(), [0; FRAME_BYTES_MAX as usize]);
     let owner = loop {
         let remaining = deadline.checked_duration_since(Instant::now()).ok_or(io::ErrorKind::TimedOut)?;
@@ -94,18 +120,17 @@ fn relay_requests(mut socket: &Socket, link: &Link, own: Mac, address: IpAddr) -
         if let Some(owner) = find_announcer(&buffer[..length], address) {
             break owner;
         }
-        if let Some((_, frame)) =
-            parse_request(&buffer[..length], own, address).filter(|(port, _)| ports.contains(port))
-        {
-            requests.push_front(frame);
+        if let Some(request) = parse_request(&buffer[..length], own, address) {
+            requests.push_front(request);
             requests.truncate(REQUESTS_MAX);
         }
     };
+    requests.retain(|(port, _)| ports.0.get().is_some_and(|ports| ports.contains(port)));
     if owner == own || requests.is_empty() {
         return Ok(());
     }
     let sender = FrameSender::open(link)?;
-    requests.iter().rev().try_for_each(|frame| sender.send(&[&owner.0, &own.0, &frame[12..]].concat()))
+    requests.iter().rev().try_for_each(|(_, frame)| sender.send(&[&owner.0, &own.0, &frame[12..]].concat()))
 }
 
 /// The kernel lists the listening sockets first.
