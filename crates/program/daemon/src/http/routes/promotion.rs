@@ -1,4 +1,4 @@
-//! The route by which an administrator promotes an instance that may lack acknowledged writes.
+//! The route by which an administrator promotes a stale instance, or the copy of an outside primary.
 
 use super::groups::existing_group;
 use crate::http::ApiState;

@@ -1,4 +1,5 @@
-//! The checkpoints that the cluster requests of a primary, and the WAL that it keeps from the last one.
+//! The checkpoints that the cluster requests of a primary, the WAL that it keeps from the last one, and the delay of a
+//! move for a checkpoint or for the copies of logical slots.
 
 use super::Attempt;
 use super::connection::Connection;
