@@ -6,6 +6,7 @@ mod error_types;
 mod golden_files;
 mod licences;
 mod links;
+mod packaged_manual;
 mod packaging;
 mod specification;
 mod subsystems;

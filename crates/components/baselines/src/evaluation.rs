@@ -11,7 +11,7 @@ mod files;
 mod repairs;
 
 pub use class::FindingClass;
-pub use repairs::{FileRepair, plan_repairs, unreferenced_files};
+pub use repairs::{FileRepair, plan_access_changes, plan_repairs, unreferenced_files};
 
 use crate::inventory::{Inventory, PathContent};
 use crate::root;

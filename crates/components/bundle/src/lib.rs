@@ -11,20 +11,27 @@
 //! therefore cannot choose a path, link, device or size: nothing is unpacked, and blobs are stored only by their hash.
 //!
 //! * [`source_dir`]: builds a bundle from a directory.
-//! * [`check`]: validates a manifest.
+//! * [`manifest`] and [`check`]: the signed document, and its validation.
 //! * [`read`] and [`mod@write`]: the file format.
 //! * [`contents`]: lists the files that a bundle and its packages install; `baselines::bundle` evaluates them.
+//! * [`access`]: determines the owner, group and mode of the files.
 //!
 //! This crate does not install files or run a package manager. Each node does that during its turn in a rollout.
 
+pub mod access;
 pub mod check;
 pub mod contents;
+pub mod manifest;
 pub mod read;
 pub mod source_dir;
 pub mod write;
 
+#[cfg(test)]
+#[path = "../../../core/model/tests/formats/mod.rs"]
+mod golden;
 mod hashed;
 mod header;
+mod private_key;
 #[cfg(test)]
 mod tests;
 

@@ -7,6 +7,7 @@
 use crate::check::{ManifestError, check};
 use crate::hashed::hash_stream;
 use crate::header::{BLOCK, MANIFEST, blob_name, describe_header, header, padding};
+use crate::manifest::Manifest;
 use baselines::signature::{self, BundleVerifyError};
 use file_store::StoreError;
 use model::stored::{Bundle, SignedBundle, SignerRecord, Versioned};
@@ -114,10 +115,10 @@ impl<R: Read> BundleReader<R> {
     }
 
     /// Validates and returns the manifest without verifying its signatures. For display only.
-    pub fn unverified_manifest(&self) -> Result<Bundle, BundleError> {
-        let bundle = self.signed.bundle().map_err(BundleVerifyError::Unreadable)?;
-        check(&bundle)?;
-        Ok(bundle)
+    pub fn unverified_manifest(&self) -> Result<Manifest, BundleError> {
+        let manifest = Manifest::parse(&self.signed).map_err(BundleVerifyError::Unreadable)?;
+        check(&manifest.bundle)?;
+        Ok(manifest)
     }
 
     /// Passes each blob to `put`, which must read it to the end and fail unless it matches the given hash.

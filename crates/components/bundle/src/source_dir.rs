@@ -6,11 +6,13 @@
 //!   packages/         *.deb, *.rpm
 //! ```
 //!
-//! Only a file's content and whether it is executable are used; root owns every file unless `bundle.toml` specifies
-//! otherwise. The result therefore does not depend on the user who created the directory, or on the umask.
+//! Only a file's content and whether it is executable are used. The result therefore does not depend on the user who
+//! created the directory, or on the umask. The default access applies only to new files ([`crate::access`]).
 
 use crate::check::{ManifestError, check};
 use crate::hashed::hash_stream;
+use crate::manifest::{FILE_MODE, Manifest, NamedAccess, PROGRAM_MODE};
+use crate::private_key::{PRIVATE_MODE_MASK, contains_private_key};
 use model::stored::{
     Bundle, BundledArchive, BundledFile, BundledPackage, Content, Floor, OrderRule, PackageScheme,
     PackageVersion,
@@ -19,7 +21,7 @@ use model::{AbsolutePath, BaselineGeneration, ClusterId, ContentHash, Timestamp}
 use packages::archive::Archive;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -107,17 +109,15 @@ impl FloorToml {
 struct AccessToml {
     /// Octal mode, as for chmod(1).
     mode: Option<String>,
-    #[serde(default)]
-    uid: u32,
-    #[serde(default)]
-    gid: u32,
+    uid: Option<u32>,
+    gid: Option<u32>,
 }
 
 /// The manifest built from a source directory, and the locations of its blobs.
 #[derive(Debug)]
 pub struct BundleSource {
     /// The manifest.
-    pub bundle: Bundle,
+    pub manifest: Manifest,
     /// The source file of each blob.
     pub sources: BTreeMap<ContentHash, PathBuf>,
 }
@@ -127,7 +127,7 @@ pub fn read(dir: &Path, cluster: Option<ClusterId>, made: Timestamp) -> Result<B
     let path = dir.join("bundle.toml");
     let text = read_text(&path)?;
     let invalid = |line, why: String| SourceDirError::Invalid { path: path.clone(), line, why };
-    let mut config: BundleToml = toml::from_str(&text).map_err(|error| {
+    let config: BundleToml = toml::from_str(&text).map_err(|error| {
         let line = error.span().map(|span| line_at(&text, span.start));
         invalid(line, error.message().replace('\n', "; "))
     })?;
@@ -137,10 +137,11 @@ pub fn read(dir: &Path, cluster: Option<ClusterId>, made: Timestamp) -> Result<B
     if root.symlink_metadata().is_ok() {
         collect_files(&root, "", 0, &mut files, &mut sources)?;
     }
-    for (path, access) in std::mem::take(&mut config.access) {
-        let line = find_line(&text, &path.to_string());
-        set_access(&mut files, &path, access).map_err(|why| invalid(line, why))?;
-    }
+    let named = config.access.into_iter().map(|(path, access)| match set_access(&mut files, &path, access) {
+        Ok(named) => Ok((path, named)),
+        Err(why) => Err(invalid(find_line(&text, &path.to_string()), why)),
+    });
+    let named_access = Some(named.collect::<Result<_, _>>()?);
     let packages = read_packages(&dir.join("packages"), &config.packages, &mut sources, |name| {
         let why = format!("packages lists packages/{name}, which does not exist");
         invalid(find_line(&text, name), why)
@@ -163,33 +164,35 @@ pub fn read(dir: &Path, cluster: Option<ClusterId>, made: Timestamp) -> Result<B
         order: config.order.into_iter().map(|(first, then)| OrderRule { first, then }).collect(),
         lowers: config.lowers,
     };
-    check(&bundle).map_err(|error| {
-        let ManifestError { what, why } = &error;
-        // Look for the offending value in `bundle.toml`, then for its key. A file under `files/` may have no line.
-        let quoted = why.split('`').nth(1).and_then(|word| find_line(&text, word));
-        let key = what.split(' ').next_back().and_then(|key| find_line(&text, key));
-        invalid(quoted.or(key), error.to_string())
-    })?;
-    Ok(BundleSource { bundle, sources })
+    check(&bundle).map_err(|error| invalid(line_of_error(&text, &error), error.to_string()))?;
+    Ok(BundleSource { manifest: Manifest { bundle, named_access }, sources })
 }
 
-/// Applies the owner and mode from the `access` table to a file.
+/// Looks for the offending value in `bundle.toml`, then for its key. A file under `files/` may have no line.
+fn line_of_error(text: &str, ManifestError { what, why }: &ManifestError) -> Option<usize> {
+    let quoted = why.split('`').nth(1).and_then(|word| find_line(text, word));
+    quoted.or_else(|| find_line(text, what.split(' ').next_back()?))
+}
+
+/// Applies the owner and mode from the `access` table to a file. Returns the keys that the table sets.
 fn set_access(
     files: &mut BTreeMap<AbsolutePath, BundledFile>,
     path: &AbsolutePath,
     access: AccessToml,
-) -> Result<(), String> {
+) -> Result<NamedAccess, String> {
     let file = files.get_mut(path).ok_or_else(|| {
         format!("`{path}` in access is not a file of this bundle; expected a path that exists under files/")
     })?;
-    (file.uid, file.gid) = (access.uid, access.gid);
+    let named =
+        NamedAccess { mode: access.mode.is_some(), uid: access.uid.is_some(), gid: access.gid.is_some() };
+    (file.uid, file.gid) = (access.uid.unwrap_or(0), access.gid.unwrap_or(0));
     if let Some(mode) = access.mode {
         let read = u32::from_str_radix(&mode, 8).ok().filter(|mode| *mode <= 0o7777);
         file.mode = read.ok_or_else(|| {
             format!("`{mode}` in access is not a valid mode; expected an octal number such as 0755")
         })?;
     }
-    Ok(())
+    Ok(named)
 }
 
 /// Infers a package's version scheme: that of the bundled package, else RPM if all bundled packages are, else dpkg.
@@ -278,7 +281,7 @@ fn collect_files(
         } else if metadata.is_file() {
             let (hash, size) = hash_file(&path)?;
             sources.insert(hash, path.clone());
-            let mode = if metadata.permissions().mode() & 0o111 == 0 { 0o644 } else { 0o755 };
+            let mode = default_mode(&path, &metadata)?;
             BundledFile { content: Content::Blake3(hash), size, mode, uid: 0, gid: 0 }
         } else {
             return Err(invalid(&path, "a bundle can contain only regular files and symbolic links"));
@@ -286,6 +289,13 @@ fn collect_files(
         files.insert(to, file);
     }
     Ok(())
+}
+
+/// Returns the mode of a new file for which `bundle.toml` sets none.
+fn default_mode(path: &Path, metadata: &Metadata) -> Result<u32, SourceDirError> {
+    let mode = if metadata.permissions().mode() & 0o111 == 0 { FILE_MODE } else { PROGRAM_MODE };
+    let is_private = File::open(path).and_then(contains_private_key).map_err(unreadable(path))?;
+    Ok(if is_private { mode & PRIVATE_MODE_MASK } else { mode })
 }
 
 fn hash_file(path: &Path) -> Result<(ContentHash, u64), SourceDirError> {

@@ -71,11 +71,11 @@ fn sign_manifest(bundle: &Bundle) -> SignedBundle {
 fn build_bundle(dir: &Path) -> (Bundle, Vec<u8>) {
     let filled = source_dir::read(dir, Some(ClusterId([5; 16])), at(1_000)).unwrap();
     let mut out = Vec::new();
-    write(&sign_manifest(&filled.bundle), &mut out, &mut |hash| {
+    write(&sign_manifest(&filled.manifest.bundle), &mut out, &mut |hash| {
         Ok(Box::new(File::open(&filled.sources[hash])?))
     })
     .unwrap();
-    (filled.bundle, out)
+    (filled.manifest.bundle, out)
 }
 
 /// Verifies and reads a bundle to its end. Returns the number of blobs.
@@ -113,7 +113,7 @@ fn with_header(change: impl FnOnce(&mut tar::Header)) -> Vec<u8> {
     let hash = ContentHash(*blake3::hash(b"four").as_bytes());
     let file = BundledFile { content: Content::Blake3(hash), size: 4, mode: 0o644, uid: 0, gid: 0 };
     let dir = create_source_dir(BUNDLE_TOML);
-    let mut bundle = source_dir::read(dir.path(), None, at(1_000)).unwrap().bundle;
+    let mut bundle = source_dir::read(dir.path(), None, at(1_000)).unwrap().manifest.bundle;
     bundle.packages.clear();
     bundle.files = BTreeMap::from([("/usr/lib/a".parse().unwrap(), file)]);
     let manifest = Versioned::encode(sign_manifest(&bundle));

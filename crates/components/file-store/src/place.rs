@@ -7,7 +7,7 @@
 use crate::atomic_write::sync_dir;
 use crate::path_state::{Access, EntryContent, PathState, read_attributes, read_path_state};
 use crate::store::{Store, StoreError};
-use rustix::fs::{AtFlags, CWD, Gid, Uid, XattrFlags, chownat, setxattr};
+use rustix::fs::{AtFlags, CWD, Gid, Uid, XattrFlags, chownat, removexattr, setxattr};
 use rustix::io::Errno;
 use std::fs::{DirBuilder, File, OpenOptions, Permissions};
 use std::io;
@@ -16,6 +16,9 @@ use std::path::{Path, PathBuf};
 
 /// Name prefix of temporary files.
 const TEMP_PREFIX: &str = ".steadfast-new.";
+
+/// The extended attribute that contains the ACL of a file (acl(5)).
+const ACCESS_ACL: &str = "system.posix_acl_access";
 
 /// An error in replacing the content of a path.
 #[derive(Debug, thiserror::Error)]
@@ -180,12 +183,19 @@ fn explain_io_error(path: &Path, doing: &'static str, source: io::Error) -> Plac
     PlaceError::Obstructed { path: path.to_owned(), what, next }
 }
 
-/// Sets the owner, mode and attributes. The owner comes first, because chown clears set-user-ID and capabilities.
+/// Sets the owner, attributes and mode. The owner comes first, because chown clears set-user-ID and capabilities. The
+/// mode comes last, because an ACL changes it.
 fn set_access(file: &File, temp: &Path, path: &Path, access: &Access) -> io::Result<()> {
-    set_owner(temp, access)?;
-    file.set_permissions(Permissions::from_mode(access.mode))?;
     // If no attributes were recorded, preserve those of the existing file.
     let xattrs = if access.attributes.is_empty() { read_attributes(path) } else { access.attributes.clone() };
+    set_owner(temp, access)?;
+    if temp != path && path.is_file() && !xattrs.contains_key(ACCESS_ACL) {
+        // The replacement must not inherit the default ACL of the directory.
+        match removexattr(temp, ACCESS_ACL) {
+            Err(Errno::OPNOTSUPP | Errno::NODATA) | Ok(()) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
     for (name, value) in xattrs {
         match setxattr(temp, name.as_str(), &value, XattrFlags::empty()) {
             // Not every file system supports extended attributes.
@@ -193,7 +203,7 @@ fn set_access(file: &File, temp: &Path, path: &Path, access: &Access) -> io::Res
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(())
+    file.set_permissions(Permissions::from_mode(access.mode))
 }
 
 fn set_owner(path: &Path, access: &Access) -> io::Result<()> {

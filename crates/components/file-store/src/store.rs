@@ -8,7 +8,7 @@ use crate::atomic_write::sync_dir;
 use model::ContentHash;
 use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek as _, Write};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -140,6 +140,15 @@ impl Store {
         Ok(length)
     }
 
+    /// Reads at most `length` bytes of a blob without verifying it. The result is empty at the end of the blob.
+    pub fn read_chunk(&self, hash: &ContentHash, offset: u64, length: usize) -> Result<Vec<u8>, StoreError> {
+        let (mut file, mut chunk) = (self.open_file(hash)?, Vec::new());
+        let read = file
+            .seek(io::SeekFrom::Start(offset))
+            .and_then(|_| file.take(length as u64).read_to_end(&mut chunk));
+        read.map(|_| chunk).map_err(|error| io_error(&self.path(hash), error))
+    }
+
     /// Opens a blob without verifying it, for sending to a receiver that verifies the hash.
     pub fn open_file(&self, expected_hash: &ContentHash) -> Result<File, StoreError> {
         let path = self.path(expected_hash);
@@ -164,7 +173,8 @@ impl Store {
         Ok(freed)
     }
 
-    fn path(&self, hash: &ContentHash) -> PathBuf {
+    /// The file that has the blob, if it exists.
+    pub fn path(&self, hash: &ContentHash) -> PathBuf {
         let text = hash.to_string();
         let (dir, name) = text.split_at(2);
         self.dir.join(dir).join(name)

@@ -7,12 +7,18 @@
 //! steadfast-backup version=1 bytes=LENGTH sha256=HEX
 //! {"cluster":…}
 //! ```
+//!
+//! If groups have published files, the JSON object also has `archives`: their current versions, in base64.
 
-use model::stored::{Backup, PROTOCOL};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use model::stored::{Backup, FileRecord, PROTOCOL};
 
-/// The size limit of a backup file. A restore writes the backup as one log entry, which must fit into a Raft message
+/// The size limit of the database in a backup. A restore writes it as one log entry, which must fit into a Raft message
 /// even when it is encrypted for a witness.
-pub const BYTES_MAX: usize = 32 << 20;
+const DATABASE_BYTES_MAX: usize = 32 << 20;
+
+/// The size limit of a backup file.
+pub const BYTES_MAX: usize = DATABASE_BYTES_MAX + FileRecord::CLUSTER_BYTES_MAX as usize * 3 / 2;
 
 /// The first word of the file.
 const MAGIC: &str = "steadfast-backup";
@@ -37,6 +43,9 @@ pub enum BackupFileError {
     /// The file exceeds [`BYTES_MAX`].
     #[error("the file is larger than {} MiB, the size limit of a backup", BYTES_MAX >> 20)]
     TooLarge,
+    /// The database exceeds its own limit.
+    #[error("the cluster database is larger than {} MiB, its size limit in a backup", DATABASE_BYTES_MAX >> 20)]
+    DatabaseTooLarge,
     /// The file has no backup header.
     #[error("the file is not a Steadfast backup: it does not begin with `{MAGIC}`")]
     Foreign,
@@ -83,11 +92,24 @@ fn sha256_hex(data: &[u8]) -> String {
     digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Encodes a backup as a file.
+/// Encodes a backup as a file, with the archives of the published files.
 ///
-/// Fails if the file would exceed [`BYTES_MAX`], so that every backup that is written can be restored.
-pub fn encode(backup: &Backup) -> Result<Vec<u8>, BackupFileError> {
-    let file = with_header(&serde_json::to_vec(backup).map_err(damaged)?);
+/// Fails if a size limit would be exceeded, so that every backup that is written can be restored.
+pub fn encode(backup: &Backup, archives: &[Vec<u8>]) -> Result<Vec<u8>, BackupFileError> {
+    let mut data = serde_json::to_vec(backup).map_err(damaged)?;
+    if data.len() > DATABASE_BYTES_MAX {
+        return Err(BackupFileError::DatabaseTooLarge);
+    }
+    if !archives.is_empty() {
+        // Replaces the closing brace. `serde(flatten)` could not read the numeric keys of the state back.
+        data.pop();
+        for (index, archive) in archives.iter().enumerate() {
+            data.extend_from_slice(if index == 0 { b",\"archives\":[\"" } else { b"\",\"" });
+            data.extend_from_slice(BASE64_STANDARD.encode(archive).as_bytes());
+        }
+        data.extend_from_slice(b"\"]}");
+    }
+    let file = with_header(&data);
     if file.len() > BYTES_MAX { Err(BackupFileError::TooLarge) } else { Ok(file) }
 }
 
@@ -110,6 +132,16 @@ fn skip_preamble(file: &[u8]) -> &[u8] {
 ///
 /// Fails if the file is not a backup, is truncated or damaged, or requires newer software.
 pub fn decode(file: &[u8]) -> Result<Backup, BackupFileError> {
+    decode_with_archives(file).map(|(backup, _)| backup)
+}
+
+/// As [`decode`], and also returns the archives of the published files.
+pub fn decode_with_archives(file: &[u8]) -> Result<(Backup, Vec<Vec<u8>>), BackupFileError> {
+    #[derive(serde::Deserialize)]
+    struct Attachments<'a> {
+        #[serde(default, borrow)]
+        archives: Vec<&'a str>,
+    }
     /// The part that is read first, so that a newer state is reported as such even if it cannot be parsed.
     #[derive(serde::Deserialize)]
     struct Head {
@@ -120,6 +152,11 @@ pub fn decode(file: &[u8]) -> Result<Backup, BackupFileError> {
     if protocol > PROTOCOL.max {
         return Err(BackupFileError::NewerProtocol(protocol));
     }
+    let Attachments { archives } = serde_json::from_slice(data).map_err(damaged)?;
+    let attached: usize = archives.iter().map(|text| text.len() + "\"\",".len()).sum();
+    if data.len().saturating_sub(attached + ",\"archives\":[".len()) > DATABASE_BYTES_MAX {
+        return Err(BackupFileError::DatabaseTooLarge);
+    }
     let backup: Backup = serde_json::from_slice(data).map_err(damaged)?;
     let state = &backup.state;
     let has_valid_ids = state.nodes.keys().chain(state.evicted.keys()).all(|id| *id <= state.last_node);
@@ -127,7 +164,8 @@ pub fn decode(file: &[u8]) -> Result<Backup, BackupFileError> {
     if state.nodes.is_empty() || !has_valid_ids || highest_counter > COUNTER_MAX {
         return Err(damaged("it lists no nodes, or its node IDs or counters are out of range"));
     }
-    Ok(backup)
+    let archives = archives.into_iter().map(|text| BASE64_STANDARD.decode(text).map_err(damaged));
+    Ok((backup, archives.collect::<Result<_, _>>()?))
 }
 
 /// Returns the JSON of a file whose length and checksum match its header.
@@ -190,7 +228,9 @@ mod tests {
         let backup = decode(GOLDEN.as_bytes()).unwrap();
         assert_eq!((backup.name.as_str(), backup.state.nodes.len()), ("shop", 1));
         assert_eq!(with_header(GOLDEN.lines().nth(1).unwrap().as_bytes()), GOLDEN.as_bytes());
-        assert_eq!(decode(&encode(&backup).unwrap()), Ok(backup));
+        assert_eq!(decode(&encode(&backup, &[]).unwrap()).as_ref(), Ok(&backup));
+        let archives = vec![b"one".to_vec(), vec![0xff; 7]];
+        assert_eq!(decode_with_archives(&encode(&backup, &archives).unwrap()), Ok((backup, archives)));
     }
 
     #[test]
@@ -225,7 +265,7 @@ mod tests {
             (b"[cluster]\nname = \"shop\"\n".into(), "not a Steadfast backup"),
             (b"\x1f\x8b\x08".into(), "compressed"),
             (b"\xff\xfes\0t\0".into(), "UTF-16"),
-            (vec![b's'; BYTES_MAX + 1], "larger than 32 MiB"),
+            (vec![b's'; BYTES_MAX + 1], "larger than 128 MiB"),
             (b"steadfast-backup version=2 cipher=x\n\xff".into(), "format version 2"),
             (with_header(br#"{"protocol":99,"state":[]}"#), "protocol 99"),
             (GOLDEN.repeat(2).into(), "bytes of data instead of"),
@@ -243,7 +283,7 @@ mod tests {
     #[test]
     fn backup_that_could_not_be_restored_is_not_written() {
         let mut backup = decode(GOLDEN.as_bytes()).unwrap();
-        backup.state.declaration = "#".repeat(BYTES_MAX).into();
-        assert_eq!(encode(&backup), Err(BackupFileError::TooLarge));
+        backup.state.declaration = "#".repeat(DATABASE_BYTES_MAX).into();
+        assert_eq!(encode(&backup, &[]), Err(BackupFileError::DatabaseTooLarge));
     }
 }

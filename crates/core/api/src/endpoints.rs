@@ -112,6 +112,28 @@ config_versions {
         Administrator, client(config_rollback, CLUSTER_TIMEOUT);
 }
 
+files {
+    /// Lists the groups that have files, with the version and the unpublished changes on each node.
+    FILES: Get "/v1/files" -> Vec<FileStatus>,
+        Viewer, client(files, READ_TIMEOUT);
+    /// Lists the retained versions of a group's files, oldest first.
+    FILE_VERSIONS: Get "/v1/files/{group}/versions" path(group: &GroupName) -> Vec<FileVersionInfo>,
+        Viewer, client(file_versions, READ_TIMEOUT);
+    /// Compares two versions of a group's files, or the files on the nodes with the current version.
+    FILE_DIFF: Get "/v1/files/{group}/diff" path(group: &GroupName) query(FileDiffQuery) -> FileDiff,
+        Administrator, client(file_diff, DESCRIBE_TIMEOUT);
+    /// Uploads a source tree, as `steadfast files publish --from` encodes it. The upload itself installs nothing.
+    UPLOAD_FILES: Post "/v1/files/{group}/upload" path(group: &GroupName) body(file: Upload) -> UploadedFiles,
+        Administrator, client(upload_files, RECOVERY_TIMEOUT);
+    /// Drills a group's new files, reloads its services with them, and installs them on every node. Responds when the
+    /// operation is complete, and continues if the client disconnects.
+    PUBLISH_FILES: Post "/v1/files/{group}/publish" path(group: &GroupName) body(request: PublishRequest) -> Publication,
+        Administrator, client(publish_files, DRILL_TIMEOUT);
+    /// Replaces unpublished changes with the current version, and keeps copies of them.
+    RESET_FILES: Post "/v1/files/{group}/reset" path(group: &GroupName) body(request: ResetFilesRequest) -> Publication,
+        Administrator, client(reset_files, DRILL_TIMEOUT);
+}
+
 config_wait {
     /// Waits until the groups that a change affects are running, one of them fails, or the timeout expires.
     CONFIG_WAIT: Post "/v1/config/wait" body(request: WaitRequest) -> ChangeResult,

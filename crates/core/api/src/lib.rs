@@ -19,6 +19,7 @@ pub mod backup_file;
 pub mod client;
 pub mod endpoint;
 pub mod endpoints;
+pub mod forecast;
 #[cfg(test)]
 #[path = "../../model/tests/formats/mod.rs"]
 mod golden;

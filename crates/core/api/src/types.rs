@@ -7,6 +7,7 @@ mod components;
 mod config_versions;
 mod drills;
 mod events;
+mod files;
 mod history;
 mod logs;
 mod migration;
@@ -43,6 +44,10 @@ pub use config_versions::{
 };
 pub use drills::{DrillOutcome, DrillRequest, DrillVerdict, Evidence, EvidenceBasis};
 pub use events::{EventQuery, Events, UnresponsiveNode, is_about_node};
+pub use files::{
+    CertificateExpiry, FileDiff, FileDiffQuery, FileStatus, FileVersionInfo, NodeFileStatus, Publication,
+    PublishRequest, ResetFilesRequest, UploadedFiles,
+};
 pub use history::{
     GroupCounters, GroupHistory, History, HistoryPeriod, HistoryQuery, Incident, IncidentCause,
     IncidentPhase, PeriodKind, PhaseKind,

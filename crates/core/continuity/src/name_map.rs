@@ -163,6 +163,7 @@ impl NameMap {
         }
         self.rename_groups(&mut state.groups);
         self.rename_groups(&mut state.replicas);
+        self.rename_groups(&mut state.files);
         self.rename_reservations(&mut state.reservations);
         for member in state.nodes.values_mut() {
             let verdicts = std::mem::take(&mut member.readiness.resources).into_iter();

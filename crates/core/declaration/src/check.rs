@@ -9,6 +9,7 @@ mod claims;
 mod clones;
 mod dependencies;
 mod drbd;
+mod files;
 pub(crate) mod former_names;
 mod instance_names;
 mod links;
@@ -76,6 +77,7 @@ fn check_groups(
     clones::check(groups, &links, findings);
     load_balancer_probes::check(groups, findings);
     drbd::check(groups, findings);
+    files::check(groups, findings);
     migration::check(groups, findings);
     volume_groups::check(groups, findings);
     rules::check(groups, nodes, checks, findings);

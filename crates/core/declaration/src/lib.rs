@@ -45,6 +45,7 @@ mod spans;
 mod starting;
 mod syntax;
 mod types;
+mod unchecked;
 mod value;
 
 pub use against::{check_against, check_protocol, check_secrets};
@@ -63,3 +64,4 @@ pub use parse::{
 pub use renames::check_renames;
 pub use starting::default_configuration;
 pub use types::{Kind, Parameter, ResourceType, resource_type, types};
+pub use unchecked::check_unchecked_services;

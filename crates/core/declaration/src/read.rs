@@ -8,6 +8,7 @@ mod cluster;
 mod container;
 mod defaults;
 mod drill;
+mod files;
 mod group;
 mod group_hooks;
 mod hooks;

@@ -132,3 +132,29 @@ fn container_requires_protocol_3() {
     assert_eq!(found.severity, Severity::Error);
     assert!(found.message.starts_with("group `web` uses the type `container`"), "{}", found.message);
 }
+
+#[test]
+fn container_options_require_protocol_4() {
+    let example = include_str!("../../../../examples/container/cluster.toml");
+    let options = "host_name = 'a'\nshm_size = '1g'\ncap_add = []\ncap_drop = []\nulimits = []\nmemory_limit = '1g'\n\
+                   cpus = '1'\npids_limit = 64";
+    for option in options.lines() {
+        let parsed = parse(&format!("{example}{option}\n")).expect("a valid file");
+        assert_eq!(declaration::check_protocol(&parsed, 4), []);
+        let [found] = &declaration::check_protocol(&parsed, 3)[..] else {
+            panic!("{option}: expected one error")
+        };
+        assert!(found.message.contains("requires protocol 4"), "{}", found.message);
+    }
+}
+
+#[test]
+fn examples_of_services_have_no_warnings() {
+    for example in [
+        include_str!("../../../../examples/container-database/cluster.toml"),
+        include_str!("../../../../examples/kubernetes-api/cluster.toml"),
+        include_str!("../../../../examples/scheduled-job/cluster.toml"),
+    ] {
+        assert_eq!(parse(example).expect("a valid example").warnings, []);
+    }
+}

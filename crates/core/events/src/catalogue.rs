@@ -65,6 +65,7 @@ pub mod components;
 pub mod configuration;
 pub mod daemon;
 pub mod database;
+pub mod files;
 pub mod forming;
 pub mod groups;
 pub mod membership;
@@ -88,6 +89,7 @@ pub(crate) const TOPICS: &[&[&Entry]] = &[
     resources::ENTRIES,
     components::ENTRIES,
     os_updates::ENTRIES,
+    files::ENTRIES,
     groups::ENTRIES,
     migration::ENTRIES,
     security::ENTRIES,

@@ -25,6 +25,7 @@ pub mod config_change;
 pub mod drill;
 pub mod executor;
 pub mod fencing;
+pub mod files;
 pub mod forecast;
 pub mod former_members;
 #[cfg(test)]

@@ -84,7 +84,10 @@ pub fn local_data_remedy(spec: &GroupSpec) -> String {
 /// drill has failed, or their data is corrupt on that node. Corrupt data blocks the resource until an administrator clears the failure.
 pub fn not_ready(state: &ClusterState, reports: &Reports, node: NodeId) -> Vec<NotReady> {
     let problems = obstructed_resources(state, reports, node).chain(corrupt_resources(state, node));
-    problems.chain(crate::drill::doubts(state, reports, node)).collect()
+    problems
+        .chain(crate::files::outdated_groups(state, node))
+        .chain(crate::drill::doubts(state, reports, node))
+        .collect()
 }
 
 fn corrupt_resources(state: &ClusterState, node: NodeId) -> impl Iterator<Item = NotReady> + '_ {

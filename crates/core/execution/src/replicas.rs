@@ -105,6 +105,7 @@ impl<'a> ReplicatedGroup<'a> {
             }
             reports.extend(own.report.map(|report| (instance.node.clone(), report)));
         }
+        self.describe_primary(view, &reports);
         view.replication.problems = describe_problems(&reports, has_primary);
         view.replication.replay_secs = reports
             .iter()
@@ -113,6 +114,25 @@ impl<'a> ReplicatedGroup<'a> {
         if self.spec.promotes_stale() && self.record.identity.is_some() {
             let ranked = rank_stale_replicas(&self.record, &self.candidates).into_iter();
             view.replication.last_resort = ranked.filter_map(|node| node_name(self.state, node)).collect();
+        }
+    }
+
+    /// Records whether the primary should give up its role, or cannot.
+    fn describe_primary(&self, view: &mut GroupView, reports: &[(NodeName, &ReplicationReport)]) {
+        let Some(id) = self.record.primary else { return };
+        let name = node_name(self.state, id);
+        let Some((node, report)) = reports.iter().find(|(node, _)| Some(node) == name.as_ref()) else {
+            return;
+        };
+        // The designation outlasts the demotion, and must not lead to another promotion.
+        let has_role = |it: &&mut planner::InstanceView| it.node == *node && (it.primary || it.chosen);
+        let Some(instance) = view.instances.iter_mut().find(has_role) else { return };
+        view.replication.diskless_primary = (!self.record.in_sync.contains(&id)).then(|| node.clone());
+        if let Some(obstacle) = &report.demotion_obstacle {
+            view.replication.demotion_obstacles.insert(node.clone(), obstacle.clone());
+            // A restart begins with a demotion, so it waits too.
+            let changed = instance.resources.values_mut().filter(|state| **state == State::Changed);
+            changed.for_each(|state| *state = State::Online);
         }
     }
 

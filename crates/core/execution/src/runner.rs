@@ -22,6 +22,7 @@
 //!
 //! * `local`: one group on this node. `opening`: opening and closing it under the lease. `gates`: its gates.
 //! * `calls`: calls to monitors and their results. `obstacles`: external causes that keep a resource from running here.
+//! * `failed_checks`: services that fail because their health check has failed.
 //! * `reconfiguration`: changes of the configuration. `newcomers`: resources that are new in a running group.
 //! * `names`: the runner knows only runtime names, and translates the effects that go to the database or the event log.
 //! * `notes`: start notes, which record the parameters with which resources were started.
@@ -38,6 +39,7 @@ mod activity;
 mod backlog;
 mod calls;
 mod enforcement;
+mod failed_checks;
 mod gates;
 mod indexes;
 mod invariants;
@@ -67,6 +69,7 @@ mod watchdog;
 pub use activity::inactive_state;
 pub use backlog::Backlog;
 pub use enforcement::{Enforcement, Enforcer, MonitorState};
+pub use gates::Target;
 pub use migration::MIGRATION_TARGET_ARGUMENT;
 pub use service::{Interruption, ServiceStatus};
 pub use virtual_ips::VirtualIpState;
@@ -92,19 +95,6 @@ pub struct Clock {
     pub boot: Moment,
     /// The wall-clock time, for timestamps.
     pub wall: Timestamp,
-}
-
-/// The target of a gate.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Target {
-    /// A virtual IP address.
-    Address(IpAddr),
-    /// The processes of a resource.
-    Processes(ResourceId),
-    /// The systemd unit of a resource, in a dedicated slice.
-    Unit(ResourceId),
-    /// The TCP port of a load balancer probe.
-    Port(ResourceId, u16),
 }
 
 /// An action for the caller to execute.
@@ -505,6 +495,12 @@ impl Runner {
         let (node, incarnation, number) = (self.me, self.incarnation, self.report_number);
         let (revision, leaving) = (self.revision, self.leaving);
         Report { node, incarnation, number, since, revision, leaving, groups }
+    }
+
+    /// The states of a group's resources on this node.
+    pub fn resource_states(&self, group: &GroupName) -> BTreeMap<ResourceName, planner::State> {
+        let resources = self.groups.get(group).into_iter().flat_map(|local| local.resources.iter());
+        resources.map(|(name, resource)| (name.clone(), resource.state)).collect()
     }
 
     /// The current report number. It increases whenever the result of [`Self::report`] changes.

@@ -5,12 +5,15 @@
 //! validating constructors.
 
 mod container;
+mod container_options;
 mod device;
 mod drill_policy;
 mod exclusive_claims;
+mod files;
 mod former_name;
 mod group;
 mod group_hook;
+mod health_checks;
 mod hooks;
 mod implied;
 mod initial_attribute;
@@ -31,9 +34,13 @@ mod virtual_mac;
 mod volume_groups;
 
 pub use container::{ContainerValueError, ImageName, PublishedPort, Volume, container_name};
+pub use container_options::{
+    ByteSize, CGROUP_LIMITS, Capability, ContainerOptionError, CpuLimit, DENIED_CAPABILITIES, Ulimit,
+};
 pub use device::device_path;
 pub use drill_policy::DrillPolicy;
 pub use exclusive_claims::{ExclusiveClaim, normalize_path};
+pub use files::{FileScope, OnPublish};
 pub use former_name::FormerName;
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};
 pub use group_hook::{GroupHook, HookState};
@@ -134,12 +141,16 @@ impl ClusterSpec {
         self.places.find(&self.groups, name)
     }
 
-    /// Removes the settings that members limited to protocol `version` would drop, so that all members interpret the
-    /// configuration identically.
+    /// Removes the settings that members limited to protocol `version` would drop, and restores their defaults, so that
+    /// all members interpret the configuration identically.
     #[must_use]
     pub fn for_protocol(mut self, version: u32) -> Self {
         if version < 4 {
             self.groups.iter_mut().for_each(|group| group.policy.drill = DrillPolicy::Start);
+            let resources = self.groups.iter_mut().flat_map(|group| &mut group.resources);
+            for resource in resources.filter(|resource| resource.policy.default_exclusive) {
+                resource.exclusive = Exclusive::Process;
+            }
         }
         if version < 2 {
             for resource in self.groups.iter_mut().flat_map(|group| &mut group.resources) {

@@ -33,6 +33,7 @@ mod config_version;
 mod continuity;
 mod event;
 mod fencing;
+mod files;
 mod group;
 mod guard;
 mod heartbeat;
@@ -66,6 +67,7 @@ pub use config_version::{ConfigVersion, DeltaPart};
 pub use continuity::{RemovedData, RuntimeGroup, RuntimeNames};
 pub use event::EventRecord;
 pub use fencing::{BootRecord, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord};
+pub use files::{CertificateValidity, FileContents, FileRecord, FileSet, FileVersion, NodeFiles};
 pub use group::{
     FailureRecord, FormerResource, GateKind, GroupRecord, NeedRecord, NodeCapabilities, NodeIntent,
     OwnershipRecord, OwnershipStage, RestartGrace, WatchdogRecord,

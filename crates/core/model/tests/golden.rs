@@ -115,6 +115,7 @@ types! {
     TypeProblem VotePlace
     ConfigVersion DeltaPart
     SecretRecord
+    FileRecord FileVersion FileContents FileSet CertificateValidity NodeFiles
     FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
     GroupRecord OwnershipRecord OwnershipStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeCapabilities GateKind WatchdogRecord
     StorageReach ImageRecord StartedImage
@@ -206,6 +207,15 @@ fn replica_commands_and_records_round_trip() {
     assert_eq!(restart.since_version(), 4);
     check_samples("restart-commands", &[restart]);
     check_samples("cluster-state-with-replicas", &[samples::replication::cluster_state()]);
+}
+
+#[test]
+fn file_commands_and_records_round_trip() {
+    let commands = samples::files::commands();
+    assert!(commands.iter().all(|command| command.since_version() == 4));
+    check_samples("file-commands", &commands);
+    check_samples("file-rejections", &samples::files::rejections());
+    check_samples("cluster-state-with-files", &[samples::files::cluster_state()]);
 }
 
 #[test]

@@ -87,8 +87,8 @@ fn evaluate_scenario(
         Impact::Down { reason } => Some(AffectedGroup { group, reason }),
         Impact::Takeover { to, doubt, .. } => {
             let reason = match doubt? {
-                TakeoverDoubt::FailedRepeatedly(_) => {
-                    format!("the group would be retried on {to}, where it has failed repeatedly")
+                TakeoverDoubt::FailedRecently(_) => {
+                    format!("the group would be retried on {to}, where it has recently failed")
                 }
                 TakeoverDoubt::NotReady(why) => {
                     format!("the group would be tried on {to}, which is not ready: {why}")

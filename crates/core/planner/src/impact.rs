@@ -41,7 +41,7 @@ pub enum Impact {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TakeoverDoubt {
     /// The group has exceeded its failure limit on the node. This resource failed there last.
-    FailedRepeatedly(ResourceName),
+    FailedRecently(ResourceName),
     /// The node is not ready for the group, for this reason.
     NotReady(String),
 }
@@ -176,7 +176,7 @@ fn find_doubt(spec: &ClusterSpec, view: &View, group: &GroupSpec, node: &NodeNam
         return Some(TakeoverDoubt::NotReady(entry.reason.clone()));
     }
     let failure = known.failures.iter().rfind(|failure| failure.node == *node)?;
-    is_retry(spec, view, &group.name, node).then(|| TakeoverDoubt::FailedRepeatedly(failure.resource.clone()))
+    is_retry(spec, view, &group.name, node).then(|| TakeoverDoubt::FailedRecently(failure.resource.clone()))
 }
 
 /// Whether a node is chosen only because its retry delay has passed.

@@ -25,6 +25,7 @@ pub mod foresight;
 #[cfg(test)]
 #[path = "../../model/tests/formats/mod.rs"]
 mod golden;
+mod held_primary;
 pub mod hypothesis;
 mod ids;
 pub mod impact;

@@ -99,24 +99,29 @@ fn node_after_failure(problem: &Problem<'_>, group: &Group<'_>) -> Option<NodeIx
     (stays && problem.nodes[node].availability.is_available()).then_some(node)
 }
 
-/// Keeps each group whose migration failed on its node, together with the groups that it needs there and those that
-/// must run with it. A drain would otherwise stop the storage of a running guest.
+/// Keeps each group whose migration failed on its node.
 pub(crate) fn pin_failed_migrations(problem: &mut Problem<'_>) {
     let failed =
         problem.groups.iter().filter_map(|(ix, group)| Some((ix, node_after_failure(problem, group)?)));
     for (guest, node) in failed.collect::<Vec<_>>() {
-        let needed = transitive_closure(guest, |ix| {
-            let group = &problem.groups[ix];
-            let targets = group.runs_with.iter().chain(group.start_after.iter().flatten());
-            let here = targets.filter(|target| problem.groups[target.group].instance_on(node).is_some());
-            here.map(|target| target.group).collect()
-        });
-        let followers = transitive_closure(guest, |ix| problem.groups[ix].colocated.clone());
-        for ix in needed.into_iter().chain(followers) {
-            problem.groups[ix].pinned_on.push(node);
-        }
-        problem.groups[guest].may_fail_back = false;
+        pin_with_related_groups(problem, guest, node);
     }
+}
+
+/// Keeps a group on a node, together with the groups that it needs there and those that must run with it. A drain would
+/// otherwise stop the storage of a running guest.
+pub(crate) fn pin_with_related_groups(problem: &mut Problem<'_>, pinned: GroupIx, node: NodeIx) {
+    let needed_by = |ix: GroupIx| {
+        let group = &problem.groups[ix];
+        let targets = group.runs_with.iter().chain(group.start_after.iter().flatten());
+        let here = targets.filter(|target| problem.groups[target.group].instance_on(node).is_some());
+        here.map(|target| target.group).collect()
+    };
+    let followers = transitive_closure(pinned, |ix| problem.groups[ix].colocated.clone());
+    for ix in transitive_closure(pinned, needed_by).into_iter().chain(followers) {
+        problem.groups[ix].pinned_on.push(node);
+    }
+    problem.groups[pinned].may_fail_back = false;
 }
 
 fn transitive_closure(first: GroupIx, neighbors: impl Fn(GroupIx) -> Vec<GroupIx>) -> Vec<GroupIx> {

@@ -15,8 +15,8 @@ mod times;
 
 pub(crate) use build::build_problem;
 pub(crate) use failures::{
-    RestartLimitReached, failover_limit_reached, group_restart_limit_reached, has_failed_start,
-    is_acceptable, is_retried, restart_limit_reached, stopping_resource,
+    RestartLimitReached, failover_limit_reached, group_restart_limit_reached, has_failed_last,
+    has_failed_start, is_acceptable, is_retried, restart_limit_reached, stopping_resource,
 };
 pub(crate) use group::{DEFAULT_RESTART_LIMIT, FreezeReason, Group, GroupTarget, Instance};
 pub(crate) use scores::ConfigExclusion;

@@ -132,7 +132,11 @@ pub(crate) fn build_report(
             outcome,
             places: choice.places.iter().map(place).collect(),
             reason: crate::migration::describe_migration(group, outcome == Outcome::Stays, || {
-                sentences::describe_group(problem, placement, &ordered.continuity, ix, outcome)
+                let is_held = choice.places.iter().any(|at| at.primary && group.held_on == Some(at.node));
+                let held = group.view.replication.describe_held_primary().filter(|_| is_held);
+                held.unwrap_or_else(|| {
+                    sentences::describe_group(problem, placement, &ordered.continuity, ix, outcome)
+                })
             }),
             considered: considered.collect(),
         }

@@ -267,6 +267,12 @@ pub struct ReplicaFacts {
     /// The estimated seconds for which each of these replicas would replay its log before it could be promoted.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub replay_secs: BTreeMap<NodeName, u64>,
+    /// The primary, if its own disk has failed and it works with that of a replica. It is replaced if possible.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub diskless_primary: Option<NodeName>,
+    /// The reason why the primary on each of these nodes has refused its demotion, as a clause.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub demotion_obstacles: BTreeMap<NodeName, String>,
 }
 
 impl ReplicaFacts {
@@ -277,7 +283,15 @@ impl ReplicaFacts {
         catching_up: Vec::new(),
         problems: Vec::new(),
         replay_secs: BTreeMap::new(),
+        diskless_primary: None,
+        demotion_obstacles: BTreeMap::new(),
     };
+
+    /// A clause about the primary that has refused its demotion, if there is one.
+    pub fn describe_held_primary(&self) -> Option<String> {
+        let (node, obstacle) = self.demotion_obstacles.first_key_value()?;
+        Some(format!("the primary cannot leave {node}: {obstacle}"))
+    }
 
     fn is_empty(&self) -> bool {
         *self == Self::EMPTY

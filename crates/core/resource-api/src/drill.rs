@@ -2,6 +2,7 @@
 //! static checks of a standby examine.
 
 use crate::Instance;
+use model::stored::RuntimeNames;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -19,10 +20,25 @@ pub struct DrillPlan {
     /// The node's container images, if a step needs them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_store: Option<ImageStore>,
+    /// The configured names of a renamed group and its resources, under which its containers reach each other.
+    #[serde(default, skip_serializing_if = "RuntimeNames::is_empty")]
+    pub names: RuntimeNames,
+    /// The files that the copy has instead of the node's own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<DrillFiles>,
     /// The node runs the group, so its ports are expected to be in use.
     pub is_owner: bool,
     /// The result needs [`DrillResult::digests`] even if every step passes.
     pub is_control: bool,
+}
+
+/// A version of a group's files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillFiles {
+    /// The path of the archive on the node.
+    pub archive: PathBuf,
+    /// The paths to replace.
+    pub scope: model::desired::FileScope,
 }
 
 /// The storage of Podman.
@@ -121,4 +137,4 @@ pub struct Footprint {
 }
 
 #[cfg(test)]
-crate::golden::formats!("drill": DrillPlan, ImageStore, DrillStep, DrillResult, DrillFailure, Footprint);
+crate::golden::formats!("drill": DrillPlan, DrillFiles, ImageStore, DrillStep, DrillResult, DrillFailure, Footprint);

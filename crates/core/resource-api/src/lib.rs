@@ -25,6 +25,7 @@ pub mod check;
 pub mod cluster;
 pub mod deadline;
 pub mod drill;
+pub mod error_quote;
 pub mod frame;
 #[cfg(test)]
 #[path = "../../model/tests/formats/mod.rs"]

@@ -257,6 +257,11 @@ pub enum FromMonitor {
         /// The address and the other host.
         found: DuplicateAddress,
     },
+    /// The firewall rules of a running container were missing, and have been restored.
+    NetworkRepaired {
+        /// Id of the resource.
+        id: ResourceId,
+    },
     /// The library of a native plug-in cannot be used, and the process exits after this message. Only the types of that
     /// library become unavailable on this node.
     LoadFailed {

@@ -51,6 +51,10 @@ impl Verb {
     /// The call is made on a temporary resource, so the type must not reject what the running one occupies.
     pub const CANDIDATE_ARGUMENT: &str = "candidate";
 
+    /// The argument with which [`Self::Reload`] makes a service read its own files again. Its value is the keyword of
+    /// the resource's `on_publish`. A health check then waits for its next success.
+    pub const FILES_ARGUMENT: &str = "files";
+
     /// All verbs.
     pub const ALL: [Self; 16] = [
         Self::Validate,

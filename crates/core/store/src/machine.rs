@@ -24,6 +24,7 @@ mod configure;
 mod credentials;
 mod desired_state;
 mod fencing;
+mod files;
 mod form;
 mod invariants;
 mod members;
@@ -43,6 +44,7 @@ mod tokens;
 mod vote_places;
 
 pub use fencing::apply_fencing_change;
+pub use files::check_room_for_files;
 
 use admission::MemberKind;
 use events::Draft;
@@ -226,23 +228,43 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         }
         Command::RevokeCredential { name } => credentials::revoke(state, &ctx, name),
         Command::SetSecret { name, value } => secrets::set_or_remove(state, &ctx, name, value.as_ref()),
-        Command::InstallBaseline { baseline } => components::install(state, &ctx, baseline),
+        Command::PublishFiles { group, contents, if_version } => {
+            files::publish(state, &ctx, group, contents, *if_version)
+        }
+        Command::ReportFiles { group, node, report } => Ok(files::record_report(state, group, *node, report)),
+        Command::InstallBaseline { .. }
+        | Command::AddSigner { .. }
+        | Command::RemoveSigner { .. }
+        | Command::ReportReadiness { .. }
+        | Command::StartRollout { .. }
+        | Command::AdvanceRollout { .. }
+        | Command::ControlRollout { .. }
+        | Command::RecordUse { .. } => apply_to_components(state, &ctx, command),
+        // Not reached: data nodes unseal commands on receipt, and a witness applies no commands.
+        Command::Sealed { .. } => Ok(Accepted::unchanged()),
+    }
+}
+
+/// Applies a command that concerns baselines, signers or rollouts.
+fn apply_to_components(state: &mut ClusterState, ctx: &CommandContext, command: &Command) -> CommandResult {
+    match command {
+        Command::InstallBaseline { baseline } => components::install(state, ctx, baseline),
         Command::AddSigner { name, public_key, private_key, expires } => {
             let private_key = private_key.as_ref();
             let signer = components::NewSigner { name, public_key, private_key, expires: *expires };
-            components::add_signer(state, &ctx, &signer)
+            components::add_signer(state, ctx, &signer)
         }
-        Command::RemoveSigner { name } => components::remove_signer(state, &ctx, name),
+        Command::RemoveSigner { name } => components::remove_signer(state, ctx, name),
         Command::ReportReadiness { node, readiness } => components::report_readiness(state, *node, readiness),
         Command::StartRollout { purpose, target, order, soak_s } => {
             let new = rollouts::NewRollout { purpose, target: target.as_ref(), order, soak_s: *soak_s };
-            rollouts::start(state, &ctx, &new)
+            rollouts::start(state, ctx, &new)
         }
-        Command::AdvanceRollout { rollout, change } => rollouts::advance(state, &ctx, *rollout, change),
-        Command::ControlRollout { control } => rollouts::control(state, &ctx, control.clone()),
+        Command::AdvanceRollout { rollout, change } => rollouts::advance(state, ctx, *rollout, change),
+        Command::ControlRollout { control } => rollouts::control(state, ctx, control.clone()),
         Command::RecordUse { subject, files } => components::record_use(state, subject, files),
-        // Not reached: data nodes unseal commands on receipt, and a witness applies no commands.
-        Command::Sealed { .. } => Ok(Accepted::unchanged()),
+        // Not reached: `apply_to_cluster` handles all other commands.
+        _ => Ok(Accepted::unchanged()),
     }
 }
 

@@ -2,8 +2,8 @@
 
 use crate::commands::{
     apply, attribute, baseline, bundle, check, cluster, completion, component, credential, demo, doctor,
-    events, explain, group, guard, import, init, join, maintenance, man, node, notify, plan, preview, quorum,
-    repair, resource, rollout, secret, session, status, token, types,
+    events, explain, files, group, guard, import, init, join, maintenance, man, node, notify, plan, preview,
+    quorum, repair, resource, rollout, secret, session, status, token, types,
 };
 use crate::exit::Exit;
 use crate::settings::Global;
@@ -79,6 +79,9 @@ pub(crate) enum Command {
     /// Set, list and remove secrets for the cluster configuration
     #[command(subcommand)]
     Secret(secret::Command),
+    /// Publish the configuration files and certificates of a group to all nodes
+    #[command(subcommand)]
+    Files(files::Command),
     /// Send test notifications
     #[command(subcommand)]
     Notify(notify::Command),

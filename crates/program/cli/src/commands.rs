@@ -20,6 +20,7 @@ pub(crate) mod drill;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod export;
+pub(crate) mod files;
 mod follow;
 pub(crate) mod group;
 pub(crate) mod guard;
@@ -99,6 +100,7 @@ async fn run_command(command: Command, context: &mut Context<'_>) -> Result<Exit
         Command::Import(args) => import::run(&args, context),
         Command::Attribute(command) => attribute::run(command, context).await,
         Command::Secret(command) => secret::run(command, context).await,
+        Command::Files(command) => files::run(command, context).await,
         Command::Drill(args) => drill::run(args, context).await,
         Command::Notify(command) => notify::run(command, context).await,
         Command::Check(args) => check::run(&args, context).await,

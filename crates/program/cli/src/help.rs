@@ -15,7 +15,7 @@ const DESCRIPTION_COLUMN: usize = 15;
 /// Every visible top-level command, under its heading.
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Set up a cluster", &["demo", "run", "init", "token", "join", "witness", "quorum"]),
-    ("Configure", &["apply", "config", "export", "import", "type", "attribute", "secret", "notify"]),
+    ("Configure", &["apply", "config", "files", "export", "import", "type", "attribute", "secret", "notify"]),
     (
         "Inspect",
         &[
@@ -30,7 +30,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
 ];
 
 /// A command's path, and its examples as pairs of purpose and arguments.
-const EXAMPLES: [(&str, &[(&str, &str)]); 15] = [
+const EXAMPLES: [(&str, &[(&str, &str)]); 16] = [
     ("init", &[("Create the cluster `shop` on this node", "init --name shop")]),
     (
         "join",
@@ -43,6 +43,13 @@ const EXAMPLES: [(&str, &[(&str, &str)]); 15] = [
             ("Show what would change", "apply -f cluster.toml --dry-run"),
             ("Apply it", "apply -f cluster.toml"),
             ("Wait until it runs, and undo it if it fails", "apply -f cluster.toml --rollback-on-failure"),
+        ],
+    ),
+    (
+        "files publish",
+        &[
+            ("After an edit on this node", "files publish web"),
+            ("From a git checkout", "files publish web --from ."),
         ],
     ),
     ("status", &[("Refresh continuously", "status --watch"), ("Print JSON for a script", "status --json")]),

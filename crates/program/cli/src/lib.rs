@@ -26,6 +26,8 @@ mod offline;
 mod out;
 mod paint;
 #[cfg(test)]
+mod quoted_commands;
+#[cfg(test)]
 mod reference;
 mod render;
 mod settings;

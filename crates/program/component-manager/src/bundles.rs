@@ -9,6 +9,11 @@
 //! Problems that the manifest reveals reject a bundle before any content is stored. Every rejection happens before any
 //! node is modified.
 
+mod access;
+
+pub use access::existing_access;
+pub use bundle::access::AccessByPath;
+
 use crate::components::{changed_components, check_signed_with, signed_baseline, signed_text, valid_signers};
 use crate::rollouts::{self, Provision, check_package_managers, open_store, provide};
 use crate::{Node, RequestError, peer_endpoints};
@@ -82,7 +87,7 @@ pub async fn receive_bundle(
     actor: &Actor,
     body: impl Stream<Item = io::Result<Bytes>> + Unpin,
 ) -> Result<BundleInfo, RequestError> {
-    let taken = store_upload(node, body).await?;
+    let mut taken = store_upload(node, body).await?;
     let schemes: BTreeSet<PackageScheme> = package_schemes(&taken.bundle).collect();
     if !schemes.is_empty() {
         provision_all_nodes(node, &Provision { schemes, ..Provision::default() }).await?;
@@ -96,9 +101,9 @@ pub async fn receive_bundle(
         reason: None,
         expires: None,
     };
+    let resolved = access::resolve(node, &taken.signed, before.clone()).await?;
+    access::apply(&resolved, &mut taken.contents);
     let next = target_baseline(&before, &taken, maker)?;
-    let may_sign = valid_signers(&node.state(), clock::wall());
-    let needed = baselines::change::required_approval(Some(&before), &next, may_sign.len(), next.made);
     let StoredBundle { signed, bundle, signers, .. } = taken;
     let signature =
         |entry: BaselineSignature| SignatureInfo { signer: entry.signer, signature: entry.signature };
@@ -114,16 +119,25 @@ pub async fn receive_bundle(
             text: signed.text,
             signatures: signed.signatures.into_iter().map(signature).collect(),
         },
-        draft: api::BaselineDraft {
-            generation: next.generation.0,
-            needless: false,
-            text: signed_text(&next),
-            changes: changed_components(&before.components, &next.components),
-            lowered: needed.lowered,
-            signers_needed: needed.signers as u64,
-            signers: may_sign.into_keys().collect(),
-        },
+        draft: draft(node, &before, &next, &resolved),
     })
+}
+
+/// Describes the baseline that results from a bundle, and the signatures that it requires.
+fn draft(node: &Node, before: &Baseline, next: &Baseline, resolved: &AccessByPath) -> api::BaselineDraft {
+    let may_sign = valid_signers(&node.state(), clock::wall());
+    let needed = baselines::change::required_approval(Some(before), next, may_sign.len(), next.made);
+    let mut changes = changed_components(&before.components, &next.components);
+    access::describe(resolved, &mut changes);
+    api::BaselineDraft {
+        generation: next.generation.0,
+        needless: false,
+        text: signed_text(next),
+        changes,
+        lowered: needed.lowered,
+        signers_needed: needed.signers as u64,
+        signers: may_sign.into_keys().collect(),
+    }
 }
 
 /// Streams a request body to [`store_bundle`], which runs on another thread.
@@ -282,9 +296,10 @@ pub async fn install(
     bundle::check::check(&bundle).map_err(|error| bundle_rejection(&error.into()))?;
     let draft = signed_baseline(&request.target.signed);
     let target_baseline = draft.baseline().map_err(|error| conflict(format!("invalid baseline: {error}")))?;
+    let resolved = access::resolve(node, &signed, current_baseline(node)?).await?;
     let here = node.clone();
     let checked = scheduling::run_at_normal_priority(move || {
-        verify_target_baseline(&here, signed, bundle, signers, &target_baseline)
+        verify_target_baseline(&here, signed, bundle, signers, &resolved, &target_baseline)
     });
     let taken = checked.await.map_err(|error| conflict(format!("internal error: {error}")))??;
     let cluster_signs = request.target.cluster_signs;
@@ -307,9 +322,11 @@ fn verify_target_baseline(
     signed: SignedBundle,
     bundle: Bundle,
     signers: BTreeSet<String>,
+    resolved: &AccessByPath,
     requested_baseline: &Baseline,
 ) -> Result<StoredBundle, RequestError> {
-    let contents = read_contents(node, &bundle)?;
+    let mut contents = read_contents(node, &bundle)?;
+    access::apply(resolved, &mut contents);
     let taken = StoredBundle { signed, bundle, signers, contents };
     let (by, reason) = (requested_baseline.by.clone(), requested_baseline.reason.clone());
     let maker = Provenance {
@@ -321,7 +338,7 @@ fn verify_target_baseline(
     };
     let next = target_baseline(&current_baseline(node)?, &taken, maker)?;
     if next != *requested_baseline {
-        let text = "the baseline has changed since the bundle was checked";
+        let text = "the baseline, or the owner or mode of a file, has changed since the bundle was checked";
         return Err(conflict(text).next("run the same command again"));
     }
     let store = open_store(node).map_err(|error| conflict(error.to_string()))?;

@@ -195,10 +195,11 @@ impl ComponentState {
 
 impl Observation {
     /// Returns the repairs that make this node match `baseline`. `everything` also includes newer files, and files that
-    /// differ only in owner or permissions.
+    /// differ only in owner or permissions. The latter are always included if their access has changed since `before`.
     pub(crate) fn plan_repairs(
         &self,
         baseline: &Baseline,
+        before: Option<&Baseline>,
         node: &NodeName,
         everything: bool,
     ) -> BTreeMap<AbsolutePath, FileRepair> {
@@ -206,7 +207,11 @@ impl Observation {
         let (inventory, resources) = (&self.inventory, &self.job.resources);
         let now = clock::wall();
         let question = EvaluationInput { baseline, inventory, resources, node, now, installing: false };
-        baselines::evaluation::plan_repairs(&question, everything)
+        let mut repairs = baselines::evaluation::plan_repairs(&question, everything);
+        if let Some(before) = before {
+            repairs.extend(baselines::evaluation::plan_access_changes(&question, before));
+        }
+        repairs
     }
 
     /// Converts the observation to the format that is sent to other nodes.

@@ -4,8 +4,9 @@ use crate::components::InventoryRequest;
 use crate::rollouts::{ChunkRequest, Provision};
 use api::endpoint::caller::Peer;
 use api::endpoint::{PeerEndpoint, RawBody};
-use model::ContentHash;
+use bundle::access::AccessByPath;
 use model::stored::{NodeInventory, PackageVersion};
+use model::{AbsolutePath, ContentHash};
 
 /// Returns the components of the node.
 pub const COMPONENTS: PeerEndpoint<Peer, InventoryRequest, NodeInventory> =
@@ -13,6 +14,10 @@ pub const COMPONENTS: PeerEndpoint<Peer, InventoryRequest, NodeInventory> =
 
 /// Returns the bytes of one chunk of a stored file.
 pub const CONTENT: PeerEndpoint<Peer, ChunkRequest, RawBody> = PeerEndpoint::new("/peer/v1/content");
+
+/// Returns the owner, group and mode of those paths that are files on the node. Since protocol 4.
+pub const FILE_ACCESS: PeerEndpoint<Peer, Vec<AbsolutePath>, AccessByPath> =
+    PeerEndpoint::new("/peer/v1/file-access");
 
 /// Returns the content hash of a retained package file, which can then be fetched through [`CONTENT`].
 pub const PACKAGE: PeerEndpoint<Peer, PackageVersion, ContentHash> = PeerEndpoint::new("/peer/v1/package");

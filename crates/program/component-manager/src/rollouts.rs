@@ -36,7 +36,7 @@ mod trial;
 mod turn;
 
 pub use begin::{begin, node_progress};
-pub use fetch::{ChunkRequest, ReadChunkError, read_chunk};
+pub use fetch::{ChunkRequest, read_chunk};
 pub use lead::lead;
 pub(crate) use packages::check_package_managers;
 pub use packages::{Provision, ProvisionError, SharePackageError, fetch_bundles, provide, share_package};

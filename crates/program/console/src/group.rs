@@ -107,7 +107,7 @@ fn takeover_section(group: &GroupStatus, waits: &[ResourceWait]) -> Markup {
         ]
     };
     html! {
-        @if let Some(forecast) = group.protection.as_ref().filter(|outlook| outlook.state != ProtectionState::Inactive) {
+        @if let Some(forecast) = group.current_forecast() {
             p { @match forecast.state {
                 ProtectionState::Protected => (Mark::Good.with_label("protected")),
                 ProtectionState::ByDesign => (Mark::Neutral.with_label("unprotected by design")),
@@ -120,6 +120,7 @@ fn takeover_section(group: &GroupStatus, waits: &[ResourceWait]) -> Markup {
             @if let Some(command) = &forecast.next { p { "After that loss, run " code { (command) } "." } }
             @if let Some(remedy) = &forecast.remedy { p { "Remedy: " (render_inline_code(remedy)) "." } }
         }
+        @if group.stays_down_if_owner_is_lost() { p { "The following waits apply only once a takeover is possible." } }
         (table(&["Resource", "Protection", "Wait", "To shorten the wait"], waits.iter().map(row)))
     }
 }
@@ -142,6 +143,7 @@ fn resource_row(
     let state = html! {
         (mark.with_label(resource.state.as_str()))
         @if let Some(reason) = &resource.reason { span .quiet { (render_inline_code(reason)) } }
+        @if let Some(failure) = &resource.last_failure { span .quiet.below { (render_inline_code(failure)) } }
         @if failures > 0 { span .quiet { "recent failures: " (failures) } }
     };
     let buttons = html! {

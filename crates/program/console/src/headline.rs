@@ -2,7 +2,8 @@
 
 use crate::Snapshot;
 use crate::formatting::{format_max_delay, join_names};
-use api::{GroupState, GroupStatus, LossOutcome, NodeLoss, Phase, ProtectionState, Status};
+use api::forecast::{ClusterProspect, Prospect};
+use api::{GroupState, GroupStatus, Phase, Status};
 use planner::Takeover;
 use std::collections::BTreeMap;
 
@@ -79,6 +80,7 @@ fn groups_headline(snapshot: &Snapshot) -> String {
     let is_down = |group: &GroupStatus| {
         !matches!(group.state, GroupState::Online | GroupState::Pending) && !snapshot.is_wanted_offline(group)
     };
+    let is_partial = |group: &GroupStatus| is_down(group) && group.current_forecast().is_some();
     let stopped = || {
         describe_groups(
             status,
@@ -86,7 +88,8 @@ fn groups_headline(snapshot: &Snapshot) -> String {
             ["was stopped on request", "were stopped on request"],
         )
     };
-    describe_groups(status, is_down, ["is down", "are down"])
+    describe_groups(status, |group| is_down(group) && !is_partial(group), ["is down", "are down"])
+        .or_else(|| describe_groups(status, is_partial, ["is only partly online", "are only partly online"]))
         .or_else(|| {
             describe_groups(
                 status,
@@ -118,43 +121,39 @@ fn no_quorum_headline(status: &Status) -> (String, String) {
 
 /// Summarizes the forecast of all groups in one sentence.
 fn forecast_summary(snapshot: &Snapshot) -> String {
-    let Status { groups, nodes, quorum, .. } = &snapshot.status;
-    let mut down_by_node: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (group, protection) in groups.iter().filter_map(|group| Some((group, group.protection.as_ref()?))) {
-        // The first loss of a group that is not protected is fatal, even if a takeover is attempted.
-        let is_fatal = |(index, loss): &(usize, &NodeLoss)| {
-            loss.outcome == LossOutcome::Down
-                || (*index == 0 && protection.state != ProtectionState::Protected)
-        };
-        for (_, loss) in protection.losses.iter().enumerate().filter(is_fatal) {
-            down_by_node.entry(&loss.node).or_default().push(&group.name);
+    let status = &snapshot.status;
+    let sentence = match status.prospect() {
+        _ if status.groups.is_empty() => "",
+        _ if status.stopped => "The cluster is stopped.",
+        _ if status.nodes.len() == 1 => "There is no other node that could take over.",
+        _ if snapshot.in_maintenance => "Maintenance mode is on: no group would be taken over.",
+        ClusterProspect::LosesQuorum => {
+            "If one more vote is lost, the cluster loses quorum and all groups stop."
         }
-    }
-    let clause = |(node, groups): (&str, Vec<&str>)| {
-        format!(
-            "if {node} is lost, {} {} down",
-            join_names(&groups),
-            if groups.len() == 1 { "stays" } else { "stay" }
-        )
+        ClusterProspect::Unknown => "The leader has no forecast yet.",
+        ClusterProspect::NothingRuns => "There is no forecast until a group is running.",
+        ClusterProspect::RunningGroupsSurvive => "The running groups would survive the loss of any one node.",
+        ClusterProspect::Survives => "The cluster would survive the loss of any one node.",
+        ClusterProspect::SinglePointsOfFailure(by_node) => return describe_fatal_losses(&by_node),
     };
-    let losses: Vec<String> = down_by_node.into_iter().map(clause).collect();
-    match losses.as_slice() {
-        _ if groups.is_empty() => String::new(),
-        _ if snapshot.status.stopped => "The cluster is stopped.".to_owned(),
-        _ if nodes.len() == 1 => "There is no other node that could take over.".to_owned(),
-        _ if snapshot.in_maintenance => "Maintenance mode is on: no group would be taken over.".to_owned(),
-        _ if quorum.votes > 1 && quorum.present == quorum.needed => {
-            "If one more vote is lost, the cluster loses quorum and all groups stop.".to_owned()
-        }
-        [] if groups.iter().any(|group| group.protection.is_none()) => {
-            "The leader has no forecast yet.".to_owned()
-        }
-        [] => "The cluster would survive the loss of any one node.".to_owned(),
-        [only] => format!("One node is a single point of failure: {only}."),
-        several => format!(
-            "{} nodes are single points of failure: {}.",
-            several.len(),
-            several[..several.len().min(3)].join("; ")
-        ),
+    sentence.to_owned()
+}
+
+fn describe_fatal_losses(by_node: &BTreeMap<&str, BTreeMap<Prospect, Vec<&str>>>) -> String {
+    let effect = |(prospect, groups): (&Prospect, &Vec<&str>)| {
+        let verb = match prospect {
+            Prospect::MayStayDown => "may stay",
+            _ if groups.len() == 1 => "stays",
+            _ => "stay",
+        };
+        format!("{} {verb} down", join_names(groups))
+    };
+    let clauses = by_node.iter().take(3).map(|(node, groups)| {
+        format!("if {node} is lost, {}", groups.iter().map(effect).collect::<Vec<_>>().join(", and "))
+    });
+    let clauses = clauses.collect::<Vec<_>>().join("; ");
+    match by_node.len() {
+        1 => format!("One node is a single point of failure: {clauses}."),
+        count => format!("{count} nodes are single points of failure: {clauses}."),
     }
 }

@@ -5,6 +5,7 @@ use crate::formatting::{format_max_delay, join_names, node_state_label, protecti
 use crate::frame::{Frame, name_link};
 use crate::marks::Mark;
 use crate::what_if::url_with_failure;
+use api::forecast::Prospect;
 use api::verb::Verb;
 use api::{GroupState, GroupStatus, NodeState, NodeStatus, ProtectionState, UpDown};
 use maud::{Markup, html};
@@ -48,7 +49,7 @@ pub(crate) fn matrix(
             tbody { @for (group, placement) in verdicts.iter().filter_map(|placement| Some((group_of(placement)?, placement))) {
                 tr id={ "group-" (group.name) } {
                     th scope="row" { (group_heading(snapshot, group)) }
-                    @if nodes.len() > COLUMNS_MAX { @for (part, heading) in ROLE_COLUMNS { (role_cell(placement, part, heading)) } }
+                    @if nodes.len() > COLUMNS_MAX { @for (part, heading) in ROLE_COLUMNS { (role_cell(group, placement, part, heading)) } }
                     @else { @for verdict in &placement.nodes { (node_cell(snapshot, group, verdict)) } }
                     @if is_real {
                         td data-label="Takeover" { @if snapshot.inputs.leads { (takeover_wait(group)) } }
@@ -78,14 +79,14 @@ fn group_heading(snapshot: &Snapshot, group: &GroupStatus) -> Markup {
 }
 
 fn takeover_wait(group: &GroupStatus) -> Markup {
-    let Some(forecast) = &group.protection else { return html! {} };
+    let Some(forecast) = group.current_forecast() else { return html! {} };
     html! {
         @match (forecast.state, forecast.after_ms) {
             (ProtectionState::Inactive | ProtectionState::Other(_), _) => {}
             (ProtectionState::Unprotected, _) => (Mark::Warning.with_label("unprotected")),
             (ProtectionState::ByDesign, _) => {
                 @if forecast.next.is_some() { "until " strong { "confirmed" } } @else { "no automatic takeover" }
-                span .quiet { "unprotected by design" }
+                span .quiet { (forecast.state.label()) }
             }
             (ProtectionState::Protected, Some(ms)) => {
                 @let bound = format_max_delay(ms);
@@ -136,6 +137,19 @@ fn is_down(snapshot: &Snapshot, verdict: &NodeVerdict) -> bool {
         .any(|node| node.name == verdict.node.as_str() && node.state == NodeState::Down)
 }
 
+/// The planner's role for a node, unless it is a takeover that the forecast does not promise. A simulation has no
+/// forecast.
+fn forecast_role(group: &GroupStatus, verdict: &NodeVerdict) -> PlacementRole {
+    if verdict.part != PlacementRole::TakesOver || group.protection.is_none() {
+        return verdict.part;
+    }
+    match group.owner_loss() {
+        Some((_, Prospect::Survives)) => PlacementRole::TakesOver,
+        Some((_, Prospect::MayStayDown)) => PlacementRole::NotReady,
+        Some((_, Prospect::StaysDown)) | None => PlacementRole::Ready,
+    }
+}
+
 /// Returns the icon and label for a node's role in a group.
 pub(crate) fn role_label(
     snapshot: &Snapshot,
@@ -145,7 +159,7 @@ pub(crate) fn role_label(
     let owns = group.is_owned_by(verdict.node.as_str());
     let is_own = verdict.node.as_str() == snapshot.status.node;
     let mut instances = snapshot.group_view(group).into_iter().flat_map(|view| &view.instances);
-    match (verdict.part, group.state) {
+    match (forecast_role(group, verdict), group.state) {
         _ if !snapshot.inputs.leads && !is_own => {
             (Mark::Neutral, if owns { "last known here" } else { "unknown" })
         }
@@ -176,7 +190,10 @@ pub(crate) fn role_label(
 fn node_cell(snapshot: &Snapshot, group: &GroupStatus, verdict: &NodeVerdict) -> Markup {
     let (mark, word) = role_label(snapshot, group, verdict);
     // Shorten `/usr/lib/libpq.so.5 is older: …` to `libpq.so.5 is older`. The node page shows the full reason.
-    let cause = verdict.reason.split(": ").next().unwrap_or_default();
+    let cause = match verdict.part {
+        PlacementRole::TakesOver => "its takeover may fail",
+        _ => verdict.reason.split(": ").next().unwrap_or_default(),
+    };
     let cause = cause.rsplit_once('/').filter(|_| cause.starts_with('/')).map_or(cause, |(_, rest)| rest);
     let mut evidence = group.protection.iter().flat_map(|protection| &protection.evidence);
     let evidence =
@@ -193,11 +210,11 @@ fn node_cell(snapshot: &Snapshot, group: &GroupStatus, verdict: &NodeVerdict) ->
     }
 }
 
-fn role_cell(placement: &GroupVerdicts, part: PlacementRole, heading: &str) -> Markup {
+fn role_cell(group: &GroupStatus, placement: &GroupVerdicts, part: PlacementRole, heading: &str) -> Markup {
     let names: Vec<&str> = placement
         .nodes
         .iter()
-        .filter(|verdict| verdict.part == part)
+        .filter(|verdict| forecast_role(group, verdict) == part)
         .map(|verdict| verdict.node.as_str())
         .collect();
     html! {

@@ -140,9 +140,13 @@ fn overview_shows_group_states_and_forecast() {
     check_overview("degraded", &["web is degraded."], |status, _| {
         status.groups[0].degraded = Some("1 of 2 instances running".to_owned());
     });
-    check_overview("failed", &["web is down.", "failed here"], |status, _| {
-        status.groups[0].state = api::GroupState::Failed;
-    });
+    check_overview(
+        "failed",
+        &["web is down.", "no forecast until a group is running", "failed here"],
+        |status, _| {
+            status.groups[0].state = api::GroupState::Failed;
+        },
+    );
     check_overview("stopped", &["web was stopped on request.", "Start…"], |status, inputs| {
         status.groups[0].state = api::GroupState::Offline;
         inputs.view.groups.values_mut().for_each(|group| group.wanted_offline = true);
@@ -376,4 +380,42 @@ fn dashboard_and_docs_match_exported_metrics() {
     for name in names {
         assert!(include_str!("../../../../docs/metrics.md").contains(&format!("`{name}`")), "{name}");
     }
+}
+
+#[test]
+fn no_page_promises_a_takeover_that_the_forecast_does_not() {
+    type Change = fn(&mut Status);
+    let cases: [(&str, Change); 3] = [
+        ("if n2 is lost, web stays down.", |status| {
+            lose_protection(status, api::ProtectionState::Unprotected);
+        }),
+        ("if n2 is lost, web may stay down.", |status| {
+            status.groups[0].protection.as_mut().unwrap().state = api::ProtectionState::Unprotected;
+        }),
+        ("There is no forecast until a group is running.", |status| {
+            status.groups[0].state = api::GroupState::Failed;
+        }),
+    ];
+    for (summary, change) in cases {
+        let snapshot = snapshot(|status, _| change(status));
+        let page = overview::page(&frame(), &snapshot, "").into_string();
+        assert!(page.contains(summary), "{page}");
+        assert!(!["takes over", "would survive", "1.5 s"].iter().any(|text| page.contains(text)), "{page}");
+        let simulated = what_if::page(&frame(), &snapshot, &["node:n2=down".to_owned()]).into_string();
+        assert_eq!(simulated.contains("web may stay down."), summary.contains("may stay"), "{simulated}");
+    }
+}
+
+#[test]
+fn forecast_summary_does_not_cover_groups_that_are_down() {
+    let snapshot = snapshot(|status, _| {
+        let failed = api::GroupStatus {
+            name: "db".to_owned(),
+            state: api::GroupState::Failed,
+            ..status.groups[0].clone()
+        };
+        status.groups.push(failed);
+    });
+    let expected = ("db is down.", "The running groups would survive the loss of any one node.");
+    assert_eq!(headline::headline(&snapshot), (expected.0.to_owned(), expected.1.to_owned()));
 }

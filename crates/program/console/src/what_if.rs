@@ -5,6 +5,7 @@ use crate::formatting::{join_names, render_inline_code};
 use crate::frame::{Frame, Section, card, notice, table};
 use crate::marks::Mark;
 use crate::matrix::matrix;
+use api::forecast::Prospect;
 use api::{GroupState, NodeState};
 use maud::{Markup, html};
 use planner::NodeAvailability;
@@ -55,7 +56,9 @@ fn simulate_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapsho
         // A group in maintenance mode stays assigned to a lost node.
         let is_available =
             |name| view.nodes.iter().any(|node| node.name == name && node.availability.is_available());
-        let places = report.places.iter().filter(|place| is_available(place.node.clone()));
+        let needs_primary = inputs.spec.group(&report.group).is_some_and(|spec| spec.has_primaries());
+        let serves = !needs_primary || report.places.iter().any(|place| place.primary);
+        let places = report.places.iter().filter(|place| serves && is_available(place.node.clone()));
         let places: Vec<String> = places.map(|place| place.node.to_string()).collect();
         (group.protection, group.degraded) = (None, None);
         group.state = if places.is_empty() { GroupState::Offline } else { GroupState::Online };
@@ -88,13 +91,32 @@ fn outcome(frame: &Frame, now: &Snapshot, after: &Snapshot, supposed: &[String])
                 .any(|current| current.name == group.name && current.owner != group.owner)
     };
     let moved: Vec<&str> = groups().filter(has_moved).map(|group| group.name.as_str()).collect();
+    let mut doubtful = doubtful_takeovers(now, supposed);
+    doubtful.retain(|(group, _)| !down.contains(group));
+    let verdict = match (down.as_slice(), doubtful.iter().map(|(group, _)| *group).collect::<Vec<_>>()) {
+        ([], groups) if groups.is_empty() => "nothing would".to_owned(),
+        ([], groups) => format!("{} may", join_names(&groups)),
+        (down, _) => format!("{} would", join_names(down)),
+    };
     html! {
-        h1 { "If " (describe_failures(supposed)) ", " @if down.is_empty() { "nothing" } @else { (join_names(&down)) } " would stay down." }
+        h1 { "If " (describe_failures(supposed)) ", " (verdict) " stay down." }
         p .lead { @if moved.is_empty() { "Nothing" } @else { (join_names(&moved)) } " would move. This is a forecast: nothing was changed." }
         @for group in groups().filter(|group| group.owner.is_none()).take(3) { (notice(Mark::Bad, &group.name, &group.reason, &html! {})) }
+        @for (group, reason) in doubtful.iter().take(3) { (notice(Mark::Warning, group, reason, &html! {})) }
         (card("Resulting group placement", &matrix(frame, after, &after.verdicts, supposed)))
         (further_failures(after, supposed))
     }
+}
+
+/// The groups whose takeover from one of the failed nodes may fail, each with the forecast's reason.
+fn doubtful_takeovers<'s>(now: &'s Snapshot, supposed: &[String]) -> Vec<(&'s str, &'s str)> {
+    let of_group = |group: &'s api::GroupStatus| {
+        let (loss, _) = group.current_forecast()?.prospects().find(|(_, it)| *it == Prospect::MayStayDown)?;
+        supposed
+            .contains(&format!("node:{}=down", loss.node))
+            .then_some((group.name.as_str(), loss.reason.as_str()))
+    };
+    now.status.groups.iter().filter_map(of_group).collect()
 }
 
 fn further_failures(snapshot: &Snapshot, supposed: &[String]) -> Markup {
@@ -132,7 +154,7 @@ fn further_failures(snapshot: &Snapshot, supposed: &[String]) -> Markup {
             &["Failure", "Groups down", "Reason"],
             losses.iter().map(row),
         )))
-        (card(&format!("{which} failures that the cluster survives"), &html! {
+        (card(&format!("{which} failures that the running groups survive"), &html! {
             ul .plain.columns { @for text in survived { li { (link(&text)) } } }
         }))
         @if tried.len() < all.len() {

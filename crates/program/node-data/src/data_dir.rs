@@ -111,6 +111,11 @@ impl DataDir {
         self.path.join("identity.json")
     }
 
+    /// The directory for the published files of groups: their archives, the journals, and the copies of local edits.
+    pub fn group_files(&self) -> PathBuf {
+        self.path.join("files")
+    }
+
     /// The path of the file that lists the incarnations of this directory.
     pub fn incarnations(&self) -> PathBuf {
         self.path.join("incarnations.json")

@@ -3,7 +3,7 @@
 //!
 //! * `turns`: runs one drill at a time, and ends it when production needs the node.
 //! * `examination`: repeats a failed drill, asks other nodes for `controls`, and records the verdict.
-//! * `changes`: drills before and after an edit or a rollout.
+//! * `changes`: drills before and after an edit or a rollout. `files`: before a publication.
 //! * `checks`: the static checks, which also cover the groups that cannot be drilled.
 //! * `evidence`: what `status` shows.
 
@@ -12,12 +12,14 @@ pub mod checks;
 pub mod controls;
 pub(crate) mod evidence;
 pub mod examination;
+pub(crate) mod files;
 pub(crate) mod turns;
 
 use crate::drill_turns::{DrillTurns, Urgency};
 use crate::member::LocalMember;
 use crate::running::{LocalResources, with_runner};
 use crate::shutdown_progress::ShutdownProgress;
+use crate::tasks::off_thread;
 use execution::drill::DRILL_PROTOCOL;
 use execution::drill::ledger::{GroupHistory, Ledger};
 use model::desired::GroupSpec;
@@ -143,16 +145,6 @@ async fn publish(drills: &Arc<Drills>, mut books: OwnedMutexGuard<Books>) -> Own
         books
     })
     .await
-}
-
-/// Runs work that is slow or may block on a disk, below real-time priority.
-async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match scheduling::run_at_normal_priority(work).await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(result) => result,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // Only the shutdown of the runtime cancels the task.
-        Err(Err(_)) => std::future::pending().await,
-    }
 }
 
 /// Runs the drills that are due. Never returns.

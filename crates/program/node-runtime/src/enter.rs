@@ -32,6 +32,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::engine::{IfMissing, open_file};
 
+/// The advice of `init` and `join` on a node that is already a member. `restore` has no such option.
+const ACCEPT_MEMBERSHIP: &str = "to accept an existing membership of the same cluster, add --if-not-member";
+
 /// The time that forming or joining may take to complete once it can no longer be rejected.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -58,7 +61,8 @@ impl Bootstrap {
 }
 
 /// Checks that this node may form or join a cluster: it is not a member, or its membership is no longer usable.
-fn require_no_membership(node: &LocalMember) -> Result<(), Problem> {
+/// `alternative` is the advice besides an eviction.
+fn require_no_membership(node: &LocalMember, alternative: &str) -> Result<(), Problem> {
     let obstacle = node.obstacle.borrow().clone();
     if matches!(
         obstacle,
@@ -69,12 +73,9 @@ fn require_no_membership(node: &LocalMember) -> Result<(), Problem> {
         return Ok(());
     }
     let Some(identity) = node.identity.borrow().clone() else { return Ok(()) };
-    let name = node.name();
     let text = format!("this node is already a member of cluster {}", identity.cluster_name);
-    Err(Problem::new(ProblemKind::Conflict, text).next(format!(
-        "to accept an existing membership of the same cluster, add --if-not-member; to remove this node, run on \
-         another member: steadfast node evict {name}"
-    )))
+    let evict = format!("to remove this node, run on another member: steadfast node evict {}", node.name());
+    Err(Problem::new(ProblemKind::Conflict, text).next(format!("{alternative}; {evict}")))
 }
 
 /// Installs a new identity. The order of the steps is safe against a crash at any point.

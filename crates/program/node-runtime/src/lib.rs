@@ -12,6 +12,7 @@
 //! * [`leases`]: granting and renewing leases. [`heartbeat`]: failure detection. [`engine`]: runs the database.
 //! * [`planning`]: the planner's inputs. [`forecast`], [`drills`]: whether groups survive the loss of a node.
 //! * [`outages`]: the outage history. [`status`]: the status and its alarms.
+//! * [`files`]: publishing the files of groups. `local_files`, below [`running`], installs them on this node.
 //! * [`leading`]: executing plans and fencing. [`hooks`]: checks, group hooks and notifications.
 //!
 //! Components are managed by the crate `component-manager`. The crate `daemon` connects it to this one, and contains
@@ -27,6 +28,7 @@ mod engine_transport;
 pub mod enter;
 pub mod expected_revision;
 pub mod fence_devices;
+pub mod files;
 pub mod force;
 pub mod forecast;
 #[cfg(test)]
@@ -41,6 +43,7 @@ pub mod leading;
 pub mod leases;
 pub mod lifecycle;
 pub mod liveness;
+mod local_files;
 pub mod manual_fence;
 pub mod member;
 mod memory;
@@ -51,6 +54,7 @@ pub mod platform;
 pub mod problems;
 pub mod rate_limit;
 pub mod reachability;
+mod recipient_failures;
 pub mod reconcile;
 mod requirements;
 pub mod running;

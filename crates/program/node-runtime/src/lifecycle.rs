@@ -5,8 +5,8 @@ use crate::member::obstacle::MembershipObstacle;
 use crate::subsystems::Subsystems;
 use crate::tasks::TaskDriver;
 use crate::{
-    disk_watch, drills, engine, fence_devices, forecast, heartbeat, hello, hooks, leading, leases, liveness,
-    outages, reachability, reconcile, requirements, running, tiebreaker, types,
+    disk_watch, drills, engine, fence_devices, files, forecast, heartbeat, hello, hooks, leading, leases,
+    liveness, outages, reachability, reconcile, requirements, running, tiebreaker, types,
 };
 use node_data::identity;
 use std::sync::Arc;
@@ -72,6 +72,8 @@ fn start_machine_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("drills", &all.drills, drills::run_due_drills);
     tasks.keep_running("static checks", &all.drills, drills::checks::check_periodically);
     tasks.keep_running("drilled files", &all.drills, drills::watch_footprints);
+    tasks.keep_running("group files", &all.files, files::sync::run);
+    tasks.keep_running("file archives", &all.local_files, crate::local_files::archives::maintain_archives);
     tasks.keep_running("container images", running, running::images::watch_images);
     tasks.keep_running("interfaces", running, running::interfaces::watch_interfaces);
     tasks.keep_running("watchdog", running, running::watchdog::maintain_watchdog);

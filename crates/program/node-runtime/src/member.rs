@@ -15,6 +15,7 @@ pub(crate) mod write;
 
 use crate::config::Config;
 use crate::leader_state::LeaderState;
+use crate::recipient_failures::RecipientFailures;
 use crate::vote_state::TiebreakerState;
 use membership::datagram::Key;
 use membership::incarnation::Incarnations;
@@ -71,6 +72,7 @@ pub struct LocalMember {
     pub confirmation: SoleVoterConfirmation,
     /// Slows down the periodic checks of an idle cluster.
     pub idle: Idle,
+    pub(crate) recipients: RecipientFailures,
     pub(crate) liveness: sightings::LivenessState,
     pub(crate) runtime_states: runtime_state::RuntimeStates,
     run_dir: PathBuf,
@@ -109,6 +111,7 @@ impl LocalMember {
         let incarnation = history.last().copied().unwrap_or(Incarnation([0; 8]));
         Arc::new(Self {
             idle: Idle::default(),
+            recipients: RecipientFailures::default(),
             liveness: sightings::LivenessState::default(),
             runtime_states: runtime_state::RuntimeStates::default(),
             run_dir,

@@ -71,6 +71,7 @@ mod writes;
 use crate::drill_turns::DrillTurns;
 use crate::fence_devices::FenceDevices;
 use crate::leader_state::LeaderState;
+use crate::local_files::LocalFiles;
 use crate::member::LocalMember;
 use crate::member::write::WriteError;
 use crate::shutdown_progress::ShutdownProgress;
@@ -81,8 +82,9 @@ use execution::{Clock, Report, Runner};
 use gates::Gates;
 use lease::Settings;
 use lifetimes::Lifetimes;
+use model::desired::GroupSpec;
 use model::stored::{ClusterState, NodeCapabilities, Outcome, Proposal};
-use model::{ClusterId, Generation, GroupName, Moment, NodeId, Revision};
+use model::{ClusterId, Generation, GroupName, Moment, NodeId, ResourceName, Revision};
 use monitor_supervisor::{Change, Monitors};
 use node_data::clock;
 use nonpoison::Mutex;
@@ -102,6 +104,7 @@ pub struct LocalResources {
     shutdown: Arc<ShutdownProgress>,
     turns: Arc<DrillTurns>,
     fences: Arc<FenceDevices>,
+    files: Arc<LocalFiles>,
     inner: Mutex<Inner>,
     has_backlog: Notify,
     /// The number of the latest report.
@@ -172,6 +175,7 @@ impl LocalResources {
         shutdown: &Arc<ShutdownProgress>,
         turns: &Arc<DrillTurns>,
         fences: &Arc<FenceDevices>,
+        files: &Arc<LocalFiles>,
     ) -> Arc<Self> {
         let tickles = tickle::TickleQueue::default();
         Arc::new(Self {
@@ -181,6 +185,7 @@ impl LocalResources {
             shutdown: shutdown.clone(),
             turns: turns.clone(),
             fences: fences.clone(),
+            files: files.clone(),
             inner: Mutex::new(Inner::new(Gates::new(&node.config, tickles.clone()))),
             has_backlog: Notify::default(),
             changes: watch::Sender::default(),
@@ -228,6 +233,19 @@ impl LocalResources {
         let watchdog = self.watchdog.promised_timeout();
         let sbd = self.fence_target.runs_sbd.load(std::sync::atomic::Ordering::Relaxed);
         NodeCapabilities { watchdog, sbd, ..self.lock().gates.capabilities() }
+    }
+
+    /// The states of a group's resources on this node.
+    pub(crate) fn resource_states(&self, group: &GroupName) -> BTreeMap<ResourceName, planner::State> {
+        self.lock().runner.as_ref().map(|runner| runner.resource_states(group)).unwrap_or_default()
+    }
+
+    /// Whether a resource of the group may be running with the files that it read at its start.
+    pub(crate) fn may_use_files(&self, group: &GroupSpec) -> bool {
+        use planner::State::{Failed, Offline, Starting};
+        let states = self.resource_states(&group.name);
+        let mut readers = group.resources.iter().filter(|resource| resource.may_read_files());
+        readers.any(|resource| !matches!(states.get(&resource.name), Some(Offline | Starting | Failed)))
     }
 
     /// Whether no group is open on this node.
@@ -331,8 +349,8 @@ pub async fn handle_monitor_events(running: Arc<LocalResources>) {
             }
             Change::Noted(note) => notes::broadcast_note(&running, &note),
             Change::Replication(id, message) => replication::handle_message(&running, &id, message),
-            // A duplicate address is only logged as an event.
-            Change::DuplicateAddress(_) => {}
+            // These are only logged as events.
+            Change::DuplicateAddress(_) | Change::NetworkRepaired(_) => {}
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::drills::Drills;
 use crate::engine::EngineSupervisor;
 use crate::enter::Bootstrap;
 use crate::fence_devices::FenceDevices;
+use crate::files::GroupFiles;
 use crate::force::QuorumForcing;
 use crate::forecast::Forecaster;
 use crate::heartbeat::Heartbeats;
@@ -18,6 +19,7 @@ use crate::leader_state::LeaderState;
 use crate::leading::PlanExecution;
 use crate::leading::fencing::NodeFencing;
 use crate::leases::Leases;
+use crate::local_files::LocalFiles;
 use crate::manual_fence::FenceTests;
 use crate::member::LocalMember;
 use crate::outages::OutageHistory;
@@ -79,7 +81,8 @@ subsystems! {
         pub type_directory: TypeDirectory(node, monitors),
         pub reconciler: Reconciler(node, leading, hellos),
         pub reachability: ReachabilityWatch(node, leading, hellos),
-        pub running: LocalResources(node, leading, monitors, shutdown, turns, fences),
+        pub(crate) local_files: LocalFiles(node),
+        pub running: LocalResources(node, leading, monitors, shutdown, turns, fences, local_files),
         pub leases: Leases(node, leading, heartbeat_sender, running),
         pub(crate) requirements: RequirementWatch(node, running),
         pub heartbeats: Heartbeats(node, leading, heartbeat_sender, hellos, running, leases, requirements),
@@ -91,6 +94,7 @@ subsystems! {
         pub overview: StatusSources(
             node, leading, heartbeat_sender, fences, reachability, running, requirements, planning, forecaster
         ),
+        pub files: GroupFiles(node, monitors, local_files, running, drills, overview),
         pub(crate) executor: PlanExecution(node, leading, plan_record, running, leases, planning, overview),
         pub(crate) node_fencing: NodeFencing(node, leading, fences, leases, planning),
         pub fence_tests: FenceTests(node, fences, overview),

@@ -30,6 +30,16 @@ impl TaskDriver {
     }
 }
 
+/// Runs work that is slow or may block on a disk, below real-time priority.
+pub(crate) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match scheduling::run_at_normal_priority(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // Only the shutdown of the runtime cancels the task.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
 fn supervise(log: EventLog, name: &'static str, task: Box<dyn Fn() -> BoxedTask<()> + Send>) {
     scheduling::spawn(async move {
         loop {

@@ -72,6 +72,8 @@ pub(crate) struct ClusterMembership {
     pub(crate) incarnations: Mutex<Incarnations>,
     /// The time since which the witness has been receiving the heartbeats of this cluster.
     pub(crate) started: Moment,
+    /// The addresses of nodes at which another cluster responds, as after a restore. They receive no heartbeats.
+    pub(crate) foreign_endpoints: Mutex<Vec<model::Endpoint>>,
     pub(crate) hello_requested: Notify,
     /// Notified once, when the witness leaves the cluster. The connections from its nodes are then closed.
     pub(crate) left: Notify,
@@ -103,11 +105,8 @@ impl ClusterMembership {
             (&identity.certificate, &identity.key, &identity.ca_certificate);
         let server = tls::serve::member_config(certificate, key, ca_certificate)?;
         let own_ips = witness.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
-        let links = Links::new(
-            witness.config.platform.peer_network(),
-            own_ips,
-            incarnation_history.last().copied().unwrap_or(Incarnation([0; 8])),
-        );
+        let incarnation = incarnation_history.last().copied().unwrap_or(Incarnation([0; 8]));
+        let links = Links::new(witness.config.platform.peer_network(), own_ips, incarnation);
         links.become_member(tls::connect::member_config(certificate, key, ca_certificate)?, identity.cluster);
         let directory = MemberDirectory::default();
         directory.reset(&identity.members);
@@ -127,6 +126,7 @@ impl ClusterMembership {
             voter: Mutex::new(Voter::new(clock::moment())),
             incarnations: Mutex::new(Incarnations::new(timers.contest, timers.heartbeat)),
             started: clock::moment(),
+            foreign_endpoints: Mutex::default(),
             hello_requested: Notify::new(),
             left: Notify::new(),
             learned: Mutex::default(),
@@ -235,6 +235,9 @@ impl ClusterMembership {
             Acceptance::Rejected(why) => return format!("is not voting in {cluster}: {why}"),
             Acceptance::Pending => return format!("is waiting for a response from a node of {cluster}"),
             Acceptance::Accepted => {}
+        }
+        if let count @ 1.. = self.foreign_endpoints.lock().len() {
+            return format!("cannot reach {cluster}, and other machines respond at {count} of its addresses");
         }
         let Some(raft_status) = self.engine().map(|engine| engine.raft_status()) else {
             return format!("is opening its database for {cluster}");

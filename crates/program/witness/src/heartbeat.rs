@@ -39,6 +39,7 @@ fn send_heartbeat(membership: &ClusterMembership, keepalives: &[(NodeId, Vec<u8>
     let sequence = SEQUENCE.fetch_add(1, Ordering::Relaxed);
     let Some(witness) = membership.witness.upgrade() else { return };
     let own_ips: Vec<IpAddr> = witness.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
+    let foreign = membership.foreign_endpoints.lock().clone();
     for (network, (own, socket)) in own_ips.iter().zip(&witness.sockets).enumerate() {
         let Some(socket) = socket.lock().clone() else { continue };
         let beat = Heartbeat {
@@ -56,7 +57,7 @@ fn send_heartbeat(membership: &ClusterMembership, keepalives: &[(NodeId, Vec<u8>
                 continue;
             }
             let datagram = [&sealed[..], keepalive.unwrap_or_default()].concat();
-            for endpoint in &member.endpoints {
+            for endpoint in member.endpoints.iter().filter(|endpoint| !foreign.contains(endpoint)) {
                 if source_address_for(&own_ips, endpoint.0.ip()) == Some(*own) {
                     socket.send_to(&datagram, endpoint.0);
                 }

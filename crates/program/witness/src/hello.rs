@@ -3,8 +3,8 @@
 use crate::cluster_membership::{Acceptance, ClusterMembership};
 use api::ProblemKind;
 use api::endpoint::{EncodesAs, PeerEndpoint, PeerResponse};
-use model::NodeId;
 use model::stored::{Hello, HelloAnswer, PROTOCOL, SoftwareVersion};
+use model::{Endpoint, NodeId};
 use peer_network::links::CallError;
 use peer_network::peer_endpoints;
 use std::sync::Arc;
@@ -12,6 +12,9 @@ use std::time::Duration;
 
 /// The timeout of a request to a node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The timeout of a certificate check. It is short, because the check delays the next round.
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The interval between rounds while no node has accepted this witness.
 const HELLO_RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -35,11 +38,27 @@ pub(crate) async fn run_hello_loop(membership: Arc<ClusterMembership>) {
         }
         let is_accepted = outcome == Some(Acceptance::Accepted);
         if let Some(outcome) = outcome {
+            membership.foreign_endpoints.lock().clear();
             membership.set_acceptance(outcome);
+        } else if membership.acceptance() == Acceptance::Accepted {
+            find_foreign_endpoints(&membership).await;
         }
         tokio::select! {
             () = tokio::time::sleep(if is_accepted { HELLO_INTERVAL } else { HELLO_RETRY_DELAY }) => {}
             () = membership.hello_requested.notified() => {}
+        }
+    }
+}
+
+/// Records the addresses whose certificate is not from this cluster's CA. Heartbeats would cause warnings there.
+async fn find_foreign_endpoints(membership: &ClusterMembership) {
+    let nodes = membership.member_directory.members().into_iter().filter(|member| !member.witness);
+    let mut unchecked: Vec<Endpoint> = nodes.flat_map(|node| node.endpoints).collect();
+    unchecked.retain(|endpoint| !membership.foreign_endpoints.lock().contains(endpoint));
+    for endpoint in unchecked {
+        let found = membership.links.certificate_at(endpoint, CERTIFICATE_TIMEOUT).await;
+        if found.is_err_and(|error| error.kind() == std::io::ErrorKind::InvalidData) {
+            membership.foreign_endpoints.lock().push(endpoint);
         }
     }
 }

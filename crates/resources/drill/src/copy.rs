@@ -26,7 +26,13 @@ pub(crate) fn run() -> Result<(), DrillError> {
     fs::write(request.cgroup.join("cgroup.procs"), "0").context("enter the cgroup")?;
     lower_priority()?;
     let unit_path = systemd::is_needed(&request.plan).then(systemd::unit_path_of_node);
+    let files = request.plan.files.as_ref();
+    let archive =
+        files.map(|files| fs::read(&files.archive).context("read the group's files")).transpose()?;
     let scratch = root::enter(&request, &mounts)?;
+    if let Some((files, archive)) = files.zip(archive) {
+        group_files::install_in_copy(&archive, &files.scope).context("install the group's files")?;
+    }
     let namespaces = CloneFlags::CLONE_NEWUSER
         | CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWNET

@@ -86,13 +86,39 @@ fn is_conflict(left: SocketAddr, right: SocketAddr) -> bool {
 
 /// The listening TCP sockets in a directory such as `/proc/PID/net`.
 pub(crate) fn tcp_listeners(net_dir: &Path) -> Vec<SocketAddr> {
+    listening_sockets(net_dir).into_iter().map(|(address, _)| address).collect()
+}
+
+/// The first port that only `new` listens on, and that a program outside its footprint uses on this node. The service
+/// itself may use it already, if an administrator has reloaded it.
+pub fn find_added_port_in_use(current: &Footprint, new: &Footprint) -> Option<u16> {
+    let is_added = |address: &&SocketAddr| current.listeners.iter().all(|it| it.port() != address.port());
+    let mut used = listening_sockets(Path::new("/proc/self/net"));
+    used.retain(|(address, _)| {
+        new.listeners.iter().filter(is_added).any(|needed| is_conflict(*address, *needed))
+    });
+    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
+    for process in
+        processes.filter(|dir| dir.join("exe").read_link().is_ok_and(|exe| new.read.contains(&exe)))
+    {
+        let files = process.join("fd").read_dir().into_iter().flatten().flatten();
+        let mut files = files.filter_map(|entry| entry.path().read_link().ok());
+        while let Some(file) = files.next().filter(|_| !used.is_empty()) {
+            used.retain(|(_, inode)| file.as_os_str() != format!("socket:[{inode}]").as_str());
+        }
+    }
+    used.first().map(|(address, _)| address.port())
+}
+
+/// The same sockets as [`tcp_listeners`], each with its inode.
+fn listening_sockets(net_dir: &Path) -> Vec<(SocketAddr, u64)> {
     use std::io::BufRead as _;
     let of_table = |name| {
         let table = std::fs::File::open(net_dir.join(name)).into_iter();
         let lines =
             table.flat_map(|file| std::io::BufReader::new(file).lines().skip(1).map_while(Result::ok));
         // Listening sockets come first. A proxy may have a million connections after them.
-        lines.map_while(|line| parse_listener(&line))
+        lines.map_while(|line| Some((parse_listener(&line)?, line.split_whitespace().nth(9)?.parse().ok()?)))
     };
     of_table("tcp").chain(of_table("tcp6")).collect()
 }

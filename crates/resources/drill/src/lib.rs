@@ -29,7 +29,7 @@ mod steps;
 mod supervisor;
 
 pub use error::DrillError;
-pub use footprint::Scan;
+pub use footprint::{Scan, find_added_port_in_use};
 pub use overlap::Overlap;
 pub use requirements::Inspection;
 pub use sandbox::Sandbox;

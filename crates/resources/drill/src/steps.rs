@@ -1,6 +1,7 @@
 //! Runs the steps of a drill inside the copy, with a resource monitor of its own, so that each type starts and checks its
 //! resources exactly as in production.
 
+mod containers;
 mod journal;
 
 use crate::error::{Context as _, DrillError};
@@ -12,7 +13,7 @@ use monitor_client::{EventReceiver, Monitor, MonitorEvent, Program};
 use process::{Cgroup, Job, SEARCH_PATH, Termination};
 use resource_api::drill::{DrillFailure, DrillStep};
 use resource_api::message::MonitorEnvironment;
-use resource_api::{CallVerdict, Failure, Instance, Outcome, Verb};
+use resource_api::{CallVerdict, Cluster, Failure, Instance, Outcome, Verb};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -83,7 +84,10 @@ async fn start_monitor(request: &Request) -> Result<(Monitor, EventReceiver), Dr
     let environment = MonitorEnvironment { node, run_dir: RUN_DIR.into(), cgroup };
     let (sender, events) = monitor_client::event_channel();
     let monitor = Monitor::start(&Program::built_in(), environment, None, sender).await;
-    Ok((monitor.context("start a resource monitor")?, events))
+    let monitor = monitor.context("start a resource monitor")?;
+    let names = request.plan.names.clone().into();
+    monitor.set_cluster(Cluster { names, ..Cluster::single_node(&request.node) });
+    Ok((monitor, events))
 }
 
 /// Returns the first step that fails. A resource that fails while a later one starts is the cause.
@@ -143,7 +147,7 @@ async fn start_and_check(monitor: &Monitor, instance: &Instance, timeout: Durati
             "the check probably needs another host, which a drill cannot reach",
         )
     };
-    monitor.open(instance.clone());
+    monitor.open(containers::within_own_limits(instance.clone()));
     let began = Instant::now();
     let started = tokio::select! {
         started = monitor.call(&instance.id, Verb::Online, timeout, BTreeMap::new()) => started,

@@ -2,9 +2,9 @@
 //!
 //! A flapping resource or a faulty monitor can send events faster than they are read, so the queue is bounded by
 //! construction. For each open resource it holds only the latest state, with the number of states that it superseded,
-//! the latest address conflict, and the latest replication message of each kind. It holds the latest value of each
-//! note, up to [`Notes::MAX`] notes. It holds the latest expiry of each leased group. Events about resources that
-//! are not open are dropped.
+//! the latest address conflict and network repair, and the latest replication message of each kind. It holds the latest
+//! value of each note, up to [`Notes::MAX`] notes. It holds the latest expiry of each leased group. Events about
+//! resources that are not open are dropped.
 
 use model::{GroupName, Moment};
 use nonpoison::Mutex;
@@ -35,6 +35,8 @@ pub enum MonitorEvent {
     Note(Note),
     /// Another host uses the address of a resource.
     DuplicateAddress(DuplicateAddress),
+    /// The firewall rules of a container have been restored.
+    NetworkRepaired(ResourceId),
     /// A message from an instance of a replicated group.
     Replication(ResourceId, ReplicationMessage),
 }
@@ -66,6 +68,7 @@ enum EventKey {
     Expiry(GroupName),
     Note(NoteKey),
     Address(ResourceId),
+    Repair(ResourceId),
     Replication(ResourceId, u8),
 }
 
@@ -122,6 +125,12 @@ impl EventSender {
     pub(crate) fn send_duplicate_address(&self, found: DuplicateAddress) {
         let key = EventKey::Address(found.id.clone());
         self.0.lock_queue().events.push(key, |_| MonitorEvent::DuplicateAddress(found));
+        self.0.notify.notify_one();
+    }
+
+    /// Queues a network repair of an open resource.
+    pub(crate) fn send_network_repair(&self, id: ResourceId) {
+        self.0.lock_queue().events.push(EventKey::Repair(id.clone()), |_| MonitorEvent::NetworkRepaired(id));
         self.0.notify.notify_one();
     }
 

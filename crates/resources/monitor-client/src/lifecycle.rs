@@ -204,6 +204,11 @@ fn dispatch_message(inner: &Inner, message: FromMonitor) {
                 inner.events.send_replication(id, message);
             }
         }
+        FromMonitor::NetworkRepaired { id } => {
+            if inner.calls().is_open(&id) {
+                inner.events.send_network_repair(id);
+            }
+        }
         FromMonitor::DuplicateAddress { found } => {
             if inner.calls().is_open(&found.id) {
                 inner.events.send_duplicate_address(found);

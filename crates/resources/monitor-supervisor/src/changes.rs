@@ -67,6 +67,10 @@ impl Slot {
             let found = DuplicateAddress { id: self.shared().configured_id(&found.id), ..found.clone() };
             (self.shared().raise)(failures::duplicate_address_event(&found));
         }
+        if let Change::NetworkRepaired(id) = &change {
+            let ResourceId { group, resource } = self.shared().configured_id(id);
+            (self.shared().raise)(events::ContainerNetworkRepaired { group, resource }.into());
+        }
         if let Change::Changed { id, outcome, noticed_by, left_out } = &change
             && !outcome.is_success()
             // A resource that was stopped at its deadline has not failed.

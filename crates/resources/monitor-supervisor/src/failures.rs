@@ -3,8 +3,15 @@
 use events::Draft;
 use model::TypeName;
 use model::catalogue::Feature;
+use resource_api::error_quote::with_error_quote;
 use resource_api::message::{DuplicateAddress, NoticedBy};
 use resource_api::{CallVerdict, Failure, Outcome, ResourceId, Verb};
+
+/// Events and notifications shorten longer output, so the error is then also quoted before it.
+const SHORT_OUTPUT_BYTES_MAX: usize = 200;
+
+/// The length of an event's field.
+const PROBLEM_CHARS_MAX: usize = 500;
 
 /// Describes how a state change was detected, and how many earlier changes were suppressed.
 pub(super) fn describe_detection(by: NoticedBy, left_out: u64) -> String {
@@ -37,7 +44,10 @@ pub(super) fn failure_event(
 ) -> Option<Draft> {
     let (resource, kind) = (id.to_string(), kind.clone());
     let output = Some(outcome.output.trim().to_owned()).filter(|output| !output.is_empty());
-    let problem = outcome.to_string();
+    let problem = match outcome.output.len() > SHORT_OUTPUT_BYTES_MAX {
+        true => with_error_quote(&outcome.to_string(), &outcome.output, PROBLEM_CHARS_MAX),
+        false => outcome.to_string(),
+    };
     Some(match outcome.verdict {
         CallVerdict::Done | CallVerdict::Running { .. } => return None,
         // `NotLoadable` has its own event. The other two do not mean that anything failed.

@@ -93,6 +93,8 @@ pub enum Change {
     Noted(Note),
     /// Another host uses the address of a resource.
     DuplicateAddress(DuplicateAddress),
+    /// The firewall rules of a container have been restored.
+    NetworkRepaired(ResourceId),
     /// A message from an instance of a replicated group.
     Replication(ResourceId, resource_api::replication::ReplicationMessage),
 }
@@ -107,6 +109,7 @@ impl From<MonitorEvent> for Change {
             MonitorEvent::Expired(group, at) => Self::Expired(group, at),
             MonitorEvent::Note(note) => Self::Noted(note),
             MonitorEvent::DuplicateAddress(found) => Self::DuplicateAddress(found),
+            MonitorEvent::NetworkRepaired(id) => Self::NetworkRepaired(id),
         }
     }
 }

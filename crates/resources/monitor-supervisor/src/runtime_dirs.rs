@@ -80,7 +80,8 @@ impl RuntimeDirs {
     /// Removes the cgroups without processes.
     pub(super) fn remove_empty_cgroups(&self) {
         let Some(dir) = self.cgroup() else { return };
-        for path in [dir.join("monitors"), dir.join("resources"), dir.to_owned()] {
+        let resources = dir.join("resources");
+        for path in [Cgroup::limited_dir(&resources), dir.join("monitors"), resources, dir.to_owned()] {
             // Removal fails, as intended, while a cgroup still has processes.
             let _ = std::fs::remove_dir(path);
         }

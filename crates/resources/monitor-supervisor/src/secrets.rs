@@ -10,6 +10,9 @@ use resource_api::{Instance, Outcome};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// A key of 256 bits has 43 characters in base64.
+const KEY_LINE_LENGTH_MIN: usize = 40;
+
 /// The secrets of the latest database state.
 #[derive(Default)]
 pub(super) struct KnownSecrets(Mutex<Arc<Snapshot>>);
@@ -33,12 +36,23 @@ impl KnownSecrets {
     }
 
     pub(super) fn mask_text(&self, text: &str) -> String {
-        self.current_snapshot().mask.apply(text)
+        mask_key_lines(&self.current_snapshot().mask.apply(text))
     }
 
     pub(super) fn mask_outcome(&self, outcome: &mut Outcome) {
         (outcome.text, outcome.output) = (self.mask_text(&outcome.text), self.mask_text(&outcome.output));
     }
+}
+
+/// Masks the lines of a PEM file, which a parser quotes if a private key is in the wrong place. Paths and hashes use the
+/// same characters, but not as many capitals.
+fn mask_key_lines(text: &str) -> String {
+    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '+' | '/');
+    let is_key = |word: &str| {
+        word.len() >= KEY_LINE_LENGTH_MIN && word.matches(char::is_uppercase).count() * 5 > word.len()
+    };
+    let keys = text.split(is_separator).filter(|word| is_key(word) && word.contains(char::is_lowercase));
+    keys.fold(text.to_owned(), |text, key| text.replace(key, "(secret)"))
 }
 
 impl Monitors {
@@ -73,5 +87,21 @@ impl Monitors {
         };
         let plugins = self.registered().slots();
         plugins.iter().chain([&self.0.built_in]).for_each(|slot| slot.reopen_matching(is_affected));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quoted_line_of_a_key_is_masked_but_no_path_or_hash() {
+        assert_eq!(
+            mask_key_lines(&format!("keyword '{}' in line 9", "Ab3/xY+z".repeat(8))),
+            "keyword '(secret)' in line 9"
+        );
+        let kept =
+            format!("/var/lib/containers/storage/overlay/Shop/{} {}", "0f".repeat(32), "0F".repeat(32));
+        assert_eq!(mask_key_lines(&kept), kept);
     }
 }

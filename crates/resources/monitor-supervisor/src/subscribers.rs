@@ -32,6 +32,7 @@ enum ChangeKey {
     Expiry(GroupName),
     Note(NoteKey),
     Address(ResourceId),
+    Repair(ResourceId),
     Replication(ResourceId, u8),
 }
 
@@ -43,6 +44,7 @@ impl ChangeKey {
             Change::Expired(group, _) => Self::Expiry(group.clone()),
             Change::Noted(note) => Self::Note(note.key()),
             Change::DuplicateAddress(found) => Self::Address(found.id.clone()),
+            Change::NetworkRepaired(id) => Self::Repair(id.clone()),
             Change::Replication(id, message) => Self::Replication(id.clone(), message.kind()),
         }
     }

@@ -37,6 +37,16 @@ impl Cgroup {
         Some(dir)
     }
 
+    /// The directory of the cgroups that have resource limits, given that of the other resources' cgroups.
+    ///
+    /// A cgroup with processes cannot delegate controllers, and systemd starts the daemon in the top cgroup of its unit.
+    /// The directory is therefore at the root of the hierarchy. It is named after the parent of `resources_dir`.
+    pub fn limited_dir(resources_dir: &Path) -> PathBuf {
+        let owner = resources_dir.parent().unwrap_or(resources_dir);
+        let root = owner.ancestors().filter(|dir| dir.join("cgroup.procs").exists()).last().unwrap_or(owner);
+        root.join(format!("{}-limited", owner.file_name().unwrap_or_default().display()))
+    }
+
     /// Opens the cgroup `name` under `dir`, creating it if necessary. This process must be allowed to create
     /// cgroups in `dir`, and `dir` must not both contain processes and enforce limits.
     pub fn open_or_create(dir: &Path, name: &str) -> Result<Self, CgroupError> {

@@ -91,6 +91,8 @@ pub(crate) enum FigureGroup {
     Services,
     /// Drills: the time to detect a broken standby, their cost, and their effect on a takeover
     Drill,
+    /// The time to publish the files of a group on three nodes
+    Publish,
     /// Failover time of a container after a node failure; requires Podman
     Container,
     /// Failover time of a group on shared storage after the failure of a node with a watchdog
@@ -133,6 +135,8 @@ pub(crate) enum FigureGroup {
     Switch,
     /// Write outages of a PostgreSQL database, compared with Patroni; requires Patroni and etcd
     Postgresql,
+    /// Throughput of a PostgreSQL database, compared with replication without a cluster manager
+    PostgresqlThroughput,
 }
 
 impl FigureGroup {
@@ -155,11 +159,13 @@ impl FigureGroup {
             Self::Planner => "Planner, nodes x resources",
             Self::Switch => "Migration from another cluster manager, and rollback",
             Self::Postgresql => "PostgreSQL write outages, two nodes and a witness",
+            Self::PostgresqlThroughput => "PostgreSQL throughput",
             Self::Guard => "Package manager guard",
             Self::NodeLost => "Virtual IP failover",
             Self::History => "Outage history",
             Self::Services => "Web server failover",
             Self::Drill => "Drills",
+            Self::Publish => "Publishing files",
             Self::Container => "Container failover",
             Self::Reservation => "Failover with a reserved disk",
             Self::SharedStorage => "Failover with shared storage",
@@ -202,9 +208,11 @@ impl FigureGroup {
                     | Self::Guard
                     | Self::Container
                     | Self::Drill
+                    | Self::Publish
                     | Self::Reservation
                     | Self::Switch
                     | Self::Postgresql
+                    | Self::PostgresqlThroughput
             )
     }
 

@@ -115,6 +115,7 @@ fn skip_reason(wanted: FigureGroup, no_hosts: Option<&String>) -> Option<String>
         FigureGroup::Routed => failover::routed::missing(),
         FigureGroup::Reservation => failover::reserved::missing(),
         FigureGroup::Postgresql => postgresql::missing(),
+        FigureGroup::PostgresqlThroughput => postgresql::throughput::missing(),
         FigureGroup::Verify => components::verify_missing(),
         _ => None,
     };
@@ -157,6 +158,7 @@ async fn collect_figures(
         FigureGroup::Status => status::measure(place).await,
         FigureGroup::History => figures::failover::history::measure(place).await,
         FigureGroup::Services => services::measure(place).await,
+        FigureGroup::Publish => figures::failover::publish::measure(place).await,
         FigureGroup::Drill => figures::failover::drill::measure(place).await,
         FigureGroup::Container => failover::container::measure(place).await,
         FigureGroup::SharedStorage => stored::measure(place).await,
@@ -177,6 +179,7 @@ async fn collect_figures(
         FigureGroup::Verify => components::verify(place),
         FigureGroup::Switch => switch::measure(place).await,
         FigureGroup::Postgresql => postgresql::measure(place).await,
+        FigureGroup::PostgresqlThroughput => postgresql::throughput::measure(place).await,
         FigureGroup::Guard => guard::measure(place),
         FigureGroup::PacemakerComponents => pacemaker::measure(place),
     }

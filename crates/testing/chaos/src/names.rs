@@ -58,6 +58,13 @@ impl Names {
                 ("[[group.resource]]", Some(name)) => {
                     format!("name = \"{name}{}\"\n", suffix(self.resources))
                 }
+                ("[[group.resource]]", None) if line.starts_with("depends_on = ") => {
+                    let renamed = |name: &str| format!("{name}{}", suffix(self.resources));
+                    let parts = line.split('"').enumerate();
+                    let parts = parts
+                        .map(|(index, part)| if index % 2 == 1 { renamed(part) } else { part.to_owned() });
+                    parts.collect::<Vec<_>>().join("\"") + "\n"
+                }
                 _ => format!("{line}\n"),
             }
         });
@@ -114,8 +121,15 @@ mod tests {
     #[test]
     fn only_group_is_renamed_as_either_kind() {
         let names = Names::default().renamed(Rename::Group, 2);
-        assert_eq!(names_in("process", names), "shop web-r2 ip app");
-        assert_eq!(names_in("process", names.renamed(Rename::LeadingGroup, 4)), "shop web-r4 ip app");
+        assert_eq!(names_in("process", names), "shop web-r2 ip app check app");
+        assert_eq!(
+            names_in("process", names.renamed(Rename::LeadingGroup, 4)),
+            "shop web-r4 ip app check app"
+        );
+        assert_eq!(
+            names_in("haproxy", names.renamed(Rename::Resources, 3)),
+            "shop web-r2 ip-r3 proxy-r3 check-r3 proxy-r3"
+        );
     }
 
     #[test]

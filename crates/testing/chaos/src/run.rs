@@ -1,6 +1,6 @@
 //! Executes a schedule, and feeds the oracles while it waits.
 //!
-//! `actions`, `renames` and `stalls` carry out the steps; `checks`, `outages` and `consumers` wait for the required
+//! `actions`, `files`, `renames` and `stalls` carry out the steps; `checks`, `outages` and `consumers` wait for the required
 //! reaction. Nothing here repairs the cluster: the end of a condition removes its cause and nothing else. The exception is
 //! a node that has paused itself.
 
@@ -8,6 +8,7 @@ mod actions;
 mod checks;
 mod consumers;
 mod drills;
+mod files;
 mod outages;
 mod renames;
 mod stalls;
@@ -81,6 +82,8 @@ struct Run<'a> {
     /// The acknowledged writes to the cluster database, which are the names of credentials.
     database_writes: BTreeSet<String>,
     database_write_attempts: u32,
+    /// The step of the latest publication that was acknowledged.
+    published_step: u32,
     confirmed_forecasts: u32,
     /// The number of steps that were confirmed to interrupt nothing.
     harmless_steps: u32,
@@ -154,6 +157,7 @@ impl<'a> Run<'a> {
             configurations: ConfigurationHistory::default(),
             database_writes: BTreeSet::new(),
             database_write_attempts: 0,
+            published_step: 0,
             confirmed_forecasts: 0,
             harmless_steps: 0,
             resumed_pauses: BTreeMap::new(),
@@ -162,6 +166,7 @@ impl<'a> Run<'a> {
 
     fn execute_steps(&mut self, steps: &[Step], last_step: &mut u32) -> Result<(), Error> {
         self.apply_configuration(MEMBERS[0])?.context("apply the workload")?;
+        self.publish_first_files()?;
         self.await_healthy_cluster()?;
         self.cluster.consumers.as_ref().map(|consumers| consumers.start(self.cluster)).transpose()?;
         self.check_subscriber()?;

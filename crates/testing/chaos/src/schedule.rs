@@ -67,6 +67,8 @@ pub(crate) enum Action {
     Rename(Rename),
     /// Restores the names from before the latest rename that has not been rolled back.
     RollBackRename,
+    /// Publishes new files of the group, which are broken if the flag is set.
+    Publish(Role, bool),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,7 +142,7 @@ impl Random {
     fn action(&mut self) -> Action {
         use Edit::{ExtraGroup, ExtraProcess, FailingProcess, MissingDisk};
         let role = self.role();
-        let condition = match self.0.below(147) {
+        let condition = match self.0.below(163) {
             0..7 => return Action::KillService,
             7..13 => return Action::KillDaemon(role),
             13..17 => return Action::RestartDaemon(role),
@@ -173,6 +175,7 @@ impl Random {
             }
             119..125 => return Action::RollBackRename,
             125..137 => Condition::BrokenService(Role::Standby),
+            137..153 => return Action::Publish(role, self.0.one_in(3)),
             _ => Condition::Edit(self.pick(&[
                 MissingDisk,
                 MissingDisk,
@@ -242,7 +245,7 @@ mod tests {
         let kinds = "KillService KillDaemon RestartDaemon Reboot MoveGroup Replace TestForecast PowerLoss HostFrozen \
                      Inbound Outbound Both Tcp Udp CarrierLoss FullDisk Drain Maintenance(Cluster) \
                      Maintenance(Group) MissingDisk FailingProcess ExtraProcess ExtraGroup ReadOnlyDisk Rename(Group) \
-                     Rename(LeadingGroup) Rename(Resources) Rename(Everything) RollBackRename BrokenService";
+                     Rename(LeadingGroup) Rename(Resources) Rename(Everything) RollBackRename BrokenService Publish";
         for process in ["Daemon, Owner", "Daemon, Third", "Monitor", "PluginHost", "GateKeeper", "Service"] {
             assert!(steps.contains(&format!("Begin(Stall({process}")), "{process}");
             assert!(steps.contains(&format!("BriefStall({process}")), "{process}");

@@ -25,6 +25,9 @@ const FIND_RECORD_SERVER: &str = "pgrep --newest --exact chaos";
 static POSTGRESQL: Postgresql = Postgresql::new();
 static REDIS: Redis = Redis::new();
 
+/// Two intervals and two timeouts of the `health-check` in the examples.
+const EXAMPLE_CHECK_DETECTION: Duration = Duration::from_secs(2 * (1 + 2));
+
 static WORKLOADS: [Workload; 7] = [
     Workload {
         name: "haproxy",
@@ -33,7 +36,7 @@ static WORKLOADS: [Workload; 7] = [
         kill_command: "systemctl kill --signal=KILL haproxy.service",
         // The worker, which is younger than the master.
         pid_command: "pgrep --newest --exact haproxy",
-        stall_detection: None,
+        stall_detection: Some(EXAMPLE_CHECK_DETECTION),
         drilled_file: Some("/etc/haproxy/haproxy.cfg"),
         service: &StoreProxy { port: 80 },
         replication: None,
@@ -45,7 +48,7 @@ static WORKLOADS: [Workload; 7] = [
         units: &[],
         kill_command: "kill -KILL $(grep -lx record-server /proc/[0-9]*/comm | cut -d/ -f3)",
         pid_command: "pgrep --newest --exact record-server",
-        stall_detection: None,
+        stall_detection: Some(EXAMPLE_CHECK_DETECTION),
         drilled_file: Some("/usr/local/bin/record-server"),
         service: &StoreProxy { port: 8000 },
         replication: None,

@@ -56,6 +56,23 @@ pub fn plan_repairs(input: &EvaluationInput<'_>, exact_match: bool) -> BTreeMap<
     repairs
 }
 
+/// Returns the repairs of files that have the right content, but not the owner or mode that is new in this baseline
+/// compared with `before`. [`plan_repairs`] tolerates another owner or an additional permission.
+pub fn plan_access_changes(
+    input: &EvaluationInput<'_>,
+    before: &Baseline,
+) -> BTreeMap<AbsolutePath, FileRepair> {
+    let access = |component: &Component| (component.mode, component.uid, component.gid);
+    let mut repairs = plan_repairs(input, true);
+    repairs.retain(|path, repair| {
+        repair.replacement.as_ref().is_some_and(|expected| {
+            input.inventory.files.get(path).and_then(PathContent::content) == Some(&expected.content)
+                && before.components.get(path).map(access) != Some(access(expected))
+        })
+    });
+    repairs
+}
+
 /// Returns the baseline files that no subject depends on. Only bundles add such files.
 pub fn unreferenced_files(baseline: &Baseline) -> Vec<&AbsolutePath> {
     // Fast path, because this runs on every scan: without bundles there are no such files.

@@ -326,6 +326,20 @@ fn repair_keeps_newer_files_unless_exact_match_is_required() {
 }
 
 #[test]
+fn access_is_corrected_if_the_new_baseline_changes_it() {
+    let (before, mut target) = (validated(), validated());
+    target.components.insert(path(TOOL), Component { mode: 0o700, ..file(1) });
+    let mut inventory = matching_inventory(&before);
+    inventory.files.insert(path(LIB), present_file(Component { uid: 7, ..packaged(4, "4.0-1") }));
+    assert!(repairs_for(&target, &inventory, false).is_empty());
+    let (resources, node) =
+        (&BTreeMap::from([("a/disk".to_owned(), "disk".to_owned())]), &"n2".parse().unwrap());
+    let (baseline, inventory) = (&target, &inventory);
+    let input = EvaluationInput { baseline, inventory, resources, node, now: at(2_000), installing: false };
+    assert_eq!(plan_access_changes(&input, &before).into_keys().collect::<Vec<_>>(), [path(TOOL)]);
+}
+
+#[test]
 fn repair_removes_shadowing_file() {
     let baseline = validated();
     let mut inventory = matching_inventory(&baseline);

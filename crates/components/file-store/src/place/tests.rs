@@ -152,3 +152,56 @@ fn xattrs_are_preserved_unless_specified() {
         Some(&b"noted"[..])
     );
 }
+
+/// Encodes the ACL `u::rw,u:7:r,g::-,m::r,o::-` as an extended attribute.
+fn acl() -> Vec<u8> {
+    let entries: [(u16, u16, u32); 5] = [(1, 6, !0), (2, 4, 7), (4, 0, !0), (0x10, 4, !0), (0x20, 0, !0)];
+    let mut value = 2_u32.to_le_bytes().to_vec();
+    for (tag, permissions, id) in entries {
+        value.extend([&tag.to_le_bytes()[..], &permissions.to_le_bytes(), &id.to_le_bytes()].concat());
+    }
+    value
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn replacement_keeps_its_own_acl_and_gets_the_requested_mode() {
+    let fixture = Fixture::new();
+    let path = fixture.path("x");
+    std::fs::write(&path, b"old").unwrap();
+    match setxattr(fixture.dir.path(), "system.posix_acl_default", &acl(), XattrFlags::empty()) {
+        Err(Errno::NOTSUP) => {
+            let test = "replacement_keeps_its_own_acl_and_gets_the_requested_mode";
+            return lab::machine_lacks(test, "ACLs in its temporary directory");
+        }
+        result => result.unwrap(),
+    }
+    let replace = |content: &[u8], mode| {
+        apply_path_state(&path, &fixture.file(content, mode), &fixture.store).unwrap();
+        let mut access = read_path_state(&path).unwrap().access;
+        assert_eq!(access.mode, mode);
+        access.attributes.remove(ACCESS_ACL)
+    };
+    assert_eq!(replace(b"one", 0o640), None, "the default ACL is not inherited");
+    setxattr(&path, ACCESS_ACL, &acl(), XattrFlags::empty()).unwrap();
+    assert_eq!(replace(b"two", 0o640), Some(acl()));
+    assert!(replace(b"three", 0o600).is_some());
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn change_of_mode_keeps_capabilities() {
+    let fixture = Fixture::new();
+    let path = fixture.path("x");
+    std::fs::write(&path, b"same").unwrap();
+    // Revision 2 of the format, with CAP_NET_BIND_SERVICE permitted.
+    let capability = [0x0200_0000_u32, 1 << 10, 0, 0, 0].map(u32::to_le_bytes).concat();
+    match setxattr(&path, "security.capability", &capability, XattrFlags::empty()) {
+        Err(Errno::NOTSUP | Errno::PERM) => {
+            return lab::machine_lacks("change_of_mode_keeps_capabilities", "file capabilities");
+        }
+        result => result.unwrap(),
+    }
+    apply_path_state(&path, &fixture.file(b"same", 0o750), &fixture.store).unwrap();
+    assert!(read_attributes(&path).contains_key("security.capability"));
+}

@@ -27,7 +27,7 @@ pub(super) const PACKAGE_FETCH_TIMEOUT: Duration = Duration::from_secs(900);
 /// Covers a start that hangs for the default `online_within`, on the standby and on its controls.
 pub(super) const DRILL_TIMEOUT: Duration = Duration::from_secs(1_260);
 
-/// Enough to transfer the largest backup at 2 Mbit/s, or to form a cluster from it.
+/// Enough to transfer the largest backup at 6 Mbit/s, or to form a cluster from it.
 pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The node enforces the timeout of each step. This one allows for the longest drain, fence and boot.

@@ -93,7 +93,7 @@ impl GroupEffect {
             Some(ms @ ..120_000) => format!("{} s", ms.div_ceil(1000)),
             Some(ms) => format!("{} min", ms.div_ceil(60_000)),
         };
-        format!("{effect}, with at most {limit} of downtime")
+        format!("{effect}, and is down while its resources stop and start (their timeouts total {limit})")
     }
 }
 

@@ -332,6 +332,10 @@ pub struct ResourceStatus {
     /// The cause of the failure, or the latest status message from the resource type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// The node, time and cause of the latest failure that is not cleared. Omitted if the resource is online and the
+    /// failure is older than 15 minutes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<String>,
 }
 
 /// A condition that needs an administrator's attention.

@@ -1,11 +1,12 @@
 //! The keys of `[[group]]`, `[[group.rule]]`, `[group.clones]` and `[group.drill]`.
 
 use super::ValueKind::{
-    self, Alternatives, Either, List, Map, Names, OneOf, Scalar, Subsection, Subsections, Text,
+    self, Alternatives, Either, List, Map, Names, OneOf, Plain, Scalar, Subsection, Subsections, Text,
 };
 use super::cluster::AMOUNTS;
 use super::entries::{inline_table, key_text, quoted};
 use super::{COMMAND, FLAG, HOOK, Key, Keyword, RESOURCE, Table, duration_in, field, integer_in};
+use model::catalogue::Kind;
 use model::desired::{
     Clones, Day, DrillPolicy, Effect, GroupPolicy, GroupSpec, MultipleActivePolicy, Rule, SCORE_MAX,
     SeparationScope,
@@ -181,6 +182,15 @@ pub static GROUP: Table<GroupSpec, GroupPolicy> = Table {
         .diff_with(|group, key| {
             key.raw_entry(Some(&group.policy.drill).filter(|drill| **drill != DrillPolicy::Start))
         }),
+        Key::new(
+            "files",
+            List(&Plain(Kind::Path)),
+            "The files and directories that are the same on all nodes.",
+        )
+        .details("See [Files](files.md).")
+        .requires_protocol(4)
+        .diff_after("failback_delay")
+        .diff_with(|group, key| key.list_entry(&group.policy.files)),
         Key::new("clones", Subsection(&CLONES), "Runs the group on several nodes.")
             .details("See [Clones](clones.md).")
             .diff_with(|group, key| {

@@ -3,7 +3,7 @@
 use super::ValueKind::{self, Alternatives, Either, OneOf, Text};
 use super::{Entries, FLAG, Key, Keyword, Table, duration_in, field};
 use crate::types::types;
-use model::desired::{Exclusive, OnFail, ResourcePolicy, ResourceSpec};
+use model::desired::{Exclusive, OnFail, OnPublish, ResourcePolicy, ResourceSpec};
 
 /// A health check interval: from 100 ms (below that, a node would do nothing but run checks) to one hour (above that,
 /// the resource is effectively unmonitored).
@@ -47,6 +47,15 @@ pub static RESOURCE: Table<ResourceSpec, ResourcePolicy> = Table {
             .defaults_to("`\"restart\"`")
             .in_form_with(2, "The action on failure.")
             .bind(field!(policy.on_fail)),
+        Key::new(
+            "on_publish",
+            OneOf(OnPublish::keywords),
+            "The action after the group's files have changed.",
+        )
+        .details("See [Reloading](files.md#reloading).")
+        .defaults_to("`\"auto\"`")
+        .requires_protocol(4)
+        .bind(field!(policy.on_publish)),
         Key::new("optional", FLAG, "If true, the group keeps running without this resource.")
             .details("This applies if the resource cannot be kept online.")
             .defaults_to("`false`")

@@ -9,7 +9,7 @@ use crate::findings::Findings;
 use crate::keys::{GROUP, SCORE_RANGE};
 use crate::place::{Located, Span};
 use model::desired::{AnyOf, GroupPolicy, Score, SeparationScope, Target};
-use model::{GroupName, NodeName};
+use model::{AbsolutePath, GroupName, NodeName};
 
 /// The policy of a group, with the spans of the keys that later checks report on.
 pub(crate) struct LocatedGroupPolicy {
@@ -27,6 +27,7 @@ pub(crate) struct LocatedGroupPolicy {
     pub(crate) prefer_after: Vec<Located<GroupName>>,
     pub(crate) uses: Vec<(Located<CustomName>, u64)>,
     pub(crate) clones: Option<clones::LocatedClones>,
+    pub(crate) files: Vec<Located<AbsolutePath>>,
 }
 
 pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'_>) -> LocatedGroupPolicy {
@@ -51,6 +52,7 @@ pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'
         prefer_after: section.names("prefer_after", findings),
         uses: read_amounts(section, "uses", findings),
         clones: clones::read_clones(section, findings),
+        files: super::files::read_files(section, findings),
         scores: scores.iter().map(|(node, _)| node.clone()).collect(),
         near: near.iter().map(|(target, _)| target.clone()).collect(),
     };
@@ -65,6 +67,7 @@ pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'
         uses: located.uses.iter().map(|(name, amount)| (name.value.0.clone(), *amount)).collect(),
         clones: located.clones.as_ref().map(|clones| clones.value),
         hooks,
+        files: values(&located.files),
         ..located.value
     };
     located

@@ -99,10 +99,7 @@ fn read_resource(
 ) -> LocatedResource {
     let name: Option<Located<ResourceName>> =
         section.required("name", "the resource's name, such as name = \"ip\"", findings);
-    let example = "its type, such as type = \"ip-address\" or type = \"ocf:heartbeat:IPaddr2\"";
-    let kind = section.required_text("type", example, findings).and_then(|kind| {
-        resolve_type(&kind, registered, findings).map(|value| Located { value, span: kind.span })
-    });
+    let kind = read_type(section, registered, findings);
     let mut care = read_resource_policy(section, findings);
     let given = section.get("depends_on").and_then(|value| value.get_ref().as_array());
     care.value.unordered = given.is_some_and(|list| list.is_empty());
@@ -128,7 +125,7 @@ fn read_resource(
     if let (Some(kind), Some(Exclusive::None)) = (&kind, exclusive) {
         warn_of_non_exclusive(section, kind, findings);
     }
-    let spec = name.as_ref().zip(kind).map(|(name, kind)| ResourceSpec {
+    let mut spec = name.as_ref().zip(kind).map(|(name, kind)| ResourceSpec {
         name: name.value.clone(),
         depends_on: depends_on.iter().map(strip_spans).collect(),
         policy: care.value.clone(),
@@ -136,9 +133,22 @@ fn read_resource(
         parameters: parameters.iter().flatten().map(|(key, at)| (key.clone(), at.value.clone())).collect(),
         kind,
     });
+    if let Some(spec) = spec.as_mut().filter(|spec| exclusive.is_none() && spec.is_harmless_twice()) {
+        spec.exclusive = Exclusive::None;
+    }
     warn_of_unsafe_gate(section, spec.as_ref(), findings);
     let parameters: Parameters = parameters.unwrap_or_default();
     LocatedResource { span: section.span.clone(), name, depends_on, care, parameters, agent, spec }
+}
+
+fn read_type(
+    section: &Section<'_>,
+    registered: &RegisteredTypes<'_>,
+    findings: &mut Findings<'_>,
+) -> Option<Located<TypeName>> {
+    let example = "its type, such as type = \"ip-address\" or type = \"ocf:heartbeat:IPaddr2\"";
+    let given = section.required_text("type", example, findings)?;
+    resolve_type(&given, registered, findings).map(|value| Located { value, span: given.span })
 }
 
 /// Validates a type name: it must be built in, registered in the file, an OCF agent or a systemd unit. Each node

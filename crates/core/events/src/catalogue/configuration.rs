@@ -41,7 +41,8 @@ catalogue! {
     } => "A notification for {recipient} was not delivered: {problem}."
     cause: "The recipient's command, sendmail or curl failed on this node, or events arrived faster than they could be \
             delivered. A webhook must respond with a 2xx status. The delivery is retried.",
-    remedy: "Fix the cause, then test with `steadfast notify test NAME`. `steadfast events` still lists every event.";
+    remedy: "Fix the cause, then run `steadfast notify test NAME`. The alarm clears with the next successful delivery. \
+             `steadfast events` still lists every event.";
 
     20604 NotificationTest "NOTIFICATION_TEST" Information {
         /// the user who requested the test

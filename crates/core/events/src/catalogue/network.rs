@@ -1,6 +1,6 @@
 //! Events about networks, peer links and rejected traffic. Native ids 20400 to 20499.
 
-use model::{Endpoint, NodeName};
+use model::{Endpoint, GroupName, NodeName, ResourceName};
 
 catalogue! {
     1123 PeerNetworkLost "PEER_NETWORK_LOST" Warning {
@@ -52,6 +52,18 @@ catalogue! {
             reaches both, but they may be unable to form a quorum when the leader is lost.",
     remedy: "Allow TCP and UDP on the cluster port in both directions between all members, including the witness (`nft \
              list ruleset`).";
+
+    20420 ContainerNetworkRepaired "CONTAINER_NETWORK_REPAIRED" Warning {
+        /// the group
+        group: GroupName,
+        /// the container
+        resource: ResourceName,
+    } => "The packet forwarding of container {group}/{resource} was removed from this node, and has been restored \
+          without a restart."
+    cause: "The firewall was reloaded or flushed, which deletes Podman's rules, or `net.ipv4.ip_forward` was turned \
+            off. Published ports and outgoing connections did not work until the repair.",
+    remedy: "No action is needed. To avoid the interruption, let the firewall's configuration replace only its own \
+             tables instead of running `flush ruleset`, or run `podman network reload --all` after each reload.";
 
     1127 InterfaceFailed "INTERFACE_FAILED" Error {
         /// the address

@@ -88,6 +88,17 @@ catalogue! {
     remedy: "Their subscribers receive nothing more. Create each subscription again, and copy its data. Before a \
              planned change, `steadfast group show GROUP` names the slots at risk.";
 
+    20969 DemotionRefused "DEMOTION_REFUSED" Warning {
+        /// the group
+        group: GroupName,
+        /// the users of the device
+        reason: String,
+    } => "The primary of group {group} on this node could not be demoted: {reason}."
+    cause: "DRBD does not demote a device that is open or mounted. The groups that were stopped for the demotion start \
+            on this node again, and a requested move is cancelled.",
+    remedy: "Stop the process or remove the mount, then repeat `steadfast group move GROUP`. A drain continues \
+             automatically.";
+
     20965 ReplicaRecordDistrusted "REPLICA_RECORD_DISTRUSTED" Warning {
         /// the group
         group: GroupName,

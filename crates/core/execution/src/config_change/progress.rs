@@ -41,7 +41,7 @@ pub struct ProgressQuery {
 pub enum Stage {
     /// The group runs, or is not meant to run.
     Done,
-    /// The group does not run, and nothing is planned for it.
+    /// The group does not run, or not with its new parameters, and nothing is planned for it.
     Blocked,
     /// Work is in progress.
     Pending,
@@ -192,11 +192,8 @@ impl Observed<'_> {
             let stage = if is_waiting { Stage::Pending } else { Stage::Blocked };
             return (stage, format!("{reason}{}", self.messages(spec, reason)));
         }
-        let problem = self.nodes.iter().find_map(|(node, report)| {
-            Some((node, report.groups.get(&spec.name)?.replication.as_ref()?.problem.as_ref()?))
-        });
-        if let Some((node, problem)) = problem {
-            return (Stage::Pending, format!("on {node}: {problem}"));
+        if let Some(found) = self.find_replication_problem(spec) {
+            return found;
         }
         // An agent sets its promotion score in a health check, some time after the start.
         if spec.has_primaries() && !owned.iter().any(|copy| copy.primary) {
@@ -204,6 +201,16 @@ impl Observed<'_> {
         }
         let nodes: Vec<&str> = owned.iter().map(|copy| copy.node.as_str()).collect();
         (Stage::Done, format!("online on {}", nodes.join(", ")))
+    }
+
+    /// A rejection of the parameters takes precedence, because the other instances may be waiting for that one.
+    fn find_replication_problem(&self, spec: &GroupSpec) -> Option<(Stage, String)> {
+        let problems = self.nodes.iter().filter_map(|(node, report)| {
+            let replication = report.groups.get(&spec.name)?.replication.as_ref()?;
+            let stage = if replication.rejects_parameters { Stage::Blocked } else { Stage::Pending };
+            Some((stage, format!("on {node}: {}", replication.problem.as_ref()?)))
+        });
+        problems.min_by_key(|(stage, _)| *stage)
     }
 
     /// The messages of the group's resources that are not running, each preceded by a semicolon. Those that

@@ -94,6 +94,16 @@ fn change_is_done_only_when_the_node_has_applied_it_and_restarted_the_resource()
 }
 
 #[test]
+fn replication_problem_is_pending_unless_the_parameters_were_rejected() {
+    for (is_rejected, stage) in [(false, Stage::Pending), (true, Stage::Blocked)] {
+        let replication = json!({"problem": "a setting is unknown", "rejects_parameters": is_rejected});
+        let web = json!({"open": 1, "resources": {"app": {"state": "online"}}, "replication": replication});
+        let progress = evaluate_report(&database(), 5, json!({"web": web}));
+        assert_eq!((progress.stage, progress.reason.as_str()), (stage, "on n1: a setting is unknown"));
+    }
+}
+
+#[test]
 fn only_a_failure_after_the_change_fails_it() {
     for (at_ms, stage) in [(999, Stage::Done), (1_000, Stage::Failed)] {
         let mut state = database();

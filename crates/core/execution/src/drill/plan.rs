@@ -83,6 +83,8 @@ pub fn plan_drill(cluster: &ClusterSpec, group: &GroupSpec) -> Result<DrillPlan,
         addresses: virtual_ips(cluster, group),
         cluster_mounts: resources.filter_map(|it| Some(it.mounted_directory()?.to_owned())).collect(),
         image_store: None,
+        names: Default::default(),
+        files: None,
         is_owner: false,
         is_control: false,
     })

@@ -2,8 +2,8 @@
 
 use crate::leader::reachability::LinkFault;
 use crate::leader::view::Observations;
-use model::NodeId;
 use model::stored::ClusterState;
+use model::{HookName, NodeId};
 use planner::FailoverConditions;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +22,9 @@ pub struct VoterFindings {
     pub write_failure: Option<String>,
     /// The nodes that have fence devices, but that the voter could not fence.
     pub unusable_fences: BTreeSet<NodeId>,
+    /// The notification recipients that the voter could not reach, with the errors. Since protocol 4.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failed_recipients: BTreeMap<HookName, String>,
 }
 
 /// The failover conditions, without takeover waits. `link_faults` lists each broken link with the node that reports it.

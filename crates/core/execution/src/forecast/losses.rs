@@ -214,8 +214,8 @@ impl Scenario<'_> {
 /// Returns a clause to append to the description of a takeover, and the remedy.
 fn describe_doubt(group: &GroupSpec, to: &NodeName, doubt: &TakeoverDoubt) -> (String, String) {
     match doubt {
-        TakeoverDoubt::FailedRepeatedly(resource) => (
-            ", but the group has failed on that node repeatedly".to_owned(),
+        TakeoverDoubt::FailedRecently(resource) => (
+            ", but the group has recently failed on that node".to_owned(),
             format!("removing the cause on {to}, then `steadfast resource clear {}/{resource}`", group.name),
         ),
         TakeoverDoubt::NotReady(why) => (

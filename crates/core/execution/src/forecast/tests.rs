@@ -161,8 +161,7 @@ fn drained_or_failing_standby_gives_no_protection() {
     cluster.expect(ProtectionState::Unprotected, "n2 is being drained");
     cluster.view.nodes[1].availability = NodeAvailability::Up;
     cluster.fail_starts_on("n2");
-    let loss =
-        cluster.expect(ProtectionState::Unprotected, "but the group has failed on that node repeatedly");
+    let loss = cluster.expect(ProtectionState::Unprotected, "but the group has recently failed on that node");
     assert_eq!(loss.remedy.unwrap(), "removing the cause on n2, then `steadfast resource clear web/r`");
 }
 

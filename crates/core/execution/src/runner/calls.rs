@@ -1,5 +1,6 @@
 //! Calls to resource monitors, and the handling of their results.
 
+use super::failed_checks::UNRESPONSIVE_STOP_TIMEOUT;
 use super::local::{LocalGroup, LocalResource, describe_state};
 use super::migration::PREPARE_TIMEOUT;
 use super::newcomers::Newcomer;
@@ -11,9 +12,9 @@ use super::{
 };
 use crate::order::{ObservedFailure, RECOVERY_ARGUMENT, newcomer_failure_reason};
 use lease::GroupGeneration;
-use model::desired::ResourceSpec;
 use model::{GroupName, ResourceName, Timestamp};
 use planner::State;
+use resource_api::error_quote::with_error_quote;
 use resource_api::outcome::{CallVerdict, Role};
 use resource_api::{Checks, Outcome, ResourceId, Verb};
 use std::collections::BTreeMap;
@@ -166,7 +167,7 @@ impl Runner {
         let call = self.last_call_id;
         resource.call = Some((call, verb));
         let is_preparation = verb == Verb::Validate && !arguments.is_empty();
-        let timeout = if is_preparation { PREPARE_TIMEOUT / 2 } else { call_timeout(&resource.spec, verb) };
+        let timeout = if is_preparation { PREPARE_TIMEOUT / 2 } else { call_timeout(resource, verb) };
         let id = resource_id(group, name);
         self.calls.insert(call, (id.clone(), verb));
         if let Some(reason) = resource.stop_reason.take_if(|_| verb == Verb::Online) {
@@ -419,6 +420,7 @@ impl Runner {
         resource.needs_start_probe = false;
         resource.newcomer = None;
         resource.is_added = false;
+        resource.is_unresponsive = false;
         resource.clear_obstacle();
         let has_note = resource.has_start_note;
         self.effects.push(Effect::SetHealthChecks(resource_id(group, name), true));
@@ -441,6 +443,7 @@ impl Runner {
         resource.state = State::Offline;
         resource.terminate_retry_at = None;
         resource.keeps_gate = false;
+        resource.is_unresponsive = false;
         resource.replication = None;
         match &resource.obstacle {
             Some(known) => known.cause.text().clone_into(&mut resource.text),
@@ -500,6 +503,10 @@ impl Runner {
         verb: Verb,
         outcome: &Outcome,
     ) {
+        // The resource has refused the demotion and is unchanged. Its replication report has the reason.
+        if verb == Verb::Demote && outcome.verdict == (CallVerdict::Running { role: Role::Primary }) {
+            return;
+        }
         let is_unsupported =
             matches!(outcome.verdict, CallVerdict::Failed { failure: resource_api::Failure::Unimplemented });
         if !outcome.is_success() && !is_unsupported {
@@ -547,24 +554,24 @@ pub(super) fn is_stopped(outcome: &Outcome) -> bool {
 }
 
 pub(super) fn outcome_text(outcome: &Outcome) -> String {
-    outcome.to_string().chars().take(REASON_LEN_MAX).collect()
+    with_error_quote(&outcome.to_string(), &outcome.output, REASON_LEN_MAX)
 }
 
 /// The failure reason of a resource that has stopped by itself, with the exit status if the monitor reports it.
 fn exit_reason(outcome: &Outcome) -> String {
     let separator = if outcome.text.is_empty() { "" } else { ": " };
-    format!("the resource is no longer running{separator}{}", outcome.text)
-        .chars()
-        .take(REASON_LEN_MAX)
-        .collect()
+    let reason = format!("the resource is no longer running{separator}{}", outcome.text);
+    with_error_quote(&reason, &outcome.output, REASON_LEN_MAX)
 }
 
-fn call_timeout(spec: &ResourceSpec, verb: Verb) -> Duration {
+fn call_timeout(resource: &LocalResource, verb: Verb) -> Duration {
+    let spec = &resource.spec;
     let configured = |ms: Option<u64>, default| ms.map_or(default, Duration::from_millis);
     match verb {
         Verb::Online | Verb::Promote | Verb::MigrateTo | Verb::MigrateFrom => {
             configured(spec.policy.online_within_ms, DEFAULT_ONLINE_TIMEOUT)
         }
+        Verb::Offline if resource.is_killed_early() => UNRESPONSIVE_STOP_TIMEOUT,
         Verb::Offline | Verb::Demote => configured(spec.policy.offline_within_ms, DEFAULT_OFFLINE_TIMEOUT),
         Verb::Terminate => TERMINATE_TIMEOUT,
         Verb::Validate => VALIDATE_TIMEOUT,

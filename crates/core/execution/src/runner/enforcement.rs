@@ -213,7 +213,7 @@ impl Runner {
     pub fn address_of(&self, id: &ResourceId) -> Option<IpAddr> {
         match gate_target(&id.group, &self.groups.get(&id.group)?.resources.get(&id.resource)?.spec)? {
             Target::Address(address) => Some(address),
-            Target::Processes(_) | Target::Unit(_) | Target::Port(..) => None,
+            Target::Processes(_) | Target::LimitedProcesses(_) | Target::Unit(_) | Target::Port(..) => None,
         }
     }
 

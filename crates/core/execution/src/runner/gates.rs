@@ -1,12 +1,29 @@
-//! Decides which group controls each gate.
+//! The targets of gates, and which group controls each gate.
 //!
 //! The kernel has one gate per address or port, and an edit can give the address to another group while a resource of
 //! the former group still has it. The gate then stays with the former group. If the new group renewed or removed it, an
 //! address whose ownership has ended would become reachable again.
 
 use super::local::{LocalGroup, LocalResource};
-use super::{Effect, Runner, Target};
+use super::{Effect, Runner};
 use model::GroupName;
+use resource_api::ResourceId;
+use std::net::IpAddr;
+
+/// The target of a gate.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Target {
+    /// A virtual IP address.
+    Address(IpAddr),
+    /// The processes of a resource.
+    Processes(ResourceId),
+    /// The processes of a container with resource limits, in a cgroup that has controllers.
+    LimitedProcesses(ResourceId),
+    /// The systemd unit of a resource, in a dedicated slice.
+    Unit(ResourceId),
+    /// The TCP port of a load balancer probe.
+    Port(ResourceId, u16),
+}
 
 impl Runner {
     /// The gates that a group controls.

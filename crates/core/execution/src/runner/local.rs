@@ -131,6 +131,8 @@ pub(super) struct LocalResource {
     pub(super) obstacle_backoff: Option<Duration>,
     /// The progress of restarting the resource in place after it failed as a primary.
     pub(super) recovery: Option<Recovery>,
+    /// The service has failed because its health check has, so it may not respond to a stop either.
+    pub(super) is_unresponsive: bool,
 }
 
 impl LocalResource {
@@ -163,6 +165,7 @@ impl LocalResource {
             next_standby_check: Moment::default(),
             obstacle_backoff: None,
             recovery: None,
+            is_unresponsive: false,
         }
     }
 
@@ -248,7 +251,7 @@ impl LocalGroup {
             .filter_map(|resource| gate_target(&self.name, &resource.spec));
         let address = |target| match target {
             Target::Address(address) => Some(address),
-            Target::Processes(_) | Target::Unit(_) | Target::Port(..) => None,
+            Target::Processes(_) | Target::LimitedProcesses(_) | Target::Unit(_) | Target::Port(..) => None,
         };
         targets.filter_map(address).collect()
     }
@@ -339,7 +342,8 @@ pub(crate) fn gate_target(group: &GroupName, spec: &ResourceSpec) -> Option<Targ
         (GateScope::Address, Some(ClaimRule::Address(parameter))) => parameter,
         (GateScope::Processes, _) => {
             let id = ResourceId { group: group.clone(), resource: spec.name.clone() };
-            return Some(Target::Processes(id));
+            let is_limited = spec.has_cgroup_limits();
+            return Some(if is_limited { Target::LimitedProcesses(id) } else { Target::Processes(id) });
         }
         (GateScope::Unit, _) => {
             let id = ResourceId { group: group.clone(), resource: spec.name.clone() };

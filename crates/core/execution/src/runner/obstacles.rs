@@ -40,6 +40,8 @@ pub(super) struct Obstacle {
 #[derive(Debug)]
 pub(super) struct PendingFailure {
     at_start: bool,
+    /// If the resource is a health check, it has failed because its target did.
+    blames_target: bool,
     pub(super) reason: String,
 }
 
@@ -99,12 +101,31 @@ impl Runner {
         // is ordered despite a confirmed obstacle must count as a failure.
         let was_start_forced =
             at_start && resource.obstacle.as_ref().is_some_and(|obstacle| !obstacle.cause.is_unconfirmed());
+        let blames_target = !at_start
+            && matches!(
+                outcome.verdict,
+                CallVerdict::Failed { failure: Failure::Generic | Failure::TimedOut }
+            );
+        let failure = PendingFailure { at_start, blames_target, reason };
         if !is_conclusive || was_start_forced || resource.newcomer.is_some() || !may_be_external(outcome) {
-            self.mark_failed(clock, group, name, at_start, reason);
+            self.confirm_failure(clock, group, name, failure);
             return;
         }
-        resource.pending_failure = Some(PendingFailure { at_start, reason });
+        resource.pending_failure = Some(failure);
         self.call_monitor(group, name, Verb::Validate);
+    }
+
+    fn confirm_failure(
+        &mut self,
+        clock: Clock,
+        group: &GroupName,
+        name: &ResourceName,
+        failure: PendingFailure,
+    ) {
+        if failure.blames_target {
+            self.fail_checked_services(clock, group, name, &failure.reason);
+        }
+        self.mark_failed(clock, group, name, failure.at_start, failure.reason);
     }
 
     /// Processes the result of a validation.
@@ -134,7 +155,7 @@ impl Runner {
             return;
         };
         if !may_be_external(outcome) {
-            self.mark_failed(clock, group, name, failure.at_start, failure.reason);
+            self.confirm_failure(clock, group, name, failure);
             return;
         }
         // The resource may be partly running, so it must be stopped like any failed resource.

@@ -1,6 +1,7 @@
 //! Tests of the runner, with a simulated node that executes its effects.
 
 mod enforcement;
+mod failed_checks;
 mod gates;
 mod invariants;
 mod maintenance;

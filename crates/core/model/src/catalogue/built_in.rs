@@ -56,6 +56,22 @@ pub(super) static TYPES: &[ResourceType] = &[
                 "Consecutive failed checks after which the resource fails.",
             ),
             optional("stop_timeout", INTERVAL_KIND, "10s", "The time between the stop signal and SIGKILL."),
+            optional("host_name", Kind::HostName, "GROUP-RESOURCE", "The host name in the container.")
+                .since(4),
+            optional_without_default("shm_size", Kind::Text, "The size of /dev/shm, such as 256MiB.")
+                .since(4),
+            optional("cap_add", Kind::Texts, "[]", "Capabilities in addition to Podman's defaults.").since(4),
+            optional("cap_drop", Kind::Texts, "[]", "Capabilities to remove, or ALL.").since(4),
+            optional("ulimits", Kind::Texts, "[]", "Process limits, each as NAME=SOFT[:HARD].").since(4),
+            optional_without_default("memory_limit", Kind::Text, "The memory limit, such as 2GiB.").since(4),
+            optional_without_default("cpus", Kind::Text, "The CPU limit as a number of CPUs, such as 1.5.")
+                .since(4),
+            optional_without_default(
+                "pids_limit",
+                Kind::Number { min: 64, max: 4_194_304 },
+                "The maximum number of processes and threads.",
+            )
+            .since(4),
         ],
         exactly_one: &[],
         facts: TypeFacts {
@@ -64,6 +80,7 @@ pub(super) static TYPES: &[ResourceType] = &[
             confinement: Confinement::DependsOnVolumes,
             drill: DrillSupport::Started,
             programs: Programs::Fixed(&["podman", "conmon"]),
+            receives_signals: true,
             ..TypeFacts::UNKNOWN
         },
     },
@@ -140,6 +157,7 @@ pub(super) static TYPES: &[ResourceType] = &[
         exactly_one: &["url", "tcp", "command"],
         facts: TypeFacts {
             feature: Some(Feature::HealthCheck),
+            is_passive: true,
             drill: DrillSupport::Started,
             prerequisites: &[("command", Prerequisite::Program), ("ca_file", Prerequisite::Path)],
             programs: Programs::Command("command"),
@@ -222,7 +240,12 @@ pub(super) static TYPES: &[ResourceType] = &[
             ),
         ],
         exactly_one: &[],
-        facts: TypeFacts { drill: DrillSupport::Omitted, ignores_drills: true, ..TypeFacts::UNKNOWN },
+        facts: TypeFacts {
+            is_passive: true,
+            drill: DrillSupport::Omitted,
+            ignores_drills: true,
+            ..TypeFacts::UNKNOWN
+        },
     },
     ResourceType {
         name: "physical-disk",
@@ -350,6 +373,7 @@ pub(super) static TYPES: &[ResourceType] = &[
                 ("working_directory", Prerequisite::Path),
             ],
             programs: Programs::Command("command"),
+            receives_signals: true,
             ..TypeFacts::UNKNOWN
         },
     },

@@ -30,6 +30,10 @@ pub struct TypeFacts {
     pub is_single_instance: bool,
     /// A resource is a service that can also run on a standby.
     pub is_service: bool,
+    /// A resource only checks or advertises a service, and keeps no process running.
+    pub is_passive: bool,
+    /// A resource has a main process to which `on_publish` can send a signal.
+    pub receives_signals: bool,
     /// `None` if the cluster cannot see the replication state.
     pub replica_tracking: Option<ReplicaTracking>,
     /// How a drill treats a resource that is neither storage nor an address nor a load balancer probe.
@@ -58,6 +62,8 @@ impl TypeFacts {
         shared_directories: &[],
         is_single_instance: false,
         is_service: false,
+        is_passive: false,
+        receives_signals: false,
         replica_tracking: None,
         drill: DrillSupport::Unsupported,
         ignores_drills: false,

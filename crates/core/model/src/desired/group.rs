@@ -118,7 +118,8 @@ pub struct ResourcePolicy {
     #[serde(skip_serializing_if = "is_default")]
     pub unordered: bool,
     /// The configuration omits `exclusive`, and the type defaults to [`Exclusive::Process`]. A gate on the resource's
-    /// processes is sufficient if the node shares no storage with other machines. Since protocol 2.
+    /// processes is sufficient if the node shares no storage with other machines. Since protocol 2. Since protocol 4,
+    /// such a resource has [`Exclusive::None`] if it [is harmless twice](ResourceSpec::is_harmless_twice).
     #[serde(skip_serializing_if = "is_default")]
     pub default_exclusive: bool,
     /// The resource supports live migration to another node.
@@ -145,6 +146,9 @@ pub struct ResourcePolicy {
     /// The name of the resource in the previous configuration. Since protocol 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub renamed_from: Option<super::FormerName>,
+    /// The action after the group's files have changed. Since protocol 4.
+    #[serde(skip_serializing_if = "is_default")]
+    pub on_publish: super::OnPublish,
 }
 
 /// The action taken when a resource fails.

@@ -169,6 +169,9 @@ pub struct GroupPolicy {
     /// How standbys verify that they can start the group. Since protocol 4.
     #[serde(skip_serializing_if = "is_default")]
     pub drill: super::DrillPolicy,
+    /// The files and directories that are published to all nodes. Since protocol 4.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<crate::AbsolutePath>,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

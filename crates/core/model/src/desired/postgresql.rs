@@ -93,6 +93,9 @@ impl std::str::FromStr for PostgresqlSetting {
             }
             ("synchronous_commit", _) => Err(SettingError::Unsafe("on and remote_apply")),
             ("wal_level", _) => Err(SettingError::Unsafe("replica and logical")),
+            ("max_wal_senders" | "max_replication_slots", number) if number.parse() == Ok(0_i64) => {
+                Err(SettingError::Unsafe("positive"))
+            }
             _ => Ok(Self { name, value }),
         }
     }
@@ -173,7 +176,13 @@ mod tests {
         for text in ["FSYNC = off", "recovery_target_time = now", "include = /etc/x", "port = 1"] {
             assert_eq!(parse(text), Err(SettingError::Managed), "{text}");
         }
-        for text in ["synchronous_commit = off", "synchronous_commit = remote_write", "wal_level = minimal"] {
+        for text in [
+            "synchronous_commit = off",
+            "synchronous_commit = remote_write",
+            "wal_level = minimal",
+            "max_wal_senders = 0",
+            "max_replication_slots = '00'",
+        ] {
             assert!(matches!(parse(text), Err(SettingError::Unsafe(_))), "{text}");
         }
         assert_eq!(parse("synchronous_commit = 'remote_apply'"), Ok(()));

@@ -447,6 +447,25 @@ pub enum Command {
         /// The value; `None` removes the secret.
         value: Option<Secret>,
     },
+    /// Makes an archive the current version of a group's files. The proposer must have stored it on enough nodes. Since
+    /// protocol 4.
+    PublishFiles {
+        /// The group.
+        group: GroupName,
+        /// The archive.
+        contents: super::FileContents,
+        /// Precondition: this is still the current version; 0 if there is none.
+        if_version: u64,
+    },
+    /// Reports which version of a group's files a node has. Since protocol 4.
+    ReportFiles {
+        /// The group.
+        group: GroupName,
+        /// The node.
+        node: NodeId,
+        /// The state of the files on the node.
+        report: super::NodeFiles,
+    },
     /// Installs the baseline against which nodes are compared. The proposer must check that it has enough valid
     /// signatures, and every node verifies them again before using it.
     InstallBaseline {

@@ -12,7 +12,7 @@ impl Command {
             | Self::BeginRestartGrace { .. }
             | Self::EndRestartGrace { .. } => 3,
             Self::BeginMigration { .. } | Self::AdvanceMigration { .. } => 3,
-            Self::RestartInstances { .. } => 4,
+            Self::RestartInstances { .. } | Self::PublishFiles { .. } | Self::ReportFiles { .. } => 4,
             Self::SetStopped { .. } | Self::SetSecret { .. } => 3,
             Self::Configure { spec, .. } if spec.profile == Profile::Dedicated => 3,
             Self::StartRollout { purpose: RolloutPurpose::OsUpdate(_), .. }
@@ -71,8 +71,7 @@ impl Command {
             Self::Release { .. } => "release groups",
             Self::Revoke { .. } => "revoke a lost node's groups",
             Self::ConfirmConfiguration { .. } => "confirm the configuration of running groups",
-            Self::BeginRestartGrace { .. } => "keep groups running during a daemon restart",
-            Self::EndRestartGrace { .. } => "end the grace period of a daemon restart",
+            Self::BeginRestartGrace { .. } | Self::EndRestartGrace { .. } => "keep groups over a restart",
             Self::BeginMigration { .. } | Self::AdvanceMigration { .. } => "migrate a group",
             Self::SetPrimary { .. } => "set the primary",
             Self::ChangeReplicas { .. } | Self::DistrustReplicas {} => "change the replica record",
@@ -96,6 +95,7 @@ impl Command {
             Self::CreateCredential { .. } => "create a credential with this role",
             Self::RevokeCredential { .. } => "revoke a credential",
             Self::SetSecret { .. } => "set or remove a secret",
+            Self::PublishFiles { .. } | Self::ReportFiles { .. } => "publish or report the files of a group",
             Self::InstallBaseline { .. } => "install a baseline",
             Self::AddSigner { .. } | Self::RemoveSigner { .. } => "change the baseline signers",
             Self::ReportReadiness { .. } | Self::ReportTypes { .. } => "report readiness",

@@ -232,6 +232,23 @@ pub enum Rejection {
         /// The first resource or recipient that refers to it.
         user: String,
     },
+    /// The files of a group or their paths were changed during a publication. Since protocol 4.
+    #[error(
+        "the files of group `{group}` or their paths were changed in the meantime; see `steadfast files history {group}`, \
+         and publish again"
+    )]
+    FilesChanged {
+        /// The group.
+        group: GroupName,
+    },
+    /// The current files of all groups would not fit into a backup. Since protocol 4.
+    #[error(
+        "the published files of all groups would exceed the limit of {mib} MiB; list fewer paths in `files`"
+    )]
+    FilesTooLarge {
+        /// The limit.
+        mib: u64,
+    },
     /// A signer of this name exists.
     #[error("a signer named `{name}` already exists; `steadfast baseline signer list` shows the signers")]
     SignerExists {

@@ -150,6 +150,9 @@ pub struct ReplicationReport {
     /// On a primary: a move must wait for a checkpoint, or for the copies of logical slots. Since protocol 4.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub delays_move: bool,
+    /// On a primary: the reason why it has refused a demotion and would do so again, as a clause. Since protocol 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub demotion_obstacle: Option<String>,
     /// The state of the outside primary that the instance follows. Since protocol 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<SourceState>,
@@ -159,6 +162,9 @@ pub struct ReplicationReport {
     /// A problem that needs an administrator, as a clause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// The instance has rejected the current parameters of its resource, and keeps earlier ones. Since protocol 4.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rejects_parameters: bool,
 }
 
 /// The state of a primary outside the cluster, as an instance that follows it has observed it.

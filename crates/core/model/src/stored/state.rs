@@ -76,6 +76,9 @@ pub struct ClusterState {
     /// The data sets that no resource uses, oldest first. Since protocol 4.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_data: Arc<Vec<super::RemovedData>>,
+    /// The published files of groups. Since protocol 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<GroupName, Arc<super::FileRecord>>,
     /// The highest generation ever assigned to any group.
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_generation: Generation,

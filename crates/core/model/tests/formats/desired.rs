@@ -10,4 +10,5 @@ crate::golden::formats!(
     SeparationScope, FailureLimit, MultipleActivePolicy, Clones, Profile, WhenNoneReady, StallPolicy, Rule,
     Effect, Condition, TimeWindow, Day, Date, SecretReference, TextOrSecret, Secret, Timestamp, FormerName,
     DrillPolicy,
+    FileScope, OnPublish,
 );

@@ -6,6 +6,7 @@ mod components;
 mod config_versions;
 pub(crate) mod continuity;
 mod fencing;
+pub(crate) mod files;
 mod groups;
 mod guard;
 mod migrations;
@@ -448,6 +449,7 @@ impl Samples for ClusterState {
     fn samples() -> Vec<Self> {
         let full = Self {
             session_epoch: 0,
+            files: BTreeMap::new(),
             cluster: ClusterRecord::samples().pop(),
             revision: Revision(42),
             requested: Revision(40),

@@ -18,6 +18,7 @@ fn limit(text: &str) -> Option<FailureLimit> {
 pub(super) fn group_policy() -> GroupPolicy {
     GroupPolicy {
         drill: Default::default(),
+        files: Vec::new(),
         priority: -3,
         stickiness: 100,
         scores: BTreeMap::from([("n1".parse().unwrap(), 100), ("n2".parse().unwrap(), -50)]),
@@ -71,6 +72,7 @@ fn rules() -> Vec<Rule> {
 pub(super) fn resource_policy() -> ResourcePolicy {
     ResourcePolicy {
         on_fail: OnFail::Demote,
+        on_publish: Default::default(),
         optional: true,
         restarts: limit("5 in 1h"),
         unmanaged: true,

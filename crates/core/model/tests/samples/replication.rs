@@ -86,9 +86,11 @@ impl Samples for ReplicationReport {
             unreplayed_bytes: Some(4_096),
             logical_slots: vec!["orders".to_owned()],
             delays_move: true,
+            demotion_obstacle: Some("the device is open".to_owned()),
             source: Some(SourceState::Stopped),
             percent_done: Some(42),
             problem: Some("the disk is full".to_owned()),
+            rejects_parameters: true,
         };
         vec![Self::default(), full]
     }

@@ -74,6 +74,9 @@ fn check_eligibility(
     violations: &mut Vec<String>,
 ) {
     let known = group_view(view, &group.name);
+    if node.availability.is_available() && known.replication.demotion_obstacles.contains_key(&node.name) {
+        return;
+    }
     let here = known.instances.iter().any(|instance| {
         instance.node == node.name
             && (instance.owned || instance.resources.values().any(|state| state.may_run()))
@@ -83,7 +86,7 @@ fn check_eligibility(
     match node.availability {
         NodeAvailability::Up => {}
         NodeAvailability::Paused if here => {}
-        NodeAvailability::Draining if has_failed_migration(view, node) => {}
+        NodeAvailability::Draining | NodeAvailability::Paused if has_pinned_group(view, node) => {}
         availability => violation(format!("is {availability:?}")),
     }
     if !group.possible_owners.is_empty() && !group.possible_owners.contains(&node.name) {
@@ -111,11 +114,12 @@ fn check_eligibility(
     }
 }
 
-/// Whether a group on the node could not be migrated. It stays during a drain, and so do the groups related to it.
-fn has_failed_migration(view: &View, node: &NodeView) -> bool {
+/// Whether a group on the node could not be migrated or demoted. It stays during a drain, and so do related groups.
+fn has_pinned_group(view: &View, node: &NodeView) -> bool {
     view.groups.values().any(|known| {
-        matches!(known.migration, Some(Migration::Failed { .. }))
-            && known.instances.iter().any(|instance| instance.owned && instance.node == node.name)
+        let is_here = known.instances.iter().any(|instance| instance.owned && instance.node == node.name);
+        (is_here && matches!(known.migration, Some(Migration::Failed { .. })))
+            || known.replication.demotion_obstacles.contains_key(&node.name)
     })
 }
 

@@ -45,10 +45,13 @@ pub(crate) fn static_exclusion(
     is_here: bool,
 ) -> Option<Exclusion> {
     let (group, member) = (&problem.groups[ix], &problem.nodes[node]);
+    if group.held_on == Some(node) {
+        return None;
+    }
     match member.availability {
         NodeAvailability::Up => {}
         NodeAvailability::Paused if is_here => {}
-        NodeAvailability::Draining if group.pinned_on.contains(&node) => {}
+        NodeAvailability::Draining | NodeAvailability::Paused if group.pinned_on.contains(&node) => {}
         availability => return Some(Exclusion::Availability(availability)),
     }
     if let Some(unfit) = problem.config_exclusion(group, node) {

@@ -7,7 +7,7 @@ use super::colocation::Followers;
 use super::constraints::{self, Displaces};
 use super::pass::PlacementPass;
 use crate::ids::{GroupIx, NodeIx};
-use crate::problem::{Group, Instance, Problem, has_failed_start, is_retried};
+use crate::problem::{Group, Instance, Problem, has_failed_last, has_failed_start, is_retried};
 use crate::view::State;
 
 /// A criterion. The order of the variants is the order in which they are compared.
@@ -110,11 +110,13 @@ pub(super) fn rank_key(pass: &PlacementPass<'_>, ix: GroupIx, node: NodeIx, disp
 }
 
 /// The penalty for a group's failures on an eligible node. A node on which a retry is in progress ranks above other
-/// nodes on which a retry is due.
+/// nodes on which a retry is due. The node of the latest failure ranks last, so that a group leaves it even if its stop
+/// takes longer than the retry delay.
 fn failure_penalty(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> i64 {
     let is_tried = |instance: &Instance<'_>| instance.states.values().any(|state| *state == State::Starting);
     match is_retried(problem, group, node) {
         true if group.instance_on(node).is_some_and(is_tried) => 2,
+        true if has_failed_last(problem, group, node) => 4,
         true => 3,
         false => has_failed_start(problem, group, node).into(),
     }

@@ -15,13 +15,7 @@ use model::desired::{OnFail, SeparationScope};
 /// Marks the chosen nodes whose instances are to be primaries.
 pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &mut [ChosenNode]) {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
-    let desired = group.clones.map_or(0, |clones| clones.primaries as usize);
-    // A lost primary that may still be running counts toward the limit.
-    let lost = group.instances.iter().filter(|instance| {
-        let gone = !constraints::is_available(problem.nodes[instance.node].availability);
-        gone && instance.view.may_be_primary() && matches!(instance.view.takeover, Takeover::Never(_))
-    });
-    let desired = desired.saturating_sub(lost.count());
+    let desired = count_available_roles(pass, ix);
     if desired == 0 {
         return;
     }
@@ -38,8 +32,10 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
                 *state == State::Failed && group.resource(resource).policy.on_fail == OnFail::Demote
             });
             let (stale_rank, reported) = reported_score(group.view, instance.view)?;
+            let is_held = group.held_on == Some(at.node);
             let configured = problem
                 .primary_score(group, at.node)
+                .or(is_held.then_some(0))
                 .filter(|_| runs || (instance.view.primary && !must_demote))?;
             // A `never_with` group that was placed earlier excludes the node for the primary.
             let conflicts = |(other, scope): &(GroupIx, SeparationScope)| {
@@ -54,13 +50,27 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
             let is_requested = pass.feasible_move_target(ix) == Some(at.node);
             let score = i64::from(reported) + i64::from(configured) + followers.score(at.node);
             let penalty = followers.penalty(at.node);
-            Some(((stale_rank, penalty, !is_requested, !is_sticky, -score, !has_role, at.node), index))
+            let is_diskless = group.view.replication.diskless_primary.as_ref() == Some(&instance.view.node);
+            let fitness = (stale_rank, penalty, !is_held, is_diskless);
+            Some(((fitness, !is_requested, !is_sticky, -score, !has_role, at.node), index))
         })
         .collect();
     candidates.sort_unstable();
     for (_, index) in candidates.into_iter().take(desired) {
         places[index].primary = true;
     }
+}
+
+/// The number of primaries that may be chosen.
+fn count_available_roles(pass: &PlacementPass<'_>, ix: GroupIx) -> usize {
+    let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
+    let desired = group.clones.map_or(0, |clones| clones.primaries as usize);
+    // A lost primary that may still be running counts toward the limit.
+    let lost = group.instances.iter().filter(|instance| {
+        let gone = !constraints::is_available(problem.nodes[instance.node].availability);
+        gone && instance.view.may_be_primary() && matches!(instance.view.takeover, Takeover::Never(_))
+    });
+    desired.saturating_sub(lost.count())
 }
 
 /// The promotion score of an instance. One that is only a last resort has its rank among those instead. A primary has a

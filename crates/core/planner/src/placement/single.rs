@@ -6,7 +6,7 @@ use super::criteria::{self, RankKey};
 use super::pass::PlacementPass;
 use super::{Choice, ChosenNode, Exclusion, PlacementReason, Suitability};
 use crate::ids::{GroupIx, NodeIx};
-use crate::problem::has_failed_start;
+use crate::problem::{has_failed_start, is_retried};
 
 /// Chooses the best node for a group, or records why there is none.
 pub(super) fn place_single(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice {
@@ -76,6 +76,7 @@ fn uncontested_node(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<NodeIx> {
         && !pass.is_leaving(ix, node)
         && constraints::check_against_other_groups(pass, ix, node) == Ok(Displaces(false))
         && !has_failed_start(problem, group, node)
+        && !is_retried(problem, group, node)
         && Followers::of_group(pass, ix).penalty(node) == 0;
     is_fine.then_some(node)
 }

@@ -96,6 +96,7 @@ pub(crate) fn build_problem<'a>(spec: &'a ClusterSpec, view: &'a View) -> Proble
     derive_relations(&mut problem);
     mark_drained_nodes(&mut problem);
     crate::migration::pin_failed_migrations(&mut problem);
+    crate::held_primary::hold_primaries(&mut problem);
     let known = |list: &Vec<GroupName>| list.iter().filter_map(|name| names.group_index(name)).collect();
     problem.one_at_a_time = spec.one_at_a_time.iter().map(known).collect();
     problem
@@ -196,6 +197,7 @@ fn build_group<'a>(
         permits_migration: false,
         migrating: None,
         pinned_on: Vec::new(),
+        held_on: None,
         failover_limit: policy.failovers.map(with_default_window),
         instances: build_instances(names, spec, view),
     };

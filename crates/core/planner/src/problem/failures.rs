@@ -93,19 +93,30 @@ pub(crate) fn restart_limit_reached(
     (failures > tolerated).then_some(exceeded)
 }
 
-/// Whether a required resource has exceeded its restart limit on a node. If the node is eligible nevertheless, it is
-/// being retried, and every other eligible node ranks above it.
+/// Whether a required resource has exceeded its restart limit on a node, and is not running there. If the node is
+/// eligible nevertheless, it is being retried, and every other eligible node ranks above it.
 pub(crate) fn is_retried(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> bool {
     !group.view.failures.is_empty()
         && group.resources().any(|(ix, spec)| {
             !spec.policy.optional
                 && !spec.policy.unmanaged
+                && !group.instance_on(node).is_some_and(|instance| instance.states[ix].is_serving())
                 && restart_limit_reached(problem, group, ix, node).is_some()
         })
 }
 
+/// Whether the group has failed on this node later than on any other.
+pub(crate) fn has_failed_last(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> bool {
+    let latest_ms = |is_here: bool| {
+        let failures = group.view.failures.iter();
+        let matching = failures.filter(|failure| (failure.node == *problem.nodes[node].name) == is_here);
+        matching.map(|failure| failure.at_ms).max()
+    };
+    latest_ms(true) > latest_ms(false)
+}
+
 /// Without a configured limit, failures exclude a node only until the next retry. A group that is running on another
-/// node is not moved back for a retry.
+/// node is not moved back for a retry, unless it has exceeded its limit there too.
 fn apply_retry_delay(
     problem: &Problem<'_>,
     group: &Group<'_>,
@@ -114,7 +125,9 @@ fn apply_retry_delay(
 ) -> Option<RestartLimitReached> {
     let runs = |instance: &super::Instance<'_>| {
         let is_available = crate::placement::is_available(problem.nodes[instance.node].availability);
-        is_available && instance.states.values().any(|state| state.is_serving())
+        is_available
+            && instance.states.values().any(|state| state.is_serving())
+            && !is_retried(problem, group, instance.node)
     };
     let runs_elsewhere =
         !group.is_clone() && group.instances.iter().any(|instance| instance.node != node && runs(instance));

@@ -41,8 +41,10 @@ pub(crate) struct Group<'a> {
     pub(crate) permits_migration: bool,
     /// The source and the target of the live migration in progress.
     pub(crate) migrating: Option<(NodeIx, NodeIx)>,
-    /// The nodes from which a drain does not remove the group, because a live migration from there has failed.
+    /// The nodes from which a drain does not remove the group, because a live migration or a demotion has failed there.
     pub(crate) pinned_on: Vec<NodeIx>,
+    /// The node of the primary, if it has refused its demotion.
+    pub(crate) held_on: Option<NodeIx>,
     /// The configured failover limit, if there is one.
     pub(crate) failover_limit: Option<FailureLimit>,
     /// No node is ready for the group, so it is started on a best-effort basis.

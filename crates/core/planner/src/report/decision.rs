@@ -4,7 +4,7 @@ use super::formatting::{describe_unmet_dependency, format_node_list, resource_na
 use super::obstacle;
 use crate::ids::{GroupIx, NodeIx};
 use crate::placement::{Criterion, Placement, PlacementReason, Suitability};
-use crate::problem::{Problem, is_retried};
+use crate::problem::{Problem, has_failed_start, is_retried};
 use crate::view::State;
 use model::desired::OnFail;
 
@@ -123,6 +123,7 @@ impl Decision<'_> {
 
     /// Explains why `to` ranks above the current node `from` on this criterion.
     fn explain_ranking(&self, criterion: Criterion, from: NodeIx, to: NodeIx) -> String {
+        let is_start = has_failed_start(self.problem, &self.problem.groups[self.ix], from);
         let (from, to) = (self.problem.nodes[from].name, self.problem.nodes[to].name);
         match criterion {
             Criterion::Displacement => {
@@ -131,7 +132,8 @@ impl Decision<'_> {
             Criterion::Colocation => format!("{to} can run more colocated groups than {from}"),
             Criterion::MoveTarget => format!("{to} was requested as the move target"),
             Criterion::FailedStart => {
-                format!("the group recently failed to start on {from}; {to} is the best alternative")
+                let failed = if is_start { "failed to start" } else { "failed" };
+                format!("the group recently {failed} on {from}; {to} is the best alternative")
             }
             Criterion::Readiness => format!("{to} has better readiness for the group than {from}"),
             Criterion::Score => format!("{to} has a higher score than {from}"),
@@ -203,6 +205,9 @@ impl Decision<'_> {
         let group = &self.problem.groups[self.ix];
         if !self.placement.choices[self.ix].places.iter().any(|place| place.node == was) {
             return Some(self.explain_departure(was));
+        }
+        if group.view.replication.diskless_primary.as_ref() == Some(self.problem.nodes[was].name) {
+            return Some(format!("the disk of the primary on {} has failed", self.problem.nodes[was].name));
         }
         let instance = group.instance_on(was)?;
         let failed = instance.states.iter().find(|(resource, state)| {

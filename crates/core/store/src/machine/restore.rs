@@ -77,6 +77,7 @@ fn reset_old_cluster(state: &mut ClusterState, ctx: &CommandContext) {
     state.credentials.clear();
     state.witnesses.clear();
     state.fencing.clear();
+    super::files::drop_history(state);
     state.reservations = model::stored::Reservations::default();
     for id in state.nodes.keys().copied().collect::<Vec<_>>() {
         members::retire(state, ctx, id);

@@ -95,7 +95,7 @@ fn history_row(info: &ConfigVersionInfo) -> Vec<String> {
     vec![info.version.to_string(), or_dash(&info.time), or_dash(&info.author), change]
 }
 
-fn diff_tone(line: &str) -> Option<Tone> {
+pub(super) fn diff_tone(line: &str) -> Option<Tone> {
     match line.chars().next() {
         Some('+') => Some(Tone::Good),
         Some('-') => Some(Tone::Bad),
@@ -104,7 +104,7 @@ fn diff_tone(line: &str) -> Option<Tone> {
 }
 
 /// Escapes the control characters in each line, except for tabs.
-fn render_lines(text: &str, tone_of: impl Fn(&str) -> Option<Tone>) -> String {
+pub(super) fn render_lines(text: &str, tone_of: impl Fn(&str) -> Option<Tone>) -> String {
     let render = |line: &str| {
         let escaped = line.split('\t').map(sanitize).collect::<Vec<_>>().join("\t");
         tone_of(line).map_or_else(|| escaped.clone(), |emphasis| tone(&escaped, emphasis)) + "\n"

@@ -20,6 +20,7 @@ const FEATURES: [(u32, &[&str]); 3] = [
             "a database without a disk in its group stays with its data, even if its node has shared storage",
             "a disk stays reserved until its evicted owner is confirmed down",
             "PostgreSQL: rolling restarts, `wal_directory`, `clone_command` and `source`",
+            "`steadfast files publish`, for the files that a group lists",
         ],
     ),
 ];

@@ -126,7 +126,7 @@ pub(crate) async fn wait(
             }
             let pending = groups.iter().any(|group| watched(group) && is_in_transition(group));
             let idle = changed_at.elapsed();
-            let is_idle = !pending && idle > STALL_TIMEOUT && !roles_pending(&client, &known, idle).await;
+            let is_idle = !pending && idle > STALL_TIMEOUT && !roles_pending(&client, &known, idle).await?;
             // A promotion may finish between the two requests, so the groups are read once more before giving up.
             if std::mem::replace(&mut was_idle, is_idle) && is_idle {
                 migrations::ensure_none_failed(groups.iter().filter(|group| watched(group)), changed)?;
@@ -157,9 +157,13 @@ fn show_progress(context: &mut Context<'_>, line: &str) {
 }
 
 /// Returns whether an instance is being promoted or demoted, or one in a watched group soon may be. A role change
-/// can take minutes without any visible change in the group's status.
-async fn roles_pending(client: &Client, watched: &BTreeMap<String, String>, idle_for: Duration) -> bool {
-    let Ok(inputs) = client.plan_inputs(&PlanInputsQuery::default()).await else { return false };
+/// can take minutes without any visible change in the group's status. Fails if a demotion was refused and undone.
+async fn roles_pending(
+    client: &Client,
+    watched: &BTreeMap<String, String>,
+    idle_for: Duration,
+) -> Result<bool, CliError> {
+    let Ok(inputs) = client.plan_inputs(&PlanInputsQuery::default()).await else { return Ok(false) };
     let awaits_score = |(name, group): (&GroupName, &GroupView)| {
         let move_target = group.instances.iter().find(|copy| group.move_target.as_ref() == Some(&copy.node));
         let lacks_primary = !group.instances.is_empty()
@@ -170,7 +174,7 @@ async fn roles_pending(client: &Client, watched: &BTreeMap<String, String>, idle
             && (lacks_primary || move_target.is_some_and(|copy| !copy.primary && copy.promotion < Some(0)))
     };
     if idle_for < PROMOTION_SCORE_TIMEOUT && inputs.view.groups.iter().any(awaits_score) {
-        return true;
+        return Ok(true);
     }
     // The primary adds the target of a move to the in-sync set once it has caught up, which takes as long as its lag.
     let is_catching_up = |(name, group): (&GroupName, &GroupView)| {
@@ -178,10 +182,19 @@ async fn roles_pending(client: &Client, watched: &BTreeMap<String, String>, idle
             && group.move_target.as_ref().is_some_and(|target| group.replication.catching_up.contains(target))
     };
     if inputs.view.groups.iter().any(is_catching_up) {
-        return true;
+        return Ok(true);
     }
     let plan = planner::plan(&inputs.spec, &inputs.view);
-    plan.steps.iter().any(|step| matches!(step.action, Action::Demote | Action::Promote))
+    if plan.steps.iter().any(|step| matches!(step.action, Action::Demote | Action::Promote)) {
+        return Ok(true);
+    }
+    let mut groups = inputs.view.groups.iter().filter(|(name, _)| watched.contains_key(name.as_str()));
+    let held = groups.find_map(|(name, group)| Some((name, group.replication.describe_held_primary()?)));
+    held.map_or(Ok(false), |(name, why)| {
+        Err(CliError::new(format!("the switchover of group {name} was undone"))
+            .because(crate::paint::sanitize(&why))
+            .next(format!("release the device; a drain then continues, or run: steadfast group move {name}")))
+    })
 }
 
 /// Formats the current state of a group as one line.

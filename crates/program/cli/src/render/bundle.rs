@@ -3,10 +3,12 @@
 use super::labelled_lines;
 use crate::paint::sanitize;
 use crate::table::table;
-use model::stored::{Bundle, Content};
+use bundle::manifest::Manifest;
+use model::stored::Content;
 
 /// Renders the unverified manifest of a bundle.
-pub(crate) fn show(bundle: &Bundle, signers: &[String], width: Option<u16>) -> String {
+pub(crate) fn show(manifest: &Manifest, signers: &[String], width: Option<u16>) -> String {
+    let bundle = &manifest.bundle;
     let cluster = bundle.cluster.map_or_else(|| "any".to_owned(), |id| id.to_string());
     let mut lines = vec![
         ("bundle", format!("{} {}", sanitize(&bundle.name), sanitize(&bundle.version))),
@@ -42,12 +44,9 @@ pub(crate) fn show(bundle: &Bundle, signers: &[String], width: Option<u16>) -> S
             vec![sanitize(&path.to_string()), format!("link to {}", sanitize(target)), "-".to_owned()]
         }
         Content::Blake3(hash) => {
-            let hash = hash.to_string();
-            vec![
-                sanitize(&path.to_string()),
-                format!("{:04o} {}", file.mode, &hash[..12]),
-                file.size.to_string(),
-            ]
+            let condition = if manifest.named_access(path).mode { "" } else { " (if new)" };
+            let details = format!("{:04o}{condition} {}", file.mode, &hash.to_string()[..12]);
+            vec![sanitize(&path.to_string()), details, file.size.to_string()]
         }
     });
     let rows = packages.chain(files).collect();

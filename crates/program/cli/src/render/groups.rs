@@ -6,6 +6,9 @@ use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
 use api::{GroupState, GroupStatus, ResourceStatus};
 
+/// The maximum number of failures that are listed.
+const FAILURES_LISTED_MAX: usize = 5;
+
 /// Renders the groups, one per row.
 pub(crate) fn list(groups: &[GroupStatus], width: Option<u16>) -> String {
     if groups.is_empty() {
@@ -49,7 +52,7 @@ pub(crate) fn show(group: &GroupStatus, width: Option<u16>) -> String {
     if let Some(guard) = &group.protected_by {
         lines.push(("protected by", sanitize(guard.as_str())));
     }
-    if let Some(ms) = group.takeover_bound_ms {
+    if let Some(ms) = group.takeover_bound_ms.filter(|_| !group.stays_down_if_owner_is_lost()) {
         lines.push(("takeover", format!("within {}", format_duration(ms))));
     }
     let mut text = labelled_lines(&lines, width);
@@ -65,13 +68,29 @@ pub(crate) fn show(group: &GroupStatus, width: Option<u16>) -> String {
         text.push('\n');
         text.push_str(&table(&["RESOURCE", "TYPE", "STATE", "REASON"], rows, width));
     }
-    text
+    text + &failures(std::slice::from_ref(group), width)
+}
+
+/// Renders the latest failure of each resource as a paragraph; empty if there is none.
+pub(crate) fn failures(groups: &[GroupStatus], width: Option<u16>) -> String {
+    let mut lines = groups.iter().flat_map(|group| {
+        group.resources.iter().filter_map(move |resource| {
+            let line = format!("{}/{} {}", group.name, resource.name, resource.last_failure.as_ref()?);
+            Some(format!("{}\n", wrap(&sanitize(&line), width, 2)))
+        })
+    });
+    let mut text: String = lines.by_ref().take(FAILURES_LISTED_MAX).collect();
+    match lines.count() {
+        0 => {}
+        more => text.push_str(&format!("and {more} more; see `steadfast events --id 1069`\n")),
+    }
+    if text.is_empty() { text } else { format!("\n{text}") }
 }
 
 /// Renders the group's forecast as a paragraph; empty if the group is not running.
 pub(crate) fn forecast(group: &GroupStatus, width: Option<u16>) -> String {
-    let details = group.protection.as_ref().map(|forecast| protection::details(&group.name, forecast, width));
-    details.filter(|text| !text.is_empty()).map(|text| format!("\n{text}")).unwrap_or_default()
+    let details = group.current_forecast().map(|forecast| protection::details(&group.name, forecast, width));
+    details.map(|text| format!("\n{text}")).unwrap_or_default()
 }
 
 /// Renders the breakdown of the takeover delay, preserving its indentation.
@@ -108,7 +127,8 @@ pub(crate) fn resource(entry: &ResourceEntry<'_>, width: Option<u16>) -> String 
         ("owner", or_dash(entry.owner)),
         ("reason", or_dash(entry.resource.reason.as_deref())),
     ];
-    labelled_lines(&lines, width)
+    let failure = entry.resource.last_failure.iter().map(|failure| ("last failure", sanitize(failure)));
+    labelled_lines(&lines.into_iter().chain(failure).collect::<Vec<_>>(), width)
 }
 
 /// Formats the owners: `n1`, or `n2 (primary), n1` for a clone with roles.

@@ -100,9 +100,6 @@ fn summarize_hidden(state: ProtectionState, lines: &[(&Protection, Vec<&str>)]) 
 
 /// Renders the forecast of one group, with a line for each node whose loss affects it.
 pub(crate) fn details(group: &str, protection: &Protection, width: Option<u16>) -> String {
-    if protection.state == ProtectionState::Inactive {
-        return String::new();
-    }
     let losses =
         protection.losses.iter().map(|loss| format!("  {}\n", wrap(&sanitize(&loss.reason), width, 4)));
     let head = format!("{} {}:", subject(&[group]), verdict(protection.state));
@@ -119,13 +116,12 @@ fn advice(protection: &Protection, width: Option<u16>) -> String {
 }
 
 fn verdict(state: ProtectionState) -> String {
-    match state {
-        ProtectionState::Protected => tone("protected", Tone::Good),
-        ProtectionState::Unprotected => tone("unprotected", Tone::Bad),
-        ProtectionState::ByDesign => tone("unprotected by design", Tone::Warning),
-        ProtectionState::Inactive => "not running".to_owned(),
-        ProtectionState::Other(word) => tone(&sanitize(word.as_str()), Tone::Warning),
-    }
+    let colour = match state {
+        ProtectionState::Protected => Tone::Good,
+        ProtectionState::Unprotected => Tone::Bad,
+        _ => Tone::Warning,
+    };
+    tone(&sanitize(state.label()), colour)
 }
 
 fn subject(groups: &[&str]) -> String {

@@ -45,6 +45,7 @@ pub(crate) fn three_nodes() -> Status {
         name: name.to_owned(),
         kind: kind.to_owned(),
         reason: None,
+        last_failure: None,
         state: api::ResourceState::Offline,
     };
     let group = GroupStatus {

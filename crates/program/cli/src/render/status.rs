@@ -16,7 +16,7 @@ pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
         blocks.push(not_ready);
     }
     if status.cluster.is_some() {
-        blocks.push(groups::list(&status.groups, width));
+        blocks.push(groups::list(&status.groups, width) + &groups::failures(&status.groups, width));
         blocks.extend(Some(replication::summary(&status.groups, width)).filter(|text| !text.is_empty()));
         blocks.extend(Some(forecast(status, width)).filter(|text| !text.is_empty()));
         blocks.push(alarms(&status.alarms, width));
@@ -88,13 +88,12 @@ fn quorum(quorum: &Quorum) -> String {
 /// The forecast of each group, and a warning if the cluster itself cannot lose a voter.
 fn forecast(status: &Status, width: Option<u16>) -> String {
     let groups =
-        status.groups.iter().filter_map(|group| Some((group.name.as_str(), group.protection.as_ref()?)));
+        status.groups.iter().filter_map(|group| Some((group.name.as_str(), group.current_forecast()?)));
     protection::summary(groups, width) + &quorum_warning(status, width)
 }
 
 fn quorum_warning(status: &Status, width: Option<u16>) -> String {
-    let Quorum { has, present, needed, .. } = status.quorum;
-    if has && present <= needed && status.nodes.len() > 1 {
+    if status.lacks_spare_vote() {
         let more = match status.nodes.len() == 2 && status.quorum.witness.is_none() {
             true => "; a witness prevents this: `steadfast token create --witness`",
             false => "",

@@ -112,12 +112,16 @@ fn resource_cgroups<'r>(
     resources: impl Iterator<Item = &'r String>,
 ) -> BTreeMap<String, PathBuf> {
     let Some(dir) = node.resources_cgroup() else { return BTreeMap::new() };
-    let names = &node.state().runtime_names;
+    let limited_dir = process::Cgroup::limited_dir(&dir);
+    let state = node.state();
+    let names = &state.runtime_names;
     let cgroup = |path: &String| {
         let (group, resource) = path.split_once('/')?;
         let (group, resource) = (group.parse().ok()?, resource.parse().ok()?);
         let name = format!("{}+{}", names.runtime_group(&group), names.runtime_resource(&group, &resource));
-        Some((path.clone(), dir.join(name)))
+        let mut specs = state.spec.group(&group).into_iter().flat_map(|group| &group.resources);
+        let is_limited = specs.any(|spec| spec.name == resource && spec.has_cgroup_limits());
+        Some((path.clone(), if is_limited { &limited_dir } else { &dir }.join(name)))
     };
     resources.filter_map(cgroup).collect()
 }

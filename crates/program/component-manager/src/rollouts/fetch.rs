@@ -7,7 +7,6 @@ use file_store::{Store, StoreError};
 use model::{ContentHash, NodeId};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -84,31 +83,11 @@ impl Read for RemoteReader {
     }
 }
 
-/// The reason why a node cannot serve a chunk.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadChunkError {
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    #[error(transparent)]
-    Read(#[from] io::Error),
-}
-
 /// Reads one chunk of a file that this node retains or is about to retain. The chunk is empty at the end of the file.
-pub fn read_chunk(node: &Node, request: &ChunkRequest) -> Result<Vec<u8>, ReadChunkError> {
+pub fn read_chunk(node: &Node, request: &ChunkRequest) -> Result<Vec<u8>, StoreError> {
     let store = open_store(node)?;
     retention::copy_now(node, &store, &request.content);
-    let file = store.open_file(&request.content)?;
-    let (mut chunk, mut length) = (vec![0; CHUNK_BYTES], 0);
-    while length < CHUNK_BYTES {
-        match file.read_at(&mut chunk[length..], request.offset + length as u64) {
-            Ok(0) => break,
-            Ok(read) => length += read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    chunk.truncate(length);
-    Ok(chunk)
+    store.read_chunk(&request.content, request.offset, CHUNK_BYTES)
 }
 
 #[cfg(test)]

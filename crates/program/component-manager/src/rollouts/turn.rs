@@ -174,7 +174,8 @@ impl Turn {
         // A node in maintenance must match the baseline in every file.
         let record = self.state.nodes.get(&self.id);
         let everything = record.is_some_and(|record| record.readiness.maintenance);
-        Ok(observation.plan_repairs(&target.baseline, self.node.name(), everything))
+        let before = self.rollout.target.as_ref().and_then(|_| self.state.baselines.last()?.baseline().ok());
+        Ok(observation.plan_repairs(&target.baseline, before.as_ref(), self.node.name(), everything))
     }
 
     /// Rescans all components. Retries while a newly started daemon is still determining which files to monitor.

@@ -1,4 +1,4 @@
-//! "New service": one form for each service in `examples/`, whose files are compiled in as the templates.
+//! "New service": forms for the services in `examples/`, whose files are compiled in as the templates.
 
 use super::fields::Field;
 use super::form::{input, submission_errors};
@@ -79,6 +79,9 @@ macro_rules! example_files {
 /// The `pgsql` agent's list of nodes. The form derives the group's `possible_owners` from it.
 const NODE_LIST_KEY: &str = "parameters.node_list";
 
+/// The URL of the example's health check. If the field is empty, the check is omitted.
+const CHECK_URL_KEY: &str = "check/url";
+
 static SERVICES: [Service; 9] = [
     Service {
         name: "process",
@@ -92,6 +95,14 @@ static SERVICES: [Service; 9] = [
                 "The absolute path of the program on the first line, then its arguments.",
             ),
             Setting::text("user", "The user that runs the program."),
+            Setting {
+                initial: Some(""),
+                is_required: false,
+                ..Setting::text(
+                    CHECK_URL_KEY,
+                    "A URL that the program serves. It is restarted if the URL fails.",
+                )
+            },
         ],
         files: example_files!("process"),
     },
@@ -120,9 +131,13 @@ static SERVICES: [Service; 9] = [
     Service {
         name: "haproxy",
         title: "HAProxy",
-        summary: "The systemd unit of HAProxy behind a virtual IP.",
+        summary: "The systemd unit of HAProxy behind a virtual IP, with a health check.",
         resource: ("web", "proxy"),
-        settings: &[],
+        settings: &[Setting::text(
+            CHECK_URL_KEY,
+            "A URL that HAProxy answers without a backend. For the default, `haproxy.cfg` needs a frontend with \
+             `bind 127.0.0.1:8404` and `monitor-uri /alive`.",
+        )],
         files: example_files!("haproxy"),
     },
     Service {
@@ -273,7 +288,7 @@ impl Service {
                     @for (index, field) in self.form_fields(sent).iter().enumerate() { (input(index, field)) }
                     details {
                         summary { "How to prepare the nodes" }
-                        p { "From " code { "examples/" (self.name) } " in the source distribution:" }
+                        p { "From " code { "/usr/share/doc/steadfast/examples/" (self.name) } ":" }
                         pre { (instructions) }
                         pre { (script) }
                     }
@@ -320,6 +335,9 @@ impl Service {
         for field in settings {
             let (owner, key) = field.key.split_once('/').unwrap_or((self.resource.1, &field.key));
             added.set(edit::Section::Resource(&name, owner), key, field.shape, &field.value);
+            if field.key == CHECK_URL_KEY && field.value.trim().is_empty() {
+                added.remove(edit::Section::Resource(&name, owner));
+            }
             if field.key == NODE_LIST_KEY {
                 let nodes = field.value.split_whitespace().collect::<Vec<_>>().join(",");
                 added.set(edit::Section::Group(&name), "possible_owners", Shape::Names, &nodes);
@@ -364,10 +382,13 @@ mod tests {
     fn every_example_has_a_form_that_yields_a_valid_configuration() {
         let examples = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples")).unwrap();
         let examples = examples.flatten().filter(|entry| entry.path().join("install.sh").exists());
-        let names: Vec<_> = examples.map(|entry| entry.file_name().into_string().unwrap()).collect();
+        // These need more preparation than a form can describe.
+        let without_form = ["container-database", "kubernetes-api", "scheduled-job"];
+        let names = examples.map(|entry| entry.file_name().into_string().unwrap());
+        let names: Vec<_> = names.filter(|name| !without_form.contains(&name.as_str())).collect();
         assert_eq!(names.len(), SERVICES.len(), "{names:?}");
         for name in names {
-            let text = add(&name, &[]).unwrap();
+            let text = add(&name, &[(CHECK_URL_KEY, "http://127.0.0.1/")]).unwrap();
             let example = declaration::parse(Service::find(&name).unwrap().files[0]).unwrap().spec;
             let added = declaration::parse(&text).unwrap_or_else(|errors| panic!("{text}{errors:?}")).spec;
             let sizes = |groups: &[model::desired::GroupSpec]| -> Vec<usize> {
@@ -379,6 +400,18 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn haproxy_has_a_health_check_and_a_program_has_one_if_its_url_is_given() {
+        let unchecked = |service, values: &[_]| {
+            declaration::parse(&add(service, values).unwrap()).unwrap().spec.groups[1]
+                .unchecked_services()
+                .count()
+        };
+        assert_eq!(unchecked("haproxy", &[]), 0);
+        assert_eq!(unchecked("process", &[(CHECK_URL_KEY, "http://127.0.0.1/")]), 0);
+        assert_eq!(unchecked("process", &[]), 1);
     }
 
     #[test]

@@ -17,6 +17,8 @@ use resource_api::message::TypeAvailability;
 
 pub(super) use component_manager::peer_endpoints::*;
 pub(super) use node_runtime::drills::controls::DRILL_CONTROL;
+pub(super) use node_runtime::files::ARCHIVE_CHUNK;
+pub(super) use node_runtime::files::requests::FILE_STEP;
 pub(super) use node_runtime::hooks::incidents::DELIVER_NOTIFICATION;
 pub(super) use node_runtime::hooks::incidents::INCIDENTS;
 pub(super) use node_runtime::liveness::HEARTBEAT_AGES;

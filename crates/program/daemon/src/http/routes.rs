@@ -16,6 +16,7 @@ pub mod drills;
 pub mod events;
 mod execution;
 pub mod fencing;
+pub mod files;
 pub mod groups;
 pub mod history;
 pub mod logs;
@@ -144,6 +145,12 @@ fn config_routes() -> Router<ApiState> {
         .serve(endpoints::CONFIG_DIFF, config_versions::diff_versions)
         .serve(endpoints::CONFIG_ROLLBACK, config_versions::roll_back)
         .serve(endpoints::CONFIG_WAIT, config_wait::wait_for_change)
+        .serve(endpoints::FILES, files::list_files)
+        .serve(endpoints::FILE_VERSIONS, files::list_versions)
+        .serve(endpoints::FILE_DIFF, files::diff_files)
+        .serve(endpoints::UPLOAD_FILES, files::upload_files)
+        .serve(endpoints::PUBLISH_FILES, files::publish_files)
+        .serve(endpoints::RESET_FILES, files::reset_files)
 }
 
 fn operations_routes() -> Router<ApiState> {
@@ -189,8 +196,17 @@ fn drill_peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::DRILL_EDITS, apply::drills::handle_edits)
 }
 
+fn file_peer_routes() -> Router<ApiState> {
+    Router::new()
+        .serve(peer_endpoints::FILE_STEP, files::handle_step)
+        .serve(peer_endpoints::ARCHIVE_CHUNK, files::read_chunk)
+        .serve(peer_endpoints::CONTENT, peers::read_content)
+        .serve(peer_endpoints::FILE_ACCESS, bundles::file_access)
+}
+
 fn peer_routes() -> Router<ApiState> {
     drill_peer_routes()
+        .merge(file_peer_routes())
         .serve(peer_endpoints::RAFT, peers::handle_raft_message)
         .serve(peer_endpoints::LEASE, execution::handle_lease_request)
         .serve(peer_endpoints::REPORT, execution::handle_report)
@@ -231,7 +247,6 @@ fn peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::PLANS, peers::list_plans)
         .serve(peer_endpoints::TYPES, peers::list_types)
         .serve(peer_endpoints::COMPONENTS, peers::component_inventory)
-        .serve(peer_endpoints::CONTENT, peers::read_content)
         .serve(peer_endpoints::PACKAGE, peers::package_hash)
         .serve(peer_endpoints::PROVIDE, peers::prefetch_bundle)
         .serve(peer_endpoints::ROLLOUT, peers::rollout_activity)

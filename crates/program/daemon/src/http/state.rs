@@ -6,6 +6,7 @@ use node_data::PlanRecord;
 use node_runtime::drills::Drills;
 use node_runtime::enter::Bootstrap;
 use node_runtime::fence_devices::FenceDevices;
+use node_runtime::files::GroupFiles;
 use node_runtime::force::QuorumForcing;
 use node_runtime::forecast::Forecaster;
 use node_runtime::hello::Hellos;
@@ -75,6 +76,7 @@ api_state! {
     planning: Planning,
     forecaster: Forecaster,
     drills: Drills,
+    files: GroupFiles,
     outages: OutageHistory,
     overview: StatusSources,
     fence_tests: FenceTests,

@@ -68,7 +68,14 @@ pub(super) fn local_plan(
     let is_owner = drills.node.id().is_some_and(|me| is_owner(state, &group.name, me));
     let has_container = group.resources.iter().any(model::desired::ResourceSpec::is_container);
     let image_store = drills.running.image_store.borrow().clone().filter(|_| has_container);
-    let plan = DrillPlan { is_owner, image_store, ..plan_drill(&state.spec, group)? };
+    // A state with runtime names has no mapping of its own.
+    let needs_names = has_container && state.runtime_names.is_empty();
+    let all_names = drills.node.state().runtime_names.clone();
+    let of_group = all_names.0.iter().filter(|(_, runtime)| needs_names && runtime.name == group.name);
+    let names = model::stored::RuntimeNames(
+        of_group.map(|(name, runtime)| (name.clone(), runtime.clone())).collect(),
+    );
+    let plan = DrillPlan { is_owner, image_store, names, ..plan_drill(&state.spec, group)? };
     if is_owner && group.local_database().is_some() { Err(Refusal::DataInUse) } else { Ok(plan) }
 }
 

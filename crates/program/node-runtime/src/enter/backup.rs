@@ -5,7 +5,7 @@ use crate::enter;
 use crate::member::LocalMember;
 use api::{BackupInfo, Problem, ProblemKind, RestoreResponse};
 use execution::former_members::unconfirmed_old_nodes;
-use model::stored::{Actor, Backup, Command};
+use model::stored::{Actor, Backup};
 use node_data::clock;
 use std::sync::Arc;
 
@@ -17,17 +17,9 @@ const STALE_BACKUP_ADVICE: &str =
 ///
 /// Fails if this node has no usable database or, without `allow_stale`, has no quorum.
 pub async fn take_backup(node: &LocalMember, actor: &Actor, allow_stale: bool) -> Result<Backup, Problem> {
-    let id = node.member_id()?;
+    node.member_id()?;
     if !allow_stale {
-        // A command without effect serves as a read barrier. Every protocol version has this one.
-        let barrier = Command::Release { node: id, ownerships: Vec::new() };
-        let written = node.write(Actor::Node(node.name().clone()), barrier).await;
-        let revision = written.map_err(|error| Problem::from(error).next(STALE_BACKUP_ADVICE))?.revision;
-        node.catch_up(revision).await;
-        if node.state().revision < revision {
-            let text = format!("this node has not applied revision {revision} of the cluster database yet");
-            return Err(Problem::new(ProblemKind::Unavailable, text).next(STALE_BACKUP_ADVICE));
-        }
+        node.read_barrier().await.map_err(|problem| problem.next(STALE_BACKUP_ADVICE))?;
     }
     Backup::of_state(&node.state(), clock::wall(), actor.to_string())
         .ok_or_else(|| Problem::new(ProblemKind::Unavailable, node.unavailable_reason().0))

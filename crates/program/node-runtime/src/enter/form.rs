@@ -1,6 +1,9 @@
 //! Forming a cluster of one node.
 
-use super::{Bootstrap, COMPLETION_TIMEOUT, install_identity, require_no_membership, tokens, wait_until};
+use super::{
+    ACCEPT_MEMBERSHIP, Bootstrap, COMPLETION_TIMEOUT, install_identity, require_no_membership, tokens,
+    wait_until,
+};
 use crate::member::LocalMember;
 use crate::problems::internal;
 use api::{InitResponse, Problem, ProblemKind};
@@ -14,6 +17,9 @@ use model::{ClusterId, ClusterName, NodeId, RequestId, Secret};
 use node_data::clock;
 use peer_network::tls::{self, authority};
 use std::sync::Arc;
+
+/// The advice of `restore` on a node that is already a member.
+const RESTORE_ELSEWHERE: &str = "restore on a node whose `data_dir` is empty";
 
 /// Forms a new cluster with this node as its only member, and creates a first join token.
 pub async fn form(
@@ -33,7 +39,7 @@ pub(crate) async fn form_from(
 ) -> Result<InitResponse, Problem> {
     let node = &bootstrap.node;
     let _guard = bootstrap.lock.lock().await;
-    require_no_membership(node)?;
+    require_no_membership(node, if backup.is_some() { RESTORE_ELSEWHERE } else { ACCEPT_MEMBERSHIP })?;
     let identity = create_first_identity(bootstrap, actor.clone(), &name, backup).map_err(|error| {
         let problem = error.to_string();
         node.log.raise(events::FormFailed { cluster: name.clone(), problem });

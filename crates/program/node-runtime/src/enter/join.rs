@@ -1,6 +1,8 @@
 //! The joining node's side of a join.
 
-use super::{Bootstrap, COMPLETION_TIMEOUT, install_identity, require_no_membership, wait_until};
+use super::{
+    ACCEPT_MEMBERSHIP, Bootstrap, COMPLETION_TIMEOUT, install_identity, require_no_membership, wait_until,
+};
 use crate::member::LocalMember;
 use crate::problems::internal;
 use api::{JoinResponse, Problem, ProblemKind};
@@ -22,7 +24,7 @@ pub async fn join(
 ) -> Result<JoinResponse, Problem> {
     let node = &bootstrap.node;
     let _guard = bootstrap.lock.lock().await;
-    require_no_membership(node)?;
+    require_no_membership(node, ACCEPT_MEMBERSHIP)?;
     let failed = |problem: Problem| {
         node.log.raise(events::JoinFailed { address, problem: problem.message.clone() });
         problem

@@ -2,7 +2,7 @@
 //!
 //! Each function returns `None` if the operation still has to be performed. Neither needs quorum.
 
-use super::{Bootstrap, COMPLETION_TIMEOUT, require_no_membership, wait_until};
+use super::{ACCEPT_MEMBERSHIP, Bootstrap, COMPLETION_TIMEOUT, require_no_membership, wait_until};
 use crate::member::LocalMember;
 use crate::member::obstacle::MembershipObstacle;
 use api::{InitResponse, JoinResponse, Problem, ProblemKind};
@@ -46,7 +46,7 @@ pub async fn confirm_joined(bootstrap: &Bootstrap, token: &str) -> Result<Option
     let node = &bootstrap.node;
     let _guard = bootstrap.lock.lock().await;
     let identity = node.identity.borrow().clone();
-    let Some(identity) = identity.filter(|_| require_no_membership(node).is_err()) else {
+    let Some(identity) = identity.filter(|_| require_no_membership(node, ACCEPT_MEMBERSHIP).is_err()) else {
         return Ok(None);
     };
     let token: JoinToken = token.parse().map_err(|error: model::stored::TokenError| {

@@ -6,6 +6,7 @@
 use super::Forecaster;
 use crate::member::LocalMember;
 use crate::peer_endpoints;
+use crate::recipient_failures::recipient_alarms;
 use crate::tiebreaker::slow_witness_alarm;
 use crate::vote_state::is_fence;
 use execution::forecast::VoterFindings;
@@ -34,11 +35,18 @@ pub(crate) async fn run(forecaster: Arc<Forecaster>) {
         let history = forecaster.lock_shared().history.clone();
         let is_probed =
             |id: &NodeId| *id != raft_status.node && state.nodes.contains_key(id) && node.is_up(*id);
-        let voters = raft_status.voters.iter().copied().filter(is_probed).collect();
-        let responses = node.call_all(voters, peer_endpoints::FAILOVER_PROBE, &history, PROBE_TIMEOUT).await;
-        // A voter that does not respond has an alarm of its own.
+        // A learner takes no part in a failover, but it sends notifications.
+        let is_voter = |id: &NodeId| raft_status.voters.contains(id);
+        let is_relevant = |id: &NodeId| is_voter(id) || !state.spec.notify.is_empty();
+        let probed = state.nodes.keys().copied().filter(is_probed).filter(is_relevant).collect();
+        let responses = node.call_all(probed, peer_endpoints::FAILOVER_PROBE, &history, PROBE_TIMEOUT).await;
+        let relevant_part = |id: NodeId, found: VoterFindings| match is_voter(&id) {
+            true => (id, found),
+            false => (id, VoterFindings { failed_recipients: found.failed_recipients, ..Default::default() }),
+        };
+        // A node that does not respond has an alarm of its own.
         forecaster.lock_shared().findings =
-            responses.into_iter().filter_map(|(id, findings)| Some((id, findings.ok()?))).collect();
+            responses.into_iter().filter_map(|(id, found)| Some(relevant_part(id, found.ok()?))).collect();
     }
 }
 
@@ -48,13 +56,18 @@ pub fn respond(forecaster: &Forecaster, history: ProtectionHistory) -> VoterFind
     own_findings(forecaster)
 }
 
-/// The alarms for this node and, on the leader, the other voters, if they cannot write.
-pub(crate) fn write_failure_alarms(forecaster: &Forecaster) -> Vec<api::Alarm> {
-    let findings = forecaster.lock_shared().findings.clone();
-    let alarm = |(id, found): (NodeId, VoterFindings)| {
-        Some(write_failure_alarm(forecaster.node.members.name(id), &found.write_failure?))
-    };
-    findings.into_iter().filter_map(alarm).chain(own_write_failure_alarm(&forecaster.node)).collect()
+/// The alarms for this node and, on the leader, the others, if they cannot write or cannot notify a recipient.
+pub(crate) fn voter_alarms(forecaster: &Forecaster) -> Vec<api::Alarm> {
+    let (node, findings) = (&forecaster.node, forecaster.lock_shared().findings.clone());
+    let mut alarms =
+        recipient_alarms(node.name().as_str(), &node.recipients.current_errors(&node.state().spec));
+    alarms.extend(own_write_failure_alarm(node));
+    for (id, found) in findings {
+        let name = node.members.name(id);
+        alarms.extend(recipient_alarms(&name, &found.failed_recipients));
+        alarms.extend(found.write_failure.map(|problem| write_failure_alarm(name, &problem)));
+    }
+    alarms
 }
 
 fn own_write_failure_alarm(node: &LocalMember) -> Option<api::Alarm> {
@@ -81,5 +94,6 @@ pub(super) fn own_findings(forecaster: &Forecaster) -> VoterFindings {
     let write_failure = node.dir.write_probe().problem();
     // A disk that hangs must not be accessed.
     let is_disk_full = write_failure.is_some() || disk_space::is_full(node.dir.path());
-    VoterFindings { lacks_vote_place, is_disk_full, write_failure, unusable_fences }
+    let failed_recipients = node.recipients.current_errors(&state.spec);
+    VoterFindings { lacks_vote_place, is_disk_full, write_failure, unusable_fences, failed_recipients }
 }

@@ -10,16 +10,31 @@ use std::time::Duration;
 /// The timeout of one delivery attempt.
 pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Delivers a test event once.
-pub async fn deliver_test(notifier: &Notifier, channel: &Channel, by: &Actor) -> Result<(), HookError> {
+/// The delay after each consecutive failure, in seconds. The last one repeats.
+const RETRY_DELAYS_S: [u64; 4] = [1, 5, 30, 60];
+
+/// The delay after a failed attempt that was preceded by `earlier_failures`.
+pub(super) fn retry_delay(earlier_failures: usize) -> Duration {
+    Duration::from_secs(RETRY_DELAYS_S[earlier_failures.min(RETRY_DELAYS_S.len() - 1)])
+}
+
+/// Delivers a test event once. The result raises or clears the recipient's alarm.
+pub async fn deliver_test(notifier: &Notifier, recipient: &NotifySpec, by: &Actor) -> Result<(), HookError> {
     let draft = events::Draft::from(events::NotificationTest { by: by.to_string() });
     let event = draft.into_record(0, notifier.node.name().clone(), node_data::clock::wall());
-    match channel {
+    let result = match &recipient.channel {
         Channel::ExtendedWebhook(spec) if spec.format != WebhookFormat::Event => {
             incidents::post_test(notifier, spec, &event).await
         }
-        _ => deliver_event(notifier, channel, &event).await,
-    }
+        channel => deliver_event(notifier, channel, &event).await,
+    };
+    record_result(&notifier.node, recipient, &result);
+    result
+}
+
+/// Raises or clears the alarm of a recipient.
+pub(super) fn record_result(node: &LocalMember, recipient: &NotifySpec, result: &Result<(), HookError>) {
+    node.recipients.record_result(recipient, result.as_ref().copied().map_err(ToString::to_string));
 }
 
 pub(super) fn cluster_name(node: &LocalMember) -> String {

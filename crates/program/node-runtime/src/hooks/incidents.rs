@@ -260,6 +260,9 @@ pub(crate) async fn run(notifier: Arc<Notifier>) {
         let conditions = observe_if_needed(&notifier).await;
         if report_to_sender(&notifier, own, &conditions, &mut failing_since).await {
             sender_since = None;
+            for recipient in settings.incident_recipients() {
+                outbound.entry(recipient.name.clone()).or_default().hand_over(node, recipient);
+            }
         } else if is_ready_to_send(&notifier, own, *sender_since.get_or_insert_with(Instant::now)) {
             advance_incidents(&notifier, &settings, conditions);
             for recipient in settings.incident_recipients() {

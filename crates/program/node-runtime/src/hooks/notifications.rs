@@ -4,7 +4,7 @@
 //! immediately. The others wait long enough to detect that member's failure, and send if they are then the oldest.
 //! An event may therefore be delivered twice, and delivery does not require quorum.
 
-use super::delivery::{deliver_event, report_failure};
+use super::delivery::{deliver_event, record_result, report_failure, retry_delay};
 use super::incidents::{Notifier, Severity};
 use super::{selects_event, selects_group};
 use model::HookName;
@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 /// The maximum number of queued events per recipient.
 const QUEUE_MAX: usize = 1_000;
 
-/// The delay before each attempt, in seconds.
-const ATTEMPT_DELAYS_S: [u64; 6] = [0, 1, 5, 30, 120, 600];
+/// The time after which an undelivered event is dropped in favour of the next one.
+const RETRY_PERIOD: Duration = Duration::from_secs(13 * 60);
 
 /// A recipient's queue, with the task that delivers its events in order. Dropping the queue aborts the task.
 struct Queue {
@@ -113,22 +113,21 @@ async fn deliver_in_order(
     mut waiting: mpsc::Receiver<EventRecord>,
 ) {
     while let Some(event) = waiting.recv().await {
-        for (attempt, delay_s) in (1..).zip(ATTEMPT_DELAYS_S) {
-            sleep(Duration::from_secs(delay_s)).await;
-            match deliver_event(&notifier, &recipient.channel, &event).await {
-                Ok(()) => break,
-                Err(problem) if attempt == 1 => {
-                    report_failure(&notifier.node, &recipient, format!("{problem}; retrying"));
-                }
-                Err(problem) if attempt == ATTEMPT_DELAYS_S.len() => {
-                    report_failure(
-                        &notifier.node,
-                        &recipient,
-                        format!("{problem}; giving up on event {} of {}", event.id, event.time),
-                    );
-                }
-                Err(_) => {}
+        let began = Instant::now();
+        for attempt in 0_usize.. {
+            let result = deliver_event(&notifier, &recipient.channel, &event).await;
+            record_result(&notifier.node, &recipient, &result);
+            let Err(problem) = result else { break };
+            if attempt == 0 {
+                report_failure(&notifier.node, &recipient, format!("{problem}; retrying"));
             }
+            // The latest event is retried indefinitely, because only a delivery clears the alarm.
+            if began.elapsed() >= RETRY_PERIOD && !waiting.is_empty() {
+                let problem = format!("{problem}; giving up on event {} of {}", event.id, event.time);
+                report_failure(&notifier.node, &recipient, problem);
+                break;
+            }
+            sleep(retry_delay(attempt)).await;
         }
     }
 }

@@ -63,6 +63,19 @@ impl LocalMember {
         let _ = tokio::time::timeout(ATTEMPT_TIMEOUT, arrived).await;
     }
 
+    /// Waits until this node has applied every change that was acknowledged before the call.
+    pub async fn read_barrier(&self) -> Result<(), Problem> {
+        // A command without effect serves as the barrier. Every protocol version has this one.
+        let barrier = Command::Release { node: self.member_id()?, ownerships: Vec::new() };
+        let revision = self.write(Actor::Node(self.name().clone()), barrier).await?.revision;
+        self.catch_up(revision).await;
+        if self.state().revision < revision {
+            let text = format!("this node has not applied revision {revision} of the cluster database yet");
+            return Err(Problem::new(ProblemKind::Unavailable, text));
+        }
+        Ok(())
+    }
+
     /// Retries a proposal until it has an outcome. The request ID makes retries idempotent.
     ///
     /// Fails if no outcome is obtained. A rejection by the state machine is an outcome, not an error.

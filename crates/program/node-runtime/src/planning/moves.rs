@@ -6,6 +6,11 @@ use planner::{GroupView, NodeAvailability, View};
 
 /// The reason why a request to move the group to `to` would fail; `None` if it would succeed.
 pub fn move_obstacle(spec: &ClusterSpec, view: &View, group: &GroupName, to: &NodeName) -> Option<String> {
+    let facts = view.groups.get(group).map(|known| &known.replication);
+    let facts = facts.filter(|facts| !facts.demotion_obstacles.contains_key(to));
+    if let Some(held) = facts.and_then(planner::ReplicaFacts::describe_held_primary) {
+        return Some(held);
+    }
     let mut requested = view.clone();
     if view.groups.get(group).is_some_and(GroupView::is_migrating) {
         // The request takes effect when the migration has ended.

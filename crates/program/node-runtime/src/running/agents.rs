@@ -5,7 +5,7 @@
 
 use super::LocalResources;
 use crate::member::LocalMember;
-use model::desired::GroupSpec;
+use model::desired::{GroupSpec, ResourceSpec};
 use model::stored::ClusterState;
 use model::{GroupName, NodeId};
 use resource_api::cluster::{AttributeStorage, CloneLimits, ClusterInstance, ClusterNode};
@@ -67,9 +67,11 @@ fn collect_unclean_nodes(node: &LocalMember, state: &ClusterState) -> Vec<String
     lost.map(|(_, member)| member.name.to_string()).collect()
 }
 
-/// The instance limits of the clones that have agents.
+/// The instance limits of the clones that have agents, or containers, whose host names differ between instances.
 fn collect_clone_limits(state: &ClusterState) -> BTreeMap<GroupName, CloneLimits> {
-    let all = state.spec.groups.iter().filter(has_agents).filter_map(|spec| {
+    let is_needed =
+        |spec: &&GroupSpec| has_agents(spec) || spec.resources.iter().any(ResourceSpec::is_container);
+    let all = state.spec.groups.iter().filter(is_needed).filter_map(|spec| {
         let clones = spec.policy.clones?;
         let possible = |name| spec.possible_owners.is_empty() || spec.possible_owners.contains(name);
         let node_count = state.nodes.values().filter(|member| possible(&member.name)).count();

@@ -158,10 +158,17 @@ async fn call_monitor(
     let is_preparation =
         verb == Verb::Validate && arguments.contains_key(execution::runner::MIGRATION_TARGET_ARGUMENT);
     let unfenced = if verb == Verb::Online || is_preparation { unfence(running).await } else { Ok(()) };
+    let prepared = match unfenced {
+        Ok(()) if matches!(verb, Verb::Online | Verb::MigrateFrom) => {
+            running.files.prepare_start(id, |group| running.may_use_files(group)).await
+        }
+        Ok(()) => Ok(None),
+        Err(error) => Err(error.to_string()),
+    };
     let _no_drill = make_way(&running.turns, &running.monitors, id, verb).await;
-    let outcome = match unfenced {
-        Ok(()) => notify::call_with_notifications(running, id, verb, within, arguments).await,
-        Err(error) => resource_api::Outcome::failed(resource_api::Failure::Generic, error.to_string()),
+    let outcome = match &prepared {
+        Ok(_no_installation) => notify::call_with_notifications(running, id, verb, within, arguments).await,
+        Err(why) => resource_api::Outcome::failed(resource_api::Failure::Generic, why.clone()),
     };
     tracing::debug!(%id, %verb, %outcome, "monitor call finished");
     running.lock().calls.remove(&call);

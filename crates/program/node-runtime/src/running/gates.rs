@@ -38,6 +38,8 @@ pub struct Gates {
     keeper: KeeperState,
     /// The directory of the resources' cgroups.
     cgroups: Option<PathBuf>,
+    /// The directory of the cgroups that have resource limits. It is set together with `cgroups`.
+    limited_cgroups: Option<PathBuf>,
     /// The systemd services, if they can be gated.
     units: Option<Units>,
     /// This machine is a virtual machine.
@@ -67,6 +69,7 @@ impl Gates {
             uncovered: Vec::new(),
             keeper: KeeperState::next_to(&config.socket),
             cgroups: None,
+            limited_cgroups: None,
             units: None,
             guest: owns_machine && lease_gate::is_guest(),
             lifetimes: Lifetimes::default(),
@@ -107,6 +110,7 @@ impl Gates {
     /// Sets the directory of the resources' cgroups, if cgroups are available.
     pub fn set_cgroup_dir(&mut self, dir: Option<PathBuf>, run_dir: &Path) {
         self.units = dir.as_deref().and_then(|cgroup| Units::find(cgroup, run_dir));
+        self.limited_cgroups = dir.as_deref().map(process::Cgroup::limited_dir);
         self.cgroups = dir;
     }
 
@@ -265,7 +269,9 @@ impl Gates {
         self.gate.as_ref().is_some_and(|gate| match target {
             Target::Address(address) => !self.exempt.contains(address),
             Target::Port(..) => gate.kind() == BackendKind::Nftables || self.cgroups.is_some(),
-            Target::Processes(_) => gate.kind() == BackendKind::Bpf && self.cgroups.is_some(),
+            Target::Processes(_) | Target::LimitedProcesses(_) => {
+                gate.kind() == BackendKind::Bpf && self.cgroups.is_some()
+            }
             Target::Unit(_) => gate.kind() == BackendKind::Bpf && self.units.is_some(),
         })
     }
@@ -308,7 +314,7 @@ impl Gates {
             let removed = match target {
                 Target::Address(address) => self.remove_address_gate(*address),
                 Target::Port(_, port) => self.gate.as_mut().map_or(Ok(()), |gate| gate.remove_port(*port)),
-                Target::Processes(_) | Target::Unit(_) => Ok(()),
+                Target::Processes(_) | Target::LimitedProcesses(_) | Target::Unit(_) => Ok(()),
             };
             if let Err(error) = removed {
                 tracing::warn!(%error, ?target, "could not remove a gate");
@@ -347,6 +353,7 @@ impl Gates {
         match target {
             Target::Address(_) => None,
             Target::Processes(id) | Target::Port(id, _) => Some(self.cgroups.as_ref()?.join(id.file_name())),
+            Target::LimitedProcesses(id) => Some(self.limited_cgroups.as_ref()?.join(id.file_name())),
             Target::Unit(id) => Some(self.units.as_ref()?.slice(id)),
         }
     }
@@ -365,7 +372,10 @@ impl Gates {
             (Target::Address(address), _) if self.exempt.contains(address) => Ok(()),
             (Target::Address(address), _) => gate.set_deadline(*address, deadline_ns),
             (Target::Port(_, port), None) => gate.set_port_deadline(*port, deadline_ns),
-            (Target::Processes(_) | Target::Unit(_) | Target::Port(..), Some(path)) => {
+            (
+                Target::Processes(_) | Target::LimitedProcesses(_) | Target::Unit(_) | Target::Port(..),
+                Some(path),
+            ) => {
                 match gate.set_cgroup_deadline(&path, deadline_ns) {
                     // The cgroup must exist and be gated before processes are started in it.
                     Err(GateError::NoCgroup { .. }) if std::fs::create_dir_all(&path).is_ok() => {
@@ -374,7 +384,7 @@ impl Gates {
                     written => written,
                 }
             }
-            (Target::Processes(_) | Target::Unit(_), None) => Ok(()),
+            (Target::Processes(_) | Target::LimitedProcesses(_) | Target::Unit(_), None) => Ok(()),
         }
     }
 }

@@ -22,7 +22,8 @@ use model::stored::ClusterState;
 use model::{NodeId, NodeName, Revision, TypeName};
 use node_data::clock;
 use planner::State;
-use resource_api::{Outcome, ResourceId, Verb};
+use resource_api::outcome::Role;
+use resource_api::{CallVerdict, Outcome, ResourceId, Verb};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -119,12 +120,18 @@ pub(super) async fn call_with_notifications(
     }
     arguments.extend(notify_arguments(node, &node.runtime_state(), &notice));
     let outcome = running.monitors.call(id, verb, within, arguments).await;
-    if outcome.is_success() {
-        let notice = CloneNotification { done: true, revision: node.runtime_state().revision, ..notice };
-        let running = running.clone();
-        scheduling::spawn(async move { notify_all(&running, &notice, NOTIFY_TIMEOUT).await });
+    if verb == Verb::Demote && outcome.verdict == (CallVerdict::Running { role: Role::Primary }) {
+        super::replication::handle_refused_demotion(node, id, &outcome.text);
+    } else if outcome.is_success() {
+        announce_completion(running.clone(), notice);
     }
     outcome
+}
+
+/// Sends the notification that follows a successful action, in the background.
+fn announce_completion(running: Arc<LocalResources>, notice: CloneNotification) {
+    let notice = CloneNotification { done: true, revision: running.node.runtime_state().revision, ..notice };
+    scheduling::spawn(async move { notify_all(&running, &notice, NOTIFY_TIMEOUT).await });
 }
 
 /// Notifies the instances on all nodes that are up, including this one, and waits for all responses.

@@ -4,7 +4,7 @@ use super::{LocalResources, with_runner};
 use crate::member::LocalMember;
 use model::desired::GroupSpec;
 use model::stored::{
-    Actor, ClusterState, Command, NodeIntent, OwnershipRecord, OwnershipStage, ReplicaRequest,
+    Actor, ClusterState, Command, GroupChange, NodeIntent, OwnershipRecord, OwnershipStage, ReplicaRequest,
 };
 use model::{GroupName, NodeId, Secret};
 use resource_api::ResourceId;
@@ -86,6 +86,23 @@ pub(super) fn handle_message(running: &Arc<LocalResources>, id: &ResourceId, mes
             node.log.raise(events::ReplicaDataKept { group, path, reason });
         }
     }
+}
+
+/// Cancels a requested move, which would otherwise interrupt the service whenever the obstacle disappears.
+pub(super) fn handle_refused_demotion(node: &Arc<LocalMember>, id: &ResourceId, reason: &str) {
+    let state = node.state();
+    let group = state.runtime_names.configured_group(&id.group).clone();
+    node.log.raise(events::DemotionRefused { group: group.clone(), reason: reason.to_owned() });
+    let target = state.groups.get(&group).and_then(|known| known.move_target);
+    if target.is_none() || target == node.id() {
+        return;
+    }
+    let (node, command) = (node.clone(), Command::SetGroup { group, change: GroupChange::Move(None) });
+    scheduling::spawn(async move {
+        if let Err(error) = node.write(Actor::Node(node.name().clone()), command).await {
+            tracing::warn!(%error, "could not cancel the move");
+        }
+    });
 }
 
 /// The instance repeats a request that has no effect, so a failure needs no handling.

@@ -7,6 +7,7 @@ use crate::member::obstacle::MembershipObstacle;
 use crate::member::quorum::Quorum;
 use crate::member::sightings::current_sightings;
 use crate::planning::unsafe_takeovers;
+use crate::recipient_failures::recipient_alarms;
 use api::{Alarm, GroupStatus, ResourceState};
 use model::stored::{ClusterState, NodeRecord, RolloutState};
 use model::{GroupName, NodeId};
@@ -35,6 +36,9 @@ pub(crate) fn collect_alarms(
     alarms.extend(crate::tiebreaker::shared_disk_alarms(node));
     alarms.extend(known.groups.iter().flat_map(crate::running::disks::unreserved_disk_alarms));
     crate::reachability::merge_alarms(&mut alarms, &known.alarms);
+    // The leader learns of this node's recipients only with its next probe.
+    alarms.retain(|it| it.event != events::NotificationFailed::ENTRY.id || it.node != node.name().as_str());
+    alarms.extend(recipient_alarms(node.name().as_str(), &node.recipients.current_errors(&state.spec)));
     for group in known.groups.iter().filter(|group| group.state.is_failed_or_partial()) {
         alarms.push(failed_group_alarm(node, state, group, known.failed_on.get(&group.name)));
     }
@@ -44,6 +48,7 @@ pub(crate) fn collect_alarms(
         alarms.extend(crate::running::images::image_alarms(state, record));
     }
     alarms.extend(rollout_alarm(state));
+    alarms.extend(super::files::file_alarms(node, state).into_iter().map(|(_, alarm)| alarm));
     alarms.extend(crate::fence_devices::records::fence_device_alarms(&overview.fences, state));
     alarms.extend(crate::running::alarms::unsafe_gates(state, node.name().as_str()));
     alarms
@@ -205,6 +210,9 @@ fn component_alarm(record: &NodeRecord) -> Option<Alarm> {
     let (readiness, node) = (&record.readiness, record.name.to_string());
     if readiness.maintenance {
         let reason = match readiness.generation {
+            Some(generation) if readiness.count == 0 => {
+                format!("until its components match baseline {}", generation.0)
+            }
             Some(generation) => {
                 format!("because {} of its components differ from baseline {}", readiness.count, generation.0)
             }
@@ -281,4 +289,26 @@ fn unusable_type_alarms(record: &NodeRecord) -> Vec<Alarm> {
         text: format!("{} cannot be used: {reason}", kinds.join(", ")),
     };
     kinds_of.into_iter().map(alarm).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_in_maintenance_is_not_described_with_a_count_of_zero() {
+        let alarm = |readiness: &str| {
+            let record = format!(
+                r#"{{"name": "n1", "endpoints": [], "certificate": "", "protocol": {{"min": 3, "max": 3}},
+                "software": "0.3.0", "joined": "2026-01-01T00:00:00.000Z", "confirmed": true,
+                "readiness": {{{readiness} "maintenance": true}}}}"#
+            );
+            component_alarm(&serde_json::from_str(&record).unwrap()).unwrap().text
+        };
+        assert!(alarm("").contains("until its components have been compared with the baseline"));
+        assert!(alarm(r#""generation": 2,"#).contains("until its components match baseline 2"));
+        assert!(
+            alarm(r#""generation": 2, "count": 3,"#).contains("3 of its components differ from baseline 2")
+        );
+    }
 }

@@ -17,7 +17,7 @@ use execution::{InstanceReport, Report, Reports, ResourceReport, protection, tak
 use lease::bound::Protection;
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, GroupRecord, OwnershipRecord};
-use model::{GroupName, NodeId};
+use model::{GroupName, NodeId, ResourceName};
 use planner::{Action, GroupReport, NodeAvailability, Plan, State, Step};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +29,9 @@ const LEADER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Extends that timeout in a cluster with more than 1,000 groups.
 const LEADER_QUERY_TIME_PER_GROUP: Duration = Duration::from_micros(500);
+
+/// The time for which the status shows the failure of a resource that has recovered.
+const RECENT_FAILURE_PERIOD: Duration = Duration::from_secs(15 * 60);
 
 /// Shown instead of the planner's reason if no plan is available.
 const NO_PLAN_REASON: &str = "no leader with a plan is reachable; showing only this node's local state";
@@ -68,7 +71,7 @@ pub async fn local_groups(overview: &Arc<StatusSources>) -> ClusterGroups {
         let leads = here.node.is_leader();
         let mut alarms = if leads { super::alarms::unsafe_takeover_alarms(&here) } else { Vec::new() };
         alarms.extend(slow_witness_alarm(&here.node));
-        alarms.extend(forecast::probe::write_failure_alarms(&here.forecaster));
+        alarms.extend(forecast::probe::voter_alarms(&here.forecaster));
         alarms.extend(crate::reachability::reachability_alarms(&here.reachability));
         let forecast = forecast::current_forecast(&here.forecaster).unwrap_or_default();
         let state = here.node.state();
@@ -243,9 +246,25 @@ impl GroupInputs<'_> {
             });
             let is_outdated = reported.is_some_and(|(_, report)| report.state == State::Changed);
             let reason = if is_outdated { Some(RESTART_PENDING.to_owned()) } else { reason };
-            ResourceStatus { name: resource.name.to_string(), kind: resource.kind.to_string(), state, reason }
+            let (name, kind) = (resource.name.to_string(), resource.kind.to_string());
+            let last_failure = self.last_failure(record, &resource.name, state);
+            ResourceStatus { name, kind, state, reason, last_failure }
         });
         statuses.collect()
+    }
+
+    /// Describes the latest failure of a resource. Its report loses the cause as soon as the resource has stopped.
+    fn last_failure(
+        &self,
+        record: &GroupRecord,
+        name: &ResourceName,
+        state: ResourceState,
+    ) -> Option<String> {
+        let failure = record.failures.iter().rfind(|failure| failure.resource == *name)?;
+        let is_recent = node_data::clock::wall().since(failure.at) < RECENT_FAILURE_PERIOD;
+        let node = execution::overview::node_name(self.state, failure.node)?;
+        (is_recent || state != ResourceState::Online)
+            .then(|| format!("failed on {node} at {}: {}", failure.at, failure.reason))
     }
 
     fn group_status(

@@ -41,7 +41,7 @@ fn restored_cluster_has_a_new_identity_and_starts_nothing_until_the_old_nodes_ar
     n2.apply(FILE).ok();
     n2.ok(&format!("backup {BACKUP_PATH}"));
     assert_eq!(n2.within(|| std::fs::metadata(BACKUP_PATH)).unwrap().permissions().mode() & 0o777, 0o600);
-    n2.run(&format!("restore {BACKUP_PATH}")).refused(&["already a member"]);
+    n2.run(&format!("restore {BACKUP_PATH}")).refused(&["already a member", "`data_dir` is empty"]);
     let backup = String::from_utf8(n2.read_file(BACKUP_PATH)).unwrap();
     assert!(!backup.contains("PRIVATE KEY"));
 
@@ -178,7 +178,7 @@ fn backup_without_quorum_needs_an_option_and_a_large_backup_reaches_new_members(
 
     // This exceeds the size limit of an ordinary change.
     backup.state.declaration = format!("{}#{}\n", backup.state.declaration, "x".repeat(9 << 20)).into();
-    let file = String::from_utf8(backup_file::encode(&backup).unwrap()).unwrap();
+    let file = String::from_utf8(backup_file::encode(&backup, &[]).unwrap()).unwrap();
     n2.start();
     let truncated = n2.request_locally("POST", api::endpoints::RESTORE_BACKUP.path, &file[..1_000]);
     assert!(truncated.status == 422 && truncated.problem().message.contains("truncated"), "{truncated:?}");
@@ -221,4 +221,24 @@ fn restore_backup_taken_before_upgrade(cluster: &Cluster, released: &Released, p
     restore_on(n2, &backup);
     n2.ok("node confirm-down n1");
     wait_until_group_on(n2, "web", "n2");
+}
+
+#[test]
+fn old_witness_sends_no_heartbeats_to_the_restored_cluster() {
+    let cluster = in_process!(2 of 3);
+    let [n1, n2, witness] = crate::e2e::witness::add_witness(&cluster);
+    let backup = n1.ok("backup -");
+    for node in [n1, n2] {
+        node.kill();
+        std::fs::remove_dir_all(node.data_path("")).unwrap();
+        node.start();
+    }
+    eventually("the witness has noticed the new machines", || {
+        witness.status().membership.text.contains("other machines respond at 4 of its")
+    });
+    n1.run_with("restore -", &backup).ok();
+    n2.join(n1);
+    witness.join_with(n1, &n1.token("--witness")).exited(0);
+    n1.until("three votes", |status| status.quorum.present == 3);
+    assert_eq!(n1.events_with_id(events::HeartbeatRejected::ENTRY.id), []);
 }

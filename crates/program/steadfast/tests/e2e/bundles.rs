@@ -2,6 +2,8 @@
 
 // needs-packages: rpm
 
+mod access;
+
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::components::shelf::{LIBRARY, SHELF, Shelf, findings_on, not_ready, set_up_validated, sh};
 use crate::e2e::failover::online_on;

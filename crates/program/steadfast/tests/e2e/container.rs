@@ -1,13 +1,19 @@
 //! The type `container`, with real Podman and the image of `examples/container`.
 
 // needs-packages-full: podman, crun, containernetworking-plugins, iptables, busybox-static, nftables, python3
+// needs-packages-full: netavark, user-mode-linux
 
+mod database;
 mod drills;
+mod firewall;
 mod gate;
 mod images;
 mod lifecycle;
+mod names;
+mod options;
 
 use crate::e2e::cluster::{Node, eventually};
+use std::time::{Duration, Instant};
 
 const EXAMPLE_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/container");
 
@@ -57,4 +63,13 @@ fn wait_until_gated(node: Node<'_>) {
         let explained = node.ok("explain web");
         explained.contains("the kernel closes its gate") && !explained.contains("no automatic takeover")
     });
+}
+
+/// Polls once a second for ten minutes. Each Podman command takes seconds on user-mode Linux.
+fn wait_patiently(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(600);
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_secs(1));
+    }
 }

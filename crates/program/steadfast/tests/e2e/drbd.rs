@@ -158,11 +158,14 @@ fn drbd_keeps_synced_writes_through_takeover_failback_and_restarts() {
     wait_until_green(first);
     assert_files(first, &["1-first", "2-after-takeover"]);
 
-    // A primary without a disk writes only to its peer.
+    // A primary without a disk writes only to its peer. Maintenance mode prevents the switchover.
+    first.ok("maintenance on");
     first.sh("drbdadm detach data");
     wait_for_status(second, "the primary has left the set", |status| members(status) == [second.name()]);
     write_synced(first, "3-diskless");
     first.sh("drbdadm attach data");
+    wait_for_status(first, "the primary has rejoined the set", |status| members(status).len() == 2);
+    first.ok("maintenance off");
     wait_until_green(first);
 
     // A member that returns alone has a disk that is only `Consistent`.
@@ -273,4 +276,62 @@ fn drbd_with_unsafe_settings_raises_an_alarm_and_keeps_no_replica_in_sync() {
     second.host().kill().unwrap();
     wait_until_serving(first);
     assert_files(first, &["only-on-second", "replicated"]);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn drbd_primary_whose_disk_fails_is_replaced_only_by_a_replica_in_sync() {
+    let cluster = own_kernels!(2 of 3);
+    let [first, second] = start_example(&cluster);
+    write_synced(first, "before");
+    // DRBD's default reaction to an I/O error.
+    first.sh("drbdsetup detach --force 0");
+    wait_until_serving(second);
+    assert_files(second, &["before"]);
+    wait_for_alarm(second, &[&format!("on {}", first.name()), "has no disk"]);
+
+    write_synced(second, "only-on-second");
+    second.sh("drbdsetup detach --force 0");
+    first.sh("drbdadm disconnect data; drbdadm attach data");
+    wait_for_alarm(first, &[&format!("on {}", second.name()), "has no disk"]);
+    let status = wait_for_status(first, "the stale replica has its disk", |status| {
+        instances(status, |it| it.problem.as_ref().is_some_and(|text| text.contains("has no disk")))
+            == [second.name()]
+    });
+    assert_eq!(members(&status), [second.name()]);
+    assert!(first.sh("drbdadm role data").starts_with("Secondary/"));
+    assert_eq!(group(&status, "data").unwrap().primaries, Some(vec![second.name().to_owned()]));
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn drbd_move_and_drain_are_undone_while_the_device_is_in_use() {
+    let cluster = own_kernels!(2 of 3);
+    let [first, second] = start_example(&cluster);
+    let boot_id = || first.sh("cat /proc/sys/kernel/random/boot_id");
+    let (booted, move_command) = (boot_id(), format!("group move data --to {}", second.name()));
+    for (redirection, file) in [("<", "1-reader"), ("<>", "2-writer")] {
+        first.sh(&format!("systemd-run --unit holder sh -c 'exec sleep 1000 3{redirection}/dev/drbd0'"));
+        let holder =
+            format!("{} (sleep) has /dev/drbd0 open", first.sh("systemctl show -P MainPID holder").trim());
+        first.run(&move_command).refused(&["was undone", &holder]);
+        wait_until_serving(first);
+        write_synced(first, file);
+        first.run(&move_command).refused(&["cannot be moved", &holder]);
+        wait_for_alarm(second, &["cannot be demoted", &holder]);
+        first.sh("systemctl stop holder");
+        // The move was cancelled, and does not resume.
+        wait_until_green(first);
+    }
+
+    first.sh("mkdir -p /mnt/other; mount --bind /srv/data /mnt/other");
+    first.run(&format!("node drain {}", first.name())).refused(&["was undone", "is mounted at /mnt/other"]);
+    wait_until_serving(first);
+    write_synced(first, "3-mount");
+    first.sh("umount /mnt/other");
+    wait_until_serving(second);
+    assert_files(second, &["1-reader", "2-writer", "3-mount"]);
+    assert_eq!(boot_id(), booted);
+    assert_eq!(first.events_with_id(events::DemotionRefused::ENTRY.id).len(), 3);
+    assert!(first.events_with_id(events::ResourceFailed::ENTRY.id).is_empty());
 }

@@ -115,3 +115,34 @@ fn checks_and_attributes_lower_a_node_score_without_failing_the_group() {
     wait_until_group_on(n1, "web", "n1");
     n1.run("attribute set busy yes --node n9").refused(&["n9"]);
 }
+
+#[test]
+fn unreachable_recipient_raises_an_alarm_on_every_node_until_it_works_again() {
+    let cluster = in_process!(2);
+    let [n1, n2] = cluster.all();
+    let flag = n1.local_path("reachable");
+    let file = format!(
+        "[cluster]\nname = \"shop\"\n[[notify]]\nname = \"pager\"\ncommand = [\"/bin/ls\", \"{flag}\"]\nevents = [20901]\n"
+    );
+    let wait_for_alarms = |nodes: &[&str]| {
+        for node in [n1, n2] {
+            node.until(&format!("the recipient fails on {nodes:?}"), |status| {
+                let alarms = status.alarms.iter().filter(|it| it.text.contains("notifications for pager"));
+                let mut failing: Vec<&str> = alarms.map(|alarm| alarm.node.as_str()).collect();
+                failing.sort_unstable();
+                failing == nodes
+            });
+        }
+    };
+    let group = "[[group]]\nname = \"web\"\n[[group.resource]]\nname = \"d\"\ntype = \"dummy\"\n";
+    n1.apply(&format!("{file}{group}")).ok();
+    wait_for_alarms(&["n1"]);
+    std::fs::write(&flag, "").unwrap();
+    wait_for_alarms(&[]);
+
+    std::fs::remove_file(&flag).unwrap();
+    n1.run("notify test pager").exited(1);
+    wait_for_alarms(&["n1", "n2"]);
+    n1.apply(&(file.replace("/bin/ls", "/bin/echo") + group)).ok();
+    wait_for_alarms(&[]);
+}

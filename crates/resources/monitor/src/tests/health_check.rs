@@ -379,3 +379,24 @@ fn consecutive_failures_and_recovery_are_reported() {
         assert_eq!(daemon.wait_for_change("a").await, Outcome::running());
     });
 }
+
+#[test]
+fn periodic_checks_do_not_overlap() {
+    with_monitor(Registry::for_this_machine(), async |mut daemon| {
+        let dir = tempfile::tempdir().unwrap();
+        let (slow, log) = (dir.path().join("slow"), dir.path().join("log"));
+        let script = format!(
+            "test -e '{0}' || exit 0; echo begin >> '{1}'; sleep 0.2; echo end >> '{1}'; exit 1",
+            slow.display(),
+            log.display()
+        );
+        let target = [command(&["/bin/sh", "-c", &script]), ("interval", text("50ms"))];
+        daemon.open_with("a", "health-check", target, Checks { looks_alive_ms: 50, ..NO_CHECKS }).await;
+        assert_eq!(daemon.call("a", Verb::Online).await, Outcome::done());
+        std::fs::write(&slow, "").unwrap();
+        daemon.send(&ToMonitor::Watch { id: id("a"), on: true }).await;
+        assert!(!daemon.wait_for_change("a").await.is_success());
+        let log = std::fs::read_to_string(&log).unwrap();
+        assert!(log.starts_with(&"begin\nend\n".repeat(3)), "{log}");
+    });
+}

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 const NAME: &str = "name";
 
-/// A private DNS server with one zone and the keys `ha` (may update three names) and `weak` (may update none).
+/// A private DNS server with one zone and the keys `ha` (may update four names) and `weak` (may update none).
 struct Bind {
     dir: tempfile::TempDir,
     address: SocketAddr,
@@ -63,7 +63,8 @@ impl Bind {
         fs::write(at("other"), other).unwrap();
         fs::set_permissions(at("other"), fs::Permissions::from_mode(0o600)).unwrap();
         let zone = "$TTL 60\n@ SOA ns.example.test. root.example.test. 1 60 60 600 60\n@ NS ns.example.test.\n\
-                    ns A 127.0.0.1\nalias CNAME ns\nold A 192.0.2.1\nold A 192.0.2.2\nold AAAA 2001:db8::1\n";
+                    ns A 127.0.0.1\nalias CNAME ns\nold A 192.0.2.1\nold A 192.0.2.2\nold AAAA 2001:db8::1\n\
+                    *.wild A 192.0.2.3\n";
         fs::write(at("zone"), zone).unwrap();
         let config = format!(
             "include \"{0}/ha\"; include \"{0}/weak\"; controls {{}};
@@ -71,7 +72,7 @@ impl Bind {
                pid-file none; session-keyfile none; recursion no; dnssec-validation no; notify no; }};
              zone \"example.test\" {{ type primary; file \"zone\"; update-policy {{
                grant ha name db.example.test ANY; grant ha name old.example.test ANY;
-               grant ha name alias.example.test ANY; }}; }};",
+               grant ha name alias.example.test ANY; grant ha name db.wild.example.test ANY; }}; }};",
             dir.path().display(),
             address.port(),
         );
@@ -336,4 +337,59 @@ fn clock_skew_to_dns_server_is_reported() {
     });
     monitor.kill().unwrap();
     monitor.wait().unwrap();
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn delayed_update_of_a_former_owner_does_not_replace_a_newer_record() {
+    let Some(bind) = Bind::start("delayed_update_of_a_former_owner_does_not_replace_a_newer_record") else {
+        return;
+    };
+    // The name has no address, addresses of its own, or that of a wildcard record.
+    for name in ["db.example.test", "old.example.test", "db.wild.example.test"] {
+        bind.with_monitor("n1", async |mut daemon| {
+            let relay = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+            let server = relay.local_addr().unwrap().to_string();
+            bind.open(&mut daemon, &[("host_name", name), ("server", &server)]).await;
+            let publish =
+                || bind.nsupdate(&format!("update delete {name} A\nupdate add {name} 60 A 192.0.2.9"));
+            let outcome = tokio::select! {
+                outcome = daemon.call(NAME, Verb::Online) => outcome,
+                never = relay_requests(&relay, bind.address, publish) => match never {},
+            };
+            check_failed(&outcome, Failure::Generic, &["changed during the update"]);
+        });
+        assert_eq!(bind.dig(name, "A"), "192.0.2.9");
+    }
+}
+
+/// Relays requests to `server`, and calls `before_update` before it relays an update.
+async fn relay_requests(
+    relay: &tokio::net::UdpSocket,
+    server: SocketAddr,
+    before_update: impl Fn(),
+) -> std::convert::Infallible {
+    const OPCODE_UPDATE: u8 = 5;
+    let upstream = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let mut buffer = [0; 4096];
+    loop {
+        let (length, client) = relay.recv_from(&mut buffer).await.unwrap();
+        if buffer[2] >> 3 == OPCODE_UPDATE {
+            before_update();
+        }
+        upstream.send_to(&buffer[..length], server).await.unwrap();
+        let length = upstream.recv(&mut buffer).await.unwrap();
+        relay.send_to(&buffer[..length], client).await.unwrap();
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn name_below_a_wildcard_record_is_published() {
+    let Some(bind) = Bind::start("name_below_a_wildcard_record_is_published") else { return };
+    bind.with_monitor("n1", async |mut daemon| {
+        bind.open(&mut daemon, &[("host_name", "db.wild.example.test")]).await;
+        assert_eq!(daemon.call(NAME, Verb::Online).await, Outcome::done());
+    });
+    assert_eq!(bind.dig("db.wild.example.test", "A"), "127.0.0.1");
 }

@@ -5,17 +5,25 @@
 //! processes therefore remain in the resource's cgroup, where the lease gate covers their sockets although they are in
 //! another network namespace, and where they can be killed without Podman's help.
 
+mod endpoint;
+mod firewall;
+mod hosts;
+mod limits;
 mod podman;
+mod rules;
 mod spec;
 
 use super::health_check::HealthCheckResource;
 use super::params;
 use super::process::{Children, Program};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
+use firewall::Firewall;
+use limits::CgroupLimits;
 use model::catalogue::CONTAINER;
 use nonpoison::Mutex;
 use podman::Podman;
-use resource_api::{Failure, Instance, Outcome, ResourceId, TypeDescription, Verb};
+use resource_api::message::MonitorEnvironment;
+use resource_api::{Failure, FromMonitor, Instance, Outcome, ResourceId, TypeDescription, Verb};
 use spec::ContainerSpec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +39,7 @@ const STOP_MARGIN: Duration = Duration::from_secs(5);
 /// The interval between checks for the container's PID file during a start.
 const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Serializes the starts and removals of one container. A removal can outlast the call that began it.
+/// Serializes the starts, network repairs and removals of one container. The last two can outlast their call.
 type ContainerLock = Arc<tokio::sync::Mutex<()>>;
 
 /// The `container` resource type.
@@ -53,7 +61,14 @@ impl ResourceType for Container {
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         let (spec, id) = (ContainerSpec::from_instance(instance)?, &instance.id);
-        let program = Arc::new(Program::new(id, CONTAINER, context, &self.children, spec.stop_timeout));
+        let mut program = Program::new(id, CONTAINER, context, &self.children, spec.stop_timeout);
+        let limits = context.place.cgroup.as_ref().map(|dir| CgroupLimits::from_instance(instance, dir));
+        let limits = limits.transpose()?.flatten();
+        if let Some(limits) = &limits {
+            let cgroup = Some(limits.dir.clone());
+            program = program.with_cgroup_of(&MonitorEnvironment { cgroup, ..context.place.clone() });
+        }
+        let program = Arc::new(program);
         let podman = Podman::new(id, &context.place.run_dir);
         let health = spec.health.as_ref().map(|check| {
             let (podman, program, command) = (podman.clone(), program.clone(), check.command.clone());
@@ -69,27 +84,30 @@ impl ResourceType for Container {
             ))
         });
         let lock = self.locks.lock().entry(id.clone()).or_default().clone();
-        let has_cgroup = context.place.cgroup.is_some();
-        Ok(Arc::new(ContainerResource { spec, podman, program, health, lock, has_cgroup }))
+        let (id, context) = (id.clone(), context.clone());
+        Ok(Arc::new(ContainerResource { id, context, spec, limits, podman, program, health, lock }))
     }
 }
 
 struct ContainerResource {
+    id: ResourceId,
+    context: Arc<MonitorContext>,
     spec: ContainerSpec,
+    limits: Option<CgroupLimits>,
     podman: Podman,
     program: Arc<Program>,
     health: Option<Arc<HealthCheckResource>>,
     lock: ContainerLock,
-    has_cgroup: bool,
 }
 
 impl ContainerResource {
     /// Checks that this node has everything that a start requires.
     async fn validate(&self) -> Result<(), Outcome> {
-        if !self.has_cgroup {
+        if self.context.place.cgroup.is_none() {
             let why = "containers require a writable cgroup v2 hierarchy; run the daemon as root from steadfast.service";
             return Err(Outcome::failed(Failure::NotInstalled, why));
         }
+        self.limits.iter().try_for_each(CgroupLimits::enable_controllers)?;
         let declared = self.podman.image_volumes(&self.spec.image).await?;
         self.spec.check_image_volumes(&declared)
     }
@@ -101,8 +119,15 @@ impl ContainerResource {
         if !self.program.check_running().is_success() {
             self.validate().await?;
             self.program.kill_leftovers().await?;
-            self.podman.remove().await?;
-            let job = self.podman.prepare_run(&self.spec)?;
+            self.remove().await?;
+            self.limits.iter().try_for_each(CgroupLimits::apply)?;
+            let host_name = self
+                .spec
+                .host_name
+                .clone()
+                .unwrap_or_else(|| hosts::default_host_name(&self.id, &self.context));
+            let peers = hosts::peer_names(&self.id, &host_name, &self.context);
+            let job = self.podman.prepare_run(&self.spec, &host_name, &peers)?;
             kill_guard = Some(self.program.kill_on_drop());
             let started = self.program.start(job).await;
             if !started.is_success() {
@@ -113,6 +138,10 @@ impl ContainerResource {
             let timed_out =
                 || failed("Podman did not start the container in time").with_output(&self.program.log_tail());
             timeout_at(until, self.wait_until_running()).await.map_err(|_| timed_out())??;
+            hosts::update_group(&self.id, &self.context);
+            if let Some(endpoint) = self.podman.endpoint().await {
+                self.firewall_of(&endpoint).record_rules().await;
+            }
             let Some(health) = &self.health else { return Ok(()) };
             health.wait_for_success(until.saturating_duration_since(Instant::now())).await.map_err(unhealthy)
         };
@@ -127,17 +156,24 @@ impl ContainerResource {
         Ok(())
     }
 
+    async fn reload(&self, request: &Request) -> Outcome {
+        let pid = self.podman.container_pid().filter(|pid| self.program.members().contains(pid));
+        let main =
+            pid.and_then(process::ProcessIdentity::from_pid).and_then(process::WatchedProcess::from_identity);
+        super::process::reload::reload(request, &self.program, main).await
+    }
+
     /// Waits until the container runs, and verifies that it is behind the gate.
     async fn wait_until_running(&self) -> Result<(), Outcome> {
         loop {
             if let Some(pid) = self.podman.container_pid()
-                && self.podman.is_running().await
+                && self.podman.inspect_running().await
             {
                 if self.program.members().contains(&pid) {
                     return Ok(());
                 }
                 if process::ProcessIdentity::from_pid(pid).is_some() {
-                    self.podman.remove().await?;
+                    self.remove().await?;
                     return Err(failed(
                         "the container runtime moved the container out of the resource's cgroup, where the lease gate \
                          does not cover it; install crun and make it the `runtime` in containers.conf",
@@ -172,7 +208,12 @@ impl ContainerResource {
             return Err(killed);
         }
         // A broken Podman must not make the stop fail on a node where it has never started the container.
-        self.podman.remove().await.or_else(|why| if self.podman.was_created() { Err(why) } else { Ok(()) })
+        self.remove().await.or_else(|why| if self.podman.was_created() { Err(why) } else { Ok(()) })
+    }
+
+    /// Removes the container, and its names from the other containers of the group.
+    async fn remove(&self) -> Result<(), Outcome> {
+        self.podman.remove().await.inspect(|()| hosts::update_group(&self.id, &self.context))
     }
 
     /// Removes a dead container without delaying the current call. A failure is reported by the next start or stop.
@@ -183,20 +224,49 @@ impl ContainerResource {
         scheduling::spawn(async move {
             let _lock = self.lock.lock().await;
             if self.program.members().is_empty()
-                && let Err(why) = self.podman.remove().await
+                && let Err(why) = self.remove().await
             {
                 tracing::warn!(%why, "could not remove a stopped container");
             }
         });
     }
 
-    async fn check_health(&self, request: Request) -> Outcome {
-        match (self.program.check_running(), &self.health) {
-            (running, Some(health)) if running.is_success() && self.podman.container_pid().is_some() => {
-                unhealthy(health.clone().call(request).await)
-            }
-            (state, _) => state,
+    fn firewall_of<'a>(&'a self, endpoint: &'a endpoint::Endpoint) -> Firewall<'a> {
+        Firewall { podman: &self.podman, endpoint, has_ports: !self.spec.ports.is_empty() }
+    }
+
+    fn is_running(&self) -> bool {
+        self.program.check_running().is_success() && self.podman.container_pid().is_some()
+    }
+
+    /// Restores the firewall rules of the container, and the names in its group.
+    async fn repair_network(self: Arc<Self>) -> Result<(), Outcome> {
+        let _lock = self.lock.lock().await;
+        if !self.is_running() {
+            return Ok(());
         }
+        let Some(endpoint) = self.podman.endpoint().await else { return Ok(()) };
+        hosts::update_group(&self.id, &self.context);
+        if self.firewall_of(&endpoint).repair().await? {
+            self.context.send(FromMonitor::NetworkRepaired { id: self.id.clone() });
+        }
+        Ok(())
+    }
+
+    async fn check_health(self: Arc<Self>, request: Request) -> Outcome {
+        // Podman cannot undo an interrupted network setup, so the repair continues if the check is cancelled.
+        let repaired = scheduling::spawn(self.clone().repair_network()).await;
+        match (repaired, &self.health) {
+            _ if !self.is_running() => self.program.check_running(),
+            (Ok(Err(why)), _) => why,
+            (_, Some(health)) => unhealthy(health.clone().call(request).await),
+            (_, None) => Outcome::running(),
+        }
+    }
+
+    /// Adds a limit that the container has reached to a failure.
+    fn explain(&self, outcome: Outcome) -> Outcome {
+        self.limits.iter().fold(outcome, |outcome, limits| limits.explain(outcome))
     }
 
     async fn handle_request(self: Arc<Self>, request: Request) -> Outcome {
@@ -205,9 +275,11 @@ impl ContainerResource {
                 Ok(()) => self.spec.check_host_paths().await,
                 invalid => invalid,
             },
-            Verb::Online => self.online(request.deadline).await,
+            Verb::Online => self.online(request.deadline).await.map_err(|why| self.explain(why)),
             Verb::Offline => self.offline(request.deadline).await,
-            Verb::LooksAlive | Verb::IsAlive => return self.check_health(request).await,
+            Verb::LooksAlive | Verb::IsAlive => {
+                return self.explain(self.clone().check_health(request).await);
+            }
             Verb::Probe | Verb::Terminate => {
                 let outcome = if request.verb == Verb::Probe {
                     self.program.probe()
@@ -220,6 +292,7 @@ impl ContainerResource {
                 }
                 return outcome;
             }
+            Verb::Reload => return self.reload(&request).await,
             other => return unimplemented(other),
         };
         result.err().unwrap_or_else(Outcome::done)
@@ -237,12 +310,13 @@ impl Resource for ContainerResource {
 
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         Box::pin(async move {
-            let Some(health) = self.health.clone() else { return self.program.changed().await };
-            tokio::select! {
+            let Some(health) = self.health.clone() else { return self.explain(self.program.changed().await) };
+            let outcome = tokio::select! {
                 biased;
                 exit = self.program.changed() => exit,
                 verdict = health.changed() => unhealthy(verdict),
-            }
+            };
+            self.explain(outcome)
         })
     }
 }

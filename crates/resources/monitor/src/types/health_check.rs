@@ -42,6 +42,7 @@ impl ResourceType for HealthCheck {
             failures: params::number_with_minimum(instance, "failures")?,
             online_marker: context.place.run_dir.join("health-check").join(instance.id.file_name()),
             history: Mutex::default(),
+            periodic_check: Default::default(),
         }))
     }
 }
@@ -165,6 +166,8 @@ pub(super) struct HealthCheckResource {
     /// Marker file that exists while the resource is online, so that the state survives a monitor restart.
     online_marker: PathBuf,
     history: Mutex<CheckHistory>,
+    /// Held during a periodic check. Two that overlap would count one stall of the service twice.
+    periodic_check: tokio::sync::Mutex<()>,
 }
 
 impl HealthCheckResource {
@@ -177,7 +180,15 @@ impl HealthCheckResource {
         online_marker: PathBuf,
     ) -> Self {
         let (target, history) = (Target::Embedded(job), Mutex::default());
-        Self { target, interval, timeout, failures, online_marker, history }
+        Self {
+            target,
+            interval,
+            timeout,
+            failures,
+            online_marker,
+            history,
+            periodic_check: Default::default(),
+        }
     }
 
     async fn handle_request(&self, request: Request) -> Outcome {
@@ -199,12 +210,15 @@ impl HealthCheckResource {
             },
             Verb::Probe if self.is_online() => Outcome::running(),
             Verb::LooksAlive | Verb::IsAlive if self.is_online() => {
-                if request.verb == Verb::IsAlive || self.time_until_next_check().is_zero() {
+                if request.verb == Verb::IsAlive {
                     self.check_once().await;
+                } else if let Ok(_turn) = self.periodic_check.try_lock() {
+                    self.check_if_due().await;
                 }
                 self.verdict()
             }
             Verb::Probe | Verb::LooksAlive | Verb::IsAlive => Outcome::not_running(),
+            Verb::Reload => self.wait_for_success(request.deadline).await.err().unwrap_or_else(Outcome::done),
             Verb::Online => match self.wait_for_success(request.deadline).await {
                 Err(why) => why,
                 Ok(()) => {
@@ -248,6 +262,12 @@ impl HealthCheckResource {
         self.record_result(checked);
     }
 
+    async fn check_if_due(&self) {
+        if self.time_until_next_check().is_zero() {
+            self.check_once().await;
+        }
+    }
+
     fn record_result(&self, checked: Result<(), Outcome>) {
         let mut history = self.history.lock();
         history.last_checked = Some(Instant::now());
@@ -289,9 +309,8 @@ impl Resource for HealthCheckResource {
             }
             loop {
                 sleep(self.time_until_next_check()).await;
-                if self.time_until_next_check().is_zero() {
-                    self.check_once().await;
-                }
+                let _turn = self.periodic_check.lock().await;
+                self.check_if_due().await;
                 let verdict = self.verdict();
                 if !verdict.is_success() {
                     return verdict;

@@ -7,6 +7,9 @@
 //! * **The record is kept when the resource goes offline**, as in Windows. The next owner publishes the same address,
 //!   so nothing needs correcting. A delayed deletion would also remove the record that another node has just
 //!   published, and no update prerequisite can distinguish the two.
+//! * **A delayed update is harmless,** so a takeover does not wait for a former owner. It publishes the same address,
+//!   unless the configuration has changed. Each update therefore requires the records that were queried before it, and
+//!   the server rejects it once a successor has published another address.
 //! * **DNS therefore does not show where the group runs.** The resource is online on a node if a marker file records
 //!   that the name was published from there *and* the address is on a local interface. The file preserves the state
 //!   across monitor restarts; the address check covers a node that was absent during a failover.
@@ -161,26 +164,60 @@ impl NameResource {
         }
     }
 
-    async fn online(&self, until: Instant) -> Result<Outcome, Outcome> {
-        if !self.has_address()? {
-            let text = format!(
+    fn require_address(&self) -> Result<(), Outcome> {
+        match self.has_address()? {
+            true => Ok(()),
+            false => Err(failed(format!(
                 "{} is not on this node; make the name depend on the `ip-address` resource that provides it",
                 self.address
-            );
-            return Err(failed(text));
+            ))),
         }
+    }
+
+    /// Replaces the addresses of the name, provided that they do not change between the query and the update.
+    async fn update_record(&self, server: &Server, zone: &DnsName, until: Instant) -> Result<(), Outcome> {
+        let previous = match self.query_addresses(server, until).await {
+            Ok(Ok(addresses)) => addresses,
+            // The response to the update is more specific.
+            Ok(Err(_)) | Err(ExchangeError::Refused { .. }) => Vec::new(),
+            Err(why) => return Err(exchange_failure(&why)),
+        };
+        // A node that stalled before the query may have seen the record of its successor.
+        self.require_address()?;
+        let update = AddressUpdate {
+            zone,
+            name: &self.name,
+            address: self.address,
+            ttl: self.ttl,
+            previous: &previous,
+        };
+        let mut code = send_update(server, &update, until).await?;
+        if code == Rcode::NXRRSET {
+            // The addresses may have come from a wildcard record.
+            code = send_update(server, &AddressUpdate { previous: &[], ..update }, until).await?;
+        }
+        match code {
+            Rcode::NOERROR => Ok(()),
+            Rcode::YXRRSET => {
+                match self.query_addresses(server, until).await.map_err(|why| exchange_failure(&why))? {
+                    // An earlier attempt was applied, and its response was lost.
+                    found if self.is_expected_record(&found) => Ok(()),
+                    found @ Ok(_) => Err(failed(format!(
+                        "the record was changed during the update: {}",
+                        self.describe_mismatch(&found)
+                    ))),
+                    Err(_) => Err(failed(self.describe_rejection(code, zone, server))),
+                }
+            }
+            _ => Err(failed(self.describe_rejection(code, zone, server))),
+        }
+    }
+
+    async fn online(&self, until: Instant) -> Result<Outcome, Outcome> {
+        self.require_address()?;
         let server = self.load_server()?;
         let zone = self.find_zone(&server, until).await?;
-        let replacement =
-            AddressUpdate { zone: &zone, name: &self.name, address: self.address, ttl: self.ttl };
-        let response = server
-            .request(|id| replacement.build_message(id), until)
-            .await
-            .map_err(|why| exchange_failure(&why))?;
-        let code = response.header().rcode();
-        if code != Rcode::NOERROR {
-            return Err(failed(self.describe_rejection(code, &zone, &server)));
-        }
+        self.update_record(&server, &zone, until).await?;
         loop {
             let found = self.query_addresses(&server, until).await.map_err(|why| exchange_failure(&why))?;
             if self.is_expected_record(&found) {
@@ -285,6 +322,11 @@ impl Resource for NameResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
         Box::pin(async move { self.handle_request(&request).await.unwrap_or_else(|why| why) })
     }
+}
+
+async fn send_update(server: &Server, update: &AddressUpdate<'_>, until: Instant) -> Result<Rcode, Outcome> {
+    let response = server.request(|id| update.build_message(id), until).await;
+    response.map(|response| response.header().rcode()).map_err(|why| exchange_failure(&why))
 }
 
 fn failed(text: String) -> Outcome {

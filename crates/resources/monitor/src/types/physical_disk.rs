@@ -31,6 +31,7 @@ mod mounts;
 mod notifications;
 mod offline;
 mod online;
+pub(super) mod openers;
 mod options;
 mod record;
 mod reservation;

@@ -6,13 +6,14 @@
 //!
 //! * `spec`, `host`, `preflight`: the parameters, and the installation on this node.
 //! * `data_dir`, `control_data`, `timelines`: the data directory. `linked_dirs`: its tablespaces and WAL directory.
-//! * `config`: the generated configuration files. `tls`: the encryption of replication.
-//! * `server`, `children`, `connection`: the server's processes, and queries to it.
+//! * `config`: the generated configuration files. `minimums`: settings that are too low. `tls`: encryption.
+//! * `server`, `children`, `connection`: the server's processes, and queries to it. `start_guard`: starts by others.
 //! * `standby`, `repair`, `promotion`, `primary`: the roles. Every server starts as a standby that acknowledges nothing.
 //! * `clone`: the first copy of the data. `source`: following a primary outside the cluster.
 //! * `recovering`, `replay`: a standby that accepts no connections, or that does not replay.
 //! * `roles`, `slots`: the objects in the database that replication needs. `logical_slots`: those of subscribers.
-//! * `checkpoints`: the checkpoints that the cluster requests. `flush_watch`: a hung disk.
+//! * `checkpoints`: the checkpoints that the cluster requests. `switchover`: the delay of a move.
+//! * `flush_watch`: a hung disk, or deleted files.
 //! * `archive`, `archive_files`, `archive_check`: the WAL archive. `restore`: a restored backup.
 //! * `rollout`: changed settings, and rolling restarts.
 
@@ -31,6 +32,7 @@ mod host;
 mod instance;
 mod linked_dirs;
 mod logical_slots;
+mod minimums;
 mod preflight;
 mod primary;
 mod promotion;
@@ -45,6 +47,8 @@ mod slots;
 mod source;
 mod spec;
 mod standby;
+mod start_guard;
+mod switchover;
 mod timelines;
 mod tls;
 
@@ -264,28 +268,32 @@ impl Database {
         tokio::select! { biased; outcome = self.program.kill() => outcome, outcome = blocked => outcome }
     }
 
-    /// Returns the failure once a primary cannot flush its WAL, provided that a replica can take over.
-    async fn wait_for_stall(&self) -> Outcome {
-        let has_successor = |view: &ReplicationView| {
+    /// Returns the failure once a primary cannot flush its WAL or has lost files, provided that a replica can take over.
+    /// A replica fails if it has lost files, because it would go on confirming commits.
+    async fn wait_for_disk_failure(&self) -> Outcome {
+        let flush = &self.shared.observations.flush;
+        let may_fail = |view: &ReplicationView| {
             let is_successor = |peer: &Peer| peer.is_up && view.record.in_sync.contains(&peer.id);
-            view.is_primary() && !view.is_frozen && view.peers.iter().any(is_successor)
+            match self.role.read() {
+                _ if view.is_frozen => false,
+                Some(Role::Primary) => view.is_primary() && view.peers.iter().any(is_successor),
+                _ => flush.has_missing_file(),
+            }
         };
         loop {
-            let stalled = self.shared.observations.flush.stall_duration();
-            if stalled >= self.spec.flush_timeout
-                && self.role.read() == Some(Role::Primary)
+            if let Some(problem) = flush.find_problem(&self.spec.data_dir, self.spec.flush_timeout)
                 && self
                     .context
                     .cluster_facts()
                     .cluster
                     .replication
                     .get(&self.spec.id.group)
-                    .is_some_and(has_successor)
+                    .is_some_and(may_fail)
             {
-                return failed(flush_watch::describe_stall(&self.spec.data_dir, self.spec.flush_timeout));
+                return failed(problem);
             }
-            tokio::time::sleep(self.spec.flush_timeout.saturating_sub(stalled).max(STALL_POLL_INTERVAL))
-                .await;
+            let remaining = self.spec.flush_timeout.saturating_sub(flush.stall_duration());
+            tokio::time::sleep(remaining.clamp(STALL_POLL_INTERVAL, flush_watch::PROBE_INTERVAL)).await;
         }
     }
 
@@ -295,7 +303,7 @@ impl Database {
         self.shared.observations.flush.forget_evidence();
         let failure = tokio::select! {
             failure = self.run_loop() => failure,
-            failure = self.wait_for_stall() => failure,
+            failure = self.wait_for_disk_failure() => failure,
             never = self.shared.observations.flush.probe_disk() => match never {},
         };
         self.recorded_failure().insert(failure).clone()

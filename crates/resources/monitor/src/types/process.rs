@@ -10,7 +10,9 @@ mod identity;
 mod log;
 mod process_set;
 mod program;
+pub(super) mod reload;
 mod user;
+pub(super) mod workers;
 
 pub(super) use log::Log;
 pub(super) use program::{Children, Program};
@@ -186,6 +188,7 @@ impl ProcessResource {
             Verb::Offline => self.program.stop(request.deadline).await,
             Verb::Terminate => self.program.kill().await,
             Verb::LooksAlive | Verb::IsAlive => self.program.check_running(),
+            Verb::Reload => reload::reload(&request, &self.program, self.program.main_process()).await,
             other => unimplemented(other),
         }
     }

@@ -46,8 +46,17 @@ impl RecordChannel {
     pub(super) fn send_report(&mut self, report: ReplicationReport) {
         self.context.set_streaming(&self.id.group, report.state == ReplicationState::Streaming);
         let essence = |report: &ReplicationReport| {
-            let ReplicationReport { state, is_verified, delays_move, source, .. } = *report;
-            (state, is_verified, delays_move, source, report.replicas.len(), report.problem.clone())
+            let ReplicationReport { state, is_verified, delays_move, source, rejects_parameters, .. } =
+                *report;
+            (
+                state,
+                is_verified,
+                delays_move,
+                source,
+                rejects_parameters,
+                report.replicas.len(),
+                report.problem.clone(),
+            )
         };
         let is_due = self.report.as_ref().is_none_or(|(last, at)| {
             *last != report && (essence(last) != essence(&report) || at.elapsed() >= REPORT_INTERVAL)

@@ -2,6 +2,7 @@
 //!
 //! * [`mod@unit`] validates unit names and maps unit states to resource states.
 //! * [`bus`] is the client for systemd's private socket, which works without a message bus.
+//! * [`journal`] reads the output of a unit that has failed.
 //! * [`service`] turns verbs into jobs and waits for their completion.
 //! * [`shutdown_order`] keeps systemd from stopping a unit before the cluster has moved it.
 //!
@@ -13,6 +14,7 @@
 //! Processes that a unit is configured to leave behind (`KillMode=process`) are not killed.
 
 mod bus;
+mod journal;
 mod permission;
 mod service;
 mod shutdown_order;

@@ -11,7 +11,7 @@
 //! * `moved`, `failed`, `daemon`, `stall`, `repaired`: no node fails.
 //! * `tickle`: clients that wait on open TCP connections. It uses no referee.
 //! * `routed`: a routed address beside one on a single segment. It probes with TCP instead of ARP.
-//! * `drill`: a broken standby, and a takeover while drills run.
+//! * `drill`: a broken standby, and a takeover while drills run. `publish`: the files of a group.
 //! * `cold`: all nodes lose power.
 //! * `peers`: a takeover and a planned move beside keepalived and Pacemaker.
 //! * `switch`: migration from Pacemaker or keepalived, and rollback.
@@ -27,6 +27,7 @@ pub(crate) mod lost;
 pub(crate) mod moved;
 pub(crate) mod owners;
 pub(crate) mod peers;
+pub(crate) mod publish;
 pub(crate) mod repaired;
 pub(crate) mod reserved;
 pub(crate) mod routed;

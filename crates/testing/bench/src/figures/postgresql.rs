@@ -8,6 +8,7 @@ mod built_in;
 mod by_hand;
 mod libpq;
 mod patroni;
+pub(crate) mod throughput;
 mod writer;
 
 use super::pacemaker::peer::until;
@@ -98,7 +99,6 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
         row("from its boot until it is in sync", &default, |all| &all.rejoin, Target::None),
     ];
     figures.extend(safety_figures(&default, &fast, &patroni));
-    figures.push(measure_throughput(place).await?);
     Ok(figures)
 }
 
@@ -118,26 +118,6 @@ fn safety_figures(default: &Results, fast: &Results, patroni: &Results) -> [Figu
             .against(Target::AtMost(0.0))
             .note(format!("Patroni {}", patroni.lost_rows)),
     ]
-}
-
-/// Compares the transactions per second with those of the same replication without a cluster manager.
-async fn measure_throughput(place: &BenchSettings) -> Result<Figure, BenchError> {
-    let (mut own, mut by_hand) = (Vec::new(), Vec::new());
-    // Only one of them exists at a time, and they alternate so that a drift of the machine affects both.
-    for _ in 0..place.rounds {
-        let cluster = BuiltIn::form(&place.binary, "default").await?;
-        until("a synchronous replica", || cluster.check_protected())?;
-        own.push(Libpq::new(cluster.host(CLIENT_HOST), &cluster.client_addresses()).measure_throughput()?);
-        drop(cluster);
-        let lab = by_hand::start_replication()?;
-        let primary = lab.hosts()[0].ipv4(Network::First);
-        by_hand.push(Libpq::new(&lab.hosts()[CLIENT_HOST], &[primary]).measure_throughput()?);
-    }
-    let note = format!("transactions per second: {own:.0?}; by hand {by_hand:.0?}");
-    let percent = 100.0 * crate::sample::median(own) / crate::sample::median(by_hand);
-    Ok(Figure::number("throughput, of replication set up by hand", percent, "%")
-        .against(Target::AtLeast(97.0))
-        .note(note))
 }
 
 fn describe_range(all: &[Duration]) -> String {

@@ -51,6 +51,7 @@ impl Run<'_> {
                 return self.watch_if_harmless(step, condition, |run| run.begin(step.number, condition));
             }
             Action::BriefStall(process, role, time) => return self.stall_briefly(step, process, role, time),
+            Action::Publish(role, is_broken) => return self.publish_files(step, role, is_broken),
             Action::Rename(rename) => return self.rename(step, Some(rename)),
             Action::RollBackRename => return self.rename(step, None),
             Action::TestForecast(role) => {
@@ -103,6 +104,7 @@ impl Run<'_> {
             Action::Begin(_)
             | Action::End(_)
             | Action::BriefStall(..)
+            | Action::Publish(..)
             | Action::Rename(_)
             | Action::RollBackRename => {
                 unreachable!("`perform` handles these steps")

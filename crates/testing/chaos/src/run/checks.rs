@@ -89,7 +89,11 @@ impl Run<'_> {
             examined = run.statuses_polled;
             let (problem, lost_write) = match run.find_problem() {
                 Some(problem) => (problem, None),
-                None => match run.verify_writes().and_then(|()| run.verify_history()) {
+                None => match run
+                    .verify_writes()
+                    .and_then(|()| run.verify_files())
+                    .and_then(|()| run.verify_history())
+                {
                     Ok(()) => return Ok(true),
                     // A follower may lag, so a write or an incident counts as lost only at the deadline.
                     Err(Error::Violation(lost)) => (lost.to_string(), Some(lost)),

@@ -24,7 +24,7 @@ pub(super) const BUNDLE: Target = Target {
         ensure(verified.is_err(), "a bundle without a trusted signature was accepted")?;
         // Continue as if a trusted signer had signed this manifest by mistake.
         let bundle = match opened.unverified_manifest() {
-            Ok(bundle) => bundle,
+            Ok(manifest) => manifest.bundle,
             Err(error) => return ensure(!error.to_string().is_empty(), "the error message is empty"),
         };
         let wanted = bundle.blobs();

@@ -196,6 +196,10 @@ fn expected_events(sent: &[FromMonitor]) -> Vec<MonitorEvent> {
                 );
                 events.push(MonitorEvent::Replication(of, message));
             }
+            FromMonitor::NetworkRepaired { id: of } if of == id() => {
+                events.retain(|known| !matches!(known, MonitorEvent::NetworkRepaired(_)));
+                events.push(MonitorEvent::NetworkRepaired(of));
+            }
             FromMonitor::DuplicateAddress { found } if found.id == id() => {
                 events.retain(|known| !matches!(known, MonitorEvent::DuplicateAddress(_)));
                 events.push(MonitorEvent::DuplicateAddress(found));

@@ -239,3 +239,71 @@ fn copy_of_an_outside_primary_is_promoted_only_with_consent() {
     cluster.report([None, Some(Disconnected), Some(Streaming)]);
     assert_eq!(cluster.planned_primary().as_deref(), Ok("n2"));
 }
+
+/// DRBD with its primary on `n1`, and a group that runs with the primary and is stopped.
+fn drbd_cluster(in_sync: &[u64]) -> Cluster {
+    let mut cluster = cluster_with(
+        group_with("web", "ocf:linbit:drbd", "gate", json!({"clones": {"primaries": 1}})),
+        in_sync,
+    );
+    cluster.state.replicas.values_mut().for_each(|record| record.primary = Some(NodeId(1)));
+    let policy = json!({"runs_with": ["web:primary"], "start_after": ["web:primary"]});
+    let follower = serde_json::from_value(group_with("x", "dummy", "none", policy)).unwrap();
+    Arc::make_mut(&mut cluster.state.spec).groups.push(follower);
+    cluster
+}
+
+impl Cluster {
+    /// The nodes of the primary and of its follower in a plan that the checker accepts.
+    fn planned_nodes(&self) -> [String; 2] {
+        let plan = planner::plan(&self.state.spec, &self.view);
+        assert_eq!(planner::check::check_plan(&self.state.spec, &self.view, &plan), [""; 0]);
+        let follower = plan.report.groups.iter().find(|report| report.group.as_str() == "x").unwrap();
+        [self.planned_primary().unwrap(), follower.places[0].node.to_string()]
+    }
+}
+
+#[test]
+fn primary_without_a_disk_is_replaced_only_by_a_replica_that_is_in_sync() {
+    for (in_sync, replica, expected) in
+        [(&[3][..], Streaming, "n3"), (&[3], Cloning, "n1"), (&[1, 3], Streaming, "n1")]
+    {
+        let mut cluster = drbd_cluster(in_sync);
+        // An earlier move to the primary's node does not keep it there.
+        cluster.state.groups.values_mut().for_each(|record| record.move_target = Some(NodeId(1)));
+        cluster.report([Some(Primary), Some(Streaming), Some(replica)]);
+        assert_eq!(cluster.planned_nodes(), [expected; 2], "{in_sync:?} {replica:?}");
+    }
+}
+
+#[test]
+fn demoted_primary_without_a_disk_is_not_promoted_again() {
+    let mut cluster = drbd_cluster(&[3]);
+    let designated = OwnershipRecord { primary: true, ..instance(&cluster.state.spec.groups[0], 1).0 };
+    cluster
+        .state
+        .groups
+        .values_mut()
+        .for_each(|record| drop(record.ownerships.insert(NodeId(1), designated.clone())));
+    cluster.report([Some(ReplicationState::Blocked), Some(Disconnected), Some(Disconnected)]);
+    assert!(cluster.web().instances[0].chosen);
+    assert_eq!(cluster.planned_primary().as_deref(), Ok("n3"));
+}
+
+#[test]
+fn primary_that_refuses_its_demotion_stays_with_its_follower_unless_that_cannot_run() {
+    let held = ReplicationReport { demotion_obstacle: Some("it is open".to_owned()), ..Default::default() };
+    for availability in [NodeAvailability::Up, NodeAvailability::Paused, NodeAvailability::Draining] {
+        let mut cluster = drbd_cluster(&[1, 3]);
+        cluster.state.groups.values_mut().for_each(|record| record.move_target = Some(NodeId(3)));
+        cluster.report_with([Some(Primary), Some(Streaming), Some(Streaming)], &held);
+        cluster.view.nodes[0].availability = availability;
+        assert_eq!(cluster.planned_nodes(), ["n1"; 2], "{availability:?}");
+        let reason = planner::plan(&cluster.state.spec, &cluster.view).report.groups.remove(0).reason;
+        assert_eq!(reason, "the primary cannot leave n1: it is open");
+        cluster.expect(ProtectionState::Protected, "if n1 is lost, n3 takes over");
+
+        Arc::make_mut(&mut cluster.state.spec).groups[1].possible_owners = vec![name("n3")];
+        assert_eq!(cluster.planned_nodes(), ["n3"; 2], "{availability:?}");
+    }
+}

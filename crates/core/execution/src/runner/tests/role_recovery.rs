@@ -203,3 +203,16 @@ fn primary_without_an_ownership_can_be_demoted() {
     assert_eq!(node.finish_all_calls(), "demote demote");
     assert!(!node.is_primary());
 }
+
+#[test]
+fn refused_demotion_leaves_a_healthy_primary() {
+    let mut node = TestNode::recovering();
+    node.finish_all_calls();
+    node.order(Action::Promote, None, 1).unwrap();
+    node.finish_all_calls();
+    node.order_demotion(false);
+    node.finish_call(&Outcome::new(resource_api::CallVerdict::Running {
+        role: resource_api::outcome::Role::Primary,
+    }));
+    assert!(node.state("data") == State::Online && node.is_primary());
+}

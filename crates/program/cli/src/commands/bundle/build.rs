@@ -53,13 +53,14 @@ pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     let made = args.made.unwrap_or_else(now);
     let filled =
         source_dir::read(&args.dir, cluster, made).map_err(|error| source_dir_error(&args.dir, &error))?;
-    let text = String::from_utf8_lossy(&Versioned::encode(&filled.bundle)).into_owned();
+    let text = String::from_utf8_lossy(&Versioned::encode(&filled.manifest)).into_owned();
     let signatures = keys.iter().map(|key| key.sign_bundle(&text)).collect::<Result<_, CliError>>()?;
     let signed = SignedBundle { text, signatures };
-    let name = format!("{}-{}.bundle", filled.bundle.name, filled.bundle.version);
+    let bundle = &filled.manifest.bundle;
+    let name = format!("{}-{}.bundle", bundle.name, bundle.version);
     let out = args.out.unwrap_or_else(|| PathBuf::from(name));
     write_bundle(&out, &signed, &filled)?;
-    let (files, packages) = (filled.bundle.files.len(), filled.bundle.packages.len());
+    let (files, packages) = (bundle.files.len(), bundle.packages.len());
     context.out.message(&format!("wrote {}: {files} files, {packages} packages", out.display()));
     context.out.message(&format!("next: steadfast bundle install {} --dry-run", out.display()));
     let result = serde_json::json!({ "file": out.to_string_lossy(), "files": files, "packages": packages });
@@ -88,7 +89,8 @@ fn source_dir_error(dir: &Path, error: &SourceDirError) -> CliError {
     CliError::new(format!("cannot build a bundle from {}", dir.display())).because(error)
 }
 
-/// Writes a temporary file and renames it, so that `out` never holds a partial bundle.
+/// Writes a temporary file and renames it, so that `out` never holds a partial bundle. Its mode is 0600, because a
+/// bundle is not encrypted and may contain private keys.
 fn write_bundle(
     out: &Path,
     signed: &SignedBundle,

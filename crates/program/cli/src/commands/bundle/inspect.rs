@@ -54,14 +54,14 @@ fn rejection_error(path: &Path, error: &BundleError) -> CliError {
 
 pub(super) fn inspect(args: &Inspect, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let opened = open_bundle(&args.file)?;
-    let bundle = opened.unverified_manifest().map_err(|error| rejection_error(&args.file, &error))?;
+    let manifest = opened.unverified_manifest().map_err(|error| rejection_error(&args.file, &error))?;
     let signers =
         opened.signed().signatures.iter().map(|signature| sanitize(&signature.signer)).collect::<Vec<_>>();
     if args.format.json {
-        context.out.json(&bundle)?;
+        context.out.json(&manifest)?;
     } else {
         let width = context.out.width();
-        context.out.data(&render::show(&bundle, &signers, width))?;
+        context.out.data(&render::show(&manifest, &signers, width))?;
     }
     Ok(Exit::Done)
 }

@@ -35,12 +35,12 @@ pub(super) async fn run(
     Ok(Exit::Done)
 }
 
-/// Renders the group's forecast and the breakdown of its takeover delay. Empty if no node responds.
+/// Renders the group's failures, its forecast and the breakdown of its takeover delay. Empty if no node responds.
 async fn render_takeover(name: &str, width: Option<u16>, context: &Context<'_>) -> String {
     let Ok(client) = context.client() else { return String::new() };
     let groups = client.groups().await.unwrap_or_default();
     let Some(group) = groups.iter().find(|group| group.name == name) else { return String::new() };
     let wait = groups::takeover(group, width);
     let wait = if wait.is_empty() { wait } else { format!("\nlease wait before a takeover:\n{wait}") };
-    groups::forecast(group, width) + &wait
+    groups::failures(std::slice::from_ref(group), width) + &groups::forecast(group, width) + &wait
 }

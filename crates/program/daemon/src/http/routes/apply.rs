@@ -241,6 +241,7 @@ fn check_against_cluster(
     against.extend(declaration::check_renames(parsed, &state.spec, state.version()));
     against.extend(declaration::check_secrets(parsed, &state.secrets));
     against.extend(declaration::check_placeholders(parsed));
+    against.extend(declaration::check_unchecked_services(parsed, &state.spec));
     let daemon_ports = state
         .nodes
         .values()

@@ -8,7 +8,7 @@ use api_server::body::Body;
 use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
-use model::desired::Channel;
+use model::desired::NotifySpec;
 use model::stored::Actor;
 use node_runtime::hooks::delivery::deliver_test;
 use node_runtime::hooks::incidents::{self, ExchangeRequest, ExchangeResponse, Message, Notifier};
@@ -19,14 +19,8 @@ use std::time::Duration;
 /// The timeout of a request to another node. It exceeds the timeout of one delivery.
 const PEER_TIMEOUT: Duration = Duration::from_secs(25);
 
-fn find_channel(node: &LocalMember, name: &str) -> Result<Channel, Problem> {
-    let found = node
-        .state()
-        .spec
-        .notify
-        .iter()
-        .find(|notify| notify.name.as_str() == name)
-        .map(|notify| notify.channel.clone());
+fn find_recipient(node: &LocalMember, name: &str) -> Result<NotifySpec, Problem> {
+    let found = node.state().spec.notify.iter().find(|notify| notify.name.as_str() == name).cloned();
     found.ok_or_else(|| {
         Problem::new(
             ProblemKind::NotFound,
@@ -42,12 +36,12 @@ pub async fn test_notification(
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
     let node = &api.node;
-    let (channel, state) = (find_channel(node, &name)?, node.state());
+    let (recipient, state) = (find_recipient(node, &name)?, node.state());
     let request = (name.clone(), actor, state.revision);
     let deliveries = state.nodes.iter().filter(|(id, _)| node.is_up(**id)).map(|(id, member)| async {
         let result = match Some(*id) == node.id() {
             true => {
-                deliver_test(&api.notifier, &channel, &request.1).await.map_err(|error| error.to_string())
+                deliver_test(&api.notifier, &recipient, &request.1).await.map_err(|error| error.to_string())
             }
             false => node
                 .call(*id, peer_endpoints::TEST_NOTIFICATION, &request, PEER_TIMEOUT)
@@ -79,7 +73,7 @@ pub(super) async fn test_from_this_node(
     Body((name, by, revision)): Body<(String, Actor, model::Revision)>,
 ) -> ApiResult<()> {
     api.node.catch_up(revision).await;
-    let delivered = deliver_test(&api.notifier, &find_channel(&api.node, &name)?, &by).await;
+    let delivered = deliver_test(&api.notifier, &find_recipient(&api.node, &name)?, &by).await;
     Ok(Json(delivered.map_err(|error| Problem::new(ProblemKind::Conflict, error.to_string()))?))
 }
 
@@ -97,6 +91,6 @@ pub(super) async fn deliver_for_peer(
     Body((name, message)): Body<(String, Message)>,
 ) -> ApiResult<()> {
     let delivered =
-        incidents::deliver_message(&api.notifier, &find_channel(&api.node, &name)?, &message).await;
+        incidents::deliver_message(&api.notifier, &find_recipient(&api.node, &name)?.channel, &message).await;
     Ok(Json(delivered.map_err(|error| Problem::new(ProblemKind::Conflict, error.to_string()))?))
 }

@@ -16,22 +16,25 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use model::Endpoint;
 use node_runtime::enter::backup;
+use node_runtime::files::queries;
 use node_runtime::hello::discovery;
 use node_runtime::member::LocalMember;
 use std::sync::Arc;
 
 pub async fn download_backup(
-    State(node): State<Arc<LocalMember>>,
+    State(ApiState { node, files, .. }): State<ApiState>,
     Administrator(actor): Administrator,
     Query(query): Query<BackupQuery>,
 ) -> Result<Response, ApiError> {
     let backup = backup::take_backup(&node, &actor, query.allow_stale).await?;
+    let archives = queries::read_current_archives(&files, &backup.state, query.allow_stale).await?;
     let revision = backup.state.revision.0;
     let disposition = format!("attachment; filename=\"{}-{revision}.backup\"", backup.name);
-    let file = compute::run_long(move || backup_file::encode(&backup)).await?.map_err(|error| {
-        Problem::new(ProblemKind::Conflict, format!("cannot create a backup: {error}"))
-            .next("to save the cluster configuration only: steadfast export")
-    })?;
+    let file =
+        compute::run_long(move || backup_file::encode(&backup, &archives)).await?.map_err(|error| {
+            Problem::new(ProblemKind::Conflict, format!("cannot create a backup: {error}"))
+                .next("to save the cluster configuration only: steadfast export")
+        })?;
     node.log.raise(events::BackupCreated { revision, by: actor.to_string() });
     let headers = [
         (CONTENT_TYPE, "application/octet-stream"),
@@ -53,9 +56,13 @@ pub async fn restore_backup(
         let text = format!("could not read the backup, whose size limit is {limit} MiB: {error}");
         Problem::new(ProblemKind::BadRequest, text)
     })?;
-    let backup = compute::run_long(move || backup_file::decode(&file)).await?.map_err(|error| {
-        Problem::new(ProblemKind::InvalidFile, format!("cannot restore the backup: {error}"))
-    })?;
+    let (backup, archives) =
+        compute::run_long(move || backup_file::decode_with_archives(&file)).await?.map_err(|error| {
+            Problem::new(ProblemKind::InvalidFile, format!("cannot restore the backup: {error}"))
+        })?;
+    for archive in archives {
+        queries::store_archive(&api.files, archive.into()).await?;
+    }
     let is_from_first_protocol = backup.protocol == 1;
     let response = backup::restore_backup(&api.bootstrap, actor.clone(), backup).await?;
     if is_from_first_protocol {

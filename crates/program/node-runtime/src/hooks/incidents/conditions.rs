@@ -34,6 +34,8 @@ impl Conditions {
         );
         let mut active: BTreeSet<_> =
             alarms.into_iter().map(|alarm| (alarm.event, Subject::Node(alarm.node))).collect();
+        let of_files = crate::status::files::file_alarms(node, &state).into_iter();
+        active.extend(of_files.map(|(group, alarm)| (alarm.event, Subject::Group(group.to_string()))));
         if !quorum.has {
             active.insert((QUORUM_LOST, Subject::Quorum));
         }

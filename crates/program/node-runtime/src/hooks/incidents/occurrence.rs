@@ -177,7 +177,7 @@ impl Occurrence {
     }
 }
 
-/// Escapes control characters, and shortens the text in the middle: a program's last output often names the cause.
+/// Escapes control characters, and shortens the text in the middle: the error and the last output name the cause.
 fn single_line(text: &str) -> String {
     let mut line = String::new();
     for character in text.chars() {
@@ -191,7 +191,7 @@ fn single_line(text: &str) -> String {
     }
     let boundary =
         |from: usize| (from..line.len()).find(|at| line.is_char_boundary(*at)).unwrap_or(line.len());
-    let (head, tail) = (boundary(TEXT_BYTES_MAX / 2), boundary(line.len() - TEXT_BYTES_MAX / 2));
+    let (head, tail) = (boundary(TEXT_BYTES_MAX * 3 / 4), boundary(line.len() - TEXT_BYTES_MAX / 4));
     format!("{} [...] {}", &line[..head], &line[tail..])
 }
 

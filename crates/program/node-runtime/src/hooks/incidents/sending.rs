@@ -4,7 +4,9 @@ use super::incident::{Incident, Phase};
 use super::message::Message;
 use super::occurrence::Occurrence;
 use super::{DELIVER_NOTIFICATION, Notifier, is_pager, webhook_format};
-use crate::hooks::delivery::{DELIVERY_TIMEOUT, cluster_name, report_failure, send_email};
+use crate::hooks::delivery::{
+    DELIVERY_TIMEOUT, cluster_name, record_result, report_failure, retry_delay, send_email,
+};
 use crate::hooks::{HookError, webhook};
 use crate::member::LocalMember;
 use model::HookName;
@@ -15,9 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-
-/// The delay after each consecutive failure, in seconds. The last one repeats.
-const RETRY_DELAYS_S: [u64; 4] = [1, 5, 30, 60];
 
 /// The interval at which the alerts in Alertmanager are renewed.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
@@ -38,12 +37,16 @@ pub(super) struct Outbound {
 impl Outbound {
     /// Collects the result of the previous delivery, and starts the next one.
     pub(super) fn send_due(&mut self, notifier: &Arc<Notifier>, recipient: &NotifySpec) {
-        match self.running.try_join_next() {
+        let finished = self.running.try_join_next();
+        if let Some(Ok(result)) = &finished {
+            record_result(&notifier.node, recipient, result);
+        }
+        match finished {
             Some(Ok(Err(error))) => {
                 if self.failures == 0 {
                     report_failure(&notifier.node, recipient, format!("{error}; retrying"));
                 }
-                let delay = Duration::from_secs(RETRY_DELAYS_S[self.failures.min(RETRY_DELAYS_S.len() - 1)]);
+                let delay = retry_delay(self.failures);
                 (self.failures, self.retry_at) = (self.failures + 1, Some(Instant::now() + delay));
             }
             Some(_) => self.failures = 0,
@@ -57,6 +60,13 @@ impl Outbound {
         let Some(first) = self.failures.checked_rem(messages.len()) else { return };
         messages.rotate_left(first);
         self.running.spawn(deliver_all(notifier.clone(), recipient.clone(), messages));
+    }
+
+    /// Clears the alarm of a node that is no longer the sender, and therefore does not retry.
+    pub(super) fn hand_over(&mut self, node: &LocalMember, recipient: &NotifySpec) {
+        if std::mem::take(&mut self.failures) > 0 {
+            record_result(node, recipient, &Ok(()));
+        }
     }
 
     fn due_messages(&mut self, notifier: &Notifier, recipient: &NotifySpec) -> Vec<Message> {

@@ -14,6 +14,7 @@ fn needed_role(method: &str, path: &str) -> usize {
     match method {
         "GET" if has_any(&["backup", "export", "tokens", "credentials", "sessions"]) => 2,
         "GET" if path == "/v1/report" || path == "/v1/secrets" => 2,
+        "GET" if path == "/v1/files/group/diff" => 2,
         "GET" if path.starts_with("/v1/logs/") => 1,
         "GET" if has_any(&["config/diff", "config/versions/"]) => 2,
         "GET" => 0,
@@ -154,7 +155,7 @@ fn previews_and_assessments_match_cli_and_outcome() {
     assert_eq!(get("/v1/check")["tried"], printed("check --json")["tried"]);
     assert_eq!(get("/v1/doctor")["matches"], printed("doctor --json")["matches"]);
     for (intent, words) in [
-        ("drain n1", "web moves to n2, with at most 4 min of downtime"),
+        ("drain n1", "web moves to n2, and is down while its resources stop and start"),
         ("evict n1", "to n2"),
         ("offline web", "web stops"),
         ("restart web/app", "web restarts on n1"),

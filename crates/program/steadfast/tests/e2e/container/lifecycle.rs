@@ -1,10 +1,9 @@
 //! Starting, adopting, recovering and removing containers.
 
-use super::{CONTAINER, configuration, containers, install, request, sh, wait_until_gated};
+use super::{CONTAINER, configuration, containers, install, request, sh, wait_patiently, wait_until_gated};
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::watchdog::signal;
-use std::time::{Duration, Instant};
 
 const SERVICE: &str = r#"
 command = ["sh", "-c", "echo started; trap 'echo stopped >/data/signal; exit' TERM; httpd -f -p 8080 -h /www & wait $!"]
@@ -30,7 +29,7 @@ fn wait_for_replacement(node: Node<'_>, client: Node<'_>, previous: &str) -> Str
 
 fn assert_nothing_left(node: Node<'_>) {
     eventually("the container is removed", || containers(node).is_empty());
-    assert_eq!(sh(node, "iptables -t nat -S | grep -e '--dports 8080' || true"), "");
+    assert_eq!(sh(node, "iptables -t nat -S | grep -E -e '--dports? 8080' || true"), "");
     assert_eq!(sh(node, "pgrep -x 'conmon|httpd' -r R,S,D || true"), "");
 }
 
@@ -117,6 +116,7 @@ fn container_stays_with_local_volumes_unless_configured_otherwise() {
 fn interrupted_start_does_not_divert_the_ports_of_the_next_container() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
+    n2.write_file("/etc/containers/containers.conf", "[network]\nnetwork_backend = \"cni\"\n");
     install(&[n1, n2]);
     // `tuning` is the last CNI plug-in, so the port is already forwarded when it hangs.
     n2.sh("mv /usr/lib/cni/tuning /root/tuning");
@@ -130,15 +130,6 @@ fn interrupted_start_does_not_divert_the_ports_of_the_next_container() {
     n2.sh("pkill -KILL -f '^/usr/bin/podman run'");
     wait_for_replacement(n2, client, "");
     assert_eq!(count_rules(), "1");
-}
-
-/// Polls once a second for ten minutes. Each Podman command takes seconds on user-mode Linux.
-fn wait_patiently(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(600);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_secs(1));
-    }
 }
 
 /// On n1, Podman runs with the distribution's settings: overlay storage, the systemd cgroup manager and the journal.

@@ -100,6 +100,28 @@ fn replica_is_cloned_from_an_old_backup_or_else_from_the_primary() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
+fn backup_that_is_too_old_raises_an_alarm() {
+    let Some(shop) = form(test_name!()) else { return };
+    let _repository = set_up_backups(&shop);
+    let n1 = shop.cluster.node(1);
+    for node in shop.instance_nodes() {
+        node.write_file("/srv/check-backup", read_example("shop-backup-check"));
+        node.sh("chmod 755 /srv/check-backup");
+    }
+    let check =
+        read_example("backup-check.toml").replace("/usr/local/bin/shop-backup-check", "/srv/check-backup");
+    let text = read_example("cluster.toml") + &check;
+    n1.run_with("apply --file - --wait", &text).ok();
+    n1.apply(&text.replace("\"26\"", "\"0\"").replace("\"30s\"", "\"3s\"")).ok();
+    eventually("the alarm", || {
+        let events = n1.ok("events");
+        events.contains("Group db-backup-check is down") && events.contains("no backup of the last 0 hours")
+    });
+    shop.assert_no_row_is_lost();
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
 fn group_is_restored_to_a_point_in_time_after_a_switchover() {
     let Some(shop) = form(test_name!()) else { return };
     let _repository = set_up_backups(&shop);

@@ -37,6 +37,39 @@ fn start_outside_the_cluster_gives_no_writable_server() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
+fn power_cut_during_the_restart_of_a_primary_allows_no_start_outside_the_cluster() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, _) = shop.start_database("");
+        let options = format!("{DATA_DIR}/postmaster.opts");
+        let before = primary.sh(&format!("stat -c %i {options}"));
+        primary.ok("resource restart db/postgres");
+        eventually("a new read-only file with the options", || {
+            let found = primary.sh(&format!("find {options} -type f -perm 400 -size +0 -printf '%i\\n'"));
+            !found.is_empty() && found != before
+        });
+        shop.wait_until_protected();
+
+        // Until the next boot, the server hangs in its start.
+        primary.write_file("/tmp/hang", "#!/bin/sh\ntouch /tmp/starting; exec sleep 600\n");
+        primary.sh(&format!(
+            "chmod 755 /tmp/hang; mount --bind /tmp/hang $(readlink /proc/$(head -n 1 {DATA_DIR}/postmaster.pid)/exe)"
+        ));
+        shop.write_during(|| {
+            primary.ok("resource restart db/postgres");
+            eventually("the start", || primary.try_sh("test -e /tmp/starting").code == Some(0));
+            primary.power_off();
+        });
+        primary.host().start().unwrap();
+        let output = run_as_postgres(primary, &outside_start());
+        assert!(output.contains("postmaster.opts"), "{output}");
+        primary.start();
+        shop.wait_until_protected();
+        assert!(!kept_dirs(primary).contains("replaced"), "the former primary was cloned again");
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
 fn database_returns_after_a_checkpoint_with_many_open_subtransactions() {
     for_each_version(test_name!(), |shop| {
         let (primary, replica) = shop.start_database("");
@@ -94,6 +127,54 @@ fn clone_that_does_not_fit_is_not_begun_and_names_the_data_to_remove() {
         shop.wait_for_text(&format!("run `rm -r {DATA_DIR}.replaced-1`"));
         replica.sh(&format!("rm -r {DATA_DIR}.replaced-1"));
         shop.wait_until_protected();
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn timeouts_and_trigger_file_of_the_administrator_do_not_prevent_a_clone() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, replica) = shop.start_database("");
+        let major = shop.major_version();
+        if major < 16 {
+            primary.sh(&format!("echo \"promote_trigger_file = 'PG_VERSION'\" >>{DATA_DIR}/postgresql.conf"));
+        }
+        for name in ["statement_timeout"].into_iter().chain((major >= 17).then_some("transaction_timeout")) {
+            shop.query(&format!("ALTER ROLE steadfast_replication SET {name} = '1ms'")).unwrap();
+        }
+        replica.stop();
+        replica.sh(&format!("rm -r {DATA_DIR}"));
+        shop.wait_until_stale(replica);
+        replica.start();
+        shop.wait_until_protected();
+        assert_eq!(kept_dirs(replica), "");
+        assert!(!replica.daemon().log().contains("was not checked"));
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn clone_warns_of_a_failed_clone_command_and_of_an_unknown_size() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, replica) = shop.start_database("clone_command = 'echo no backup set >&2; exit 1'");
+        shop.query("REVOKE EXECUTE ON FUNCTION pg_tablespace_size(oid) FROM PUBLIC").unwrap();
+        replica.stop();
+        replica.sh(&format!("rm -r {DATA_DIR}"));
+        shop.wait_until_stale(replica);
+        // The copy waits for its checkpoint.
+        primary.sh("pkill -STOP -f 'postgres: checkpointe[r]'");
+        replica.start();
+        for warning in [
+            "the free space for the clone was not checked",
+            "permission denied for function pg_tablespace_size",
+            "the primary is copied, because `clone_command` failed: no backup set",
+        ] {
+            shop.wait_for_text(warning);
+            eventually("the warning in the log", || replica.daemon().log().contains(warning));
+        }
+        primary.sh("pkill -CONT -f 'postgres: checkpointe[r]'");
+        shop.wait_until_protected();
+        shop.wait_until_text_is_gone("was not checked");
     });
 }
 

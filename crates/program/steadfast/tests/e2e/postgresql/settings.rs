@@ -85,6 +85,51 @@ fn alter_system_cannot_turn_off_synchronous_replication() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
+fn settings_that_are_too_low_for_replication_are_raised() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, _) = shop.start_database("");
+        primary
+            .apply(&configuration("settings = ['max_wal_senders = 0']"))
+            .refused(&["would break replication"]);
+        for node in shop.instance_nodes() {
+            shop.query_node(node, "ALTER SYSTEM SET max_wal_senders = 0").unwrap();
+            let lines = "max_replication_slots = 1\\nwal_level = minimal\\n";
+            node.sh(&format!("printf '{lines}' >>{}/postgresql.conf", super::DATA_DIR));
+        }
+        primary.ok("resource restart db/postgres");
+        let sql = "SELECT string_agg(setting, ' ' ORDER BY name) FROM pg_settings \
+                   WHERE name IN ('max_replication_slots', 'max_wal_senders', 'wal_level')";
+        eventually("the minimums", || shop.query(sql).as_deref() == Some("2 3 replica"));
+        shop.apply_on(primary, "settings = ['max_replication_slots = 7']");
+        wait_for_setting(shop, "max_replication_slots", "7");
+        shop.wait_until_protected();
+        super::failover::lose_primary_with_unreplicated_wal(shop, primary);
+        super::power_on(primary);
+        shop.wait_until_protected();
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn password_of_the_replication_role_is_neither_logged_nor_in_pg_stat_statements() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, _) = shop.start_database(
+            "settings = ['shared_preload_libraries = pg_stat_statements', 'log_statement = all', \
+             'log_min_duration_statement = 0', 'log_min_duration_sample = 0', 'log_transaction_sample_rate = 1']",
+        );
+        shop.query("CREATE EXTENSION pg_stat_statements").unwrap();
+        shop.query("ALTER ROLE steadfast_replication NOLOGIN").unwrap();
+        let can_login = "SELECT rolcanlogin FROM pg_roles WHERE rolname = 'steadfast_replication'";
+        eventually("the repair of the role", || shop.query(can_login).as_deref() == Some("t"));
+        let statements = shop.query("SELECT query FROM pg_stat_statements").unwrap();
+        for text in [statements, primary.sh("cat /run/steadfast/*/log/db+postgres*")] {
+            assert!(text.contains("NOLOGIN") && !text.contains("SCRAM-SHA-256"), "{text}");
+        }
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
 fn apply_validates_a_database_and_waits_for_its_settings() {
     let Some(shop) = Shop::form(test_name!(), 2) else { return };
     let apply = |options: &str, keys: &str| {
@@ -100,6 +145,11 @@ fn apply_validates_a_database_and_waits_for_its_settings() {
     }
     apply("--rollback-on-failure --timeout 30s", "settings = ['work_mam = 9MB', 'max_connections = 150']")
         .refused(&["unrecognized configuration parameter", "version 2 was restored and is in effect"]);
+
+    // Only the replica tries this setting, and the primary waits for it.
+    let rejected = apply("--wait --json", "settings = ['shared_preload_libraries = absent']");
+    let wait = &serde_json::from_str::<serde_json::Value>(&rejected.stdout).unwrap()["wait"];
+    assert!(wait["state"] == "failed" && wait.to_string().contains("keeps its previous"), "{wait}");
 }
 
 #[test]

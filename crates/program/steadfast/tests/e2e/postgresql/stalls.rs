@@ -67,6 +67,32 @@ fn primary_with_a_frozen_disk_is_replaced_or_else_raises_an_alarm() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
+fn instance_whose_files_are_deleted_fails_unless_it_is_the_last() {
+    for_each_version(test_name!(), |shop| {
+        let (first, second) = shop.start_database("");
+        let delete_files = |node: Node<'_>| drop(node.sh(&format!("cd {DATA_DIR}; rm -r base global")));
+        let replace_data = |node: Node<'_>| {
+            shop.wait_until_stale(node);
+            node.sh(&format!("mv {DATA_DIR} $(mktemp -d -p {DATA_DISK})"));
+            assert_eq!(shop.wait_until_protected().0.name(), second.name());
+        };
+        shop.write_during(|| delete_files(first));
+        replace_data(first);
+        delete_files(first);
+        replace_data(first);
+
+        shop.write_during(|| first.power_off());
+        let started = start_time(shop);
+        second.sh(&format!("cd {DATA_DIR}; mv base base.moved"));
+        shop.wait_for_text("shop/base is missing");
+        second.sh(&format!("cd {DATA_DIR}; mv base.moved base"));
+        shop.assert_no_row_is_lost();
+        assert_eq!(start_time(shop), started);
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
 fn primary_that_another_program_shuts_down_is_replaced_or_restarted() {
     for_each_version(test_name!(), |shop| {
         let (first, second) = shop.start_database("");

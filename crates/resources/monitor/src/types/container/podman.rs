@@ -1,14 +1,20 @@
 //! Runs Podman for one container.
 //!
-//! Three files in the runtime directory describe the container to later monitors. They disappear with a reboot.
+//! Files in the runtime directory describe the container to later monitors. They disappear with a reboot.
 //!
 //! | File | Written by | Meaning |
 //! |---|---|---|
 //! | `id` | Podman | The container was created. Podman may delete this file together with the container. |
 //! | `pid` | the container runtime | Its network is set up, and its main process exists. |
+//! | `endpoint` | the monitor | It runs, with this address and host name. |
+//! | `rules` | the monitor | These firewall rules carry its traffic. |
 //! | `removed` | the monitor | Podman has no container with this name. |
 
+use super::endpoint::{Endpoint, INSPECT_FORMAT};
+use super::hosts::Names;
+use super::rules::Rules;
 use super::spec::ContainerSpec;
+use model::GroupName;
 use model::desired::{ImageName, container_name};
 use process::{Job, SEARCH_PATH, Termination};
 use resource_api::{Failure, Outcome, ResourceId};
@@ -54,10 +60,19 @@ impl Podman {
     }
 
     /// Records that a container is about to exist, and returns the job that runs it.
-    pub(super) fn prepare_run(&self, spec: &ContainerSpec) -> Result<Job, Outcome> {
+    pub(super) fn prepare_run(
+        &self,
+        spec: &ContainerSpec,
+        host_name: &str,
+        peers: &Names,
+    ) -> Result<Job, Outcome> {
         self.reset_state_dir()?;
-        let job = podman_job(&["run", "--replace", "--name", &self.name])?;
+        let job = podman_job(&["run", "--replace", "--name", &self.name, "--hostname", host_name])?;
         let job = job.arg("--cidfile").arg(self.state_dir.join("id")).arg("--pidfile").arg(self.pid_file());
+        // `no_hosts` in containers.conf would make `--add-host` an error.
+        let job = if peers.is_empty() { job } else { job.arg("--no-hosts=false") };
+        let job =
+            peers.iter().fold(job, |job, (name, address)| job.arg(format!("--add-host={name}:{address}")));
         Ok(spec.complete_run_job(job))
     }
 
@@ -80,11 +95,57 @@ impl Podman {
         }
     }
 
-    pub(super) async fn is_running(&self) -> bool {
-        let Ok(job) = podman_job(&["container", "inspect", "--format={{.State.Running}}", &self.name]) else {
-            return false;
+    /// Whether the container runs. If it does, its endpoint is recorded.
+    pub(super) async fn inspect_running(&self) -> bool {
+        let Ok(job) = podman_job(&["container", "inspect", INSPECT_FORMAT, &self.name]) else { return false };
+        let running = run(job).await.ok().filter(|inspected| inspected.starts_with("true "));
+        running.inspect(|inspected| self.write_record("endpoint", inspected)).is_some()
+    }
+
+    /// The endpoint of a running container. One that an earlier version has started has no record yet.
+    pub(super) async fn endpoint(&self) -> Option<Endpoint> {
+        if !self.state_dir.join("endpoint").exists() {
+            self.inspect_running().await;
+        }
+        self.recorded_endpoint()
+    }
+
+    fn recorded_endpoint(&self) -> Option<Endpoint> {
+        Endpoint::parse(&fs::read_to_string(self.state_dir.join("endpoint")).ok()?)
+    }
+
+    /// The recorded endpoints of a group's containers, sorted by name.
+    pub(super) fn endpoints_of_group(group: &GroupName, run_dir: &Path) -> Vec<(ResourceId, Endpoint)> {
+        let read = |entry: fs::DirEntry| {
+            let resource =
+                entry.file_name().to_str()?.strip_prefix(group.as_str())?.strip_prefix('+')?.parse().ok()?;
+            let id = ResourceId { group: group.clone(), resource };
+            Self::new(&id, run_dir).recorded_endpoint().map(|endpoint| (id, endpoint))
         };
-        run(job).await.is_ok_and(|state| state.trim() == "true")
+        let entries = fs::read_dir(run_dir.join("podman")).into_iter().flatten().flatten();
+        let mut endpoints: Vec<_> = entries.filter_map(read).collect();
+        endpoints.sort_by(|(left, _), (right, _)| left.cmp(right));
+        endpoints
+    }
+
+    pub(super) fn recorded_rules(&self) -> Option<Rules> {
+        fs::read_to_string(self.state_dir.join("rules")).ok().map(|text| Rules::from_text(&text))
+    }
+
+    pub(super) fn record_rules(&self, rules: &Rules) {
+        self.write_record("rules", &rules.to_text());
+    }
+
+    /// A record that cannot be written does not affect the container, and the next check tries again.
+    fn write_record(&self, name: &str, text: &str) {
+        if let Err(error) = file_store::write_unsynced(&self.state_dir.join(name), text) {
+            tracing::warn!(%error, container = self.name, "could not record the {name} of a container");
+        }
+    }
+
+    /// Sets up the container's network again, with the same address.
+    pub(super) async fn reload_network(&self) -> Result<(), Outcome> {
+        run(podman_job(&["network", "reload", &self.name])?).await.map(drop)
     }
 
     /// Asks the container to stop. The caller waits for its exit and kills it if necessary, so errors do not matter.
@@ -146,7 +207,7 @@ pub(super) fn find_podman() -> Result<PathBuf, Outcome> {
     find_program("podman").ok_or_else(|| Outcome::failed(Failure::NotInstalled, why))
 }
 
-fn find_program(name: &str) -> Option<PathBuf> {
+pub(super) fn find_program(name: &str) -> Option<PathBuf> {
     SEARCH_PATH.split(':').map(|dir| Path::new(dir).join(name)).find(|path| path.is_file())
 }
 
@@ -155,7 +216,7 @@ fn podman_job(args: &[&str]) -> Result<Job, Outcome> {
 }
 
 /// Runs a command, and returns its standard output if it succeeds.
-async fn run(job: Job) -> Result<String, Outcome> {
+pub(super) async fn run(job: Job) -> Result<String, Outcome> {
     let job = Job { separate_stderr: true, ..job };
     let failed = |why: String| Outcome::failed(Failure::Generic, why);
     let result = process::run(&job, COMMAND_TIMEOUT).await.map_err(|error| failed(error.to_string()))?;

@@ -2,15 +2,15 @@
 
 use crate::types::params;
 use crate::types::process::access::{AccessUser, test_path};
-use model::desired::{ContainerValueError, ImageName, PublishedPort, Volume};
+use model::desired::{ByteSize, Capability, DENIED_CAPABILITIES, ImageName, PublishedPort, Ulimit, Volume};
 use process::Job;
 use resource_api::{Failure, Instance, Outcome};
+use std::fmt::Display;
 use std::path::Path;
-use std::str::FromStr;
 use std::time::Duration;
 
 /// The options of every container. They override containers.conf and the image.
-const FIXED_OPTIONS: [&str; 11] = [
+const FIXED_OPTIONS: [&str; 10] = [
     "--rm",
     "--pull=never",
     // The gate is attached to the resource's cgroup, so the container must stay in it, and must not be able to leave.
@@ -18,9 +18,6 @@ const FIXED_OPTIONS: [&str; 11] = [
     "--systemd=false",
     // Podman runs the image's health check from a systemd timer, outside the resource's cgroup.
     "--no-healthcheck",
-    // The gate sees only the packets of IP sockets. These capabilities would allow packet sockets, kernel forwarding
-    // and tunnels, and access to devices, which no device cgroup restricts here.
-    "--cap-drop=NET_RAW,NET_ADMIN,SYS_ADMIN,SYS_MODULE,MKNOD",
     // The packets of a user-mode or macvlan network would come from other sockets, or include ARP on the real network.
     "--network=bridge",
     // Killing the main process ends all other processes only in a private PID namespace.
@@ -35,10 +32,15 @@ pub(super) struct ContainerSpec {
     pub(super) image: ImageName,
     command: Vec<String>,
     user: Option<String>,
-    ports: Vec<PublishedPort>,
+    pub(super) host_name: Option<String>,
+    pub(super) ports: Vec<PublishedPort>,
     volumes: Vec<Volume>,
     stays_with_volumes: bool,
     environment: Vec<(String, String)>,
+    shm_size: Option<ByteSize>,
+    cap_add: Vec<Capability>,
+    cap_drop: Vec<Capability>,
+    ulimits: Vec<Ulimit>,
     pub(super) health: Option<HealthSpec>,
     pub(super) stop_timeout: Duration,
 }
@@ -55,14 +57,16 @@ impl ContainerSpec {
     pub(super) fn from_instance(instance: &Instance) -> Result<Self, Outcome> {
         let list = |name| params::string_list(instance, name);
         Ok(Self {
-            image: parse("image", params::required_string(instance, "image")?)?,
+            image: parse("image", params::required_string(instance, "image")?, str::parse)?,
             command: list("command")?.to_vec(),
             user: params::optional_string(instance, "user")?.map(str::to_owned),
-            ports: list("ports")?.iter().map(|port| parse("ports", port)).collect::<Result<_, _>>()?,
-            volumes: list("volumes")?
-                .iter()
-                .map(|volume| parse("volumes", volume))
-                .collect::<Result<_, _>>()?,
+            host_name: params::optional_string(instance, "host_name")?.map(str::to_owned),
+            ports: parse_list(instance, "ports", str::parse)?,
+            volumes: parse_list(instance, "volumes", str::parse)?,
+            shm_size: parse_optional(instance, "shm_size", str::parse)?,
+            cap_add: parse_list(instance, "cap_add", Capability::parse_added)?,
+            cap_drop: parse_list(instance, "cap_drop", str::parse)?,
+            ulimits: parse_list(instance, "ulimits", str::parse)?,
             stays_with_volumes: params::flag(instance, "stay_with_volumes")?,
             environment: list("environment")?
                 .iter()
@@ -76,6 +80,7 @@ impl ContainerSpec {
     /// Completes a `podman run` job. No value of a variable becomes an argument, which every user could read.
     pub(super) fn complete_run_job(&self, job: Job) -> Job {
         let mut job = FIXED_OPTIONS.into_iter().fold(job, Job::arg);
+        job = job.arg(format!("--cap-drop={}", DENIED_CAPABILITIES.join(",")));
         let mut env_file = String::new();
         for (name, value) in &self.environment {
             if value.contains(['\n', '\r']) {
@@ -87,6 +92,10 @@ impl ContainerSpec {
         }
         job.input = Some(env_file.into_bytes());
         let options = (self.user.iter().map(|user| format!("--user={user}")))
+            .chain(self.shm_size.iter().map(|size| format!("--shm-size={}", size.0)))
+            .chain(self.cap_drop.iter().map(|name| format!("--cap-drop={name}")))
+            .chain(self.cap_add.iter().map(|name| format!("--cap-add={name}")))
+            .chain(self.ulimits.iter().map(|limit| format!("--ulimit={limit}")))
             .chain(self.ports.iter().map(|port| format!("--publish={port}")))
             .chain(self.volumes.iter().map(|volume| format!("--volume={volume}")));
         let job = options.fold(job, Job::arg).arg("--").arg(self.image.to_string());
@@ -135,9 +144,28 @@ impl HealthSpec {
     }
 }
 
-fn parse<T: FromStr<Err = ContainerValueError>>(name: &str, text: &str) -> Result<T, Outcome> {
-    text.parse()
+/// Parses one value of a parameter.
+type Parser<T, E> = fn(&str) -> Result<T, E>;
+
+fn parse<T, E: Display>(name: &str, text: &str, parser: Parser<T, E>) -> Result<T, Outcome> {
+    parser(text)
         .map_err(|error| params::invalid_parameter(name, &format!("contains `{text}`, which {error}")))
+}
+
+pub(super) fn parse_optional<T, E: Display>(
+    instance: &Instance,
+    name: &str,
+    parser: Parser<T, E>,
+) -> Result<Option<T>, Outcome> {
+    params::optional_string(instance, name)?.map(|text| parse(name, text, parser)).transpose()
+}
+
+fn parse_list<T, E: Display>(
+    instance: &Instance,
+    name: &str,
+    parser: Parser<T, E>,
+) -> Result<Vec<T>, Outcome> {
+    params::string_list(instance, name)?.iter().map(|text| parse(name, text, parser)).collect()
 }
 
 /// Splits `NAME=value`. The error omits the text, which may contain a secret.
@@ -175,7 +203,8 @@ mod tests {
         let invalid = json!({
             "image": "--privileged", "command": "sleep", "user": "", "ports": ["80"], "volumes": ["/a:/a:O"],
             "stay_with_volumes": "no", "environment": ["A*=s3cret"], "health_command": true, "health_interval": "1",
-            "health_timeout": 1, "health_failures": 0, "stop_timeout": "soon",
+            "health_timeout": 1, "health_failures": 0, "stop_timeout": "soon", "host_name": 1, "shm_size": "1",
+            "cap_add": ["NET_ADMIN"], "cap_drop": ["NONE"], "ulimits": ["nofile"],
         });
         for (name, value) in invalid.as_object().unwrap() {
             let error = parse_spec(&json!({name: value})).err().unwrap();
@@ -192,7 +221,10 @@ mod tests {
         let spec =
             parse_spec(&json!({"environment": ["A=one", "B=two\nlines"], "command": ["--privileged"]}));
         let job = spec.unwrap().complete_run_job(Job::new("/usr/bin/podman"));
-        assert_eq!(job.args[FIXED_OPTIONS.len()..], ["--env=B", "--", "localhost/shop:1", "--privileged"]);
+        assert_eq!(
+            job.args[FIXED_OPTIONS.len() + 1..],
+            ["--env=B", "--", "localhost/shop:1", "--privileged"]
+        );
         assert_eq!(job.input.unwrap(), b"A=one\n");
         assert_eq!(job.environment, [("B".into(), "two\nlines".into())]);
     }

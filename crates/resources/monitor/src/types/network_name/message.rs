@@ -39,6 +39,8 @@ pub(super) struct AddressUpdate<'a> {
     pub(super) name: &'a DnsName,
     pub(super) address: IpAddr,
     pub(super) ttl: Ttl,
+    /// The server applies the update only if the name has exactly these addresses of that family.
+    pub(super) previous: &'a [IpAddr],
 }
 
 impl AddressUpdate<'_> {
@@ -54,6 +56,24 @@ impl AddressUpdate<'_> {
         zone.push((self.zone, Rtype::SOA, Class::IN))?;
         let mut prerequisites = zone.answer();
         prerequisites.push((self.name, Class::NONE, Ttl::ZERO, empty_rdata(Rtype::CNAME)?))?;
+        if self.previous.is_empty() {
+            prerequisites.push((
+                self.name,
+                Class::NONE,
+                Ttl::ZERO,
+                empty_rdata(record_type(self.address))?,
+            ))?;
+        }
+        for previous in self.previous {
+            match *previous {
+                IpAddr::V4(address) => {
+                    prerequisites.push((self.name, Class::IN, Ttl::ZERO, A::new(address)))?;
+                }
+                IpAddr::V6(address) => {
+                    prerequisites.push((self.name, Class::IN, Ttl::ZERO, Aaaa::new(address)))?;
+                }
+            }
+        }
         let mut updates = prerequisites.authority();
         updates.push((self.name, Class::ANY, Ttl::ZERO, empty_rdata(record_type(self.address))?))?;
         match self.address {
@@ -94,12 +114,12 @@ mod tests {
     fn update_is_one_message_with_prerequisite() {
         let (zone, name) = ("example.org".parse().unwrap(), "db.example.org".parse().unwrap());
         let (address, ttl) = ("fd00::1".parse().unwrap(), Ttl::from_secs(60));
-        let replacement = AddressUpdate { zone: &zone, name: &name, address, ttl };
+        let replacement = AddressUpdate { zone: &zone, name: &name, address, ttl, previous: &[] };
         let message = replacement.build_message(7).unwrap().into_message();
         let header = message.header();
         assert_eq!((header.id(), header.opcode(), header.qr()), (7, Opcode::UPDATE, false));
         let counts = message.header_counts();
-        assert_eq!((counts.zocount(), counts.prcount(), counts.upcount()), (1, 1, 2));
+        assert_eq!((counts.zocount(), counts.prcount(), counts.upcount()), (1, 2, 2));
         assert_eq!(message.sole_question().unwrap().qname().to_string(), "example.org");
         let classes: Vec<_> = message.authority().unwrap().flatten().map(|record| record.class()).collect();
         assert_eq!(classes, [Class::ANY, Class::IN]);

@@ -161,7 +161,11 @@ impl AgentResource {
     async fn run_verb(&self, request: &Request, until: Instant) -> Outcome {
         let verb = request.verb;
         let metadata = self.metadata().await;
-        let Some(action) = action_for_verb(verb, metadata.as_deref()) else { return unimplemented(verb) };
+        let action = match request.arguments.contains_key(Verb::FILES_ARGUMENT) {
+            true => Some("reload"),
+            false => action_for_verb(verb, metadata.as_deref()),
+        };
+        let Some(action) = action else { return unimplemented(verb) };
         let known = |metadata: &Metadata| metadata.has_action(action);
         if !matches!(action, "start" | "stop" | "monitor") && !metadata.as_deref().is_none_or(known) {
             return unimplemented(verb);

@@ -10,9 +10,11 @@
 //! * [`status`] and [`settings`] parse the output of DRBD's tools, which [`utilities`] runs.
 //! * [`assessment`] derives the in-sync set and the report from them.
 //! * [`supervisor`] polls DRBD and changes the record.
+//! * [`demotion`] refuses the demotion of a device that is in use.
 //! * [`handlers`] are the commands that DRBD calls, and [`socket`] connects them to the supervisor.
 
 mod assessment;
+mod demotion;
 pub mod handlers;
 mod settings;
 mod socket;
@@ -22,9 +24,12 @@ mod supervisor;
 mod tests;
 mod utilities;
 
+pub(in crate::types) use socket::is_managed_primary;
+
 use crate::kind::MonitorContext;
 use resource_api::instance::as_text;
-use resource_api::{Failure, Instance, Outcome, Verb};
+use resource_api::outcome::Role;
+use resource_api::{CallVerdict, Failure, Instance, Outcome, Verb};
 use std::sync::Arc;
 use supervisor::Supervisor;
 use tokio::task::JoinHandle;
@@ -61,6 +66,10 @@ impl Drbd {
             Verb::Promote => self.supervisor.promote(call).await.unwrap_or_else(|why| {
                 Outcome::failed(Failure::Generic, format!("the DRBD resource cannot be promoted: {why}"))
             }),
+            Verb::Demote => match self.supervisor.prepare_demotion().await {
+                Ok(()) => call.await,
+                Err(text) => Outcome { text, ..Outcome::new(CallVerdict::Running { role: Role::Primary }) },
+            },
             _ => call.await,
         };
         self.supervisor.note_call(verb);

@@ -5,10 +5,14 @@
 //! refuses while a file system uses the device. The mount tables are read only to identify the user.
 //!
 //! A process that has the raw device open for writing also counts as a user.
+//!
+//! A DRBD device that the cluster manages is the exception: no other node can mount it before it is demoted here, which
+//! DRBD refuses while it is in use. A refused demotion is undone, whereas a failed stop would get the node fenced.
 
 use super::device::{Device, device_number, find_loop_devices, is_claimed};
 use super::online::run_system_program;
 use super::users::{self, User};
+use crate::types::ocf::drbd;
 use process::Termination;
 use rustix::io::Errno;
 use std::fs;
@@ -41,7 +45,7 @@ pub(super) fn find(device: &Device) -> io::Result<Option<DiskHolder>> {
     if let Device::Block(path) = device
         && let Some(holder) = find_block_device_holder(path)?
     {
-        return Ok(Some(holder));
+        return Ok(Some(holder).filter(|holder| !holder.users.is_empty() || !drbd::is_managed_primary(path)));
     }
     for path in associated_loop_devices(device.path()) {
         if let Some(holder) = find_block_device_holder(&path)? {
@@ -103,7 +107,7 @@ fn is_in_use(path: &Path) -> io::Result<bool> {
 }
 
 /// Returns the devices that are stacked on this one.
-fn stacked_devices(path: &Path) -> Vec<String> {
+pub(super) fn stacked_devices(path: &Path) -> Vec<String> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let all = fs::read_dir(format!("/sys/class/block/{name}/holders")).into_iter().flatten().flatten();
     all.map(|entry| format!("/dev/{}", entry.file_name().to_string_lossy())).collect()

@@ -5,6 +5,7 @@ use super::device::Device;
 use super::filesystem::{self, Filesystem};
 use super::reservation::ReservationState;
 use super::{Disk, DiskResource, MountState, describe_foreign_mount, failed, options};
+use crate::types::ocf::drbd;
 use process::{Job, RunResult, Termination, run};
 use resource_api::{Failure, Outcome};
 use rustix::fs::{Advice, fadvise};
@@ -22,6 +23,8 @@ struct MountableDevice {
     kind: String,
     /// Whether the file system has multi-mount protection.
     is_guarded: bool,
+    /// Whether the file system is mounted elsewhere on this node, so that it cannot be checked.
+    is_active: bool,
 }
 
 pub(super) async fn online(resource: &DiskResource, deadline: Duration) -> Result<Outcome, Outcome> {
@@ -31,13 +34,14 @@ pub(super) async fn online(resource: &DiskResource, deadline: Duration) -> Resul
         }
         PreparedDevice::Ready(ready, reservation_state) => (ready, reservation_state),
     };
-    let repaired = match filesystem::fsck_command(&ready.kind).filter(|_| resource.disk.check) {
-        Some((program, argument)) => {
-            check_filesystem(program, argument, ready.device.path(), deadline).await?
-        }
-        None => None,
-    };
-    let MountableDevice { device, kind, is_guarded } = ready;
+    let repaired =
+        match filesystem::fsck_command(&ready.kind).filter(|_| resource.disk.check && !ready.is_active) {
+            Some((program, argument)) => {
+                check_filesystem(program, argument, ready.device.path(), deadline).await?
+            }
+            None => None,
+        };
+    let MountableDevice { device, kind, is_guarded, .. } = ready;
     match device {
         Device::Block(path) => {
             let kind = kind.clone();
@@ -119,7 +123,10 @@ fn inspect_device(disk: &Disk) -> Result<InspectedDevice, Outcome> {
     if is_here {
         return check_no_other_mount(disk, &device).map(|()| InspectedDevice::Mounted);
     }
-    check_unused(disk, &device)?;
+    let is_active = drbd::is_managed_primary(device.path()) && describe_other_mount(disk, &device)?.is_some();
+    if !is_active {
+        check_unused(disk, &device)?;
+    }
     let name = device.path().display();
     let found = filesystem::detect(device.path()).map_err(|error| failed(format!("read {name}"), error))?;
     let is_guarded = found.is_some_and(|found| found.has_mmp);
@@ -139,7 +146,7 @@ fn inspect_device(disk: &Disk) -> Result<InspectedDevice, Outcome> {
         (Some(requested), _) => requested,
         (None, Some(Filesystem { kind, .. })) => kind.to_owned(),
     };
-    Ok(InspectedDevice::Unused(MountableDevice { device, kind, is_guarded }))
+    Ok(InspectedDevice::Unused(MountableDevice { device, kind, is_guarded, is_active }))
 }
 
 /// Checks the local conditions of a start. It takes no claim on the device, because a start may be running concurrently.
@@ -161,12 +168,14 @@ pub(super) fn check_preconditions(disk: &Disk) -> Result<(), Outcome> {
     fsck.map_or(Ok(()), |(program, _)| find_system_program(program).map(drop))
 }
 
-/// Checks that the device is not mounted anywhere else.
+fn describe_other_mount(disk: &Disk, device: &Device) -> Result<Option<String>, Outcome> {
+    let found = device.describe_other_mount(&disk.canonical_mount_point());
+    found.map_err(|error| failed("read the mount tables", error))
+}
+
+/// Checks that the device is not mounted anywhere else. A DRBD device may be, because that does not fail its stop.
 fn check_no_other_mount(disk: &Disk, device: &Device) -> Result<(), Outcome> {
-    match device
-        .describe_other_mount(&disk.canonical_mount_point())
-        .map_err(|error| failed("read the mount tables", error))?
-    {
+    match describe_other_mount(disk, device)?.filter(|_| !drbd::is_managed_primary(device.path())) {
         Some(why) => Err(Outcome::failed(Failure::Generic, why)),
         None => Ok(()),
     }

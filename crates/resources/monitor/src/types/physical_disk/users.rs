@@ -56,6 +56,12 @@ pub(super) fn raw_writers(device: &Path) -> Vec<User> {
     find_processes(|pid| open_files(pid).any(|link| writes_to(&link, &device)))
 }
 
+/// Returns all other processes that have the raw device open.
+pub(super) fn raw_openers(device: &Path) -> Vec<User> {
+    let Some(device) = super::device::device_number(device) else { return Vec::new() };
+    find_processes(|pid| open_files(pid).any(|link| is_raw_device(&link, &device)))
+}
+
 fn find_processes(is_user: impl Fn(i32) -> bool) -> Vec<User> {
     let own_pid = i32::try_from(std::process::id()).unwrap_or(0);
     let all = mounts::list_pids().into_iter();
@@ -80,19 +86,21 @@ fn is_on_device(link: &str, device: &str) -> bool {
             .is_ok_and(|file| format!("{}:{}", file.stx_dev_major, file.stx_dev_minor) == device)
 }
 
+/// Whether `link` is a descriptor of the raw device.
+fn is_raw_device(link: &str, device: &str) -> bool {
+    fs::read_link(link).is_ok_and(|to| to.starts_with("/dev"))
+        && fs::metadata(link).is_ok_and(|file| {
+            let number = file.rdev();
+            file.file_type().is_block_device() && format!("{}:{}", major(number), minor(number)) == device
+        })
+}
+
 /// Whether `link` is a descriptor of the raw device that is open for writing.
 fn writes_to(link: &str, device: &str) -> bool {
     const READ_ONLY: u32 = 0;
     const ACCESS_MODE: u32 = 3;
-    if !fs::read_link(link).is_ok_and(|to| to.starts_with("/dev")) {
-        return false;
-    }
-    let is_device = fs::metadata(link).is_ok_and(|file| {
-        let number = file.rdev();
-        file.file_type().is_block_device() && format!("{}:{}", major(number), minor(number)) == device
-    });
     let info = || fs::read_to_string(link.replacen("/fd/", "/fdinfo/", 1)).unwrap_or_default();
-    is_device
+    is_raw_device(link, device)
         && info().lines().find_map(|line| line.strip_prefix("flags:")).is_some_and(|flags| {
             u32::from_str_radix(flags.trim(), 8).is_ok_and(|flags| flags & ACCESS_MODE != READ_ONLY)
         })

@@ -83,7 +83,7 @@ impl Supervised {
 
     /// On a streaming replica: records the primary's progress. Returns the offset from which WAL must be kept.
     pub(super) async fn follow_archive(&mut self, view: &ReplicationView) -> Attempt<u64> {
-        let settings = Settings::from_row(&self.query_row(SETTINGS_QUERY).await?);
+        let settings = Settings::from_row(&self.poll_row(SETTINGS_QUERY).await?);
         if !settings.is_primary_only {
             return self.host.with_data_dir(Progress::remove).await.map(|()| u64::MAX);
         }
@@ -127,7 +127,7 @@ impl Supervised {
         lineage: &Lineage,
         flushed: u64,
     ) -> Attempt<()> {
-        let settings = Settings::from_row(&self.query_row(SETTINGS_QUERY).await?);
+        let settings = Settings::from_row(&self.poll_row(SETTINGS_QUERY).await?);
         let (me, own_lineage, segment_bytes) = (view.me, lineage.clone(), settings.segment_bytes);
         let (announced, is_shared) = (self.announced_offset(view, lineage), settings.is_primary_only);
         let update = move |dir: &Path| {

@@ -4,7 +4,7 @@
 //! cluster's defaults, the parameter `settings`, the replication settings of its role, `ALTER SYSTEM`, and its
 //! command line.
 
-use super::data_dir::setting_name;
+use super::data_dir::{read_config_file, setting_name};
 use super::host::Host;
 use super::spec::Spec;
 use super::{Attempt, failed, tls};
@@ -186,6 +186,8 @@ pub(super) fn fixed_settings(spec: &Spec, host: &Host) -> Vec<(&'static str, Str
     settings.extend(
         ["hot_standby", "wal_log_hints", "fsync", "full_page_writes"].map(|name| (name, "on".to_owned())),
     );
+    // Version 16 has removed this setting.
+    settings.extend((host.major < 16).then(|| ("promote_trigger_file", String::new())));
     settings
 }
 
@@ -262,9 +264,7 @@ fn resolve_includes(text: &str, dir: &Path) -> String {
 /// has changed.
 pub(super) async fn write_access_files(spec: &Spec, host: &Host, user: &UserConfig) -> Attempt<bool> {
     let dir = host.config_dir().to_owned();
-    let read = move |name: &str| {
-        resolve_includes(&String::from_utf8_lossy(&fs::read(dir.join(name)).unwrap_or_default()), &dir)
-    };
+    let read = move |name: &str| resolve_includes(&read_config_file(&dir.join(name)), &dir);
     let (base_hba, base_ident) =
         host.with_data_dir(move |_| Ok((read("pg_hba.conf"), read("pg_ident.conf")))).await?;
     let (name, records) = (&spec.user, user.0.lines().filter_map(|line| line.strip_prefix(HBA_PREFIX)));

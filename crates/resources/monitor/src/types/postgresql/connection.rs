@@ -4,6 +4,8 @@ use bytes::BytesMut;
 use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::message::backend::{DataRowBody, ErrorResponseBody, Message};
 use postgres_protocol::message::frontend;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -14,20 +16,26 @@ const MESSAGE_MAX_BYTES: usize = 1 << 20;
 
 /// Session settings that override whatever the database and the role define. Commits do not wait for replicas, because
 /// this session must repair replication, and statements are not logged, because one contains a password verifier.
-const SESSION_SETTINGS: [(&str, &str); 12] = [
+const SESSION_SETTINGS: [(&str, &str); 15] = [
     ("application_name", "steadfast"),
     ("client_encoding", "UTF8"),
     ("default_transaction_isolation", "read committed"),
     ("default_transaction_read_only", "off"),
     ("idle_session_timeout", "0"),
+    ("lock_timeout", "0"),
+    ("log_min_duration_sample", "-1"),
     ("log_min_duration_statement", "-1"),
     ("log_min_error_statement", "panic"),
     ("log_statement", "none"),
+    ("log_transaction_sample_rate", "0"),
     ("pg_stat_statements.track_utility", "off"),
     ("search_path", "pg_catalog"),
     ("statement_timeout", "0"),
     ("synchronous_commit", "local"),
 ];
+
+/// The first version with the setting `transaction_timeout`. Earlier ones refuse a connection that sets it.
+pub(super) const TRANSACTION_TIMEOUT_VERSION_MIN: u32 = 17;
 
 /// A failed connection or query.
 #[derive(Debug, thiserror::Error)]
@@ -72,20 +80,28 @@ impl Row {
     }
 }
 
-/// A session. If a query is cancelled, the session must be dropped.
+/// A session. If a query fails or is cancelled, the session must be dropped.
 pub(super) struct Connection {
     socket: UnixStream,
     buffer: BytesMut,
+    /// The major version of the server.
+    major: u32,
+    /// The commands that execute the prepared statements, by the text of their query.
+    prepared: BTreeMap<String, String>,
 }
 
 impl Connection {
     /// Connects to the database `postgres`, or for replication commands.
     pub(super) async fn open(socket: &Path, user: &str, is_replication: bool) -> Result<Self, QueryError> {
-        let mut connection = Self { socket: UnixStream::connect(socket).await?, buffer: BytesMut::new() };
+        let socket = UnixStream::connect(socket).await?;
+        let mut connection = Self { socket, buffer: BytesMut::new(), major: 0, prepared: BTreeMap::new() };
         let mode = if is_replication { ("replication", "true") } else { ("database", "postgres") };
         let mut request = BytesMut::new();
         frontend::startup_message([("user", user), mode].into_iter().chain(SESSION_SETTINGS), &mut request)?;
         connection.exchange_messages(&request).await?;
+        if !is_replication && connection.major >= TRANSACTION_TIMEOUT_VERSION_MIN {
+            connection.run_query("SET transaction_timeout = 0").await?;
+        }
         Ok(connection)
     }
 
@@ -94,6 +110,23 @@ impl Connection {
         let mut request = BytesMut::new();
         frontend::query(sql, &mut request)?;
         self.exchange_messages(&request).await
+    }
+
+    /// Like [`Self::run_query`], but the server plans the statements only once in this session. They must be `SELECT`
+    /// statements, separated by `; `.
+    pub(super) async fn run_prepared(&mut self, sql: &str) -> Result<Vec<Row>, QueryError> {
+        if let Some(execute) = self.prepared.get(sql).cloned() {
+            return self.run_query(&execute).await;
+        }
+        let (mut prepare, mut execute) = (String::new(), String::new());
+        for (index, statement) in sql.split("; ").enumerate() {
+            let name = format!("steadfast_{}_{index}", self.prepared.len());
+            let _ = write!(prepare, "PREPARE {name} AS {statement};");
+            let _ = write!(execute, "EXECUTE {name};");
+        }
+        prepare.push_str(&execute);
+        self.prepared.insert(sql.to_owned(), execute);
+        self.run_query(&prepare).await
     }
 
     /// In a replication session: makes an inactive physical slot release its `xmin`, and keep its WAL. No function does
@@ -116,6 +149,10 @@ impl Connection {
             match self.next_message().await? {
                 Message::DataRow(body) => rows.push(parse_row(&body)?),
                 Message::ErrorResponse(body) => return Err(parse_error(&body)?),
+                Message::ParameterStatus(body) if body.name()? == "server_version" => {
+                    let major = body.value()?.split(|c: char| !c.is_ascii_digit()).next();
+                    self.major = major.and_then(|digits| digits.parse().ok()).unwrap_or(0);
+                }
                 Message::ReadyForQuery(_) => return Ok(rows),
                 _ => {}
             }

@@ -4,10 +4,9 @@
 //! is always empty or whole. The exception is a rewind, during which the sibling `NAME.rewinding` exists.
 
 use super::preflight::find_postmaster;
-use super::timelines;
+use super::{start_guard, timelines};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// Settings that `ALTER SYSTEM` must not override, and that the command line cannot fix because they change.
@@ -18,9 +17,6 @@ pub(super) const PROTECTED_SETTINGS: [&str; 5] = [
     "primary_slot_name",
     "recovery_min_apply_delay",
 ];
-
-/// The file that a starting server must write. Backups omit it.
-const OPTIONS_FILE: &str = "postmaster.opts";
 
 /// An empty file in the data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,26 +168,7 @@ pub(super) fn mark_standby(dir: &Path) -> io::Result<()> {
         return Ok(());
     }
     Marker::StandbySignal.set(dir, true)?;
-    set_startable(dir, true)
-}
-
-/// Permits or prevents the start of a server. Unlike `standby.signal`, this affects neither a server that is running and
-/// restarts its processes after a crash, nor the backups that are taken from it.
-pub(super) fn set_startable(dir: &Path, is_startable: bool) -> io::Result<()> {
-    let (path, mode) = (dir.join(OPTIONS_FILE), if is_startable { 0o200 } else { 0 });
-    let file = match File::open(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound && is_startable => return Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            File::create(&path).and_then(|file| sync_parent(&path).map(|()| file))?
-        }
-        file => file?,
-    };
-    let current = file.metadata()?.permissions().mode();
-    if current & 0o200 == mode {
-        return Ok(());
-    }
-    file.set_permissions(fs::Permissions::from_mode(current & !0o222 | mode))?;
-    file.sync_all()
+    start_guard::allow_start(dir)
 }
 
 /// Removes what would prevent a start. No server may be running.
@@ -220,13 +197,23 @@ pub(super) fn remove_replication_overrides(dir: &Path) -> io::Result<()> {
 }
 
 pub(super) fn remove_overrides(dir: &Path, is_forbidden: impl Fn(&str) -> bool) -> io::Result<()> {
+    edit_overrides(dir, |line| is_forbidden(&setting_name(line)).then(String::new))
+}
+
+/// Replaces the lines of `postgresql.auto.conf` for which `edit` returns a text. The others keep their bytes, because
+/// `ALTER SYSTEM` writes in the encoding of the database.
+pub(super) fn edit_overrides(dir: &Path, edit: impl Fn(&str) -> Option<String>) -> io::Result<()> {
     let path = dir.join("postgresql.auto.conf");
-    let overrides = fs::read_to_string(&path).unwrap_or_default();
-    let kept: Vec<&str> = overrides.lines().filter(|line| !is_forbidden(&setting_name(line))).collect();
-    if kept.len() != overrides.lines().count() {
-        file_store::write_atomic(&path, (kept.join("\n") + "\n").as_bytes())?;
-    }
-    Ok(())
+    let before = fs::read(&path).unwrap_or_default();
+    let edit_line =
+        |line: &[u8]| edit(&String::from_utf8_lossy(line)).map_or_else(|| line.to_vec(), String::into_bytes);
+    let after: Vec<u8> = before.split_inclusive(|byte| *byte == b'\n').flat_map(edit_line).collect();
+    if after == before { Ok(()) } else { file_store::write_atomic(&path, &after) }
+}
+
+/// The text of a configuration file in any encoding; empty if it cannot be read.
+pub(super) fn read_config_file(path: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
 #[cfg(test)]
@@ -258,9 +245,12 @@ mod tests {
     fn start_removes_only_the_overrides_of_replication() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("postgresql.auto.conf");
-        fs::write(&path, "work_mem = '8MB'\nSynchronous_Standby_Names=''\nrecovery_target_name = 'x'\n")
-            .unwrap();
+        fs::write(
+            &path,
+            b"search_path = 'caf\xe9'\nSynchronous_Standby_Names=''\nrecovery_target_name = 'x'\n",
+        )
+        .unwrap();
         remove_replication_overrides(dir.path()).unwrap();
-        assert_eq!(fs::read_to_string(path).unwrap(), "work_mem = '8MB'\n");
+        assert_eq!(fs::read(path).unwrap(), b"search_path = 'caf\xe9'\n");
     }
 }

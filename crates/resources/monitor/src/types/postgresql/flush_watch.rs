@@ -1,4 +1,4 @@
-//! Detects that WAL can no longer be flushed, without writing any.
+//! Detects that WAL can no longer be flushed, without writing any, and that the files of a running server were deleted.
 //!
 //! There are two sources of evidence: a synced write to a file in `pg_wal`, and sessions that wait for the WAL. Neither
 //! counts while the server's flush position advances, so a disk that is only busy is no failure. The watch runs beside
@@ -13,6 +13,8 @@ use std::{fs, io};
 use tokio::time::{Instant, sleep};
 
 const PROBE_FILE: &str = "pg_wal/steadfast.probe";
+/// A server keeps running without these, and even commits through the files that it has open, but cannot start again.
+const ESSENTIAL_FILES: [&str; 4] = ["base", "global/pg_control", "global/pg_filenode.map", "pg_wal"];
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Selects whether a session waits for a write or a sync of the WAL. The case of the names depends on the version.
@@ -27,6 +29,8 @@ struct Evidence {
     probing_since: Option<Instant>,
     /// Since when every observation has shown waiting sessions.
     waiters_since: Option<Instant>,
+    /// One of the [`ESSENTIAL_FILES`] that the last probe did not find.
+    missing_file: Option<&'static str>,
 }
 
 impl Evidence {
@@ -76,17 +80,40 @@ impl FlushWatch {
         self.evidence.lock().stall_duration(Instant::now())
     }
 
+    pub(super) fn has_missing_file(&self) -> bool {
+        self.evidence.lock().missing_file.is_some()
+    }
+
+    /// Describes a missing file, or a stall that has lasted for `timeout`, as a clause.
+    pub(super) fn find_problem(&self, data_dir: &Path, timeout: Duration) -> Option<String> {
+        let missing = self.evidence.lock().missing_file.map(|name| {
+            format!(
+                "{} is missing; mount its disk, or move the data directory away to clone the primary",
+                data_dir.join(name).display()
+            )
+        });
+        missing.or_else(|| (self.stall_duration() >= timeout).then(|| describe_stall(data_dir, timeout)))
+    }
+
     /// Writes the probe file periodically. One write is in progress at a time.
     pub(super) async fn probe_disk(&self) -> std::convert::Infallible {
         loop {
             sleep(PROBE_INTERVAL).await;
             let Some(host) = self.host.lock().clone() else { continue };
             self.evidence.lock().probing_since.get_or_insert_with(Instant::now);
-            if host.with_data_dir(write_probe).await.is_ok() {
-                self.evidence.lock().probing_since = None;
+            if let Ok(missing) =
+                host.with_data_dir(|dir| write_probe(dir).map(|()| find_missing_file(dir))).await
+            {
+                let mut evidence = self.evidence.lock();
+                // If the evidence was reset meanwhile, the cluster itself may have moved the directory.
+                evidence.missing_file = evidence.probing_since.take().and(missing);
             }
         }
     }
+}
+
+fn find_missing_file(dir: &Path) -> Option<&'static str> {
+    ESSENTIAL_FILES.into_iter().find(|name| dir.join(name).try_exists().is_ok_and(|exists| !exists))
 }
 
 /// Only an error of the disk is a failure. A full disk has its own alarm, and the server may still reuse its segments.
@@ -101,7 +128,7 @@ fn write_probe(dir: &Path) -> io::Result<()> {
 }
 
 /// The clause for a stall that has lasted for `timeout`.
-pub(super) fn describe_stall(data_dir: &Path, timeout: Duration) -> String {
+fn describe_stall(data_dir: &Path, timeout: Duration) -> String {
     format!(
         "no WAL could be flushed for {}; check the disk of {} with `dmesg` and `findmnt -T`",
         model::HumanDuration(timeout),

@@ -12,7 +12,7 @@ use super::rollout::Rollout;
 use super::server::StartOptions;
 use super::spec::Spec;
 use super::standby::StandbyState;
-use super::{Attempt, Database, Observations, failed, flush_watch, preflight};
+use super::{Attempt, Database, Observations, failed, flush_watch, preflight, start_guard};
 use crate::kind::MonitorContext;
 use crate::types::process::Program;
 use crate::types::record_channel::RecordChannel;
@@ -264,7 +264,7 @@ impl Supervised {
         let prepare = move |dir: &std::path::Path| {
             // This must be durable before the server can be promoted.
             Marker::Rewound.set(dir, false)?;
-            if is_primary { data_dir::set_startable(dir, false) } else { Ok(()) }
+            if is_primary { start_guard::prevent_start(dir) } else { Ok(()) }
         };
         self.host.with_data_dir(prepare).await?;
         (self.phase, self.start_error, self.retry, self.measured_end) = (Phase::Ready, None, None, None);
@@ -304,10 +304,15 @@ impl Supervised {
         }
         let report = match (is_primary, is_standby) {
             (true, _) => self.step_primary(view).await?,
-            (false, true) => {
-                let report = self.step_standby(view).await?;
-                self.hold_restored_data(report).await?
-            }
+            (false, true) => match self.step_standby(view).await {
+                Ok(report) => self.hold_restored_data(report).await?,
+                // New settings may be the remedy.
+                Err(failure) if self.connection.is_some() => {
+                    self.run_upkeep_if_due(view, is_primary).await;
+                    return Err(failure);
+                }
+                Err(failure) => return Err(failure),
+            },
             (false, false) => self.stop_unexpected_primary(view).await?,
         };
         self.remember_primary_slots(view);
@@ -344,6 +349,9 @@ impl Supervised {
             let others =
                 [disk_problem.clone(), self.upkeep_problem.clone(), refusal, self.rollout.current_problem()];
             report.problem = report.problem.or_else(|| others.into_iter().flatten().next());
+            // Another problem may be the cause of the rejection, and may pass.
+            report.rejects_parameters =
+                self.rollout.has_rejected(&self.spec) && report.problem == self.rollout.current_problem();
             if disk_problem.is_some() && report.state != ReplicationState::Primary {
                 report.state = ReplicationState::Blocked;
             }
@@ -361,8 +369,7 @@ impl Supervised {
 
     fn find_stall(&self) -> Option<String> {
         let timeout = self.spec.flush_timeout;
-        (self.observed.flush.stall_duration() >= timeout)
-            .then(|| flush_watch::describe_stall(&self.host.data_dir, timeout))
+        self.observed.flush.find_problem(&self.host.data_dir, timeout)
     }
 
     /// Delays the next step while the server is stopped, for longer each time.

@@ -71,7 +71,7 @@ impl Supervised {
             ),
             false => format!("SELECT slot_name FROM {USABLE_SLOTS} ORDER BY 1"),
         };
-        let slots = self.query_rows(&sql).await?;
+        let slots = self.poll_rows(&sql).await?;
         let names: Vec<String> = slots.iter().map(|slot| slot.text_at(0).to_owned()).collect();
         if self.host.major >= SYNC_VERSION_MIN && names != self.logical_slots {
             let text = names.join(",");
@@ -132,7 +132,7 @@ impl Supervised {
             "SELECT current_setting('wal_level') = 'logical', EXISTS (SELECT FROM pg_replication_slots WHERE synced); \
              SELECT slot_name FROM {USABLE_SLOTS} AND synced AND invalidation_reason IS NULL ORDER BY 1"
         );
-        let mut rows = self.query_rows(&sql).await?.into_iter();
+        let mut rows = self.poll_rows(&sql).await?.into_iter();
         let own = rows.next().unwrap_or_default();
         // Only the synchronization can drop the copy of a slot that the primary has dropped.
         self.standby.copies_slots = own.is_true(0) && (has_slots_to_copy || own.is_true(1));

@@ -57,7 +57,7 @@ async fn check_debian_cluster(host: &Host) -> Attempt<()> {
     let Some(dir) = host.debian_dir.clone() else { return Ok(()) };
     let file = dir.join("start.conf");
     let path = file.clone();
-    let text = host.with_data_dir(move |_| Ok(fs::read_to_string(path).unwrap_or_default())).await?;
+    let text = host.with_data_dir(move |_| Ok(data_dir::read_config_file(&path))).await?;
     let mode =
         text.lines().filter_map(|line| line.split('#').next()).map(str::trim).find(|word| !word.is_empty());
     if matches!(mode, Some("manual" | "disabled")) {

@@ -4,10 +4,11 @@ use super::archive::ArchiveState;
 use super::checkpoints::Checkpoints;
 use super::config::{self, BLOCKED_NAME, REPLICATION_ROLE, RoleSettings};
 use super::connection::{Connection, Row};
-use super::data_dir::{self, PROTECTED_SETTINGS};
+use super::data_dir::PROTECTED_SETTINGS;
 use super::flush_watch::WAITERS_QUERY;
 use super::instance::Supervised;
-use super::{Attempt, failed, timelines};
+use super::switchover::PendingMove;
+use super::{Attempt, failed, start_guard, timelines};
 use model::stored::{Lineage, LogPosition, ReplicaChange, ReplicationReport, ReplicationState};
 use model::{Moment, NodeId};
 use replication::selection::{Replica, Selector};
@@ -45,6 +46,7 @@ pub(super) struct PrimaryState {
     /// The value of `synchronous_standby_names` under which the waiting commits were last examined.
     released_under: String,
     pub(super) checkpoints: Checkpoints,
+    pub(super) pending_move: Option<PendingMove>,
     /// The logical slots that the replicas copy.
     pub(super) failover_slots: Vec<String>,
     pub(super) archive: ArchiveState,
@@ -107,7 +109,7 @@ impl Supervised {
              SELECT application_name, CASE state WHEN 'streaming' THEN flush_lsn - '0/0' END, sync_priority \
              FROM pg_stat_replication WHERE usename = '{REPLICATION_ROLE}' AND state IN ('catchup', 'streaming')"
         );
-        let mut rows = self.query_rows(&sql).await?.into_iter();
+        let mut rows = self.poll_rows(&sql).await?.into_iter();
         let (own, senders) = (rows.next().unwrap_or_default(), rows.collect::<Vec<Row>>());
         let flushed_by = |id: NodeId| {
             let name = config::standby_name(id, view.record.epoch);
@@ -131,7 +133,7 @@ impl Supervised {
         let status = self.read_status(view).await?;
         let is_pending =
             !self.observed.flush.record_position(status.flushed) && status.inserted > status.flushed;
-        let has_waiters = is_pending && self.query_row(WAITERS_QUERY).await?.is_true(0);
+        let has_waiters = is_pending && self.poll_row(WAITERS_QUERY).await?.is_true(0);
         self.observed.flush.record_waiters(has_waiters);
         if status.applied != status.configured {
             self.primary.must_rebuild |= self.reset_overrides().await?;
@@ -297,7 +299,7 @@ impl Supervised {
     /// Undoes `ALTER SYSTEM` for the replication settings. Returns whether there was anything to undo.
     pub(super) async fn reset_overrides(&mut self) -> Attempt<bool> {
         let sql = "SELECT lower(name) FROM pg_file_settings WHERE sourcefile LIKE '%/postgresql.auto.conf'";
-        let rows = self.query_rows(sql).await?;
+        let rows = self.poll_rows(sql).await?;
         let mut has_reset = false;
         for name in
             PROTECTED_SETTINGS.into_iter().filter(|name| rows.iter().any(|row| row.text_at(0) == *name))
@@ -334,7 +336,7 @@ impl Supervised {
             view.peers.iter().any(|peer| peer.is_up && !status.replicas.contains_key(&peer.id));
         let results = [
             own_role,
-            self.host.with_data_dir(|dir| data_dir::set_startable(dir, false)).await,
+            self.host.with_data_dir(start_guard::prevent_start).await,
             self.ensure_replica_slots(view).await,
             self.ensure_replication_role(view).await,
             self.lend_reserved_connections(is_rejoining).await,

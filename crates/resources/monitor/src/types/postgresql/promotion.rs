@@ -5,8 +5,8 @@ use super::control_data::STANDBY_LIMITS;
 use super::data_dir::{self, Contents, Marker};
 use super::host::{Host, find_error, run_tool};
 use super::instance::{Phase, Supervised};
-use super::server::RESTART_TIMEOUT;
-use super::{Attempt, failed, timelines};
+use super::server::{RESTART_TIMEOUT, query_failure};
+use super::{Attempt, failed, start_guard, timelines};
 use model::stored::{LogPosition, ReplicaChange, ReplicationState};
 use process::Job;
 use resource_api::Role;
@@ -77,7 +77,7 @@ impl Supervised {
                 Marker::UnclaimedTimeline.set(dir, false)?;
                 Marker::Restored.set(dir, false)?;
                 timelines::reserve_timeline(&dir.join("pg_wal"), timeline, epoch)?;
-                data_dir::set_startable(dir, false)?;
+                start_guard::prevent_start(dir)?;
                 std::fs::write(dir.join("promote"), "")
             })
             .await?;
@@ -105,7 +105,7 @@ impl Supervised {
                     }
                     sleep(START_POLL_INTERVAL).await;
                 }
-                Err(error) => return Err(failed(format!("a query to the server failed: {error}"))),
+                Err(error) => return Err(query_failure(&error)),
             }
         }
     }

@@ -4,13 +4,13 @@
 //! transaction with more than 64 subtransactions: a standby then waits for a snapshot that only a primary can write.
 //! Such a standby must still follow a primary or be promoted, so the end of its WAL is found without a query.
 
-use super::Attempt;
 use super::children::{Child, StartupActivity, StartupWatch};
 use super::control_data::ControlData;
-use super::data_dir::{self, Marker};
+use super::data_dir::Marker;
 use super::instance::{Phase, Supervised};
 use super::server::RESTART_TIMEOUT;
 use super::standby::STREAMING_TIMEOUT;
+use super::{Attempt, start_guard};
 use model::stored::{LogPosition, ReplicationReport, ReplicationState};
 use replication::repair::{Repair, choose_repair};
 use resource_api::replication::ReplicationView;
@@ -78,12 +78,8 @@ impl Supervised {
             return Ok(recovering);
         }
         if self.has_marker(Marker::RecoverySignal).await? {
-            // After a power cut, another program could otherwise finish the recovery, which ends with a promotion.
-            return self
-                .host
-                .with_data_dir(|dir| data_dir::set_startable(dir, false))
-                .await
-                .map(|()| recovering);
+            // If the server were killed, another program could otherwise finish the recovery, which ends with a promotion.
+            return self.host.with_data_dir(start_guard::prevent_start).await.map(|()| recovering);
         }
         if !self.standby.is_known || self.follows_former_primary(view) {
             self.follow_primary(view, false).await?;

@@ -1,5 +1,6 @@
 //! Rewinds diverged data, and sets aside data that cannot be rewound (rules 6 and 8).
 
+use super::connection::TRANSACTION_TIMEOUT_VERSION_MIN;
 use super::control_data::ControlData;
 use super::host::{TOOL_TIMEOUT, find_error, run_tool};
 use super::instance::Supervised;
@@ -36,13 +37,19 @@ impl Supervised {
 
     pub(super) fn tool_connection(&self, view: &ReplicationView) -> Attempt<String> {
         config::create_files_dir(&self.host, view)?;
+        // The timeouts of the primary's configuration, databases and roles are meant for applications.
+        let mut options = "-c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0".to_owned();
+        if self.host.major >= TRANSACTION_TIMEOUT_VERSION_MIN {
+            options.push_str(" -c transaction_timeout=0");
+        }
         if let Some(source) = self.outside_source(view) {
             source.write_password(&self.host)?;
-            return Ok(source.connection_string(&self.host, &self.context.place.node));
+            let connection = source.connection_string(&self.host, &self.context.place.node);
+            return Ok(format!("{connection} options='{options}'"));
         }
         let primary = view.source().ok_or_else(|| failed("there is no primary"))?;
-        Ok(config::connection_string(&self.host, primary, self.spec.port, TOOL_NAME)
-            + &self.tls_options(primary))
+        let connection = config::connection_string(&self.host, primary, self.spec.port, TOOL_NAME);
+        Ok(format!("{connection} options='{options}'{}", self.tls_options(primary)))
     }
 
     /// Returns the only row of a query to the primary, with `|` between its columns.
@@ -55,9 +62,9 @@ impl Supervised {
             .arg(self.tool_connection(view)?)
             .arg("-c")
             .arg(sql);
-        let name = view.source().map_or("", |source| &source.name);
+        let place = view.source().map_or(String::new(), |source| format!(" on {}", source.name));
         let unreachable = |error: resource_api::Outcome| {
-            failed(format!("the primary on {name} is not reachable: {}", error.text))
+            failed(format!("the query to the primary{place} failed: {}", error.text))
         };
         let output = run_tool(&job, REMOTE_QUERY_TIMEOUT).await.map_err(unreachable)?;
         Ok(output.lines().last().unwrap_or_default().to_owned())

@@ -20,7 +20,7 @@ const BLOCKERS_QUERY: &str = "SELECT wait_event = 'RecoveryPause', \
 impl Supervised {
     /// Whether replay is paused because the primary has raised a limit. Only a restart ends that pause.
     pub(super) async fn is_paused_for_limits(&mut self) -> Attempt<bool> {
-        if !self.query_row(BLOCKERS_QUERY).await?.is_true(0) {
+        if !self.poll_row(BLOCKERS_QUERY).await?.is_true(0) {
             return Ok(false);
         }
         let settings = STANDBY_LIMITS.map(|(name, _)| format!("current_setting('{name}')"));
@@ -41,7 +41,7 @@ impl Supervised {
         if stalled < PAUSE_TIMEOUT {
             return Ok(());
         }
-        let blockers = self.query_row(BLOCKERS_QUERY).await?;
+        let blockers = self.poll_row(BLOCKERS_QUERY).await?;
         let cause = if blockers.is_true(0) {
             match self.is_paused_for_limits().await? {
                 true if !view.is_frozen => return self.stop_server(RESTART_TIMEOUT).await,

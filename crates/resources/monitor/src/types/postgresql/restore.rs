@@ -10,8 +10,8 @@ use super::{Attempt, failed};
 use model::stored::{ReplicationReport, ReplicationState};
 use resource_api::Role;
 use resource_api::replication::ReplicationView;
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 /// The settings that end a recovery early.
 pub(super) const RECOVERY_TARGETS: [&str; 5] = [
@@ -46,7 +46,7 @@ enum Recovery {
 
 /// A target in `postgresql.conf` counts only with `recovery.signal`, because it stays there after the recovery.
 fn find_request(dir: &Path, config_dir: &Path) -> io::Result<Option<Recovery>> {
-    let has_target = |path: &Path| sets_target(&fs::read_to_string(path).unwrap_or_default());
+    let has_target = |path: &Path| sets_target(&data_dir::read_config_file(path));
     let is_signalled = Marker::RecoverySignal.exists(dir)?;
     let is_targeted = (is_signalled && has_target(&config_dir.join("postgresql.conf")))
         || ((is_signalled || dir.join("backup_label").exists())
@@ -111,6 +111,7 @@ impl Supervised {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[test]
     fn empty_or_commented_target_is_none() {

@@ -35,7 +35,7 @@ impl Supervised {
              FROM pg_authid WHERE rolname = '{role}'",
             FUNCTIONS.join("', '")
         );
-        let existing = self.query_rows(&sql).await?;
+        let existing = self.poll_rows(&sql).await?;
         if existing
             .first()
             .is_some_and(|row| row.is_true(2) && row.text_at(0) == render_comment(&password, row.text_at(1)))
@@ -61,13 +61,13 @@ impl Supervised {
     /// are taken. Only a superuser can before version 16.
     pub(super) async fn lend_reserved_connections(&mut self, is_rejoining: bool) -> Attempt<()> {
         let sql = format!(
-            "SELECT rolsuper, (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') >= 0.9 * \
+            "SELECT rolsuper, {is_rejoining} AND (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') >= 0.9 * \
              (SELECT sum(setting::int * CASE name WHEN 'max_connections' THEN 1 ELSE -1 END) FROM pg_settings \
              WHERE name IN ('max_connections', 'reserved_connections', 'superuser_reserved_connections')) \
              FROM pg_roles WHERE rolname = '{REPLICATION_ROLE}'"
         );
-        let state = self.query_row(&sql).await?;
-        let is_needed = is_rejoining && state.is_true(1);
+        let state = self.poll_row(&sql).await?;
+        let is_needed = state.is_true(1);
         if is_needed != state.is_true(0) {
             let attribute = if is_needed { "SUPERUSER" } else { "NOSUPERUSER" };
             self.query_rows(&format!("ALTER ROLE {REPLICATION_ROLE} {attribute}")).await?;
@@ -78,7 +78,7 @@ impl Supervised {
     /// Restores the login of the cluster's own role, and reports the loss of its privileges.
     pub(super) async fn ensure_own_role(&mut self) -> Attempt<()> {
         let role =
-            self.query_row("SELECT rolsuper, rolcanlogin FROM pg_roles WHERE rolname = session_user").await?;
+            self.poll_row("SELECT rolsuper, rolcanlogin FROM pg_roles WHERE rolname = session_user").await?;
         let user = self.spec.user.clone();
         if !role.is_true(0) {
             return Err(failed(format!(

@@ -8,6 +8,7 @@ use super::config::{self, UserConfig};
 use super::control_data::STANDBY_LIMITS;
 use super::host::{TOOL_TIMEOUT, run_tool};
 use super::instance::Supervised;
+use super::minimums::{Minimum, is_met};
 use super::server::{RESTART_TIMEOUT, StartOptions};
 use super::spec::Spec;
 use super::{Attempt, failed};
@@ -65,6 +66,10 @@ impl Rollout {
         rejection.map_or(&spec.config, |rejection| &rejection.fallback).clone()
     }
 
+    pub(super) fn has_rejected(&self, spec: &Spec) -> bool {
+        self.rejection.as_ref().is_some_and(|rejection| rejection.config == spec.config)
+    }
+
     pub(super) fn current_problem(&self) -> Option<String> {
         let rejected = |rejection: &Rejection| {
             format!(
@@ -77,14 +82,18 @@ impl Rollout {
 }
 
 /// Selects the fingerprint of the loaded configuration, and the settings that need a restart. Those on the command line
-/// are fixed, except for the limits that were raised while a primary was still a standby.
-fn pending_restart_query(wanted: &UserConfig, is_primary: bool) -> String {
+/// are fixed, except for the limits that were raised while a primary was still a standby, and for the minimums that
+/// `wanted` meets.
+fn pending_restart_query(wanted: &UserConfig, is_primary: bool, minimums: &[Minimum]) -> String {
+    let met = minimums
+        .iter()
+        .filter(|minimum| wanted.has_setting(minimum.0) && is_met(minimum, wanted.number(minimum.0)));
     let limits =
         STANDBY_LIMITS.iter().map(|(name, _)| *name).filter(|name| is_primary && wanted.0.contains(name));
     format!(
         "SELECT current_setting('steadfast.config', true), (SELECT string_agg(name, ', ') FROM pg_settings \
          WHERE pending_restart AND (source <> 'command line' OR name IN ('{}')))",
-        limits.collect::<Vec<_>>().join("', '")
+        limits.chain(met.map(|(name, _)| *name)).collect::<Vec<_>>().join("', '")
     )
 }
 
@@ -166,7 +175,7 @@ impl Supervised {
     /// The first error in the generated `pg_hba.conf`.
     async fn find_hba_error(&mut self) -> Attempt<Option<String>> {
         let rows = self
-            .query_rows("SELECT line_number, error FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1")
+            .poll_rows("SELECT line_number, error FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1")
             .await?;
         let text = config::read_file(&self.host, "pg_hba.conf").unwrap_or_default();
         Ok(rows.first().map(|row| {
@@ -246,7 +255,8 @@ impl Supervised {
         wanted: &UserConfig,
         is_primary: bool,
     ) -> Attempt<bool> {
-        let row = self.query_row(&pending_restart_query(wanted, is_primary)).await?;
+        let row =
+            self.query_row(&pending_restart_query(wanted, is_primary, &self.started_with.minimums)).await?;
         if row.text_at(0) != wanted.fingerprint() {
             self.reload_server();
             return Ok(false);

@@ -6,7 +6,8 @@ use super::connection::{Connection, QueryError, Row};
 use super::control_data::ControlData;
 use super::host::{Host, TOOL_TIMEOUT, run_tool, socket_path};
 use super::instance::{Phase, Supervised};
-use super::{Attempt, data_dir, failed, linked_dirs, preflight, restore};
+use super::minimums::{self, Minimum};
+use super::{Attempt, data_dir, failed, linked_dirs, preflight, restore, start_guard};
 use crate::types::process::Program;
 use process::Job;
 use resource_api::Role;
@@ -74,14 +75,18 @@ async fn wait_for_final_wal(program: &Program, host: Option<&Host>) {
     }
 }
 
-fn prepare_data_dir(dir: &Path, role: Role, is_restore: bool) -> io::Result<()> {
+pub(super) fn query_failure(error: &QueryError) -> resource_api::Outcome {
+    failed(format!("a query to the server failed: {error}"))
+}
+
+fn prepare_data_dir(dir: &Path, files_dir: &Path, role: Role, is_restore: bool) -> io::Result<()> {
     data_dir::prepare_start(dir)?;
-    match role {
-        _ if is_restore => restore::prepare_recovery(dir)?,
-        Role::Primary => data_dir::remove_replication_overrides(dir)?,
-        _ => data_dir::remove_replication_overrides(dir).and_then(|()| data_dir::mark_standby(dir))?,
+    if role != Role::Primary && !is_restore {
+        return data_dir::remove_replication_overrides(dir).and_then(|()| data_dir::mark_standby(dir));
     }
-    data_dir::set_startable(dir, true)
+    // Without `standby.signal`, the server becomes writable.
+    start_guard::allow_start_until_boot(dir, &files_dir.join("socket/start"))?;
+    if is_restore { restore::prepare_recovery(dir) } else { data_dir::remove_replication_overrides(dir) }
 }
 
 /// How a server is started.
@@ -95,16 +100,28 @@ pub(super) struct StartOptions {
     pub(super) config: Option<config::UserConfig>,
     /// Settings that are raised to the primary's values.
     pub(super) raised_limits: Vec<(&'static str, u64)>,
+    /// Settings that were raised to what replication needs; not an input.
+    pub(super) minimums: Vec<Minimum>,
 }
 
 impl StartOptions {
     /// The settings for the command line.
-    fn recovery_settings(&self) -> Vec<String> {
+    fn render_settings(&self) -> Vec<String> {
         let timeline = if self.stays_on_timeline { "current" } else { "latest" };
-        match self.is_restore {
+        let mut settings = match self.is_restore {
             true => restore::SETTINGS.map(str::to_owned).into(),
             false => vec![format!("recovery_target_timeline={timeline}")],
-        }
+        };
+        settings.extend(self.raised_limits.iter().map(|(name, value)| format!("{name}={value}")));
+        // The last value of a setting takes effect.
+        let unmet = self.minimums.iter().filter(|minimum| {
+            !self
+                .raised_limits
+                .iter()
+                .any(|(name, value)| *name == minimum.0 && minimums::is_met(minimum, Some(*value)))
+        });
+        settings.extend(unmet.map(|(name, value)| format!("{name}={value}")));
+        settings
     }
 }
 
@@ -144,19 +161,16 @@ impl Supervised {
             config::TARGETS_FILE,
             &targets.map(|name| format!("{name} = ''\n")).collect::<String>(),
         )?;
-        let is_restore = options.is_restore;
-        self.host.with_data_dir(move |dir| prepare_data_dir(dir, role, is_restore)).await?;
+        let (is_restore, files_dir) = (options.is_restore, self.host.files_dir.clone());
+        self.host.with_data_dir(move |dir| prepare_data_dir(dir, &files_dir, role, is_restore)).await?;
+        let minimums = self.find_unmet_minimums(view.peers.len()).await;
+        let options = StartOptions { config: Some(user), minimums, ..options.clone() };
         let job = self.server_job(&self.host.files_dir.join("postgresql.conf"));
-        let job =
-            options.recovery_settings().into_iter().fold(job, |job, setting| job.arg("-c").arg(setting));
+        let job = options.render_settings().into_iter().fold(job, |job, setting| job.arg("-c").arg(setting));
         self.measured_end.take_if(|_| options.stays_on_timeline != self.started_with.stays_on_timeline);
-        let job = options
-            .raised_limits
-            .iter()
-            .fold(job, |job, (name, value)| job.arg("-c").arg(format!("{name}={value}")));
         self.reset_server_state(Phase::Starting);
         self.standby.is_known = true;
-        self.started_with = StartOptions { config: Some(user), ..options.clone() };
+        self.started_with = options;
         // An early exit is found by the next step, like any other failed start.
         drop(self.program.start(job).await);
         Ok(())
@@ -209,13 +223,19 @@ impl Supervised {
 
     /// Runs a query in the loop's session. After an error or a cancellation, the next query opens a new one.
     pub(super) async fn try_query(&mut self, sql: &str) -> Result<Vec<Row>, QueryError> {
+        self.run_in_session(sql, false).await
+    }
+
+    async fn run_in_session(&mut self, sql: &str, is_prepared: bool) -> Result<Vec<Row>, QueryError> {
         let (socket, session) = (self.socket_path(), self.connection.take());
         let query = async {
             let mut session = match session {
                 Some(session) => session,
                 None => Connection::open(&socket, &self.spec.user, false).await?,
             };
-            session.run_query(sql).await.map(|rows| (session, rows))
+            let rows =
+                if is_prepared { session.run_prepared(sql).await } else { session.run_query(sql).await };
+            rows.map(|rows| (session, rows))
         };
         let (session, rows) = timeout(QUERY_TIMEOUT, query).await.map_err(io::Error::from)??;
         self.connection = Some(session);
@@ -223,11 +243,21 @@ impl Supervised {
     }
 
     pub(super) async fn query_rows(&mut self, sql: &str) -> Attempt<Vec<Row>> {
-        self.try_query(sql).await.map_err(|error| failed(format!("a query to the server failed: {error}")))
+        self.try_query(sql).await.map_err(|error| query_failure(&error))
     }
 
     pub(super) async fn query_row(&mut self, sql: &str) -> Attempt<Row> {
         Ok(self.query_rows(sql).await?.into_iter().next().unwrap_or_default())
+    }
+
+    /// Runs a periodic query whose text rarely changes. Planning it each time would cost several times as much CPU time as
+    /// its execution.
+    pub(super) async fn poll_rows(&mut self, sql: &str) -> Attempt<Vec<Row>> {
+        self.run_in_session(sql, true).await.map_err(|error| query_failure(&error))
+    }
+
+    pub(super) async fn poll_row(&mut self, sql: &str) -> Attempt<Row> {
+        Ok(self.poll_rows(sql).await?.into_iter().next().unwrap_or_default())
     }
 
     /// The timeline that the server replays or writes, and the end of the WAL that it has on that timeline.

@@ -20,7 +20,7 @@ impl Supervised {
              SELECT pg_create_physical_replication_slot(wanted, true) FROM unnest({names}) AS wanted \
              WHERE wanted NOT IN (SELECT slot_name FROM pg_replication_slots)"
         );
-        self.query_rows(&sql).await.map(drop)
+        self.poll_rows(&sql).await.map(drop)
     }
 
     /// Keeps the last feedback of a replica that has left from blocking `VACUUM`.
@@ -31,7 +31,7 @@ impl Supervised {
         );
         let members: Vec<String> = view.record.in_sync.iter().copied().map(config::slot_name).collect();
         for slot in
-            self.query_rows(&sql).await?.iter().filter(|slot| members.iter().all(|it| it != slot.text_at(0)))
+            self.poll_rows(&sql).await?.iter().filter(|slot| members.iter().all(|it| it != slot.text_at(0)))
         {
             // The next upkeep repeats an attempt that fails.
             if let Ok(session) = Connection::open(&self.socket_path(), &self.spec.user, true).await {
@@ -44,7 +44,7 @@ impl Supervised {
     /// Drops the slots of an earlier time as primary.
     pub(super) async fn drop_replica_slots(&mut self) -> Attempt<()> {
         let unused = format!("pg_replication_slots WHERE {IS_REPLICA_SLOT} AND NOT active");
-        self.query_rows(&format!("SELECT pg_drop_replication_slot(slot_name) FROM {unused}")).await.map(drop)
+        self.poll_rows(&format!("SELECT pg_drop_replication_slot(slot_name) FROM {unused}")).await.map(drop)
     }
 
     /// Lets the server remove the WAL before `offset`. The slot never moves back.

@@ -254,7 +254,7 @@ impl Supervised {
         if self.follows_former_primary(view) {
             self.follow_primary(view, false).await?;
         }
-        let status = self.query_row(STATUS_QUERY).await?;
+        let status = self.poll_row(STATUS_QUERY).await?;
         let (replayed, received) = (status.number_at(1).unwrap_or(0), status.number_at(2).unwrap_or(0));
         self.observed.flush.record_position(received);
         let since = self.standby.record_replayed(replayed);

@@ -17,6 +17,7 @@ use super::process_set::ProcessSet;
 use crate::kind::MonitorContext;
 use nonpoison::Mutex;
 use process::{Job, ProcessIdentity, SpawnError, WatchedProcess};
+use resource_api::message::MonitorEnvironment;
 use resource_api::{Failure, Outcome, ResourceId};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
@@ -94,6 +95,11 @@ impl Program {
             children: children.clone(),
             stop_timeout,
         }
+    }
+
+    /// Uses the directory of cgroups in `place` instead of the monitor's.
+    pub(in crate::types) fn with_cgroup_of(self, place: &MonitorEnvironment) -> Self {
+        Self { processes: ProcessSet::new(&self.id, place), ..self }
     }
 
     /// Checks whether the program is running, and if not, whether any of its processes remain.

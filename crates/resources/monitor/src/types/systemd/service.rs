@@ -8,15 +8,17 @@
 //! A lost connection implies nothing about the unit. A call reconnects until its deadline, and a watch resumes.
 
 use super::bus::{Arg, Bus, BusError, Connection, Property, Signal};
+use super::journal::{wait_for_output, with_unit_output};
 use super::permission::StartPermission;
 use super::shutdown_order;
 use super::unit::{self, UnitState};
 use crate::kind::{Future, Request, Resource, unimplemented};
+use crate::types::process::workers::Workers;
 use nonpoison::Mutex;
 use resource_api::{Failure, Outcome, Verb};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::OwnedMutexGuard;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -47,9 +49,10 @@ pub(super) struct Service {
     is_required: AtomicBool,
 }
 
-/// An open connection, the unit's object path, and a subscription to its signals.
+/// An open connection, the unit's primary name and object path, and a subscription to its signals.
 struct UnitWatch {
     connection: Connection,
+    id: String,
     path: String,
     signals: UnboundedReceiver<Signal>,
 }
@@ -189,7 +192,7 @@ impl Service {
         };
         let (path, id) = loaded.await.map_err(|bus_error| self.classify_error(bus_error))?;
         let signals = connection.subscribe([&path, &id]);
-        Ok(UnitWatch { connection, path, signals })
+        Ok(UnitWatch { connection, id, path, signals })
     }
 
     async fn read_state(&self, watch: &UnitWatch) -> Result<UnitState, UnitError> {
@@ -217,6 +220,7 @@ impl Service {
             Verb::Offline => self.offline().await,
             Verb::Terminate => self.terminate().await,
             Verb::LooksAlive | Verb::IsAlive => self.check_health(verb).await,
+            Verb::Reload => self.reload().await,
             other => Ok(unimplemented(other)),
         }
     }
@@ -263,7 +267,8 @@ impl Service {
         if is_watched && self.read_state(&watch).await?.is_restarting() {
             return Ok(Outcome::running());
         }
-        Ok(self.wait_until_settled(&mut watch).await?.probe_outcome())
+        let state = self.wait_until_settled(&mut watch).await?;
+        Ok(with_unit_output(state.probe_outcome(), &watch.id, &state, UNIX_EPOCH).await)
     }
 
     async fn validate(&self) -> Result<Outcome, UnitError> {
@@ -329,6 +334,7 @@ impl Service {
             self.run_job(&mut watch, "StopUnit").await?;
         }
         self.grant_permission()?;
+        let began = SystemTime::now();
         let result = self.run_job(&mut watch, "StartUnit").await;
         let state = self.wait_until_settled(&mut watch).await;
         // A running unit should stay up, and a stopped one needs no rollback. A unit that systemd would restart by
@@ -345,7 +351,32 @@ impl Service {
             "dependency" => "a required unit failed, so ".to_owned(),
             result => format!("the start job finished with result `{result}`, and "),
         };
-        Ok(Outcome::failed(Failure::Generic, format!("{why}{}", state.describe())))
+        drop(rollback);
+        let failure = Outcome::failed(Failure::Generic, format!("{why}{}", state.describe()));
+        Ok(with_unit_output(failure, &watch.id, &state, began).await)
+    }
+
+    async fn reload(&self) -> Result<Outcome, UnitError> {
+        let mut watch = self.watch_unit().await?;
+        let can_reload: bool =
+            watch.optional_property(UNIT, "CanReload").await.map_err(|error| self.classify_error(error))?;
+        if !can_reload {
+            return Ok(unimplemented(Verb::Reload));
+        }
+        let main: i32 =
+            watch.optional_property(SERVICE, "MainPID").await.map_err(|error| self.classify_error(error))?;
+        let (workers, began) = (Workers::find(main), SystemTime::now());
+        let result = self.run_job(&mut watch, "ReloadUnit").await?;
+        let reloaded = match workers {
+            _ if result != "done" => {
+                let text = format!("the reload of {} finished with result `{result}`", self.unit);
+                Err(Outcome::failed(Failure::Generic, text))
+            }
+            Some(workers) => workers.wait_for_new().await,
+            None => Ok(()),
+        };
+        let Err(failure) = reloaded else { return Ok(Outcome::done()) };
+        Ok(failure.with_output(&wait_for_output(&watch.id, began).await.unwrap_or_default()))
     }
 
     async fn offline(&self) -> Result<Outcome, UnitError> {
@@ -429,7 +460,7 @@ impl Service {
                 continue;
             }
             if !state.is_restarting() || known_restarts.is_some_and(|known| restarts > known) {
-                return Ok(state.health_outcome());
+                return Ok(with_unit_output(state.health_outcome(), &watch.id, &state, UNIX_EPOCH).await);
             }
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + RESTART_TIMEOUT);
             let Ok(signal) = timeout_at(deadline, watch.next_signal()).await else {
@@ -446,9 +477,13 @@ impl Service {
         match cached {
             Some(cached) if verb == Verb::LooksAlive => Ok(cached),
             _ => {
-                let state = self.read_state(&self.watch_unit().await?).await?;
+                let watch = self.watch_unit().await?;
+                let state = self.read_state(&watch).await?;
                 // `wait_for_failure` reports a restart that fails or takes too long.
-                Ok(if state.is_restarting() { Outcome::running() } else { state.health_outcome() })
+                if state.is_restarting() {
+                    return Ok(Outcome::running());
+                }
+                Ok(with_unit_output(state.health_outcome(), &watch.id, &state, UNIX_EPOCH).await)
             }
         }
     }

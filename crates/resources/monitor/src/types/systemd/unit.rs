@@ -124,15 +124,22 @@ impl UnitState {
         let Self { unit, active, sub, result, status, .. } = self;
         let why = match result.as_str() {
             "" | "success" => String::new(),
+            // A command such as `ExecStartPre=` has failed.
+            "exit-code" if *status == 0 => ": one of its commands failed".to_owned(),
             "exit-code" => format!(": its main process exited with code {status}"),
             "signal" | "core-dump" => format!(": its main process was killed by signal {status}"),
             result => format!(": {result}"),
         };
-        let restart_note = match sub.as_str() {
+        format!("{unit} is {active} ({sub}){why}{}", self.advice())
+    }
+
+    /// The end of [`Self::describe`].
+    pub(super) fn advice(&self) -> String {
+        let restart_note = match self.sub.as_str() {
             "auto-restart" => "; systemd will restart it automatically (Restart=)",
             _ => "",
         };
-        format!("{unit} is {active} ({sub}){why}{restart_note}; see `journalctl -u {unit}`")
+        format!("{restart_note}; see `journalctl -u {}`", self.unit)
     }
 }
 

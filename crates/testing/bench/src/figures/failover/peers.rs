@@ -4,7 +4,7 @@
 //! follows a power cut at the owner. `others` runs keepalived and Pacemaker, and `usage` measures the idle processes.
 
 mod others;
-pub(super) mod usage;
+pub(crate) mod usage;
 
 use super::lost::{lose, takeover_target};
 use super::moved::{OUTAGE_MAX, move_repeatedly};

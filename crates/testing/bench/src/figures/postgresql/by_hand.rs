@@ -9,7 +9,11 @@ use lab::{Host, Lab, Network};
 const DATA_DIR: &str = "/var/lib/postgresql/bench";
 
 fn run_as_postgres(host: &Host, script: &str) -> Result<(), BenchError> {
-    let script = format!("PATH={}:$PATH; {script}", find_bin_dir().unwrap_or_default().display());
+    // libpq gives up TLS if it may not look for a client certificate in the home directory.
+    let script = format!(
+        "HOME=/var/lib/postgresql PATH={}:$PATH; {script}",
+        find_bin_dir().unwrap_or_default().display()
+    );
     run(host, "setpriv", &["--reuid=postgres", "--regid=postgres", "--init-groups", "sh", "-ec", &script])
         .map(drop)
 }

@@ -1,9 +1,9 @@
 //! PostgreSQL's own clients: psql, which connects for each row, and pgbench.
 
 use super::patroni::find_bin_dir;
-use crate::figures::pacemaker::peer::run;
+use crate::figures::pacemaker::peer::{run, until};
 use crate::problem::{BenchError, ErrorContext as _};
-use lab::Host;
+use lab::{Daemon, Host};
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -14,7 +14,6 @@ const ATTEMPT_TIMEOUT_SECS: &str = "1";
 /// The options of pgbench. Four unthrottled sessions saturate two cores.
 const SCALE: &str = "--scale=4";
 const SESSIONS: &str = "--client=4";
-const THROUGHPUT_TIME: &str = "--time=10";
 
 pub(super) struct Libpq<'a> {
     host: &'a Host,
@@ -71,24 +70,29 @@ impl<'a> Libpq<'a> {
     }
 
     /// Runs pgbench until the host is destroyed. It starts again when it loses its connections.
-    pub(super) fn start_load(&self) -> Result<(), BenchError> {
+    pub(super) fn start_load(&self) -> Result<Daemon, BenchError> {
         self.create_tables()?;
         let script = format!("while :; do \"$0\" --no-vacuum {SESSIONS} --time=3600 \"$1\"; sleep 0.2; done");
-        self.host
-            .command("sh")
-            .args(["-c", &script, &program_path("pgbench"), &self.connection])
-            .start_daemon("pgbench")?;
-        Ok(())
+        let shell = self.host.command("sh").args(["-c", &script, &program_path("pgbench"), &self.connection]);
+        Ok(shell.start_daemon("pgbench")?)
     }
 
-    /// The transactions per second.
-    pub(super) fn measure_throughput(&self) -> Result<f64, BenchError> {
-        self.create_tables()?;
-        run(self.host, &program_path("psql"), &[&self.connection, "-Xc", "CHECKPOINT"])?;
-        let output =
-            run(self.host, &program_path("pgbench"), &[SESSIONS, THROUGHPUT_TIME, &self.connection])?;
-        let rate = output.split_once("tps = ").and_then(|(_, rest)| rest.split(' ').next()?.parse().ok());
-        rate.ok_or_else(|| std::io::Error::other(output))
-            .with_context(|| "parse the output of pgbench".to_owned())
+    /// The number of transactions that pgbench has committed.
+    pub(super) fn count_transactions(&self) -> Result<f64, BenchError> {
+        let count = self.query("SELECT count(*) FROM pgbench_history")?;
+        count.parse().map_err(std::io::Error::other).with_context(|| format!("parse the count {count:?}"))
+    }
+
+    /// libpq silently falls back to a connection without TLS, which would be measurably faster.
+    pub(super) fn wait_for_encrypted_replica(&self) -> Result<(), BenchError> {
+        until("a synchronous replica with TLS", || {
+            let found =
+                self.query("SELECT sync_state, ssl FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)")?;
+            Ok(if found == "sync|t" { Ok(()) } else { Err(found) })
+        })
+    }
+
+    pub(super) fn query(&self, sql: &str) -> Result<String, BenchError> {
+        Ok(run(self.host, &program_path("psql"), &[&self.connection, "-XAtc", sql])?.trim().to_owned())
     }
 }

@@ -114,7 +114,9 @@ impl World {
 
     fn gate_index(&self, target: &Target) -> usize {
         match target {
-            Target::Processes(id) | Target::Unit(id) | Target::Port(id, _) => self.resource_index(id),
+            Target::Processes(id) | Target::LimitedProcesses(id) | Target::Unit(id) | Target::Port(id, _) => {
+                self.resource_index(id)
+            }
             Target::Address(address) => {
                 assert_eq!(*address, "10.0.0.9".parse::<IpAddr>().unwrap());
                 0

@@ -12,6 +12,18 @@ pub(super) fn data_identity(resource: &str) -> DataIdentity {
     DataIdentity { id: format!("drbd:{resource}"), format: 0 }
 }
 
+/// Adds the obstacle to a demotion to a report. It is also a problem, which raises an alarm.
+pub(super) fn with_obstacle(
+    report: ReplicationReport,
+    resource: &str,
+    obstacle: Option<String>,
+) -> ReplicationReport {
+    let Some(users) = &obstacle else { return report };
+    let others = report.problem.iter().map(|problem| format!("; {problem}")).collect::<String>();
+    let problem = Some(format!("DRBD resource {resource} cannot be demoted because {users}{others}"));
+    ReplicationReport { problem, demotion_obstacle: obstacle, ..report }
+}
+
 /// The state of a resource on this node. `status` must have been read after `view`.
 pub(super) struct Assessment<'a> {
     pub(super) resource: &'a str,

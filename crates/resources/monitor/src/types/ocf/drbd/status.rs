@@ -44,6 +44,8 @@ pub(super) struct Status {
     /// The worst disk of all volumes.
     pub(super) disk: Disk,
     pub(super) size_kib: u64,
+    /// The minor number of each volume's device.
+    pub(super) minors: Vec<u32>,
     pub(super) connections: Vec<Connection>,
 }
 
@@ -99,7 +101,7 @@ impl Status {
                     let (is_primary, is_suspended) = (field("role") == "Primary", field("suspended") != "no");
                     status = Some(Self { is_primary, is_suspended, ..Self::default() });
                 }
-                "device" => disks.push((Disk::parse(field("disk")), number("size"))),
+                "device" => disks.push((Disk::parse(field("disk")), number("size"), field("minor"))),
                 "connection" => {
                     let connection = connections.entry(field("peer-node-id")).or_default();
                     field("conn-name").clone_into(&mut connection.name);
@@ -119,8 +121,9 @@ impl Status {
             }
         }
         Some(Self {
-            disk: disks.iter().map(|(disk, _)| *disk).min().unwrap_or_default(),
-            size_kib: disks.iter().fold(0, |sum, (_, size)| size.saturating_add(sum)),
+            disk: disks.iter().map(|(disk, ..)| *disk).min().unwrap_or_default(),
+            size_kib: disks.iter().fold(0, |sum, (_, size, _)| size.saturating_add(sum)),
+            minors: disks.iter().filter_map(|(.., minor)| minor.parse().ok()).collect(),
             connections: connections.into_values().collect(),
             ..status?
         })

@@ -1,8 +1,9 @@
 //! Polls a DRBD resource, reports its state, and changes the replica record for promotions and fence requests.
 
-use super::assessment::{Assessment, data_identity};
+use super::assessment::{Assessment, data_identity, with_obstacle};
+use super::demotion::DemotionGuard;
 use super::settings::Settings;
-use super::socket::{self, FENCE_REQUEST, FENCE_TIMEOUT, FENCED};
+use super::socket::{self, DeviceLink, FENCE_REQUEST, FENCE_TIMEOUT, FENCED};
 use super::status::{Disk, Status};
 use super::utilities::Utilities;
 use crate::kind::MonitorContext;
@@ -43,6 +44,9 @@ pub(super) struct Supervisor {
     needs_refresh: AtomicBool,
     /// The epoch of a promotion has begun, and DRBD is being promoted.
     is_promoting: AtomicBool,
+    demotion: DemotionGuard,
+    /// The links of the devices, while the resource is primary.
+    links: Mutex<Vec<DeviceLink>>,
     poll_now: Notify,
     /// Notified by each poll that finds the resource up.
     found_up: Notify,
@@ -74,6 +78,8 @@ impl Supervisor {
             may_be_up: AtomicBool::new(true),
             needs_refresh: AtomicBool::new(true),
             is_promoting: AtomicBool::new(false),
+            demotion: DemotionGuard::default(),
+            links: Mutex::default(),
             poll_now: Notify::new(),
             found_up: Notify::new(),
         }
@@ -183,7 +189,9 @@ impl Supervisor {
             let _ = std::fs::remove_file(socket::split_brain_path(resource));
         }
         let (report, members) = self.assess(view, &status, |found| (found.report(), found.select_members()));
-        channel.send_report(report);
+        self.link_devices(&status);
+        let obstacle = self.demotion.check_obstacle(status.is_primary, &status.minors).await;
+        channel.send_report(with_obstacle(report, resource, obstacle));
         if status.is_primary && view.designated == Some(view.me) && !view.record.is_distrusted {
             if !view.is_primary() {
                 // The resource was promoted before the cluster tracked its replicas.
@@ -198,6 +206,29 @@ impl Supervisor {
             self.poll_now.notify_one();
         }
         true
+    }
+
+    /// Also restores a link that the supervisor of a renamed group's former name has removed.
+    fn link_devices(&self, status: &Status) {
+        let minors = if status.is_primary { status.minors.as_slice() } else { &[] };
+        let mut links = self.links.lock();
+        if !links.iter().filter(|link| link.exists()).map(|link| &link.minor).eq(minors) {
+            links.clear();
+            links
+                .extend(minors.iter().flat_map(|minor| DeviceLink::create(&self.utilities.resource, *minor)));
+        }
+    }
+
+    /// Fails with the obstacle if the demotion is refused. A primary that the cluster has replaced may not refuse.
+    pub(super) async fn prepare_demotion(&self) -> Result<(), String> {
+        let mut channel = self.open_channel();
+        let Some(view) = channel.current_view().filter(ReplicationView::is_primary) else { return Ok(()) };
+        let result = self.demotion.try_demotion(&self.utilities).await;
+        if result.is_err() {
+            // The leader must know the obstacle by the time the move is cancelled.
+            self.poll(&mut channel, &view, false).await;
+        }
+        result
     }
 
     fn promotion(&self) -> ReplicaChange {

@@ -1,11 +1,15 @@
 //! Tests of the parsers and the assessment. The texts have the formats of drbd-utils 9.22.
 
 use super::assessment::Assessment;
+use super::demotion::Obstacle;
 use super::settings::Settings;
 use super::status::{Disk, Status};
+use crate::types::physical_disk::openers::Opener;
 use model::NodeId;
 use model::stored::{ReplicationReport, ReplicationState};
 use resource_api::replication::{Peer, ReplicationView};
+use std::time::Duration;
+use tokio::time::Instant;
 
 const FILE: &str = r#"# resource r0 on n1: not ignored, not stacked
 # defined at /etc/drbd.d/r0.res:1
@@ -264,4 +268,30 @@ fn drbd_split_brain_names_the_node_whose_changes_are_discarded() {
     node.has_split_brain = true;
     let problem = node.assess(&status).1.problem.unwrap();
     assert!(problem.ends_with("--discard-my-data r0` on n1, then `drbdadm adjust r0` on n2"), "{problem}");
+}
+
+fn openers(names: &[&str]) -> Vec<Opener> {
+    names.iter().map(|name| Opener { key: (*name).to_owned(), description: (*name).to_owned() }).collect()
+}
+
+#[test]
+fn drbd_obstacle_lasts_as_long_as_a_user_that_was_found_at_the_demotion() {
+    let now = Instant::now();
+    let mut obstacle = Obstacle::new(openers(&["a", "b", "c", "d"]), now);
+    assert_eq!(obstacle.describe(), "a, and b, and c (and 1 more)");
+    assert!(obstacle.remains(&openers(&["b", "own mount"]), now + Duration::from_secs(3_600)));
+    assert_eq!(obstacle.describe(), "b");
+    assert!(!obstacle.remains(&openers(&["own mount"]), now));
+
+    let mut unknown = Obstacle::new(Vec::new(), now);
+    assert!(unknown.remains(&[], now + Duration::from_secs(299)));
+    assert!(!unknown.remains(&[], now + Duration::from_secs(300)));
+}
+
+#[test]
+fn drbd_demotion_is_refused_until_the_leader_insists() {
+    let now = Instant::now();
+    let mut obstacle = Obstacle::new(openers(&["a"]), now);
+    let refusals = [2, 100, 108, 110].map(|secs| obstacle.refuses(now + Duration::from_secs(secs)));
+    assert_eq!(refusals, [true, true, true, false]);
 }

@@ -66,7 +66,17 @@ impl Utilities {
         self.run_drbdadm(["primary", "--force"], PROMOTION_TIMEOUT).await.map(drop)
     }
 
-    async fn run_drbdadm(&self, command: [&str; 2], timeout: Duration) -> Result<String, String> {
+    /// Tries to demote the resource, and returns whether DRBD has refused that because a device is open.
+    pub(super) async fn is_demotion_refused(&self) -> bool {
+        let demoted = self.run_drbdadm(["secondary"], QUERY_TIMEOUT).await;
+        demoted.is_err_and(|why| why.contains("held open"))
+    }
+
+    async fn run_drbdadm<const N: usize>(
+        &self,
+        command: [&str; N],
+        timeout: Duration,
+    ) -> Result<String, String> {
         let config = self.config_file.iter().flat_map(|file| ["-c", file.as_str()]);
         let arguments: Vec<&str> = config.chain(command).chain([self.resource.as_str()]).collect();
         run_utility("drbdadm", &arguments, timeout).await

@@ -1,0 +1,331 @@
+//! Coordinates a publication: stores the files on all nodes, drills them, tries them on each owner, and commits.
+//!
+//! Nothing is in the cluster database before the commit. If this node is lost earlier, the owners end their trials and
+//! return to the current version; if it is lost later, every node installs the new one by itself.
+
+use super::requests::{Step, StepResult, request_step, request_steps};
+use super::source::{find_node, load_candidate};
+use super::{GroupFiles, conflict, group_with_files, is_frozen};
+use crate::problems::{internal, rejected};
+use api::{GroupState, Problem, ProblemKind, Publication, PublishRequest, ResetFilesRequest};
+use execution::drill::ledger::is_possible_owner;
+use execution::files::{current_version, published_files};
+use model::desired::GroupSpec;
+use model::stored::{Actor, ClusterState, Command, FileContents, FileSet, NodeFiles, OwnershipStage};
+use model::{GroupName, NodeId, RequestId};
+use node_data::clock;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a publication waits for a group that is moving or starting.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
+
+const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Publishes the files of a group. It continues if the caller goes away.
+pub async fn publish(
+    files: Arc<GroupFiles>,
+    actor: Actor,
+    group: GroupName,
+    request: PublishRequest,
+) -> Result<Publication, Problem> {
+    crate::expected_revision::check(&files.node.state())?;
+    group_with_files(&files.node.state(), &group)?;
+    let task = scheduling::spawn(async move {
+        let local = files.local.group(files.node.state().runtime_names.runtime_group(&group));
+        let _turn = local.publishing.lock().await;
+        files.node.read_barrier().await?;
+        let state = files.node.state();
+        Coordinator::new(&files, &state, &group)?.publish(actor, &request).await
+    });
+    task.await.map_err(|error| internal("the publication failed", &error))?
+}
+
+/// Replaces the unpublished changes on one node, or on all that are up.
+pub async fn reset(
+    files: &Arc<GroupFiles>,
+    group: &GroupName,
+    request: &ResetFilesRequest,
+) -> Result<Publication, Problem> {
+    files.node.read_barrier().await?;
+    let state = files.node.state();
+    let mut coordinator = Coordinator::new(files, &state, group)?;
+    if published_files(&state, coordinator.group).is_none() {
+        return Err(conflict(format!("group {group} has no published files"))
+            .next(format!("steadfast files publish {group}")));
+    }
+    let nodes = match &request.node {
+        Some(name) => vec![find_node(&state, name)?],
+        None => coordinator.split_nodes(),
+    };
+    for (id, result) in request_steps(files, &nodes, coordinator.runtime_name, &Step::Reset).await {
+        coordinator.record(id, &result.map_err(|problem| coordinator.locate(id, problem))?);
+    }
+    Ok(Publication { version: Some(current_version(&state, group)), ..coordinator.result })
+}
+
+struct Coordinator<'a> {
+    files: &'a Arc<GroupFiles>,
+    /// The database at the beginning.
+    state: &'a ClusterState,
+    group: &'a GroupSpec,
+    runtime_name: &'a GroupName,
+    result: Publication,
+}
+
+impl<'a> Coordinator<'a> {
+    fn new(files: &'a Arc<GroupFiles>, state: &'a ClusterState, name: &GroupName) -> Result<Self, Problem> {
+        let group = group_with_files(state, name)?;
+        if is_frozen(state, group) {
+            let text = format!(
+                "the files of group {name} cannot be changed while it is unmanaged or in maintenance mode"
+            );
+            return Err(conflict(text).next(format!("steadfast explain {name}")));
+        }
+        Ok(Self {
+            files,
+            state,
+            group,
+            runtime_name: state.runtime_names.runtime_group(&group.name),
+            result: Publication::default(),
+        })
+    }
+
+    async fn publish(mut self, actor: Actor, request: &PublishRequest) -> Result<Publication, Problem> {
+        let name = &self.group.name;
+        let candidate = load_candidate(self.files, self.state, self.group, request).await?;
+        let contents = candidate.contents;
+        self.result.version = Some(current_version(self.state, name)).filter(|number| *number > 0);
+        if !candidate.is_changed {
+            self.result.warnings.extend(self.describe_drift());
+            return Ok(self.result);
+        }
+        self.result.changed = true;
+        self.result.summary.clone_from(&contents.summary);
+        let expired = contents.certificates.iter().filter(|it| it.not_after <= clock::wall());
+        self.result
+            .warnings
+            .extend(expired.map(|it| format!("the certificate {} expired at {}", it.path, it.not_after)));
+        self.result.diff =
+            candidate.diff.map(|diff| model::SecretMask::new(&self.state.secrets).apply(&diff));
+        store::machine::check_room_for_files(self.state, name, contents.bytes).map_err(|it| rejected(&it))?;
+        let (id, nodes) = (RequestId(clock::random()), self.split_nodes());
+        let outcome = self.run_steps(id, &nodes, (actor.clone(), contents), request).await;
+        if outcome.is_err() {
+            // The error quotes only the warnings about the return to the current version.
+            self.result.warnings.clear();
+        }
+        if !request.dry_run {
+            self.finish(id, &nodes).await;
+        }
+        match outcome {
+            Ok(()) => Ok(self.result),
+            // The commit may have succeeded.
+            Err(problem) if problem.kind == ProblemKind::Unknown => {
+                Err(problem.next(format!("steadfast files history {name}")))
+            }
+            Err(problem) => Err(self.reject(problem, &actor, request)),
+        }
+    }
+
+    /// Logs a failed publication, and returns its error.
+    fn reject(&self, mut problem: Problem, actor: &Actor, request: &PublishRequest) -> Problem {
+        let name = &self.group.name;
+        problem.message.extend(self.result.warnings.iter().map(|warning| format!("; {warning}")));
+        if !request.dry_run {
+            let (group, reason, by) = (name.clone(), problem.message.clone(), actor.to_string());
+            self.files.node.log.raise(events::FilesRejected { group, reason, by });
+        }
+        let is_edit = request.upload.is_none() && request.version.is_none();
+        let next = match problem.next.clone() {
+            Some(next) => next,
+            None if problem.kind == ProblemKind::Unavailable => "publish the files again".to_owned(),
+            None if is_edit && published_files(self.state, self.group).is_some() => format!(
+                "remove the cause and publish again, or run `steadfast files reset {name}`; a restart would use an edit that is still in place"
+            ),
+            None => "remove the cause, and publish the files again".to_owned(),
+        };
+        Problem::new(problem.kind, format!("the files of group {name} were not published: {problem}"))
+            .next(next)
+    }
+
+    /// Names the other nodes that have reported unpublished changes, which the caller may have meant.
+    fn describe_drift(&self) -> Vec<String> {
+        let name = &self.group.name;
+        let reports = self.state.files.get(name).into_iter().flat_map(|record| &record.nodes);
+        let others = reports.filter(|(id, _)| Some(**id) != self.files.node.id());
+        let describe = |(id, report): (&NodeId, &NodeFiles)| {
+            let (node, paths) = (self.files.node.members.name(*id), report.drift.as_ref()?);
+            Some(format!(
+                "{node} has unpublished changes in {paths}; run `steadfast files publish {name} --node {node}`"
+            ))
+        };
+        others.filter_map(describe).collect()
+    }
+
+    async fn run_steps(
+        &mut self,
+        id: RequestId,
+        nodes: &[NodeId],
+        (actor, contents): (Actor, FileContents),
+        request: &PublishRequest,
+    ) -> Result<(), Problem> {
+        let (node, name) = (&self.files.node, &self.group.name);
+        let files = FileSet {
+            scope: contents.files.scope.intersection(&self.group.file_scope()),
+            ..contents.files.clone()
+        };
+        self.prepare_nodes(nodes, &files, request.allow_unprotected).await?;
+        if let Some(on) = self.select_drill_node(nodes).filter(|_| !request.skip_drill) {
+            self.run_step(on, Step::Drill(files.clone())).await?;
+        }
+        if request.dry_run {
+            return Ok(());
+        }
+        let (base_version, coordinator) = (current_version(self.state, name), node.member_id()?);
+        self.try_on_owners(&Step::Try { id, files, base_version, coordinator }).await?;
+        let group = node.state().runtime_names.configured_group(self.runtime_name).clone();
+        let written =
+            node.write(actor, Command::PublishFiles { group, contents, if_version: base_version }).await?;
+        node.catch_up(written.revision).await;
+        self.result.version = Some(base_version + 1);
+        Ok(())
+    }
+
+    /// Runs the trial on one owner after another, including one that has taken the group over meanwhile.
+    async fn try_on_owners(&mut self, trial: &Step) -> Result<(), Problem> {
+        let mut tried = Vec::new();
+        loop {
+            self.wait_until_settled().await;
+            let Some(owner) = self.current_owners().into_iter().find(|id| !tried.contains(id)) else { break };
+            self.run_step(owner, trial.clone()).await?;
+            tried.push(owner);
+        }
+        if tried.is_empty() {
+            self.result
+                .warnings
+                .push("the group is not running, so no service has tried the files".to_owned());
+        }
+        Ok(())
+    }
+
+    /// A group that stays pending may need these files to start.
+    async fn wait_until_settled(&self) {
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
+        while Instant::now() < deadline {
+            let name = self.files.node.state().runtime_names.configured_group(self.runtime_name).to_string();
+            let groups = crate::status::groups::cluster_groups(&self.files.overview).await.groups;
+            if !groups.iter().any(|group| group.name == name && group.state == GroupState::Pending) {
+                return;
+            }
+            tokio::time::sleep(SETTLE_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the nodes that are up, and warns of the others.
+    fn split_nodes(&mut self) -> Vec<NodeId> {
+        let members = self.state.nodes.iter().filter(|(_, member)| member.confirmed);
+        let (up, down): (Vec<_>, Vec<_>) = members.partition(|(id, _)| self.files.node.is_up(**id));
+        let down = down.into_iter().filter(|(id, _)| is_possible_owner(self.state, self.group, **id));
+        let down: Vec<_> = down.map(|(id, _)| self.describe_down(*id)).collect();
+        self.result.warnings.extend(down);
+        up.into_iter().map(|(id, _)| *id).collect()
+    }
+
+    fn describe_down(&self, id: NodeId) -> String {
+        format!(
+            "{} is down, and installs the current version when it returns",
+            self.files.node.members.name(id)
+        )
+    }
+
+    fn current_owners(&self) -> Vec<NodeId> {
+        let state = self.files.node.runtime_state();
+        let ownerships =
+            state.groups.get(self.runtime_name).into_iter().flat_map(|record| &record.ownerships);
+        ownerships
+            .filter(|(id, it)| it.stage == OwnershipStage::Held && self.files.node.is_up(**id))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// An owner, unless the group's data is in use there.
+    fn select_drill_node(&self, nodes: &[NodeId]) -> Option<NodeId> {
+        let (owners, has_data) = (self.current_owners(), self.group.local_database().is_some());
+        let up = nodes.iter().copied().filter(|id| self.files.node.is_up(*id));
+        let possible = up.filter(|id| is_possible_owner(self.state, self.group, *id));
+        possible.min_by_key(|id| owners.contains(id) == has_data)
+    }
+
+    /// Stores the archive on every node, and checks that each can install it.
+    async fn prepare_nodes(
+        &mut self,
+        nodes: &[NodeId],
+        files: &FileSet,
+        allow_unprotected: bool,
+    ) -> Result<(), Problem> {
+        let results =
+            request_steps(self.files, nodes, self.runtime_name, &Step::Prepare(files.archive)).await;
+        let prepared: Vec<_> =
+            results.iter().filter_map(|(id, result)| Some((*id, result.as_ref().ok()?))).collect();
+        let owners = || prepared.iter().filter(|(id, _)| is_possible_owner(self.state, self.group, *id));
+        // A node that has gone down meanwhile is treated like one that was down before.
+        let (up, down): (Vec<_>, Vec<_>) = results.iter().partition(|(id, _)| self.files.node.is_up(*id));
+        let down: Vec<_> = down.into_iter().map(|(id, _)| self.describe_down(*id)).collect();
+        self.result.warnings.extend(down);
+        let failures =
+            up.into_iter().filter_map(|(id, result)| Some(self.locate(*id, result.clone().err()?)));
+        let mut obstacles: Vec<String> = failures.map(|problem| problem.message).collect();
+        for (id, result) in owners() {
+            let exists_elsewhere = |link| owners().any(|(_, other)| !other.dangling_links.contains_key(link));
+            obstacles.extend(result.dangling_links.iter().find(|(link, _)| exists_elsewhere(*link)).map(|(link, target)| {
+                format!("on {}, the link {link} would point to {target}, which does not exist; add that to `files`", self.files.node.members.name(*id))
+            }));
+        }
+        if prepared.len() < self.state.nodes.values().filter(|member| member.confirmed).count().min(2) {
+            obstacles.push(
+                "no second node can store the version, so it would not survive the loss of this one"
+                    .to_owned(),
+            );
+        }
+        if let Some(first) = obstacles.first().filter(|_| !allow_unprotected) {
+            return Err(
+                conflict(first).next("remove the cause; or, to publish regardless, add --allow-unprotected")
+            );
+        }
+        self.result.warnings.extend(obstacles);
+        Ok(())
+    }
+
+    async fn run_step(&mut self, on: NodeId, step: Step) -> Result<(), Problem> {
+        let result = request_step(self.files, on, self.runtime_name, step)
+            .await
+            .map_err(|problem| self.locate(on, problem))?;
+        self.record(on, &result);
+        Ok(())
+    }
+
+    /// Ends the trials, and waits until every node has installed whichever version is now current.
+    async fn finish(&mut self, id: RequestId, nodes: &[NodeId]) {
+        let up: Vec<_> = nodes.iter().copied().filter(|id| self.files.node.is_up(*id)).collect();
+        for (on, result) in request_steps(self.files, &up, self.runtime_name, &Step::Finish(id)).await {
+            match result {
+                Ok(result) => self.record(on, &result),
+                Err(problem) => self.result.warnings.push(self.locate(on, problem).message),
+            }
+        }
+        // A command that follows on this node must see the reports.
+        drop(self.files.node.read_barrier().await);
+    }
+
+    fn locate(&self, on: NodeId, problem: Problem) -> Problem {
+        Problem { message: format!("on {}, {problem}", self.files.node.members.name(on)), ..problem }
+    }
+
+    fn record(&mut self, on: NodeId, result: &StepResult) {
+        let name = self.files.node.members.name(on);
+        self.result.steps.extend(result.actions.iter().map(|action| format!("{name}: {action}")));
+        self.result.warnings.extend(result.warnings.iter().map(|warning| format!("on {name}, {warning}")));
+    }
+}

@@ -1,0 +1,271 @@
+//! Keeps this node at the current version of each group's files, and reports its version and its drift.
+
+use super::requests::StepResult;
+use super::services::Services;
+use super::{GroupFiles, is_frozen};
+use crate::local_files::{Installed, LocalGroup, OpenGroup, own_generation};
+use execution::drill::ledger::is_possible_owner;
+use execution::files::{FileAlarm, current_version, find_alarms, list_paths, published_files};
+use group_files::SavedEdits;
+use model::desired::{ClusterSpec, GroupSpec};
+use model::stored::{Actor, ClusterState, Command, NodeFiles};
+use model::{GroupName, Moment, NodeId, RequestId};
+use node_data::clock;
+use planner::State;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval at which the database is checked for a version that this node lacks.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The interval at which the files are compared.
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Drift is reported by the second scan that finds it, so that a hook can begin to publish it first.
+const DRIFT_DELAY: Duration = Duration::from_secs(4);
+
+/// How long a path may stay unpublished, or a certificate near its expiry, before an event is logged.
+const EVENT_DELAY: Duration = Duration::from_secs(60);
+
+/// The maximum length of a problem in the database, in characters.
+const PROBLEM_CHARS_MAX: usize = 400;
+
+/// The treatment of unpublished changes if the node has the current version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Drift {
+    Keep,
+    Replace,
+}
+
+pub(super) fn describe_saved(saved: &SavedEdits) -> String {
+    format!(
+        "unpublished contents of {} were replaced; their copies are in {}",
+        list_paths(&saved.paths),
+        saved.directory.display()
+    )
+}
+
+/// Never returns.
+pub(crate) async fn run(files: Arc<GroupFiles>) {
+    let (node, mut known): (_, (Arc<ClusterSpec>, Vec<GroupSpec>)) = (&files.node, Default::default());
+    let (mut alarms, mut next_scan) = (BTreeMap::new(), Moment::default());
+    loop {
+        match known.1.is_empty() {
+            true => node.idle.next_poll_or(2 * POLL_INTERVAL, SCAN_INTERVAL).await,
+            false => node.idle.next_poll(POLL_INTERVAL).await,
+        }
+        let state = node.runtime_state();
+        if !Arc::ptr_eq(&known.0, &state.spec) {
+            known = (
+                state.spec.clone(),
+                state.spec.groups.iter().filter(|it| !it.policy.files.is_empty()).cloned().collect(),
+            );
+        }
+        let is_scan = next_scan <= clock::moment() && !known.1.is_empty();
+        if is_scan {
+            next_scan = clock::moment().plus(SCAN_INTERVAL);
+            log_lasting_alarms(&files, &mut alarms);
+        }
+        for spec in known.1.iter().filter(|_| node.quorum().has) {
+            let local = files.local.group(&spec.name);
+            if (is_scan || node.id().is_some_and(|me| is_behind(&state, spec, me)))
+                && let Ok(activity) = local.activity.clone().try_lock_owned()
+            {
+                let (files, spec) = (files.clone(), spec.clone());
+                scheduling::spawn(async move {
+                    // The node's report has the error.
+                    drop((synchronize(&files, &local, &spec, Drift::Keep).await, activity));
+                });
+            }
+        }
+    }
+}
+
+/// Whether the node has yet to report on the current version. After a problem, the scans repeat the attempt.
+fn is_behind(state: &ClusterState, spec: &GroupSpec, me: NodeId) -> bool {
+    let report = state.files.get(&spec.name).and_then(|record| record.nodes.get(&me));
+    published_files(state, spec).is_some()
+        && is_possible_owner(state, spec, me)
+        && report.is_none_or(|it| it.version != current_version(state, &spec.name) && it.problem.is_none())
+}
+
+/// On the leader, logs each alarm once that no node's report announces. `since` is `None` for those that were logged.
+fn log_lasting_alarms(files: &GroupFiles, since: &mut BTreeMap<(GroupName, FileAlarm), Option<Moment>>) {
+    let (node, state, now) = (&files.node, files.node.state(), clock::moment());
+    let alarms = if node.is_leader() { find_alarms(&state, clock::wall()) } else { Vec::new() };
+    let keys = alarms.into_iter().map(|(group, alarm)| (group.clone(), alarm));
+    *since = keys
+        .map(|key| (since.get(&key).copied().unwrap_or(Some(now)), key))
+        .map(|(at, key)| (key, at))
+        .collect();
+    for ((group, alarm), began) in since {
+        let group = group.clone();
+        match (began.take_if(|began| now.since(*began) >= EVENT_DELAY), alarm.clone()) {
+            (Some(_), FileAlarm::Unpublished(paths)) => {
+                node.log.raise(events::FilesUnpublished { group, paths });
+            }
+            (Some(_), FileAlarm::Expiry(certificate)) => {
+                node.log.raise(events::PublishedCertificateExpiring { group, certificate });
+            }
+            _ => {}
+        }
+    }
+}
+
+/// As [`synchronize`], after any that is in progress, and after ending the trial with this ID.
+pub(super) async fn synchronize_now(
+    files: &GroupFiles,
+    spec: &GroupSpec,
+    ended_trial: Option<RequestId>,
+    drift: Drift,
+) -> Result<StepResult, String> {
+    let local = files.local.group(&spec.name);
+    let _activity = local.activity.lock().await;
+    let mut group = files.local.open(&local, spec).await;
+    group.state.trial.take_if(|trial| Some(trial.id) == ended_trial);
+    group.state.publishing_until = Moment::default();
+    group.state.unreported.take_if(|_| ended_trial.is_none());
+    drop(group);
+    let reloads = synchronize(files, &local, spec, drift).await?;
+    let mut result = take_installation(&mut files.local.open(&local, spec).await);
+    result.actions.extend(reloads);
+    Ok(result)
+}
+
+/// Describes the last installation once. A poll or a takeover may have made it before the coordinator's request arrived.
+pub(super) fn take_installation(group: &mut OpenGroup<'_>) -> StepResult {
+    let Some(installed) = group.state.unreported.take() else { return StepResult::default() };
+    let warnings = installed.saved.iter().map(describe_saved).collect();
+    StepResult { actions: vec!["installed".to_owned()], warnings, ..StepResult::default() }
+}
+
+/// Installs the files that the node must have, reloads the services, and reports. Returns the reloads. The caller
+/// holds the group's `activity`.
+pub(super) async fn synchronize(
+    files: &GroupFiles,
+    local: &LocalGroup,
+    spec: &GroupSpec,
+    drift: Drift,
+) -> Result<Vec<String>, String> {
+    let (node, state) = (&files.node, files.node.runtime_state());
+    let is_owner = own_generation(node, &state, &spec.name).is_some();
+    if !is_owner && !node.id().is_some_and(|me| is_possible_owner(&state, spec, me)) {
+        return Ok(Vec::new());
+    }
+    if files.local.open(local, spec).await.has_open_trial() {
+        return if drift == Drift::Keep {
+            Ok(Vec::new())
+        } else {
+            Err("a publication is in progress".to_owned())
+        };
+    }
+    let result = match install_wanted(files, local, spec, drift).await {
+        Ok(()) => reload_if_due(files, local, spec).await,
+        Err(why) => Err(why),
+    };
+    report_state(files, local, spec, result.as_ref().err()).await;
+    result
+}
+
+async fn install_wanted(
+    files: &GroupFiles,
+    local: &LocalGroup,
+    spec: &GroupSpec,
+    drift: Drift,
+) -> Result<(), String> {
+    let mut is_confirmed = false;
+    loop {
+        let mut group = files.local.open(local, spec).await;
+        let Some(wanted) = group.wanted_files().await? else { return Ok(()) };
+        if !group.has(&wanted).await?
+            || drift == Drift::Replace
+                && (!group.find_drift(&wanted).await?.is_empty()
+                    || read_reload_problem(&group).await.is_some())
+        {
+            // This node's database may lag behind the files that it has installed, as after a restart or a trial.
+            if !std::mem::replace(&mut is_confirmed, true) {
+                drop(group);
+                files.node.read_barrier().await.map_err(|problem| problem.message)?;
+                continue;
+            }
+            let saved = group.install(&wanted, || files.running.may_use_files(spec)).await?;
+            group.state.unreported = Some(Installed { saved });
+        }
+        return Ok(());
+    }
+}
+
+async fn reload_if_due(
+    files: &GroupFiles,
+    local: &LocalGroup,
+    spec: &GroupSpec,
+) -> Result<Vec<String>, String> {
+    let (mut group, state) = (files.local.open(local, spec).await, files.node.runtime_state());
+    let states = files.running.resource_states(&spec.name);
+    if states.is_empty() || states.values().any(|state| *state == State::Unknown) {
+        return Ok(Vec::new());
+    }
+    match files.running.may_use_files(spec) {
+        true => group.state.started = own_generation(&files.node, &state, &spec.name),
+        false => group.mark_reloaded(None).await?,
+    }
+    let mut result = Ok(Vec::new());
+    if group.with_installation(|installation, _| Ok(installation.needs_reload())).await? {
+        if is_frozen(&state, spec) {
+            return Err("the services are not reloaded while the group is unmanaged or in maintenance mode"
+                .to_owned());
+        }
+        let installations = group.state.installations;
+        drop(group);
+        result = Services::find(files, spec).reload_and_check().await;
+        group = files.local.open(local, spec).await;
+        // Otherwise a start has installed other files, and the next scan reloads again.
+        if group.state.installations == installations {
+            group.mark_reloaded(result.as_ref().err().cloned()).await?;
+        }
+    }
+    group
+        .with_installation(|it, _| if it.fallback().is_some() { it.drop_fallback() } else { Ok(()) })
+        .await?;
+    result
+}
+
+async fn read_reload_problem(group: &OpenGroup<'_>) -> Option<String> {
+    group.with_installation(|installation, _| Ok(installation.reload_problem().cloned())).await.ok()?
+}
+
+async fn report_state(files: &GroupFiles, local: &LocalGroup, spec: &GroupSpec, error: Option<&String>) {
+    let (node, mut group, state) =
+        (&files.node, files.local.open(local, spec).await, files.node.runtime_state());
+    let Some((me, published)) = node.id().zip(published_files(&state, spec)) else { return };
+    let known = state.files.get(&spec.name).and_then(|record| record.nodes.get(&me));
+    let mut report =
+        NodeFiles { problem: error.cloned().or(read_reload_problem(&group).await), ..NodeFiles::default() };
+    if group.has(&published).await == Ok(true) {
+        report.version = current_version(&state, &spec.name);
+        let drift = match group.find_drift(&published).await {
+            Ok(paths) => Some(list_paths(paths)).filter(|paths| !paths.is_empty()),
+            Err(why) => Some(format!("(unknown: {why})")),
+        };
+        let now = clock::moment();
+        group.state.drift_since = drift.as_ref().map(|_| group.state.drift_since.unwrap_or(now));
+        let is_lasting = group.state.drift_since.is_some_and(|since| now.since(since) >= DRIFT_DELAY)
+            && now >= group.state.publishing_until;
+        report.drift = drift.filter(|_| is_lasting || known.is_some_and(|known| known.drift.is_some()));
+    }
+    drop(group);
+    for text in [&mut report.drift, &mut report.problem].into_iter().flatten() {
+        *text = text.chars().take(PROBLEM_CHARS_MAX).collect();
+    }
+    if known != Some(&report) {
+        let group = node.state().runtime_names.configured_group(&spec.name).clone();
+        // The next scan repeats a write that fails.
+        if let Ok(written) = node
+            .write(Actor::Node(node.name().clone()), Command::ReportFiles { group, node: me, report })
+            .await
+        {
+            node.catch_up(written.revision).await;
+        }
+    }
+}
