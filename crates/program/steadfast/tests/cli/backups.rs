@@ -23,7 +23,7 @@ fn unusable_backup_is_rejected_before_any_request() {
         assert!(result.stderr.contains("next: steadfast restore "), "{result:?}");
     };
     assert_rejected(&path, "No such file");
-    assert_rejected("/dev/zero", "larger than 32 MiB");
+    assert_rejected("/dev/zero", "larger than 128 MiB");
     for (contents, cause) in [
         (BACKUP[..200].to_owned(), "truncated"),
         (BACKUP.replace("web", "wet"), "checksum"),

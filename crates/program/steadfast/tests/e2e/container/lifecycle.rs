@@ -30,7 +30,10 @@ fn wait_for_replacement(node: Node<'_>, client: Node<'_>, previous: &str) -> Str
 fn assert_nothing_left(node: Node<'_>) {
     eventually("the container is removed", || containers(node).is_empty());
     assert_eq!(sh(node, "iptables -t nat -S | grep -E -e '--dports? 8080' || true"), "");
-    assert_eq!(sh(node, "pgrep -x 'conmon|httpd' -r R,S,D || true"), "");
+    // A standby may be drilling the container.
+    let outside_drills = "for pid in $(pgrep -x 'conmon|httpd' -r R,S,D); do grep -s '^0::' /proc/$pid/cgroup; done \
+                          | grep -v steadfast-drill || true";
+    assert_eq!(sh(node, outside_drills), "");
 }
 
 #[test]
