@@ -5,6 +5,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
 
 mod cargo;
+mod distributions;
 mod needs;
 mod packages;
 mod prereqs;
@@ -14,6 +15,7 @@ mod tiers;
 
 use std::process::ExitCode;
 
+use distributions::{DEBIAN_13, Distribution, SID};
 use tiers::Tier;
 
 const USAGE: &str = "\
@@ -21,7 +23,7 @@ Usage: cargo xtask TASK [ARGS]
 
   demo [ARGS]     build Steadfast and run `steadfast demo ARGS`
   test [ARGS]     run the unit tests, simulations and end-to-end tests; ARGS go to the test runner
-  test --full     also run third-party agents and servers, all seeds, packages, chaos runs and kernels
+  test --full     also run third-party agents and servers, all seeds, packages, chaos runs, distributions and kernels
   test --full ARGS
                   run the selected tests of all tiers
   test --long [FIRST_SEED]
@@ -39,7 +41,11 @@ Usage: cargo xtask TASK [ARGS]
   bench [ARGS]    build and run the benchmarks
   kernels [PACKAGES]
                   test gates, addresses and disks on Debian's kernels in QEMU
+  fuzz [SECONDS [TARGETS]]
+                  run the fuzz targets under AFL++, 120 s each by default
   tidy            check the project's rules: crate dependencies, licences, sizes, vocabulary
+
+With `--distribution debian-13|sid`, the tasks test, chaos and test-packages use hosts of that distribution.
 ";
 
 /// Exit code for an invalid command line, as in the product.
@@ -54,16 +60,16 @@ fn main() -> ExitCode {
         ("prereqs", ["--full"]) => needs::for_tests(Tier::Full, &[]).ensure(),
         ("test", ["--long", rest @ ..]) => suite::run_new_seeds(rest),
         ("test", ["--full"]) => test_everything(),
-        ("test", ["--full", rest @ ..]) => suite::run(Tier::Full, rest),
-        ("test", rest) => suite::run(Tier::Standard, rest),
+        ("test", rest) => test(rest),
         ("agents", words) => suite::run_agents(words),
         ("demo", _) => demo(&args),
         ("chaos", rest) => chaos(rest),
         ("bench", rest) => bench(rest),
         ("deb" | "rpm", rest) => packages::build(task, rest),
-        ("test-packages", []) => packages::test(),
+        ("test-packages", rest) => test_packages(rest),
         ("test-arm64", []) => packages::test_arm64(),
         ("kernels", packages) => kernels(packages),
+        ("fuzz", rest) => fuzz(rest),
         ("tidy", []) => cargo::run(&["test", "--package", "xtask"]),
         ("help" | "--help" | "-h", _) => {
             print!("{USAGE}");
@@ -85,10 +91,32 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs the third tier: all tests, then the packages, a chaos run for each workload and topology, and the kernels.
+/// Runs the selected tests, of all tiers if `args` contain `--full`.
+fn test(args: &[&str]) -> Result<(), Failure> {
+    let (distribution, args) = Distribution::take_option(args)?;
+    let (tier, args) = match &args[..] {
+        ["--full", rest @ ..] => (Tier::Full, rest),
+        rest => (Tier::Standard, rest),
+    };
+    match distribution {
+        Some(distribution) => suite::run_on(distribution, tier, args),
+        None => suite::run(tier, args),
+    }
+}
+
+fn test_packages(args: &[&str]) -> Result<(), Failure> {
+    let (distribution, rest) = Distribution::take_option(args)?;
+    if !rest.is_empty() {
+        return Err("usage: cargo xtask test-packages [--distribution debian-13|sid]".to_owned().into());
+    }
+    packages::test(distribution)
+}
+
+/// Runs the third tier: all tests, then the packages, a chaos run for each workload and topology, the other
+/// distributions, and the kernels.
 fn test_everything() -> Result<(), Failure> {
     suite::run(Tier::Full, &[])?;
-    packages::test()?;
+    packages::test(None)?;
     packages::test_arm64()?;
     for workload in ["haproxy", "process", "postgresql", "redis"] {
         for topology in ["three-nodes", "witness"] {
@@ -99,6 +127,13 @@ fn test_everything() -> Result<(), Failure> {
     chaos(&["postgresql", "--topology", "witness", "--own-kernels", "--steps", "30"])?;
     for workload in ["drbd", "shared-disk", "container"] {
         chaos(&[workload, "--steps", "30"])?;
+    }
+    for distribution in [&DEBIAN_13, &SID] {
+        suite::run_on(distribution, Tier::Full, &[])?;
+    }
+    packages::test(Some(&DEBIAN_13))?;
+    for workload in DEBIAN_13.workloads {
+        chaos(&[workload, "--distribution", DEBIAN_13.name])?;
     }
     kernels(&[])
 }
@@ -114,9 +149,16 @@ fn chaos(rest: &[&str]) -> Result<(), Failure> {
     needs::for_chaos(rest).ensure()?;
     let has = |option: &str| rest.iter().any(|arg| arg.split('=').next() == Some(option));
     let tested: &[&str] = if has("--program") { &[] } else { &["steadfast", "plugin-host"] };
+    if let (Some(distribution), _) = Distribution::take_option(rest)?
+        && !has("--dry-run")
+    {
+        distribution.build()?;
+    }
     // Only the newest PostgreSQL has the slots that a logical subscriber needs to survive a failover.
     let wants_newest = has("postgresql")
-        && !["--postgresql", "--program", "--own-kernels", "--dry-run"].into_iter().any(has);
+        && !["--postgresql", "--program", "--own-kernels", "--distribution", "--dry-run"]
+            .into_iter()
+            .any(has);
     let newest = wants_newest
         .then(suite::newest_postgresql)
         .flatten()
@@ -138,6 +180,13 @@ fn bench(rest: &[&str]) -> Result<(), Failure> {
 fn kernels(packages: &[&str]) -> Result<(), Failure> {
     let script = cargo::workspace().join("xtask/kernels/run");
     cargo::pass_through(cargo::build_command(script).args(packages))
+}
+
+/// Runs the fuzz targets under a coverage-guided fuzzer.
+fn fuzz(args: &[&str]) -> Result<(), Failure> {
+    needs::for_fuzzing().ensure()?;
+    let script = cargo::workspace().join("xtask/fuzz/run");
+    cargo::pass_through(cargo::build_command(script).args(args))
 }
 
 /// The reason why a task failed.

@@ -14,6 +14,9 @@ use crate::tiers::{Tier, test_sources};
 const PACKAGE_LINES: [(&str, Tier); 2] =
     [("// needs-packages: ", Tier::Standard), ("// needs-packages-full: ", Tier::Full)];
 
+/// The directory of the end-to-end tests, from the workspace root.
+pub(crate) const END_TO_END_DIR: &str = "crates/program/steadfast/tests/e2e";
+
 /// For hosts made of network namespaces.
 const HOST_PACKAGES: [&str; 2] = ["iproute2", "nftables"];
 
@@ -60,6 +63,13 @@ pub(crate) fn for_bench(args: &[&str]) -> Packages {
     packages
 }
 
+/// Packages for `fuzz`.
+pub(crate) fn for_fuzzing() -> Packages {
+    let mut packages = Packages::for_build();
+    packages.add("afl++", "coverage-guided fuzzing");
+    packages
+}
+
 /// Packages for `chaos ARGS`. Each workload names its own in a line `# needs-packages: …` of its `install.sh`.
 pub(crate) fn for_chaos(args: &[&str]) -> Packages {
     let mut packages = Packages::for_build();
@@ -88,12 +98,29 @@ pub(crate) fn for_chaos(args: &[&str]) -> Packages {
 
 /// Packages for the tests of a tier: of the crates that `-p CRATE` selects in `args`, or of all.
 pub(crate) fn for_tests(tier: Tier, args: &[&str]) -> Packages {
-    let mut packages = Packages::for_build();
     let crates: Vec<_> =
         args.windows(2).filter(|pair| ["-p", "--package"].contains(&pair[0])).map(|pair| pair[1]).collect();
-    let is_selected = |file: &Path| {
+    listed_in(tier, |file| {
         crates.is_empty() || file.iter().any(|part| part == "lab" || crates.iter().any(|name| part == *name))
-    };
+    })
+}
+
+/// Packages for these modules of the end-to-end tests, in all tiers.
+pub(crate) fn for_modules(modules: &[&str]) -> Packages {
+    let dirs: Vec<_> = modules.iter().map(|module| Path::new(END_TO_END_DIR).join(module)).collect();
+    let mut packages =
+        listed_in(Tier::Full, |file| dirs.iter().any(|dir| file.with_extension("").starts_with(dir)));
+    if packages.names().any(|name| name == "user-mode-linux") {
+        for package in OWN_KERNEL_PACKAGES {
+            packages.add(package, "hosts with their own kernel");
+        }
+    }
+    packages
+}
+
+/// Packages that the selected source files list for a tier.
+fn listed_in(tier: Tier, is_selected: impl Fn(&Path) -> bool) -> Packages {
+    let mut packages = Packages::for_build();
     for (file, text) in test_sources().iter().filter(|(file, _)| is_selected(file)) {
         for (prefix, _) in PACKAGE_LINES.iter().filter(|(_, first_tier)| *first_tier <= tier) {
             let lists = text.lines().filter_map(|line| line.strip_prefix(prefix));

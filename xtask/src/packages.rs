@@ -3,6 +3,7 @@
 //! `steadfast` is linked statically, so that it starts on a system whose libraries are broken: for musl where that
 //! target is installed, otherwise with glibc. The plug-in host has to load libraries, so it is linked as usual.
 
+use crate::distributions::Distribution;
 use crate::prereqs::Packages;
 use crate::releases::RELEASES;
 use crate::suite::BUILD_CONFIG;
@@ -39,11 +40,12 @@ fn build_package(format: &str, architecture: &str, binaries: &Path, into: &Path)
 }
 
 /// Lints both packages, and tests them and the result of `cargo install` on a clean root file system.
-pub(crate) fn test() -> Result<(), Failure> {
+pub(crate) fn test(distribution: Option<&Distribution>) -> Result<(), Failure> {
     ensure_packages(&["iproute2", "lintian", "mmdebstrap", "rpm", "rpmlint"])?;
     let [latest, second, _] = &RELEASES;
     let dirs = [build_binaries(ARCH)?, latest.find_or_build()?, second.find_or_build()?, install_from_git()?];
-    cargo::pass_through(script("test").args(dirs))
+    let suite = distribution.map(|distribution| ("PACKAGE_TEST_SUITE", distribution.suite));
+    cargo::pass_through(script("test").args(dirs).envs(suite))
 }
 
 /// Installs the last commit with Cargo, as a user without a checkout does. Returns the directory with both programs.

@@ -10,6 +10,7 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::cargo::{self, target_dir};
+use crate::distributions::{DEBIAN_13, Distribution};
 use crate::releases::RELEASES;
 use crate::tiers::Tier;
 use crate::{Failure, needs};
@@ -28,6 +29,12 @@ const S3_SERVER: &str = "STEADFAST_S3_SERVER";
 
 /// Lists the `bin` directories of the PostgreSQL versions that are tested besides Debian's.
 const POSTGRESQL_BINS: &str = "STEADFAST_POSTGRESQL_BINS";
+
+/// Names the root file system of all test hosts.
+const LAB_ROOT: &str = "STEADFAST_LAB_ROOT";
+
+/// Names the root file system for the cluster of mixed distributions.
+const DEBIAN_13_ROOT: &str = "STEADFAST_DEBIAN_13";
 
 /// The crates with seeded tests, and the word in the names of those tests.
 const SEEDED_TESTS: [&str; 7] = ["--package", "sim", "--package", "lease", "--package", "planner", "seeds"];
@@ -48,8 +55,22 @@ pub(crate) fn run(tier: Tier, args: &[&str]) -> Result<(), Failure> {
         variables.extend(object_store().map(|program| (S3_SERVER, program.into())));
         variables.extend(openapi_validator().map(|program| (OPENAPI_VALIDATOR, program.into())));
         variables.extend(postgresql_versions().map(|dirs| (POSTGRESQL_BINS, dirs)));
+        let root = if args.is_empty() { Some(DEBIAN_13.build()?) } else { DEBIAN_13.built_dir() };
+        variables.extend(root.map(|dir| (DEBIAN_13_ROOT, dir.into())));
     }
     run_tests(tier, args, variables)
+}
+
+/// Runs the tests of a tier on hosts with another distribution: those that `args` select, or else the distribution's.
+pub(crate) fn run_on(distribution: &Distribution, tier: Tier, args: &[&str]) -> Result<(), Failure> {
+    needs::for_tests(tier, &["-p", "steadfast"]).ensure()?;
+    let mut variables = release_programs(false)?;
+    variables.push((LAB_ROOT, distribution.build()?.into()));
+    let filters = if args.is_empty() { distribution.test_filters() } else { Vec::new() };
+    let filters = filters.iter().map(String::as_str);
+    let args: Vec<&str> =
+        args.iter().copied().chain(args.is_empty().then_some("--")).chain(filters).collect();
+    run_tests(tier, &args, variables)
 }
 
 /// Runs the lifecycle of the installed OCF agents whose names contain one of `words`, or of all.

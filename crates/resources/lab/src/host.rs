@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, MutexGuard};
 
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
@@ -19,7 +20,7 @@ use crate::kernel::{CgroupEntry, on_own_thread, unshare};
 use crate::place::{self, LabResources};
 use crate::switch::Switch;
 use crate::wait::{KERNEL_TIMEOUT, wait_for};
-use crate::{Daemon, HostCommand, LabError, Network, network, own_kernel, root, tool};
+use crate::{Daemon, Distribution, HostCommand, LabError, Network, network, own_kernel, root, tool};
 
 /// Podman's default storage driver does not work on a host's root, which is an overlay itself. The separate directory
 /// hides this machine's images and containers.
@@ -32,6 +33,9 @@ pub struct Host {
     context: Arc<LabContext>,
     running: Mutex<Option<Running>>,
     init: Mutex<Init>,
+    distribution: Mutex<Distribution>,
+    /// Whether the host's own kernel boots with the cgroup controller `cpu`.
+    pub(crate) has_cpu_controller: AtomicBool,
     /// The path of `libfaketime`, once a clock offset has been set.
     pub(crate) clock: Mutex<Option<PathBuf>>,
 }
@@ -54,10 +58,11 @@ struct Running {
 }
 
 impl Host {
-    pub(crate) fn new(number: u8, context: Arc<LabContext>) -> Self {
+    pub(crate) fn new(number: u8, context: Arc<LabContext>, distribution: Distribution) -> Self {
         let name = host_name(number);
         let (running, init, clock) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { name, number, context, running, init, clock }
+        let (distribution, has_cpu_controller) = (Mutex::new(distribution), AtomicBool::new(false));
+        Self { name, number, context, running, init, distribution, has_cpu_controller, clock }
     }
 
     /// Returns `n1`, `n2`, …. This is also the host name, and is listed in every host's /etc/hosts.
@@ -93,6 +98,12 @@ impl Host {
     /// Sets the init process, with effect from the next boot.
     pub fn set_init(&self, init: Init) {
         *self.init.lock() = init;
+    }
+
+    /// Sets the distribution, with effect from the next boot. As in an upgrade, the host keeps the files that it has
+    /// written.
+    pub fn set_distribution(&self, distribution: Distribution) {
+        *self.distribution.lock() = distribution;
     }
 
     /// Boots the host from its existing disk, with its links up and no daemons. Does nothing if the host
@@ -280,13 +291,17 @@ impl Host {
 
     fn boot(&self) -> Result<Running, LabError> {
         let start = self.init.lock().start()?;
+        let distribution = self.distribution.lock().clone();
         let mut init_process = self.spawn_init(&start)?;
         let configured = open_pidfd(&init_process).and_then(|handle| {
             self.context.switch.plug(&self.name, self.number, init_process.id())?;
+            if !distribution.is_of_machine() {
+                wait_until_loaded(&init_process)?;
+            }
             on_own_thread(|| {
                 let extra = ThreadNameSpaceType::PROCESS_ID | ThreadNameSpaceType::CONTROL_GROUP;
                 self.enter_namespaces(&handle, extra)?;
-                self.configure(&start)
+                self.configure(&start, &distribution)
             })?;
             self.await_init(&mut init_process, &handle, &start)?;
             Ok(handle)
@@ -343,9 +358,9 @@ impl Host {
     }
 
     /// Configures the network, root file system and identity of a new host, from a thread in its namespaces.
-    fn configure(&self, start: &InitScript) -> Result<(), LabError> {
+    fn configure(&self, start: &InitScript, distribution: &Distribution) -> Result<(), LabError> {
         tool::run_with_input("ip", &["-batch", "-"], &network::host_batch(self.number))?;
-        root::enter(&self.context.place.dir.join(&self.name), &place::base_dir())?;
+        root::enter(&self.context.place.dir.join(&self.name), &place::base_dir(), distribution)?;
         rustix::system::sethostname(self.name.as_bytes())
             .with_context(|| format!("set the host name {}", self.name))?;
         let hosts = (1..).zip(&self.context.names).map(|(number, name)| {
@@ -401,6 +416,14 @@ fn configure_ipv6() -> Result<(), LabError> {
             .with_context(|| format!("write {value} to {path} (the kernel must support IPv6)"))?;
     }
     Ok(())
+}
+
+/// Waits until PID 1 sleeps. It is a program of this machine, and must not load the libraries of another distribution.
+fn wait_until_loaded(init_process: &Child) -> Result<(), LabError> {
+    let path = format!("/proc/{}/stat", init_process.id());
+    wait_for("PID 1 to sleep", KERNEL_TIMEOUT, || {
+        fs::read_to_string(&path).ok()?.contains(") S ").then_some(())
+    })
 }
 
 fn open_pidfd(child: &Child) -> Result<OwnedFd, LabError> {

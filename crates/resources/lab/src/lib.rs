@@ -2,8 +2,8 @@
 //!
 //! A [`Lab`] is a set of hosts `n1`, `n2`, … that appear to programs as separate machines. Each has its own
 //! network, mount, PID, UTS, IPC and cgroup namespaces, and its own disk, a writable overlay of this machine's
-//! root. Two networks connect the hosts through bridges in a separate namespace, so the machine's own network
-//! is never modified.
+//! root or of another [`Distribution`]. Two networks connect the hosts through bridges in a separate namespace, so
+//! the machine's own network is never modified.
 //!
 //! ```text
 //! let lab = lab::Lab::new(3)?;
@@ -35,14 +35,14 @@
 //! A lab is removed when it is dropped or its process is killed: a shell that waits on a pipe cleans up in
 //! both cases (`reaper.rs`). Any number of labs can run on a machine at the same time.
 //!
-//! Deliberately not provided: container images (hosts run this machine's programs), users (everything runs
-//! as root), and torn writes (the simulator covers them).
+//! Deliberately not provided: users (everything runs as root), and torn writes (the simulator covers them).
 //!
 //! | Variable | Meaning |
 //! |---|---|
 //! | `STEADFAST_REQUIRE_LAB=1` | [`or_skip`] panics instead of skipping |
 //! | `STEADFAST_SKIPPED_LOG=FILE` | skipped tests are appended to FILE; without it, a skip fails the test |
 //! | `STEADFAST_LAB_DIR=DIR` | the directory for disks; default `/var/lib/steadfast-lab` |
+//! | `STEADFAST_LAB_ROOT=DIR` | hosts run the root file system in DIR; by default this machine's |
 //! | `STEADFAST_LAB_LOGS=DIR` | daemon logs are kept in DIR; by default they are removed with the lab |
 //!
 //! Read next: `host.rs` (host lifecycle), `kernel.rs` (most of the unsafe code), `faults.rs`.
@@ -55,6 +55,7 @@ mod cgroup;
 mod clock;
 mod command;
 mod daemon;
+mod distribution;
 mod error;
 mod faults;
 mod fuse;
@@ -86,6 +87,7 @@ pub use access::Connection;
 pub use agent::agent_main;
 pub use command::HostCommand;
 pub use daemon::Daemon;
+pub use distribution::Distribution;
 pub use error::LabError;
 pub use faults::{Protocol, Traffic};
 pub use host::Host;

@@ -10,6 +10,7 @@
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{env, thread};
 
@@ -17,7 +18,7 @@ use rustix::thread::{CpuSet, sched_getaffinity};
 
 use crate::agent::{self, GUEST_ADDRESS, OUTSIDE_ADDRESS};
 use crate::error::IoContext;
-use crate::{Host, HostCommand, Init, Lab, LabError, Network, network, tool, wait_for};
+use crate::{Distribution, Host, HostCommand, Init, Lab, LabError, Network, network, tool, wait_for};
 
 /// An empty disk of 1 GiB that belongs to one host with its own kernel.
 pub const LOCAL_DISK: &str = "/dev/ubdb";
@@ -39,11 +40,13 @@ const BOOT_DIR: &str = "/run/lab";
 /// A boot takes a few seconds. The margin is for heavily loaded machines.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Without the CPU controller, real-time priority works although this kernel has `RT_GROUP_SCHED`. The
-/// watchdog panics, because an emergency restart makes this kernel hang.
+/// The watchdog panics, because an emergency restart makes this kernel hang.
 const KERNEL_OPTIONS: &str = "mem=1G rootfstype=hostfs ro quiet con=null ssl=null con0=null,fd:1 \
-    cgroup_disable=cpu net.ifnames=0 pty.legacy_count=0 softdog.soft_panic=1 \
+    net.ifnames=0 pty.legacy_count=0 softdog.soft_panic=1 \
     systemd.show_status=0 systemd.journald.forward_to_console=1";
+
+/// This kernel has `RT_GROUP_SCHED`, so real-time priority works only without the CPU controller.
+const NO_CPU_CONTROLLER: &str = "cgroup_disable=cpu";
 
 /// Units that only cost time in a test host.
 const MASKED_UNITS: [&str; 10] = [
@@ -77,6 +80,11 @@ impl Lab {
 }
 
 impl Host {
+    /// Gives the host's own kernel the cgroup controller `cpu` from the next boot, at the cost of real-time priority.
+    pub fn enable_cpu_controller(&self) {
+        self.has_cpu_controller.store(true, Ordering::Relaxed);
+    }
+
     /// Returns the kernel's messages and the journal of all boots, or `None` if the host has no kernel of its own.
     pub fn console_log(&self) -> Option<String> {
         fs::read(self.log_path("console")).ok().map(|log| String::from_utf8_lossy(&log).into_owned())
@@ -98,7 +106,9 @@ pub(crate) fn agent_program() -> PathBuf {
 /// Checks that the programs are installed.
 pub(crate) fn supported() -> Result<(), String> {
     let programs = [(KERNEL, "user-mode-linux"), ("/lib/systemd/systemd-udevd", "udev")];
-    if let Some((program, package)) = programs.iter().find(|(program, _)| !Path::new(program).exists()) {
+    if let Some((program, package)) =
+        programs.iter().find(|(program, _)| !Distribution::selected().path(program).exists())
+    {
         return Err(format!("{program} is not installed (package {package})"));
     }
     if !agent_program().is_file() {
@@ -119,8 +129,9 @@ pub(crate) fn boot(host: &Host) -> Result<(), LabError> {
     // The kernel needs a pipe for its console. `ubdcc` is `ubdc` without a lock on the file. A reset by the watchdog
     // aborts the kernel, so the loop starts it again.
     let cpu = select_cpu(host.number());
+    let cgroups = if host.has_cpu_controller.load(Ordering::Relaxed) { "" } else { NO_CPU_CONTROLLER };
     let script = format!(
-        "while taskset --cpu-list {cpu} {KERNEL} {KERNEL_OPTIONS} init={BOOT_DIR}/init uml_dir={BOOT_DIR} \
+        "while taskset --cpu-list {cpu} {KERNEL} {KERNEL_OPTIONS} {cgroups} init={BOOT_DIR}/init uml_dir={BOOT_DIR} \
          ubda={DISKS_DIR}/{name}.root ubdb={DISKS_DIR}/{name}.first ubdcc={DISKS_DIR}/shared \
          ubdd={DISKS_DIR}/{name}.second eth0=tuntap,tap0,{first} eth1=tuntap,tap1,{second} \
          eth2=tuntap,control,02:97:00:00:00:02 2>&1 | cat; [ -e {BOOT_DIR}/booted ]; do :; done"

@@ -1,9 +1,10 @@
-//! The root file system of a host: a writable overlay on each of this machine's disks.
+//! The root file system of a host: a writable overlay on each of this machine's disks, or on another distribution.
 //!
 //! All mounts are made in the host's private mount namespace, so they disappear with the host. Only the upper
 //! layers remain, in the lab's directory, which is how a host keeps its disk across a power loss.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::mount::{
@@ -11,7 +12,7 @@ use rustix::mount::{
 };
 
 use crate::error::IoContext;
-use crate::{LabError, tool};
+use crate::{Distribution, LabError, tool};
 
 /// File system types that hold programs and data. All others (proc, cgroup, snap images, …) are specific
 /// to this machine; a host gets its own instance or none.
@@ -33,16 +34,16 @@ pub(crate) fn make_mounts_private() -> Result<(), LabError> {
 /// Builds the host's root in `dir` and makes it the root of the calling thread's mount namespace.
 /// The thread must be in all of the host's namespaces, because sysfs and cgroup2 reflect the namespaces
 /// of the thread that mounts them.
-pub(crate) fn enter(dir: &Path, lab_base: &Path) -> Result<(), LabError> {
+pub(crate) fn enter(dir: &Path, lab_base: &Path, distribution: &Distribution) -> Result<(), LabError> {
     let root = dir.join("root");
     fs::create_dir_all(&root).with_context(|| format!("create {}", root.display()))?;
-    mount_overlay(dir, &root, Path::new("/"))?;
+    mount_overlay(dir, &root, Path::new("/"), distribution.root())?;
     let table = "/proc/thread-self/mountinfo";
     let table = fs::read_to_string(table).with_context(|| format!("read {table}"))?;
-    for disk in find_disks(&table, lab_base) {
+    for disk in distribution.machine_dirs(find_disks(&table, lab_base)) {
         // Skip a disk that cannot be a lower layer. The host sees an empty directory there, which is
         // better than failing to boot.
-        let _ = mount_overlay(dir, &root, &disk);
+        let _ = mount_overlay(dir, &root, &disk, &disk);
     }
 
     let at = |path: &str| root.join(path);
@@ -72,24 +73,29 @@ fn mount_new(kind: &str, point: &Path, options: &str) -> Result<(), LabError> {
         .with_context(|| format!("mount {kind} on {}", point.display()))
 }
 
-/// Mounts a writable overlay of `disk` at the same path under `root`.
-fn mount_overlay(dir: &Path, root: &Path, disk: &Path) -> Result<(), LabError> {
-    let disk_name = disk.display();
+/// Mounts a writable overlay of `lower` at the path `disk` under `root`.
+fn mount_overlay(dir: &Path, root: &Path, disk: &Path, lower: &Path) -> Result<(), LabError> {
+    let disk_name = lower.display();
+    let point = root.join(disk.strip_prefix("/").unwrap_or(disk));
     let layer = dir.join("layers").join(disk.to_string_lossy().replace('/', "+"));
     let (upper, scratch) = (layer.join("upper"), layer.join("scratch"));
-    for new_dir in [&upper, &scratch] {
+    for new_dir in [&upper, &scratch, &point] {
         fs::create_dir_all(new_dir).with_context(|| format!("create {}", new_dir.display()))?;
     }
     // Use `index=off`, because the index of the mount from before a power loss may still be in use.
     let options = format!(
         "lowerdir={},upperdir={},workdir={},index=off,metacopy=off",
-        escape_overlay_path(disk),
+        escape_overlay_path(lower),
         escape_overlay_path(&upper),
         escape_overlay_path(&scratch)
     );
     let options =
         std::ffi::CString::new(options).with_context(|| format!("build overlay options for {disk_name}"))?;
-    let point = root.join(disk.strip_prefix("/").unwrap_or(disk));
+    // The top directory of an overlay has the mode of the upper layer, and /tmp must stay writable for all users.
+    if disk == Path::new("/tmp") {
+        fs::set_permissions(&upper, Permissions::from_mode(0o1777))
+            .with_context(|| "set the mode of /tmp".to_owned())?;
+    }
     mount("overlay", &point, "overlay", MountFlags::empty(), Some(options.as_c_str())).with_context(|| {
         format!("mount an overlay on {disk_name} ({} must be on a real disk)", dir.display())
     })

@@ -12,7 +12,7 @@ use crate::host::{LabContext, host_name};
 use crate::place::{self, LabResources};
 use crate::reaper::Reaper;
 use crate::switch::Switch;
-use crate::{Host, LabError, Network, Slot, Traffic, skip};
+use crate::{Distribution, Host, LabError, Network, Slot, Traffic, skip};
 
 /// The host number is one address byte, and the top of its range is reserved for virtual IPs.
 const HOSTS_MAX: u8 = 250;
@@ -36,6 +36,11 @@ impl Lab {
     /// If a setup step fails, in which case everything is cleaned up. [`Lab::supported`] checks whether
     /// this machine can create labs at all.
     pub fn new(hosts: usize) -> Result<Self, LabError> {
+        Self::with_distribution(hosts, &Distribution::selected())
+    }
+
+    /// Like [`Lab::new`], but the hosts run `distribution`.
+    pub fn with_distribution(hosts: usize, distribution: &Distribution) -> Result<Self, LabError> {
         let user = rustix::process::geteuid();
         if !user.is_root() {
             return Err(LabError::NotRoot { uid: user.as_raw() });
@@ -45,7 +50,7 @@ impl Lab {
 
         let place = LabResources::new()?;
         let mut reaper = place.cleanup().remove_later()?;
-        match Self::build(count, place) {
+        match Self::build(count, place, distribution) {
             Ok((hosts, context)) => {
                 // From here on, a failed boot is cleaned up by dropping the lab.
                 let lab = Self { hosts, context, reaper, slot: None };
@@ -65,7 +70,11 @@ impl Lab {
         self
     }
 
-    fn build(count: u8, place: LabResources) -> Result<(Vec<Host>, Arc<LabContext>), LabError> {
+    fn build(
+        count: u8,
+        place: LabResources,
+        distribution: &Distribution,
+    ) -> Result<(Vec<Host>, Arc<LabContext>), LabError> {
         place.create()?;
         let logs =
             std::env::var_os("STEADFAST_LAB_LOGS").map_or_else(|| place.dir.join("logs"), PathBuf::from);
@@ -73,7 +82,8 @@ impl Lab {
         let names = (1..=count).map(host_name).collect();
         let context = LabContext { place, switch: Switch::new()?, logs, names, dying: Mutex::default() };
         let context = Arc::new(context);
-        Ok(((1..=count).map(|number| Host::new(number, Arc::clone(&context))).collect(), context))
+        let hosts = (1..=count).map(|number| Host::new(number, Arc::clone(&context), distribution.clone()));
+        Ok((hosts.collect(), context))
     }
 
     fn boot(&self) -> Result<(), LabError> {

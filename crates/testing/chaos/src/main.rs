@@ -66,6 +66,9 @@ struct Args {
     /// The lease gate of the nodes; nftables needs Linux 6.9 and a stateless workload
     #[arg(long, value_enum, default_value = "ebpf")]
     gate: Gate,
+    /// The distribution of the hosts [default: this machine's]
+    #[arg(long, value_name = "NAME", value_parser = ["debian-13", "sid"])]
+    distribution: Option<String>,
     /// Print the steps without running them
     #[arg(long)]
     dry_run: bool,
@@ -110,6 +113,8 @@ impl Args {
         let program = program.unwrap_or_default() + if self.own_kernels { " --own-kernels" } else { "" };
         let postgresql = self.postgresql.as_ref().map(|dir| format!(" --postgresql {}", dir.display()));
         let program = program + &postgresql.unwrap_or_default();
+        let distribution = self.distribution.as_ref().map(|name| format!(" --distribution {name}"));
+        let program = program + &distribution.unwrap_or_default();
         let gate = if self.gate == Gate::Nftables { " --gate nftables" } else { "" };
         format!(
             "cargo xtask chaos {workload} --topology {topology}{gate} --seed {seed} --steps {steps}{program}"
@@ -151,14 +156,18 @@ fn test(args: &Args, seed: u64, last_step: &mut u32) -> Result<(), Error> {
     let executable = std::env::current_exe().context("find this program")?;
     let program = args.program.clone().unwrap_or_else(|| executable.with_file_name("steadfast"));
     let programs = Programs::read(&program, executable.parent().unwrap_or(&executable))?;
-    let logs = args.logs.clone().unwrap_or_else(|| {
-        let target = executable.ancestors().nth(2).unwrap_or(&executable);
-        target.join(format!("chaos/{}-{}-{seed}", args.workload.name, args.topology()))
-    });
+    let target = executable.ancestors().nth(2).unwrap_or(&executable);
+    let logs = args
+        .logs
+        .clone()
+        .unwrap_or_else(|| target.join(format!("chaos/{}-{}-{seed}", args.workload.name, args.topology())));
     let timeline = Timeline::create(&logs)?;
     println!("Logs: {}", logs.display());
 
-    let lab = lab::Lab::new(topology::HOST_COUNT)?;
+    // `cargo xtask chaos` has built the root file system.
+    let root = args.distribution.as_ref().map(|name| target.join("roots").join(name));
+    let distribution = root.map_or_else(lab::Distribution::selected, lab::Distribution::in_dir);
+    let lab = lab::Lab::with_distribution(topology::HOST_COUNT, &distribution)?;
     if args.own_kernels || args.workload.storage.is_some() {
         lab::Init::OwnKernel.supported().context("boot hosts with their own kernel")?;
         lab::Lab::boot_own_kernels(&lab.hosts()[..args.topology().nodes().len()])?;
@@ -196,6 +205,9 @@ mod tests {
         );
         assert_eq!((replay.seed, replay.steps, replay.program), (Some(7), 12, args.program));
         assert!(parse("chaos --gate nftables").unwrap().replay_command(7, 12).contains(" --gate nftables "));
+        assert!(
+            parse("chaos --distribution sid").unwrap().replay_command(7, 12).ends_with(" --distribution sid")
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 // needs-packages-full: postgresql
 
 use crate::e2e::cluster::{Cluster, CommandOutput, Node, eventually, wait_for};
-use lab::Init;
+use lab::{Distribution, Init};
 use std::path::Path;
 use std::process::Command;
 
@@ -26,7 +26,7 @@ fn prepare(node: Node<'_>, packages: &Path) {
         "rm -rf /etc/apt/sources.list* /var/lib/steadfast /var/lib/man-db/auto-update; ln -s {packages}/*.deb .
          cp {PACKAGING}/*.service {units}
          rm -rf /etc/postgresql/* /var/lib/postgresql/*; install -d -o postgres /run/postgresql
-         pg_createcluster 15 main -- --no-sync"
+         pg_createcluster $(ls /usr/lib/postgresql | tail -n 1) main -- --no-sync"
     );
     shell(node, &script).ok();
 }
@@ -59,9 +59,11 @@ fn run_blocks(cluster: &Cluster, part: &str) -> String {
 #[ignore = "cargo xtask test --full"]
 fn quick_start_database_survives_an_upgrade_and_a_node_loss() {
     if Init::Systemd.supported().is_err()
-        || !["/usr/lib/postgresql/15", "/usr/bin/apt"].iter().all(|path| Path::new(path).exists())
+        || !["/usr/lib/postgresql", "/usr/bin/apt"]
+            .iter()
+            .all(|path| Distribution::selected().path(path).exists())
     {
-        return lab::skip(test_name!(), "systemd, apt or PostgreSQL 15 is not installed");
+        return lab::skip(test_name!(), "systemd, apt or PostgreSQL is not installed");
     }
     let packages = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let binaries = Path::new(env!("CARGO_BIN_EXE_steadfast")).parent().unwrap();

@@ -67,6 +67,7 @@ const CONFIGURE: &str = r#"
 rm -rf /var/lib/dpkg/status /var/lib/rpm /etc/yum.repos.d /etc/zypp/repos.d
 mkdir -p /etc/rpm /etc/yum.repos.d /etc/zypp/repos.d /etc/dnf/vars
 printf '%s\n' '%_dbpath /var/lib/rpm' '%__plugindir /usr/lib64/rpm-plugins' > /etc/rpm/macros
+[ -e /usr/bin/dnf ] || ln -s dnf5 /usr/bin/dnf
 echo 1 > /etc/dnf/vars/releasever
 printf '[local]\nname=local\nbaseurl=file:///steadfast/packages/repository\ngpgcheck=0\n' |
     tee /etc/zypp/repos.d/local.repo > /etc/yum.repos.d/local.repo
