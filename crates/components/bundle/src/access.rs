@@ -5,7 +5,6 @@
 //! it. Extended attributes are not in the baseline: each node keeps its own when it replaces a file (`file_store`).
 
 use crate::manifest::{Manifest, NamedAccess};
-use crate::private_key::{PRIVATE_MODE_MASK, contains_private_key};
 use file_store::{Store, StoreError};
 use model::stored::{BundledFile, Component, Content};
 use model::{AbsolutePath, ContentHash, NodeName};
@@ -118,6 +117,9 @@ fn merge(file: &BundledFile, named: NamedAccess, existing: FileAccess) -> FileAc
     FileAccess { mode, uid, gid }
 }
 
+/// The permissions that a new file keeps if it contains a private key: those of the owner.
+pub(crate) const PRIVATE_MODE_MASK: u32 = 0o700;
+
 /// Returns the access in the manifest. Earlier versions did not detect private keys when they built a bundle.
 fn access_of_new_file(
     manifest: &Manifest,
@@ -128,7 +130,7 @@ fn access_of_new_file(
 ) -> Result<FileAccess, StoreError> {
     let is_private = manifest.named_access.is_none()
         && !manifest.named_access(path).mode
-        && contains_private_key(store.open_file(hash)?)
+        && file_store::has_pem_private_key(store.open_file(hash)?)
             .map_err(|source| StoreError::Io { path: path.to_path_buf(), source })?;
     let mode = if is_private { file.mode & PRIVATE_MODE_MASK } else { file.mode };
     Ok(FileAccess { mode, uid: file.uid, gid: file.gid })

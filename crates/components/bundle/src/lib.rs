@@ -31,7 +31,6 @@ pub mod write;
 mod golden;
 mod hashed;
 mod header;
-mod private_key;
 #[cfg(test)]
 mod tests;
 

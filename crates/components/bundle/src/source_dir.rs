@@ -9,10 +9,10 @@
 //! Only a file's content and whether it is executable are used. The result therefore does not depend on the user who
 //! created the directory, or on the umask. The default access applies only to new files ([`crate::access`]).
 
+use crate::access::PRIVATE_MODE_MASK;
 use crate::check::{ManifestError, check};
 use crate::hashed::hash_stream;
 use crate::manifest::{FILE_MODE, Manifest, NamedAccess, PROGRAM_MODE};
-use crate::private_key::{PRIVATE_MODE_MASK, contains_private_key};
 use model::stored::{
     Bundle, BundledArchive, BundledFile, BundledPackage, Content, Floor, OrderRule, PackageScheme,
     PackageVersion,
@@ -294,7 +294,7 @@ fn collect_files(
 /// Returns the mode of a new file for which `bundle.toml` sets none.
 fn default_mode(path: &Path, metadata: &Metadata) -> Result<u32, SourceDirError> {
     let mode = if metadata.permissions().mode() & 0o111 == 0 { FILE_MODE } else { PROGRAM_MODE };
-    let is_private = File::open(path).and_then(contains_private_key).map_err(unreadable(path))?;
+    let is_private = File::open(path).and_then(file_store::has_pem_private_key).map_err(unreadable(path))?;
     Ok(if is_private { mode & PRIVATE_MODE_MASK } else { mode })
 }
 

@@ -2,6 +2,7 @@
 
 use crate::access::Access;
 use crate::archive::{Archive, Content, Entry};
+use file_store::may_have_private_key;
 use model::AbsolutePath;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -11,36 +12,6 @@ const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Beyond this size of the output, files are only named.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
-
-/// Texts, in lower case, that identify the keys of PEM, OpenSSH, OpenPGP, OpenVPN, WireGuard, PuTTY, JWK, DNSSEC, TSIG, age
-/// and kubeconfig. The last is a PEM header in base64, as in the secrets of Kubernetes.
-const KEY_MARKERS: [&str; 11] = [
-    "private key-----",
-    "private key block-----",
-    "static key v1-----",
-    "privatekey",
-    "putty-user-key-file",
-    "\"kty\"",
-    "private-key-format",
-    "algorithm hmac-",
-    "age-secret-key-",
-    "client-key-data",
-    "ls0tls1crudjti",
-];
-
-const KEY_SUFFIXES: [&str; 5] = ["key", ".p12", ".pfx", ".jks", ".keytab"];
-
-/// A file that has only words of base64 of at least this length is a bare key, such as TLS ticket keys.
-const BARE_KEY_LENGTH_MIN: usize = 32;
-
-pub(crate) fn has_private_key(path: &AbsolutePath, bytes: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(bytes).to_ascii_lowercase();
-    let is_base64 = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '/' | '=');
-    let is_bare_key = |word: &str| word.len() >= BARE_KEY_LENGTH_MIN && word.chars().all(is_base64);
-    KEY_MARKERS.iter().any(|marker| text.contains(marker))
-        || KEY_SUFFIXES.iter().any(|suffix| path.to_string().ends_with(suffix))
-        || !text.trim().is_empty() && text.split_whitespace().all(is_bare_key)
-}
 
 /// Renders the changes from `old` to `new` within `scope` as a unified diff. `labels` name the two sides.
 pub fn render_diff(
@@ -91,7 +62,7 @@ fn file_bytes(entry: Option<&Entry>) -> &[u8] {
 }
 
 fn as_text<'b>(path: &AbsolutePath, bytes: &'b [u8]) -> Option<&'b str> {
-    std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0') && !has_private_key(path, bytes))
+    std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0') && !may_have_private_key(path, bytes))
 }
 
 fn describe_entry(entry: &Entry) -> String {

@@ -2,7 +2,7 @@
 
 use crate::access::Access;
 use crate::archive::{Archive, Content, Entry, to_absolute};
-use crate::diff::has_private_key;
+use file_store::may_have_private_key;
 use model::AbsolutePath;
 
 /// Returns the files of `tree` with the access that they have in `current`. A path in `listed` that the tree lacks keeps
@@ -45,9 +45,9 @@ fn select_access(path: &AbsolutePath, entry: &Entry, current: &Archive) -> Acces
         return known.map_or_else(|| Access::of_root(mode), |known| known.access.clone());
     };
     let mut access = known.map_or_else(|| Access::of_root(0o644), |known| known.access.clone());
-    let had_key =
-        known.is_some_and(|known| matches!(&known.content, Content::File(old) if has_private_key(path, old)));
-    if has_private_key(path, bytes) && !had_key {
+    let had_key = known
+        .is_some_and(|known| matches!(&known.content, Content::File(old) if may_have_private_key(path, old)));
+    if may_have_private_key(path, bytes) && !had_key {
         access.mode &= if known.is_some() { !0o007 } else { 0o600 };
     }
     match (entry.access.mode & 0o100 != 0, access.mode & 0o100 != 0) {

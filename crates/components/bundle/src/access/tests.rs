@@ -1,7 +1,6 @@
 //! Tests of the access with which a file is installed, from the source directory to the result.
 
 use super::*;
-use crate::private_key::tests::pem;
 use crate::source_dir;
 use model::Timestamp;
 use model::stored::{SignedBundle, Versioned};
@@ -9,6 +8,11 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 const PATH: &str = "/etc/app/file";
+
+/// Returns a PEM block with meaningless content.
+fn pem(label: &str) -> String {
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", "Ab+/".repeat(16))
+}
 
 fn access(mode: u32, uid: u32, gid: u32) -> FileAccess {
     FileAccess { mode, uid, gid }
