@@ -1,5 +1,6 @@
 //! The resource types that the monitor supports, one module per type.
 
+mod connect;
 mod container;
 mod dummy;
 mod file_share;

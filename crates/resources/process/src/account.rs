@@ -33,7 +33,7 @@ pub async fn lookup_account(name: &str) -> Result<Account, UnknownUser> {
     }
     let job = Job::new("/usr/bin/getent").arg("passwd").arg("--").arg(name);
     match run(&job, LOOKUP_TIMEOUT).await {
-        Ok(ended) if ended.termination == Termination::Exited(0) => find_passwd_entry(&ended.output, name),
+        Ok(ended) if ended.termination == Termination::Exited(0) => find_getent_entry(&ended.output, name),
         _ => None,
     }
     .ok_or_else(|| UnknownUser(name.to_owned()))
@@ -45,15 +45,22 @@ pub fn local_account(name: &str) -> Option<Account> {
 }
 
 fn find_passwd_entry(passwd: &str, name: &str) -> Option<Account> {
-    passwd.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        if fields.next() != Some(name) {
-            return None;
-        }
-        let (uid, gid) = (fields.nth(1)?.parse().ok()?, fields.next()?.parse().ok()?);
-        let home = fields.nth(1).filter(|home| !home.is_empty()).unwrap_or("/").to_owned();
-        Some(Account { name: name.to_owned(), ids: User { uid, gid }, home })
-    })
+    passwd.lines().filter_map(parse_passwd_line).find(|account| account.name == name)
+}
+
+/// A directory service returns the canonical name, which may differ in case or in the form of the domain. A number is
+/// not a name, although `getent` accepts it as a user ID.
+fn find_getent_entry(output: &str, name: &str) -> Option<Account> {
+    let is_number = name.parse::<u64>().is_ok();
+    output.lines().filter_map(parse_passwd_line).find(|account| !is_number || account.name == name)
+}
+
+fn parse_passwd_line(line: &str) -> Option<Account> {
+    let mut fields = line.split(':');
+    let name = fields.next()?.to_owned();
+    let (uid, gid) = (fields.nth(1)?.parse().ok()?, fields.next()?.parse().ok()?);
+    let home = fields.nth(1).filter(|home| !home.is_empty()).unwrap_or("/").to_owned();
+    Some(Account { name, ids: User { uid, gid }, home })
 }
 
 #[cfg(test)]
@@ -69,5 +76,15 @@ mod tests {
         for none in ["bad", "nobody-here", "", "x"] {
             assert!(find_passwd_entry(passwd, none).is_none(), "{none}");
         }
+    }
+
+    #[test]
+    fn directory_user_is_accepted_under_its_canonical_name() {
+        let output = "a warning\nshop@example.org:*:1601:1600:Shop:/home/shop:/bin/sh\n";
+        for name in ["Shop@EXAMPLE.ORG", "EXAMPLE\\shop"] {
+            let account = find_getent_entry(output, name).unwrap();
+            assert_eq!((account.name.as_str(), account.ids.uid), ("shop@example.org", 1601));
+        }
+        assert_eq!(find_getent_entry(output, "1601"), None);
     }
 }

@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use status_line::StatusLineRecorder;
 use std::error::Error as _;
 use std::future::pending;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 pub(super) use tls::Trust;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -184,10 +184,7 @@ impl Url {
 
     async fn connect(&self) -> Result<TcpStream, String> {
         let refused = |error| format!("cannot connect to {} port {}: {error}", self.host, self.port);
-        match self.host.parse::<IpAddr>() {
-            Ok(address) => TcpStream::connect((address, self.port)).await.map_err(refused),
-            Err(_) => TcpStream::connect((self.host.as_str(), self.port)).await.map_err(refused),
-        }
+        super::connect::connect_to_host(&self.host, self.port).await.map_err(refused)
     }
 
     fn has_valid_characters(&self) -> bool {

@@ -3,16 +3,11 @@
 //! A failover must not depend on DNS: the first name server may have run on the lost node. After the first lookup,
 //! every connection uses the cached addresses immediately, and a background lookup refreshes them. A failed lookup
 //! leaves the cache unchanged.
-//!
-//! Lookups run `getent` in a child process. `getaddrinfo` cannot be cancelled, and in a statically linked program it
-//! loads the system's NSS modules, which can crash the daemon.
 
 use hyper_util::client::legacy::connect::dns::Name;
 use nonpoison::Mutex;
-use process::{Job, Termination};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll};
@@ -21,18 +16,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tower_service::Service;
 
-const GETENT: &str = "/usr/bin/getent";
-
-/// Long enough for the resolver to give up on two name servers, at 5 s each, and query the third.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
-
 /// Cached addresses that are younger than this are not refreshed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The resolver of one client, which connects to a single host. Clones share the cache.
 #[derive(Clone)]
 pub(super) struct Resolver {
-    getent: PathBuf,
     cache: Arc<Mutex<Option<Resolved>>>,
     /// One lookup runs at a time.
     lookups: Arc<Semaphore>,
@@ -46,7 +35,7 @@ struct Resolved {
 
 impl Resolver {
     pub(super) fn new() -> Self {
-        Self { getent: GETENT.into(), cache: Arc::default(), lookups: Arc::new(Semaphore::new(1)) }
+        Self { cache: Arc::default(), lookups: Arc::new(Semaphore::new(1)) }
     }
 
     fn cache(&self) -> MutexGuard<'_, Option<Resolved>> {
@@ -73,26 +62,10 @@ impl Resolver {
     }
 
     async fn refresh(self, host: String, _permit: OwnedSemaphorePermit) -> io::Result<Vec<IpAddr>> {
-        let job = Job::new(&self.getent).arg("ahosts").arg("--").arg(&host);
-        let ended = process::run(&job, LOOKUP_TIMEOUT).await.map_err(io::Error::other)?;
-        let addresses = parse_addresses(&ended.output);
-        if ended.termination != Termination::Exited(0) || addresses.is_empty() {
-            return Err(io::Error::other(format!("`getent ahosts {host}` returned no address")));
-        }
+        let addresses = process::lookup_host(&host).await?;
         *self.cache() = Some(Resolved { addresses: addresses.clone(), at: Instant::now() });
         Ok(addresses)
     }
-}
-
-/// The distinct addresses in the output of `getent ahosts`, in its order of preference.
-fn parse_addresses(output: &str) -> Vec<IpAddr> {
-    let mut addresses = Vec::new();
-    for address in output.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok()) {
-        if !addresses.contains(&address) {
-            addresses.push(address);
-        }
-    }
-    addresses
 }
 
 impl Service<Name> for Resolver {
@@ -118,30 +91,23 @@ impl Service<Name> for Resolver {
 mod tests {
     use super::*;
 
-    #[test]
-    fn each_address_is_listed_once_in_order() {
-        let output = "fd00::7   STREAM s3\nfd00::7   DGRAM\n10.0.0.7  STREAM\n10.0.0.7  RAW\n\nwarning: x\n";
-        let addresses: Vec<String> = parse_addresses(output).iter().map(ToString::to_string).collect();
-        assert_eq!(addresses, ["fd00::7", "10.0.0.7"]);
-    }
-
     #[tokio::test]
     async fn cache_survives_failed_lookup_and_is_refreshed_by_successful_one() {
-        let working = Resolver::new();
-        let failing = Resolver { getent: "/bin/false".into(), ..working.clone() };
-        let resolve = |resolver: &Resolver| resolver.clone().resolve("localhost".to_owned());
-        let error = resolve(&failing).await.unwrap_err().to_string();
-        assert!(error.contains("getent ahosts localhost"), "{error}");
-        let current = resolve(&working).await.unwrap();
+        // The lookup of an empty name fails without a query.
+        let (resolver, working, failing) = (Resolver::new(), "localhost", "");
+        let resolve = |name: &str| resolver.clone().resolve(name.to_owned());
+        let error = resolve(failing).await.unwrap_err().to_string();
+        assert!(error.contains("getent ahosts"), "{error}");
+        let current = resolve(working).await.unwrap();
         assert!(current.iter().all(IpAddr::is_loopback), "{current:?}");
 
         let outdated = vec![IpAddr::from([127, 0, 0, 9])];
-        *working.cache() =
+        *resolver.cache() =
             Some(Resolved { addresses: outdated.clone(), at: Instant::now() - REFRESH_INTERVAL });
-        for resolver in [&failing, &working] {
-            assert_eq!(resolve(resolver).await.unwrap(), outdated, "no request waits for a lookup");
+        for name in [failing, working] {
+            assert_eq!(resolve(name).await.unwrap(), outdated, "no request waits for a lookup");
             drop(resolver.lookups.acquire().await);
         }
-        assert_eq!(resolve(&working).await.unwrap(), current);
+        assert_eq!(resolve(working).await.unwrap(), current);
     }
 }

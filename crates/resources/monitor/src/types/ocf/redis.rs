@@ -325,11 +325,11 @@ impl Redis {
             for Peer { id, name, .. } in view.peers.iter().cloned() {
                 let this = self.clone();
                 scheduling::spawn(async move {
-                    let found = tokio::net::lookup_host((name, 0)).await;
+                    let found = process::lookup_host(&name).await;
                     let mut resolved = lock(&this.resolved);
                     let known = resolved.entry(id).or_default();
                     if let Ok(found) = found {
-                        *known = found.map(|address| address.ip()).collect();
+                        *known = found;
                     }
                 });
             }

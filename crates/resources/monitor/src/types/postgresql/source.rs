@@ -8,6 +8,7 @@ use super::host::{Host, TOOL_TIMEOUT, run_tool};
 use super::instance::Supervised;
 use super::spec::Source;
 use super::{Attempt, failed};
+use crate::types::connect::connect_to_host;
 use model::desired::PostgresqlServer;
 use model::stored::{ReplicationReport, ReplicationState, SourceState};
 use resource_api::replication::ReplicationView;
@@ -42,7 +43,7 @@ impl Source {
 /// Fails unless the host of `server` refuses a connection, which shows that no server runs there now.
 async fn check_stopped(server: &PostgresqlServer, last_error: &str) -> Attempt<()> {
     let PostgresqlServer { host, port } = server;
-    let connecting = tokio::net::TcpStream::connect((host.as_str(), *port));
+    let connecting = connect_to_host(host, *port);
     match tokio::time::timeout(PROBE_TIMEOUT, connecting).await {
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Ok(()),
         Ok(Ok(_)) => {
