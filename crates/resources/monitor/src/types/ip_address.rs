@@ -148,7 +148,7 @@ impl AddressResource {
         !self.routes.is_empty() || self.mac.is_some() || self.is_routed
     }
 
-    /// Adds the missing routes of an assigned address.
+    /// Adds the missing routes of an assigned address, and restores the kernel parameters of a virtual MAC.
     fn add_routes(&self) -> Result<(), Outcome> {
         if !self.has_routes() {
             return Ok(());
@@ -156,6 +156,10 @@ impl AddressResource {
         let mut snapshot = self.take_snapshot()?;
         let Some((assigned, link)) = self.find_assignments(&snapshot).next() else { return Ok(()) };
         let parent = snapshot.links.iter().find(|parent| self.is_carrier(link, parent)).unwrap_or(link);
+        if parent.index != link.index {
+            virtual_mac::configure(&link.name, &parent.name)
+                .map_err(|error| failed(&format!("set the kernel parameters of {}", link.name), &error))?;
+        }
         let on_parent = InterfaceAddress { index: parent.index, ..assigned.clone() };
         // The interface of a virtual MAC has no routes. The kernel removes this one together with its source address.
         let needs_prefix_route = self.mac.is_some()
@@ -199,7 +203,7 @@ impl AddressResource {
         Ok(())
     }
 
-    /// Checks the address, and restores routes that another program has removed.
+    /// Checks the address, and restores the routes and settings that another program has changed.
     fn check_health(&self) -> Outcome {
         let state = self.check_state(None);
         if state.is_success() { self.add_routes().err().unwrap_or(state) } else { state }

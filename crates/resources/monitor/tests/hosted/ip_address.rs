@@ -380,3 +380,31 @@ fn connection_request_during_a_move_reaches_the_next_owner_if_its_port_preceded_
         assert_eq!(next.call(Verb::Offline), Outcome::done());
     }
 }
+
+/// The pattern is that of RHEL 9, and the command that of systemd's udev rule for a new interface.
+#[test]
+#[ignore = "cargo xtask test"]
+fn virtual_mac_keeps_its_kernel_parameters() {
+    const SYSCTL: &str = "/lib/systemd/systemd-sysctl";
+    let name = "virtual_mac_keeps_its_kernel_parameters";
+    if !std::path::Path::new(SYSCTL).exists() {
+        return lab::skip(name, "systemd is not installed");
+    }
+    let Some(lab) = lab::or_skip(name, 1) else { return };
+    let n1 = &lab.hosts()[0];
+    let sh = |script: &str| run_on(n1, "sh", &["-ec", script]);
+    sh("mkdir -p /run/sysctl.d; echo 'net.ipv4.conf.*.rp_filter = 1' >/run/sysctl.d/99-strict.conf");
+    let mut client = Client::start(n1);
+    client.open("ip-address", &[("address", text(V4)), ("virtual_mac", text("00:00:5e:00:01:07"))]);
+    assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
+    let link = sh("cd /proc/sys/net/ipv4/conf; echo sfmac*");
+    let read = |link: &str, key: &str| sh(&format!("cat /proc/sys/net/ipv4/conf/{link}/{key}"));
+    sh(&format!("{SYSCTL} --prefix=/net/ipv4/conf/{link} --prefix=/net/ipv4/conf/eth0"));
+    assert_eq!([read("eth0", "rp_filter"), read(&link, "rp_filter")], ["1", "2"]);
+
+    sh(&format!("cd /proc/sys/net/ipv4/conf; echo 1 >{link}/rp_filter; echo 0 >eth0/arp_ignore"));
+    assert_eq!(client.call(Verb::IsAlive), Outcome::running());
+    assert_eq!([read("eth0", "arp_ignore"), read(&link, "rp_filter")], ["1", "2"]);
+    assert_eq!(client.call(Verb::Offline), Outcome::done());
+    assert_eq!(sh("ls /run/sysctl.d"), "99-strict.conf");
+}

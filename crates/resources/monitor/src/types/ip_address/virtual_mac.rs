@@ -10,6 +10,7 @@ use netlink::route::{Link, RTM_DELLINK, RTM_NEWLINK};
 use netlink::{AttributeList, Message, NLM_F_CREATE, NLM_F_EXCL};
 use nonpoison::Mutex;
 use rustix::io::Errno;
+use std::path::{Path, PathBuf};
 use std::sync::MutexGuard;
 use std::{fs, io};
 
@@ -25,6 +26,19 @@ const MACVLAN_MODE_BRIDGE: u32 = 4;
 const IFF_UP: u32 = 1;
 
 const NAME_PREFIX: &str = "sfmac";
+
+/// The kernel parameters of the interface: protocol, name and value.
+const SETTINGS: [(&str, &str, &str); 5] = [
+    ("ipv6", "disable_ipv6", "1"),
+    // Each interface responds to ARP requests only for its own addresses.
+    ("ipv4", "arp_ignore", "1"),
+    ("ipv4", "proxy_arp", "0"),
+    // Replies leave through the parent, so a strict reverse path check would fail. So would `arp_filter`.
+    ("ipv4", "rp_filter", "2"),
+    ("ipv4", "arp_filter", "0"),
+];
+
+const SYSCTL_DIR: &str = "/run/sysctl.d";
 
 /// Serializes the changes of these interfaces, which the addresses of a group can share.
 pub(super) fn lock() -> MutexGuard<'static, ()> {
@@ -55,6 +69,9 @@ pub(super) fn create(socket: &mut RouteSocket, mac: VirtualMac, parent: &Link) -
         .with_bytes(IFLA_ADDRESS, &mac.0)
         .with_bytes(IFLA_LINK, &parent.index.to_ne_bytes())
         .with_nested(IFLA_LINKINFO, &info);
+    if let Err(error) = write_sysctl_file(&name) {
+        tracing::warn!(name, %error, "cannot write to {SYSCTL_DIR}; udev may reconfigure the interface");
+    }
     socket.request(&request, &[Errno::EXIST])?;
     configure(&name, &parent.name)?;
     let link = socket.links()?.into_iter().find(|link| link.name == name).ok_or(Errno::NODEV)?;
@@ -64,7 +81,10 @@ pub(super) fn create(socket: &mut RouteSocket, mac: VirtualMac, parent: &Link) -
 
 /// Removes the interface. Succeeds if it no longer exists.
 pub(super) fn remove(socket: &mut RouteSocket, link: &Link) -> io::Result<()> {
-    socket.request(&Message::new(RTM_DELLINK, 0, &link_header(link.index, 0)), &[Errno::NODEV])
+    socket.request(&Message::new(RTM_DELLINK, 0, &link_header(link.index, 0)), &[Errno::NODEV])?;
+    // The file may not exist, and has no effect without the interface.
+    let _ = fs::remove_file(sysctl_file(&link.name));
+    Ok(())
 }
 
 /// Encodes `struct ifinfomsg` for a request that sets `flags` and leaves the other flags unchanged.
@@ -72,21 +92,36 @@ fn link_header(index: u32, flags: u32) -> Vec<u8> {
     [0, index, flags, flags].map(u32::to_ne_bytes).concat()
 }
 
-fn configure(name: &str, parent: &str) -> io::Result<()> {
-    match fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1") {
-        // The kernel has no IPv6.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        other => other?,
+fn sysctl_file(name: &str) -> PathBuf {
+    Path::new(SYSCTL_DIR).join(format!("90-steadfast-{name}.conf"))
+}
+
+/// udev runs `systemd-sysctl` for each new interface, and RHEL sets `rp_filter` to 1 with a glob pattern. A key with the
+/// exact name takes precedence over all patterns (sysctl.d(5)).
+fn write_sysctl_file(name: &str) -> io::Result<()> {
+    let lines =
+        SETTINGS.map(|(protocol, key, value)| format!("net.{protocol}.conf.{name}.{key} = {value}\n"));
+    fs::create_dir_all(SYSCTL_DIR)?;
+    fs::write(
+        sysctl_file(name),
+        format!("# Written by Steadfast for a virtual MAC address.\n{}", lines.concat()),
+    )
+}
+
+/// Sets the kernel parameters of the interface and of its parent, or restores those that another program has changed.
+pub(super) fn configure(name: &str, parent: &str) -> io::Result<()> {
+    for (protocol, key, value) in SETTINGS {
+        let path = format!("/proc/sys/net/{protocol}/conf/{name}/{key}");
+        match fs::read_to_string(&path) {
+            Ok(current) if current.trim() == value => {}
+            // The kernel has no IPv6.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && protocol == "ipv6" => {}
+            _ => fs::write(path, value)?,
+        }
     }
-    // Each interface responds to ARP requests only for its own addresses.
-    raise_setting(name, "arp_ignore", 1)?;
     raise_setting(parent, "arp_ignore", 1)?;
     // The parent's ARP requests must not name the virtual IP as their sender.
-    raise_setting(parent, "arp_announce", 2)?;
-    // Replies leave through the parent, so a strict reverse path check would fail. So would `arp_filter`.
-    raise_setting(name, "rp_filter", 2)?;
-    fs::write(format!("/proc/sys/net/ipv4/conf/{name}/arp_filter"), "0")?;
-    fs::write(format!("/proc/sys/net/ipv4/conf/{name}/proxy_arp"), "0")
+    raise_setting(parent, "arp_announce", 2)
 }
 
 fn raise_setting(interface: &str, setting: &str, minimum: u8) -> io::Result<()> {
