@@ -39,6 +39,14 @@ pub enum HookError {
     /// A webhook responded with a status other than 2xx.
     #[error("the webhook responded with HTTP status {0}{hint}", hint = redirect_hint(.0))]
     Status(String),
+    /// A webhook has limited the request rate.
+    #[error("the webhook responded with HTTP status {status}; wait {} before the next request", model::HumanDuration(*.pause))]
+    RateLimited {
+        /// The HTTP status.
+        status: String,
+        /// The time that the response asks for, or a default.
+        pause: Duration,
+    },
     /// The value of a secret cannot be used for a setting of a webhook.
     #[error("the secret in `{key}` must result in {expected}; change it with `steadfast secret set`")]
     InvalidSecret {

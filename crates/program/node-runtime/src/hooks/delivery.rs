@@ -14,8 +14,12 @@ pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAYS_S: [u64; 4] = [1, 5, 30, 60];
 
 /// The delay after a failed attempt that was preceded by `earlier_failures`.
-pub(super) fn retry_delay(earlier_failures: usize) -> Duration {
-    Duration::from_secs(RETRY_DELAYS_S[earlier_failures.min(RETRY_DELAYS_S.len() - 1)])
+pub(super) fn retry_delay(earlier_failures: usize, error: &HookError) -> Duration {
+    let delay = Duration::from_secs(RETRY_DELAYS_S[earlier_failures.min(RETRY_DELAYS_S.len() - 1)]);
+    match error {
+        HookError::RateLimited { pause, .. } => delay.max(*pause),
+        _ => delay,
+    }
 }
 
 /// Delivers a test event once. The result raises or clears the recipient's alarm.

@@ -7,6 +7,7 @@
 //!
 //! `occurrence`, `incident` and `ledger` make the decisions, without I/O. Since protocol 3.
 
+mod alert_hold;
 mod conditions;
 mod file;
 mod incident;

@@ -121,13 +121,13 @@ async fn deliver_in_order(
             if attempt == 0 {
                 report_failure(&notifier.node, &recipient, format!("{problem}; retrying"));
             }
+            sleep(retry_delay(attempt, &problem)).await;
             // The latest event is retried indefinitely, because only a delivery clears the alarm.
             if began.elapsed() >= RETRY_PERIOD && !waiting.is_empty() {
                 let problem = format!("{problem}; giving up on event {} of {}", event.id, event.time);
                 report_failure(&notifier.node, &recipient, problem);
                 break;
             }
-            sleep(retry_delay(attempt)).await;
         }
     }
 }

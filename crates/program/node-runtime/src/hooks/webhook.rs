@@ -5,10 +5,17 @@ use super::{HookError, build_job, run_for_output};
 use model::SecretMask;
 use model::desired::WebhookSpec;
 use model::stored::Secrets;
+use std::time::Duration;
 
 /// All other options are passed on standard input, where other users cannot read them.
-const CURL_COMMAND: &str =
-    "/usr/bin/curl --silent --show-error --globoff --output /dev/null --write-out %{http_code} --config -";
+const CURL_COMMAND: &str = "/usr/bin/curl --silent --show-error --globoff --output /dev/null --dump-header - \
+                            --write-out %{http_code} --config -";
+
+/// The pause after status 429 if `Retry-After` is missing or is a date.
+const DEFAULT_PAUSE: Duration = Duration::from_secs(30);
+
+/// The longest pause that a response can request.
+const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 /// Succeeds only if the response has a 2xx status. A redirect is not followed: it could disclose the headers to
 /// another host, and most redirects turn the request into a GET without a body.
@@ -23,14 +30,11 @@ pub(super) async fn post_json(
     }
     job.input = Some(curl_options(spec, secrets, body)?.into_bytes());
     match run_for_output(&job, DELIVERY_TIMEOUT).await {
-        Ok(output) => match output.trim().lines().next_back().unwrap_or_default() {
-            status if status.len() == 3 && status.starts_with('2') => Ok(()),
-            status => Err(HookError::Status(status.to_owned())),
-        },
+        Ok(output) => check_response(&output),
         Err(HookError::Failed { program, termination, timeout, output }) => {
             // Without a response, curl prints the status 000 next to its error message.
             let message =
-                output.lines().find_map(|line| line.get(line.find("curl: ")?..)).unwrap_or_default();
+                output.lines().rev().find_map(|line| line.get(line.find("curl: ")?..)).unwrap_or_default();
             Err(HookError::Failed {
                 program,
                 termination,
@@ -39,6 +43,21 @@ pub(super) async fn post_json(
             })
         }
         Err(error) => Err(error),
+    }
+}
+
+/// `output` has the headers of the response, and the status in its last line.
+fn check_response(output: &str) -> Result<(), HookError> {
+    let status = output.trim().lines().next_back().unwrap_or_default().to_owned();
+    let mut headers = output.lines().rev().filter_map(|line| line.split_once(':'));
+    let header = headers.find(|(name, _)| name.eq_ignore_ascii_case("retry-after"));
+    let requested = header.and_then(|(_, value)| value.trim().parse().ok()).map(Duration::from_secs);
+    match (status.as_str(), requested) {
+        (code, _) if code.len() == 3 && code.starts_with('2') => Ok(()),
+        ("429", _) | ("503", Some(_)) => {
+            Err(HookError::RateLimited { status, pause: requested.unwrap_or(DEFAULT_PAUSE).min(PAUSE_MAX) })
+        }
+        _ => Err(HookError::Status(status)),
     }
 }
 
@@ -75,4 +94,27 @@ fn curl_options(
     let lines: Vec<_> =
         options.iter().map(|(option, value)| format!("{option} = \"{}\"\n", quote(value))).collect();
     Ok(lines.concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rate_limit_has_the_requested_pause() {
+        for (status, header, expected) in [
+            (429, "Retry-After: 7", Some(7)),
+            (503, "retry-after:7", Some(7)),
+            (429, "Retry-After: Fri, 01 Jan 2027 00:00:00 GMT", Some(30)),
+            (429, "Retry-After: 99999999999", Some(3_600)),
+            (429, "Server: x", Some(30)),
+            (503, "Server: x", None),
+        ] {
+            let pause = match check_response(&format!("HTTP/2 {status}\r\n{header}\r\n\r\n{status}")) {
+                Err(HookError::RateLimited { pause, .. }) => Some(pause.as_secs()),
+                _ => None,
+            };
+            assert_eq!(pause, expected, "{status} {header}");
+        }
+    }
 }

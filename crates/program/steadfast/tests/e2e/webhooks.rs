@@ -3,13 +3,14 @@
 // needs-packages: curl
 // needs-packages-full: prometheus, prometheus-alertmanager
 
-use crate::e2e::cluster::{Node, eventually, wait_for};
+use crate::e2e::cluster::{Node, WAIT_TIMEOUT, eventually, wait_for};
 use crate::e2e::fencing::install_fence_devices;
 use crate::e2e::hooks::read_or_empty;
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
 use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 const START: &str = "[cluster]\nname = 'shop'\n";
 
@@ -26,7 +27,8 @@ fn serve_statuses(node: Node<'_>, statuses: &'static [u16]) -> mpsc::Receiver<(S
             let mut body = vec![0; length.unwrap_or(0)];
             reader.read_exact(&mut body).unwrap();
             sender.send((head, serde_json::from_slice(&body).unwrap_or_default())).unwrap();
-            write!(stream, "HTTP/1.1 {status} X\r\nLocation: /moved\r\nContent-Length: 0\r\n\r\n").unwrap();
+            let headers = "Location: /moved\r\nRetry-After: 4\r\nContent-Length: 0";
+            write!(stream, "HTTP/1.1 {status} X\r\n{headers}\r\n\r\n").unwrap();
         }
     });
     requests
@@ -106,6 +108,21 @@ fn fence_agents_and_notification_commands_do_not_inherit_the_proxy_of_the_daemon
     }
 }
 
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn rate_limited_message_is_delayed_and_not_relayed() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    let (requests, relayed) = (serve_statuses(n1, &[429, 200]), serve_statuses(n2, &[200]));
+    n1.apply(&format!("{START}{}", recipient("chat", "http://127.0.0.1:8080/hook", "format = 'slack'"))).ok();
+    n3.kill();
+    requests.recv_timeout(WAIT_TIMEOUT).unwrap();
+    let limited = Instant::now();
+    requests.recv_timeout(WAIT_TIMEOUT).unwrap();
+    assert!(limited.elapsed() >= Duration::from_secs(4) && relayed.try_recv().is_err());
+    assert!(n1.wait_for_event(events::NotificationFailed::ENTRY).text.contains("status 429; wait 4"));
+}
+
 /// The active alerts, once Alertmanager responds.
 fn active_alerts(node: Node<'_>) -> Option<Vec<Value>> {
     let arguments = ["--silent", "--fail", "http://127.0.0.1:9093/api/v2/alerts"];
@@ -121,7 +138,11 @@ fn alertmanager_shows_a_lost_node_until_it_is_back() {
     }
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    n1.write_file("/run/alertmanager.yml", "route: { receiver: none }\nreceivers: [{ name: none }]\n");
+    // The wait exceeds the duration of the incident, as the default `group_interval` does.
+    let config = "route: { receiver: hook, group_wait: 100s }\n\
+                  receivers: [{ name: hook, webhook_configs: [{ url: 'http://127.0.0.1:8080/' }] }]\n";
+    n1.write_file("/run/alertmanager.yml", config);
+    let forwarded = serve_statuses(n1, &[200]);
     let arguments = "--config.file=/run/alertmanager.yml --storage.path=/run/alertmanager \
                      --web.listen-address=127.0.0.1:9093 --cluster.listen-address=";
     let _server = n1.host().command(program).args(arguments.split(' ')).start_daemon("alertmanager").unwrap();
@@ -138,7 +159,12 @@ fn alertmanager_shows_a_lost_node_until_it_is_back() {
     );
     n3.start();
     cluster.wait_until_settled(&[n1, n2, n3]);
-    eventually("the alert is resolved", || find_alert().is_none());
+    let (_, notification) = forwarded.recv_timeout(Duration::from_secs(100) + WAIT_TIMEOUT).unwrap();
+    assert_eq!([&notification["status"], &notification["alerts"][0]["labels"]["node"]], ["firing", "n3"]);
+    lab::eventually("the alert is resolved", Duration::from_secs(6 * 60), || {
+        std::thread::sleep(Duration::from_secs(2));
+        find_alert().is_none()
+    });
     assert!(n1.events_with_id(events::NotificationFailed::ENTRY.id).is_empty());
 }
 

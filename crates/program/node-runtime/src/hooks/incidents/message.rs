@@ -1,5 +1,6 @@
 //! Formats a message about an incident as an email, or as the body of a webhook request.
 
+use super::alert_hold::FIRING_MIN;
 use super::incident::{Entry, Incident, Phase, REPEAT_WINDOW};
 use super::occurrence::{Occurrence, Severity};
 use model::desired::WebhookFormat;
@@ -14,9 +15,6 @@ const EVENTS_LISTED_MAX: usize = 25;
 
 /// Alertmanager resolves an alert that has not been renewed for this long.
 const ALERT_LIFETIME: Duration = Duration::from_secs(3_600);
-
-/// The lifetime of the alert of `notify test`. It exceeds the default `group_wait` of Alertmanager.
-const TEST_ALERT_LIFETIME: Duration = Duration::from_secs(60);
 
 /// A message about an incident.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -139,23 +137,25 @@ impl Message {
             }
             labels
         };
+        let starts = self.incident.opened.min(self.time);
         let alert = |labels: Value, ends: Timestamp| {
             json!({
                 "labels": labels,
                 "annotations": { "summary": self.main.text, "description": self.all_lines().join("\n") },
-                "startsAt": self.incident.opened.min(self.time).to_string(),
+                "startsAt": starts.to_string(),
                 "endsAt": ends.to_string(),
             })
         };
-        let lifetime = match self.phase {
-            Phase::Resolved => Duration::ZERO,
-            _ if self.main.event == events::NotificationTest::ENTRY.id => TEST_ALERT_LIFETIME,
-            _ => ALERT_LIFETIME,
+        // Alertmanager resolves an alert only if its end is in the past, by a clock that may be behind this node's.
+        let ends = match self.phase {
+            Phase::Resolved => self.incident.recovered_at().unwrap_or(self.time).max(starts),
+            _ if self.main.event == events::NotificationTest::ENTRY.id => self.time.plus(FIRING_MIN),
+            _ => self.time.plus(ALERT_LIFETIME),
         };
         let current = labels(&self.main);
         let replaced = self.incident.sent.last().map(labels).filter(|earlier| *earlier != current);
-        let replaced = replaced.map(|earlier| alert(earlier, self.time));
-        replaced.into_iter().chain([alert(current, self.time.plus(lifetime))]).collect()
+        let replaced = replaced.map(|earlier| alert(earlier, self.main.time.clamp(starts, self.time)));
+        replaced.into_iter().chain([alert(current, ends)]).collect()
     }
 
     fn pagerduty_event(&self, routing_key: &str) -> Value {

@@ -1,5 +1,6 @@
 //! Delivers the messages that are due, with retries. One recipient never delays another.
 
+use super::alert_hold::AlertHold;
 use super::incident::{Incident, Phase};
 use super::message::Message;
 use super::occurrence::Occurrence;
@@ -32,6 +33,7 @@ pub(super) struct Outbound {
     failures: usize,
     retry_at: Option<Instant>,
     renewed_at: Option<Instant>,
+    hold: AlertHold,
 }
 
 impl Outbound {
@@ -46,7 +48,7 @@ impl Outbound {
                 if self.failures == 0 {
                     report_failure(&notifier.node, recipient, format!("{error}; retrying"));
                 }
-                let delay = retry_delay(self.failures);
+                let delay = retry_delay(self.failures, &error);
                 (self.failures, self.retry_at) = (self.failures + 1, Some(Instant::now() + delay));
             }
             Some(_) => self.failures = 0,
@@ -59,6 +61,10 @@ impl Outbound {
         // A message that is always rejected must not block the others.
         let Some(first) = self.failures.checked_rem(messages.len()) else { return };
         messages.rotate_left(first);
+        if matches!(webhook_format(&recipient.channel), Some(WebhookFormat::Slack | WebhookFormat::Teams)) {
+            // These services limit the request rate. The next message follows in a second.
+            messages.truncate(1);
+        }
         self.running.spawn(deliver_all(notifier.clone(), recipient.clone(), messages));
     }
 
@@ -70,23 +76,21 @@ impl Outbound {
     }
 
     fn due_messages(&mut self, notifier: &Notifier, recipient: &NotifySpec) -> Vec<Message> {
-        let renews = webhook_format(&recipient.channel) == Some(WebhookFormat::Alertmanager)
-            && self.renewed_at.is_none_or(|at| at.elapsed() >= RENEWAL_INTERVAL);
+        let is_alertmanager = webhook_format(&recipient.channel) == Some(WebhookFormat::Alertmanager);
+        let renews = is_alertmanager && self.renewed_at.is_none_or(|at| at.elapsed() >= RENEWAL_INTERVAL);
         if renews {
             self.renewed_at = Some(Instant::now());
         }
         let (cluster, now, shared) = (cluster_name(&notifier.node), clock::wall(), notifier.lock_shared());
+        let open = shared.ledgers.get(&recipient.name).map_or(&[][..], |ledger| &ledger.open);
+        self.hold.observe(open, Instant::now());
         let message = |incident: &Incident| {
-            let phase = incident.due_phase(is_pager(recipient), now).or(renews.then_some(Phase::Repeated))?;
-            Message::new(&cluster, phase, incident, now)
+            let is_held = is_alertmanager && !self.hold.may_resolve(incident, Instant::now());
+            let due = incident.due_phase(is_pager(recipient), now);
+            let due = due.filter(|phase| !(is_held && *phase == Phase::Resolved));
+            Message::new(&cluster, due.or(renews.then_some(Phase::Repeated))?, incident, now)
         };
-        shared
-            .ledgers
-            .get(&recipient.name)
-            .into_iter()
-            .flat_map(|ledger| &ledger.open)
-            .filter_map(message)
-            .collect()
+        open.iter().filter_map(message).collect()
     }
 }
 
@@ -97,6 +101,10 @@ async fn deliver_all(
 ) -> Result<(), HookError> {
     for message in messages {
         if let Err(error) = deliver_message(&notifier, &recipient.channel, &message).await {
+            // The limit applies to the recipient, so a request from another node would exceed it too.
+            if matches!(error, HookError::RateLimited { .. }) {
+                return Err(error);
+            }
             let Some(relay) = relay_message(&notifier.node, &recipient.name, &message).await else {
                 return Err(error);
             };

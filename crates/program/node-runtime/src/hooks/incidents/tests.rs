@@ -1,6 +1,8 @@
 //! Incidents in simulated time, and the formats of their messages.
 
+use super::alert_hold::AlertHold;
 use super::conditions::Conditions;
+use super::incident::Incident;
 use super::incident::Phase::{self, Opened, Resolved, Updated};
 use super::ledger::Ledger;
 use super::message::Message;
@@ -299,7 +301,24 @@ fn event_text_stays_text_in_every_format() {
     assert!(trigger["payload"]["summary"].as_str().unwrap().len() <= 1_024);
     let [firing, resolved] = [0, 1].map(|index| json(index, WebhookFormat::Alertmanager));
     assert_eq!(firing[0]["labels"], resolved[0]["labels"]);
-    assert_eq!(resolved[0]["endsAt"], sender.messages[1].time.to_string());
+    assert_eq!(resolved[0]["endsAt"], sender.messages[1].incident.recovered_at().unwrap().to_string());
+}
+
+#[test]
+fn alert_is_resolved_only_after_alertmanager_has_forwarded_its_latest_version() {
+    let mut sender = Sender::new("n1");
+    sender.log_event(RESOURCE_FAILED, "web");
+    assert_eq!(sender.run_for(10), [Opened]);
+    let (mut hold, start) = (AlertHold::default(), tokio::time::Instant::now());
+    let mut may_resolve = |incident: &Incident, seconds| {
+        let now = start + Duration::from_secs(seconds);
+        hold.observe(std::slice::from_ref(incident), now);
+        hold.may_resolve(incident, now)
+    };
+    let mut incident = sender.ledger.open[0].clone();
+    assert_eq!([0, 330, 360].map(|seconds| may_resolve(&incident, seconds)), [false, false, true]);
+    incident.mark_reported(&incident.clone());
+    assert_eq!([400, 760].map(|seconds| may_resolve(&incident, seconds)), [false, true]);
 }
 
 #[test]
