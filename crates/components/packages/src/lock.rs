@@ -53,7 +53,7 @@ pub fn try_lock(root: &Path) -> Result<Option<DpkgLock>, LockError> {
     Ok(database.map(|file| DpkgLock { root: root.to_owned(), database: Some(file), _frontend: frontend }))
 }
 
-/// Returns the process that currently holds a dpkg lock or the rpm lock, if any.
+/// Returns the process that currently holds a lock of dpkg, rpm or zypper, if any.
 pub fn find_holder(root: &Path) -> Option<LockHolder> {
     [frontend_lock_path(root), database_lock_path(root)]
         .iter()
@@ -61,10 +61,18 @@ pub fn find_holder(root: &Path) -> Option<LockHolder> {
         .or_else(|| find_rpm_holder(root))
 }
 
-/// Returns the process that holds the rpm lock, such as rpm, dnf or zypper. This crate never takes that lock, because
-/// the rpm process that it starts would block on it.
+/// Returns the process that holds the lock of rpm or zypper. This crate never takes the rpm lock, because the rpm
+/// process that it starts would block on it.
 pub fn find_rpm_holder(root: &Path) -> Option<LockHolder> {
-    DATABASE_DIRS.iter().find_map(|dir| find_file_holder(&root.join(dir).join(".rpm.lock")))
+    let holder = DATABASE_DIRS.iter().find_map(|dir| find_file_holder(&root.join(dir).join(".rpm.lock")));
+    holder.or_else(|| find_zypp_holder(root))
+}
+
+/// Returns the process that holds the lock of libzypp, such as zypper or YaST. They hold the rpm lock only while they
+/// install one package. The lock is a PID file, which remains after a crash.
+pub fn find_zypp_holder(root: &Path) -> Option<LockHolder> {
+    let pid = std::fs::read_to_string(root.join("run/zypp.pid")).ok()?.trim().parse().ok()?;
+    Some(LockHolder { pid: Some(pid), command: read_command_line(pid)? })
 }
 
 /// Returns the packages that dpkg left half-installed, unconfigured or awaiting triggers. No installation should

@@ -19,6 +19,9 @@ const TAIL_CHARS_MAX: usize = 700;
 /// The exit status with which zypper reports success and that a reboot is required.
 pub const ZYPPER_REBOOT_NEEDED: i32 = 102;
 
+/// The exit status with which zypper reports that it has updated itself, and must run again for the other patches.
+const ZYPPER_RESTART_NEEDED: i32 = 103;
+
 /// The file that receives the output of the command.
 pub const OUTPUT_FILE: &str = "output.log";
 
@@ -74,10 +77,17 @@ pub fn validate(update: &OsUpdate) -> Result<(), InvalidUpdate> {
 /// The command is not on the unit's command line, because systemd would expand `$NAME` there. With `set -C`, the script
 /// exits if the output file exists, so a restart of the unit does not repeat the command.
 pub fn script(update: &OsUpdate) -> String {
+    let mut run = format!("(exec {update}); status=$?\n");
+    if is_zypper(update) {
+        run = format!("{run}if [ $status = {ZYPPER_RESTART_NEEDED} ]; then {run}fi\n");
+    }
     format!(
-        "set -C\nexec >\"${{0%/*}}/{OUTPUT_FILE}\" 2>&1 </dev/null\n(exec {update})\n\
-         echo $? >\"${{0%/*}}/{STATUS_FILE}\"\n"
+        "set -C\nexec >\"${{0%/*}}/{OUTPUT_FILE}\" 2>&1 </dev/null\n{run}echo $status >\"${{0%/*}}/{STATUS_FILE}\"\n"
     )
+}
+
+fn is_zypper(update: &OsUpdate) -> bool {
+    update.command.first().and_then(|program| program.rsplit('/').next()) == Some("zypper")
 }
 
 /// The state of the update command on a node.
@@ -110,8 +120,7 @@ pub enum CommandStep {
 
 /// Whether the command is zypper, and has reported success and the need for a reboot.
 pub fn requests_reboot(update: &OsUpdate, status: Option<i32>) -> bool {
-    let program = update.command.first().and_then(|program| program.rsplit('/').next());
-    program == Some("zypper") && status == Some(ZYPPER_REBOOT_NEEDED)
+    is_zypper(update) && status == Some(ZYPPER_REBOOT_NEEDED)
 }
 
 /// Decides the next action of the applying stage that began at `stage_since`.

@@ -1,4 +1,6 @@
-//! Tests of dpkg's locks.
+//! Tests of the locks of dpkg and zypper.
+
+// needs-packages-full: zypper
 
 use crate::root::{Package, Root, eventually};
 use packages::lock::{find_holder, try_lock, unfinished_packages};
@@ -45,4 +47,22 @@ fn lock_excludes_installers_and_survives_reopening() {
 fn error_without_dpkg_names_lock_path() {
     let error = try_lock(Path::new("/proc/self/fdinfo")).unwrap_err().to_string();
     assert!(error.contains("/var/lib/dpkg/lock-frontend"), "{error}");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn running_zypper_is_a_lock_holder_until_it_is_killed() {
+    use std::io::Write as _;
+    use std::process::{Command, Stdio};
+    let Some(root) = Root::or_skip("running_zypper_is_a_lock_holder_until_it_is_killed") else { return };
+    let mut command = Command::new("zypper");
+    command.arg("--root").arg(root.root()).arg("shell").env("ZYPP_LOGFILE", "/dev/null");
+    let mut zypper =
+        command.env("HOME", root.root()).stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    zypper.stdin.as_mut().unwrap().write_all(b"repos\n").unwrap();
+    eventually("zypper to take its lock", || find_holder(root.root()).is_some());
+    assert_eq!(find_holder(root.root()).unwrap().pid, i32::try_from(zypper.id()).ok());
+    zypper.kill().unwrap();
+    zypper.wait().unwrap();
+    assert_eq!(find_holder(root.root()), None);
 }

@@ -65,7 +65,8 @@ impl PackageCache {
 
     /// Whether a package manager is running, and has been for less than `INSTALLATION_GRACE_PERIOD`.
     pub(super) fn is_installing(&mut self) -> bool {
-        if !PACKAGE_LOCK_PATHS.iter().any(|path| packages::lock::is_locked(Path::new(path))) {
+        let is_locked = PACKAGE_LOCK_PATHS.iter().any(|path| packages::lock::is_locked(Path::new(path)));
+        if !is_locked && packages::lock::find_zypp_holder(Path::new("/")).is_none() {
             self.installing_since = None;
             return false;
         }

@@ -155,7 +155,7 @@ async fn run_systemd_tool(name: &str, arguments: &[&str]) -> Result<String, Stri
 /// Starts the script that [`UpdateDir::prepare`] has written.
 pub(super) async fn start(dir: &UpdateDir, update: &OsUpdate) -> Result<(), String> {
     let script = dir.0.join(SCRIPT_FILE).to_string_lossy().replace('$', "$$");
-    let arguments: [&str; 11] = [
+    let arguments: [&str; 12] = [
         &format!("--unit={UNIT}"),
         "--description=Steadfast OS update",
         "--collect",
@@ -165,6 +165,8 @@ pub(super) async fn start(dir: &UpdateDir, update: &OsUpdate) -> Result<(), Stri
         &format!("--setenv=PATH={SEARCH_PATH}"),
         "--setenv=HOME=/root",
         "--setenv=DEBIAN_FRONTEND=noninteractive",
+        // By default, zypper fails immediately if another instance is running.
+        &format!("--setenv=ZYPP_LOCK_TIMEOUT={}", update.timeout_s),
         "--",
         "/bin/sh",
         &script,
@@ -228,6 +230,20 @@ mod tests {
         assert_eq!(dir.read_status(), None);
         run_script(&dir);
         assert_eq!((dir.read_status(), dir.read_output().as_str()), (Some(7), "broken\n"));
+    }
+
+    #[test]
+    fn only_zypper_runs_again_after_it_has_updated_itself() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = UpdateDir(root.path().join("updates/1"));
+        for (name, expected) in [("zypper", (Some(102), "run\nrun\n")), ("other", (Some(103), "run\n"))] {
+            let (program, marker) = (root.path().join(name), root.path().join(format!("{name}.patched")));
+            std::os::unix::fs::symlink("/bin/sh", &program).unwrap();
+            let script = "echo run; [ -e $0 ] && exit 102; : >$0; exit 103";
+            prepare(&dir, &[program.to_str().unwrap(), "-c", script, marker.to_str().unwrap()]);
+            run_script(&dir);
+            assert_eq!((dir.read_status(), dir.read_output().as_str()), expected);
+        }
     }
 
     #[test]
