@@ -187,18 +187,20 @@ pub fn is_version(text: &str) -> bool {
 
 /// Merges the bundle's floors into the current ones and checks its packages against them. Never lowers a floor.
 fn merge_floors(current: &Baseline, bundle: &Bundle) -> Result<BTreeMap<String, Floor>, BundleRuleError> {
-    let parsed = |floor: &Floor| Version::parse(compare::version_scheme(floor.scheme), &floor.version).ok();
     let mut floors = current.floors.clone();
     for (package, floor) in &bundle.floors {
-        // Versions of different schemes cannot be compared, and a bundle without the package can only guess its scheme.
+        // A bundle without the package can only guess its scheme.
         let bundled = bundle.packages.iter().map(|archive| (&archive.package.name, archive.package.scheme));
         let validated = current.components.values().filter_map(|file| file.package.as_ref());
         let mut known = bundled.chain(validated.map(|validated| (&validated.name, validated.scheme)));
         let scheme = known.find(|(name, _)| *name == package).map_or(floor.scheme, |(_, scheme)| scheme);
         let floor = Floor { scheme, ..floor.clone() };
         let is_raised = floors.get(package).is_none_or(|existing| {
-            let order = parsed(&floor).and_then(|floor| floor.compare(&parsed(existing)?));
-            order == Some(Ordering::Greater)
+            match compare::compare_with_floor(&floor.version, scheme, existing) {
+                Some(Ordering::Greater) => true,
+                Some(Ordering::Equal) | None => existing.scheme != scheme,
+                Some(Ordering::Less) => false,
+            }
         });
         if is_raised {
             floors.insert(package.clone(), floor);
@@ -206,7 +208,7 @@ fn merge_floors(current: &Baseline, bundle: &Bundle) -> Result<BTreeMap<String, 
     }
     for package in bundle.packages.iter().map(|archive| archive.package.package_version()) {
         let Some(floor) = floors.get(&package.name) else { continue };
-        let order = compare::parse_version(&package).and_then(|version| version.compare(&parsed(floor)?));
+        let order = compare::compare_with_floor(&package.version, package.scheme, floor);
         if !matches!(order, Some(Ordering::Equal | Ordering::Greater)) {
             let reason = (!floor.reason.is_empty()).then(|| floor.reason.clone());
             let PackageVersion { name, version, .. } = package;

@@ -144,10 +144,7 @@ pub fn required_approval(
 }
 
 fn is_floor_lowered(next: &Floor, before: &Floor) -> bool {
-    let read = |floor: &Floor| {
-        crate::version::Version::parse(compare::version_scheme(floor.scheme), &floor.version).ok()
-    };
-    let order = read(next).and_then(|next| next.compare(&read(before)?));
+    let order = compare::compare_with_floor(&next.version, next.scheme, before);
     !matches!(order, Some(Ordering::Equal | Ordering::Greater))
 }
 

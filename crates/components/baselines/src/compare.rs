@@ -15,7 +15,7 @@
 use crate::inventory::FoundFile;
 use crate::symbols;
 use crate::version::{Scheme, Version};
-use model::stored::{Component, Content, PackageScheme, PackageVersion};
+use model::stored::{Component, Content, Floor, PackageScheme, PackageVersion};
 use std::cmp::Ordering;
 
 /// The relation of a file to its expected content.
@@ -58,6 +58,14 @@ pub fn relation(expected: &Component, found_file: &FoundFile) -> Relation {
 /// Compares two package versions. Returns `Less` if the second argument is older than the first.
 pub fn compare_packages(was: &PackageVersion, is: &PackageVersion) -> Option<Ordering> {
     parse_version(is)?.compare(&parse_version(was)?)
+}
+
+/// Compares `version` with a floor by the rules of `scheme`. Returns `None` if either is invalid in that scheme.
+///
+/// The floor's own scheme is ignored, because it is a guess if neither its bundle nor the baseline had the package.
+pub fn compare_with_floor(version: &str, scheme: PackageScheme, floor: &Floor) -> Option<Ordering> {
+    let parse = |text| Version::parse(version_scheme(scheme), text).ok();
+    parse(version)?.compare(&parse(&floor.version)?)
 }
 
 /// Parses a package's version. Returns `None` if it is invalid in the package's scheme.

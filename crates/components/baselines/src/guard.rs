@@ -117,13 +117,12 @@ fn check_offer(baseline: &Baseline, offer: &Offer) -> Option<Refusal> {
 fn check_version(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath>, RefusalReason)> {
     let validated = validated_version(baseline, &offer.package);
     let file = validated.map(|(path, _)| path.clone());
-    if let Some(floor) = baseline.floors.get(&offer.package.name) {
-        let minimum =
-            PackageVersion { version: floor.version.clone(), scheme: floor.scheme, ..offer.package.clone() };
-        if compare_versions(&offer.package, &minimum) == Some(Ordering::Less) {
-            let (floor, reason) = (floor.version.clone(), floor.reason.clone());
-            return Some((file, RefusalReason::BelowFloor { floor, reason }));
-        }
+    if let Some(floor) = baseline.floors.get(&offer.package.name)
+        && compare::compare_with_floor(&offer.package.version, offer.package.scheme, floor)
+            == Some(Ordering::Less)
+    {
+        let (floor, reason) = (floor.version.clone(), floor.reason.clone());
+        return Some((file, RefusalReason::BelowFloor { floor, reason }));
     }
     let (_, validated) = validated?;
     let is_later_than_installed = offer.installed.as_ref().is_some_and(|installed| {
@@ -199,6 +198,9 @@ pub fn minimum_versions(baseline: &Baseline) -> BTreeMap<String, PackageVersion>
         scheme: floor.scheme,
     });
     for package in of_files.chain(of_floors) {
+        // A floor may have been stored with another scheme than that of the validated package.
+        let scheme = minimums.get(&package.name).map_or(package.scheme, |existing| existing.scheme);
+        let package = PackageVersion { scheme, ..package };
         match minimums.get(&package.name) {
             Some(existing) if compare_versions(&package, existing) != Some(Ordering::Greater) => {}
             _ => drop(minimums.insert(package.name.clone(), package)),

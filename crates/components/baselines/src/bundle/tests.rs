@@ -190,6 +190,24 @@ fn floor_takes_the_version_scheme_of_the_validated_package() {
 }
 
 #[test]
+fn floor_that_was_stored_with_another_scheme_is_raised_but_not_lowered() {
+    let floor = |version: &str, scheme| Floor { version: version.to_owned(), scheme, reason: String::new() };
+    let mut current = current_baseline();
+    let packages = current.components.values_mut().filter_map(|file| file.package.as_mut());
+    packages.for_each(|package| package.scheme = PackageScheme::Rpm);
+    let stored = floor("4.1-1", PackageScheme::Dpkg);
+    current.floors.insert("helper".to_owned(), stored.clone());
+    assert_eq!(crate::guard::minimum_versions(&current)["helper"].version, "4.1-1");
+    for (version, is_replaced) in [("4.0-1", false), ("4.1-1", true), ("4.2-1", true)] {
+        let new = floor(version, PackageScheme::Rpm);
+        let bundle = Bundle { floors: [("helper".to_owned(), new.clone())].into(), ..bundle("floors", "1") };
+        let next = next_baseline(&current, &bundle, &Contents::default(), provenance()).unwrap();
+        assert_eq!(next.floors["helper"], if is_replaced { new } else { stored.clone() });
+        assert_eq!(change::required_approval(Some(&current), &next, 2, next.made).signers, 1);
+    }
+}
+
+#[test]
 fn downgrade_is_refused_unless_listed_in_lowers() {
     let (mut bundle, contents) = with_package("3.0-1", &[(LIBRARY, file(3))]);
     let text = refusal(&current_baseline(), &bundle, &contents);

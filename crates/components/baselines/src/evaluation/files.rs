@@ -129,9 +129,7 @@ fn known_content<'a>(
 fn is_below_floor(input: &EvaluationInput<'_>, found_file: &FoundFile) -> bool {
     let Some(package) = &found_file.component.package else { return false };
     let Some(floor) = input.baseline.floors.get(&package.name) else { return false };
-    let floor = crate::version::Version::parse(compare::version_scheme(floor.scheme), &floor.version).ok();
-    let order = |floor: &crate::version::Version| compare::parse_version(package)?.compare(floor);
-    floor.as_ref().and_then(order) == Some(Ordering::Less)
+    compare::compare_with_floor(&package.version, package.scheme, floor) == Some(Ordering::Less)
 }
 
 /// A lost permission can break a resource. An additional permission may be a mistake or an attack, but does not

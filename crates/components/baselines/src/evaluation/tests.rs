@@ -147,7 +147,8 @@ fn earlier_and_withdrawn_contents_are_recognized() {
 #[test]
 fn validated_version_below_floor_is_not_ready() {
     let mut baseline = validated();
-    let floor = Floor { version: "4.0-2".to_owned(), scheme: PackageScheme::Dpkg, reason: String::new() };
+    // The floor applies although the package has another scheme.
+    let floor = Floor { version: "4.0-2".to_owned(), scheme: PackageScheme::Rpm, reason: String::new() };
     baseline.floors.insert("helper".to_owned(), floor);
     let (findings, degree) = findings_and_degree(&baseline, &matching_inventory(&baseline));
     assert_eq!(findings, [format!("below-floor {LINK}"), format!("below-floor {LIB}")]);

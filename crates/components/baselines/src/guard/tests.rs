@@ -73,6 +73,9 @@ fn floor_also_applies_to_upgrades() {
     let below = Some(RefusalReason::BelowFloor { floor: "4.2".to_owned(), reason: "CVE-1".to_owned() });
     assert_eq!(refusal_reason(&baseline, &offer("4.1", Some("4.0"))), below);
     assert_eq!(refusal_reason(&baseline, &offer("4.2", Some("4.0"))), None);
+    let rpm = PackageVersion { scheme: PackageScheme::Rpm, ..package("4.1") };
+    let rpm = Offer { package: rpm, ..offer("4.1", Some("4.0")) };
+    assert_eq!(refusal_reason(&baseline, &rpm), below, "the scheme of the floor is irrelevant");
     // A floor also applies to a package that owns no baseline file.
     baseline.floors.insert("kernel".to_owned(), floor("6.1"));
     let kernel = PackageVersion { name: "kernel".to_owned(), ..package("5.10") };
