@@ -20,7 +20,8 @@
 //!
 //! **The timer keeps running if the process is killed.** This is intended. Disarming requires a "magic close": writing
 //! `V` just before closing the device. A driver without magic close disarms on every close, and is rejected. So is a
-//! driver that cannot be disarmed (`nowayout`), which would reset the machine after every graceful daemon shutdown.
+//! driver that cannot be disarmed (`nowayout`), which would reset the machine after every graceful daemon shutdown. If
+//! sysfs does not show that setting, it is detected when disarming fails, and a holder process then feeds the device.
 //!
 //! A dedicated thread feeds the watchdog, so that no lock or other work in the process can delay it. `device.rs` is the
 //! kernel interface. A separate process keeps the device open after this process has exited (`holder.rs`).

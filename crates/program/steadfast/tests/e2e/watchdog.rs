@@ -294,3 +294,21 @@ fn unavailable_watchdog_is_reported_and_the_node_continues_without_it() {
     wait_for("the group is taken over", || online_on(n1, "web").filter(|owner| owner != "n2"));
     assert_eq!(referee.end().multiple_owners(), []);
 }
+
+/// The kernel of user-mode Linux has no `CONFIG_WATCHDOG_SYSFS`, so the daemon cannot reject the device.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn watchdog_with_hidden_nowayout_resets_after_a_hang_but_not_after_a_stop() {
+    let cluster = own_kernels!(1 of 1);
+    let [n1] = cluster.all();
+    n1.sh("modprobe softdog nowayout=1; test ! -e /sys/class/watchdog/watchdog1/nowayout");
+    n1.configure(&(n1.default_config() + "watchdog = '/dev/watchdog1'\nwatchdog_timeout = '8s'\n"));
+    cluster.form_services(&[n1], None);
+    n1.wait_for_event(WatchdogArmed::ENTRY);
+    n1.sh("systemctl stop steadfast; sleep 12; dmesg | grep 'nowayout prevents'; systemctl start steadfast");
+    eventually("the watchdog is armed again", || n1.events_with_id(WatchdogArmed::ENTRY.id).len() == 2);
+    n1.sh("systemctl kill --kill-whom=main --signal=STOP steadfast");
+    eventually("the reset", || {
+        n1.host().console_log().is_some_and(|log| log.contains("softdog: Initiating"))
+    });
+}

@@ -4,8 +4,9 @@
     reason = "ioctl(2) accesses memory as its request number specifies, which the compiler cannot check"
 )]
 
-use super::WatchdogError;
+use super::{WatchdogError, holder};
 use rustix::fs::{major, minor};
+use rustix::io::Errno;
 use rustix::ioctl::{Getter, Opcode, Updater, ioctl, opcode};
 use std::ffi::c_int;
 use std::fs::File;
@@ -25,14 +26,18 @@ struct WatchdogInfo {
 
 /// Request numbers from linux/watchdog.h.
 const WDIOC_GETSUPPORT: Opcode = opcode::read::<WatchdogInfo>(b'W', 0);
+const WDIOC_SETOPTIONS: Opcode = opcode::read::<c_int>(b'W', 4);
 const WDIOC_SETTIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
 const WDIOC_GETTIMEOUT: Opcode = opcode::read::<c_int>(b'W', 7);
 
 /// The driver supports magic close.
 const WDIOF_MAGICCLOSE: u32 = 0x0100;
 
+/// The option that stops the timer.
+const WDIOS_DISABLECARD: c_int = 1;
+
 /// Writing any byte other than the magic character `V` feeds the watchdog.
-const KEEPALIVE_BYTE: &[u8] = b"\0";
+pub(super) const KEEPALIVE_BYTE: &[u8] = b"\0";
 const MAGIC_CLOSE_BYTE: &[u8] = b"V";
 
 /// Major and minor number of `/dev/watchdog`, the legacy alias of `/dev/watchdog0`.
@@ -109,7 +114,17 @@ impl Device {
             .map_err(|source| system_error(format!("feed the watchdog {}", self.path.display()), source))
     }
 
+    /// Stops the timer. If the driver does not allow that, leaves a process that feeds the device instead.
     pub(super) fn disarm(self) -> Result<(), WatchdogError> {
+        // The magic close does not report a failure. This request does, but it cannot serve as a test when the device is
+        // armed, because it would interrupt the protection.
+        let mut options = WDIOS_DISABLECARD;
+        // SAFETY: `WDIOC_SETOPTIONS` reads one `int`.
+        let stopped = unsafe { ioctl(&self.file, Updater::<WDIOC_SETOPTIONS, c_int>::new(&mut options)) };
+        if stopped == Err(Errno::BUSY) {
+            let what = format!("keep feeding the watchdog {}, which cannot be stopped", self.path.display());
+            return holder::start_feeder(self.file).map_err(|source| system_error(what, source));
+        }
         (&self.file)
             .write_all(MAGIC_CLOSE_BYTE)
             .map_err(|source| system_error(format!("disarm the watchdog {}", self.path.display()), source))
