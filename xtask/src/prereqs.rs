@@ -26,6 +26,8 @@ enum Marker {
 /// Debian and Ubuntu have all these packages in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
 const PACKAGES: &[(&str, Marker)] = &[
+    ("afl++", Marker::Program("afl-fuzz")),
+    ("age", Marker::Program("age-keygen")),
     ("aide", Marker::Program("aide")),
     ("ansible-core", Marker::Program("ansible-playbook")),
     ("apache2", Marker::Program("apachectl")),
@@ -75,6 +77,7 @@ const PACKAGES: &[(&str, Marker)] = &[
     ("mariadb-server", Marker::Program("mariadbd")),
     ("mmdebstrap", Marker::Program("mmdebstrap")),
     ("multipath-tools", Marker::Program("multipathd")),
+    ("needrestart", Marker::Program("needrestart")),
     ("netavark", Marker::File("lib/podman/netavark")),
     ("nfs-ganesha", Marker::Program("ganesha.nfsd")),
     ("nfs-ganesha-vfs", Marker::Library("ganesha/libfsalvfs.so")),
@@ -105,6 +108,7 @@ const PACKAGES: &[(&str, Marker)] = &[
     ("rpm", Marker::Program("rpmbuild")),
     ("rpmlint", Marker::Program("rpmlint")),
     ("samba", Marker::Program("smbd")),
+    ("secilc", Marker::Program("secilc")),
     ("sg3-utils", Marker::Program("sg_persist")),
     ("smbclient", Marker::Program("smbclient")),
     ("systemd", Marker::Program("systemctl")),
@@ -132,6 +136,10 @@ impl Packages {
             packages.add(package, "compiling and linking");
         }
         packages
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
     }
 
     pub(crate) fn add(&mut self, package: &str, reason: &str) {

@@ -32,6 +32,8 @@ fn the_unit_has_the_settings_that_nodes_depend_on() {
             &["local-fs.target", "remote-fs.target", "resource-agents-deps.target", "multipathd.service"][..],
             "at a shutdown, groups stop before their volumes",
         ),
+        ("[Unit]After", &["nss-user-lookup.target"], "users from a directory service exist at boot"),
+        ("[Unit]After", &["drbd-graceful-shutdown.service"], "at a shutdown, groups stop before DRBD does"),
         ("[Unit]StartLimitIntervalSec", &["0"], "systemd does not give the daemon up"),
         ("[Service]Restart", &["always"], "a daemon that ends comes back"),
         ("[Service]KillMode", &["process"], "services outlive the daemon"),

@@ -1,6 +1,6 @@
 //! Restarts and shutdowns of clustered units under a real systemd, with the packaged unit of the daemon.
 
-// needs-packages-full: haproxy
+// needs-packages-full: haproxy, needrestart
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually};
 use crate::e2e::cluster_stop::read_log;
@@ -106,4 +106,41 @@ fn cluster_stops_units_in_order_when_the_daemon_or_the_system_shuts_down() {
         }
     }
     assert_eq!(n1.events(&format!("--id {}", ResourceFailed::ENTRY.id)), []);
+}
+
+/// Ubuntu runs `needrestart -r a` after each installation, including unattended upgrades.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn needrestart_restarts_neither_the_daemon_nor_its_units() {
+    if !std::path::Path::new("/usr/sbin/needrestart").exists() {
+        return lab::skip(test_name!(), "needrestart is not installed");
+    }
+    let Some(cluster) = with_systemd(test_name!()) else { return };
+    let install =
+        "install /bin/sleep /usr/local/bin/server.new; mv /usr/local/bin/server.new /usr/local/bin/server";
+    cluster.nodes().for_each(|node| drop(node.sh(install)));
+    let unit = "[Service]\nExecStart=/usr/local/bin/server infinity\n";
+    let process =
+        "[[group.resource]]\nname = 'p'\ntype = 'process'\ncommand = ['/usr/local/bin/server', '1000']\n";
+    let [_, _, n3] = start_cluster(&cluster, "back", unit, process);
+    n3.write_file(&format!("{}/other.service", Init::UNITS), unit);
+    systemctl(n3, "start other");
+    n3.sh(install);
+    let listed = n3.sh("needrestart -b -l");
+    assert!(
+        ["steadfast", "back"].iter().all(|unit| listed.contains(&format!(" {unit}.service"))),
+        "{listed}"
+    );
+
+    let config = include_str!("../../../../../packaging/deb/needrestart.conf");
+    n3.write_file(
+        "/etc/needrestart/conf.d/steadfast.conf",
+        config.replace("/etc/systemd/system", Init::UNITS),
+    );
+    let pids =
+        || ["steadfast", "back", "other"].map(|unit| systemctl(n3, &format!("show -P MainPID {unit}")));
+    let before = pids();
+    let output = n3.sh("needrestart -l -r a 2>&1");
+    let after = pids();
+    assert!(before[..2] == after[..2] && before[2] != after[2], "{before:?} {after:?} {output}");
 }
