@@ -219,10 +219,10 @@ impl Deadlines {
 
 /// Identifies a process by PID and start time, so that a reused PID does not match.
 fn process_identity(pid: u32) -> String {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The start time is the twentieth field after the command name, which may contain any character.
-    let start = stat.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(19)).unwrap_or("gone");
-    format!("{pid} {start}")
+    match i32::try_from(pid).ok().and_then(process::ProcessStat::read) {
+        Some(stat) => format!("{pid} {}", stat.start_ticks),
+        None => format!("{pid} gone"),
+    }
 }
 
 fn to_moment(boot_ns: u64) -> Moment {

@@ -19,6 +19,7 @@
 
 mod account;
 mod cgroup;
+mod host;
 mod job;
 mod marker;
 mod output;
@@ -27,16 +28,19 @@ mod pid_file;
 mod pre_exec;
 mod run;
 mod start;
+mod stat;
 mod tree;
 mod watched;
 
 pub use account::{Account, UnknownUser, local_account, lookup_account};
 pub use cgroup::{Cgroup, CgroupError};
+pub use host::lookup_host;
 pub use job::{ChildProcess, Job, SpawnError, User};
 pub use marker::EnvironmentMarker;
 pub use output::Output;
 pub use own_program::{installed_program, is_program_replaced};
 pub use run::{KILL_TIMEOUT, RunResult, Termination, run, run_until};
+pub use stat::ProcessStat;
 pub use watched::{ProcessIdentity, WatchedProcess};
 
 /// The `PATH` of the programs that the cluster runs.

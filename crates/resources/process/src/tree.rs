@@ -7,10 +7,9 @@
 //! This does not work for a program that has exited, because the processes that it left behind no longer have a common
 //! ancestor. Use a cgroup or an environment marker for those.
 
-use crate::watched::ProcessIdentity;
+use crate::{ProcessIdentity, ProcessStat};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
-use std::fs;
 
 /// A tree that keeps forking is frozen with `SIGSTOP` from the root down. More rounds than this are needed only if
 /// another process resumes it.
@@ -44,11 +43,8 @@ pub(crate) fn kill(leader: ProcessIdentity) -> Vec<ProcessIdentity> {
 
 /// Returns the processes not yet in `known` that are in the leader's process group or have a parent in `known`.
 fn find_new_members(leader: i32, known: &BTreeSet<i32>) -> Vec<ProcessIdentity> {
-    let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(|pid: &i32| !known.contains(pid))
-        .filter_map(ProcessIdentity::from_pid_with_lineage)
-        .filter(|(_, family)| family.group == leader || known.contains(&family.parent))
-        .map(|(identity, _)| identity)
+    ProcessStat::list_running()
+        .filter(|stat| !known.contains(&stat.pid) && (stat.group == leader || known.contains(&stat.parent)))
+        .map(ProcessIdentity::from)
         .collect()
 }

@@ -1,5 +1,6 @@
 //! Identifies, watches and signals arbitrary processes through pidfds.
 
+use crate::ProcessStat;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use std::io;
 use tokio::net::unix::pipe::Receiver;
@@ -16,23 +17,7 @@ pub struct ProcessIdentity {
 impl ProcessIdentity {
     /// Returns the identity of a running process.
     pub fn from_pid(pid: i32) -> Option<Self> {
-        Self::from_pid_with_lineage(pid).map(|(identity, _)| identity)
-    }
-
-    /// Returns the identity of a running process, together with its parent and process group.
-    pub(crate) fn from_pid_with_lineage(pid: i32) -> Option<(Self, Lineage)> {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The command name, in parentheses, may contain any character. The third and later fields follow the last
-        // closing parenthesis. Of these, the state is the 1st and the start time the 20th.
-        let rest: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-        // The main thread may exit before the others, for example after a kill. The process holds its files and ports
-        // until the last thread has exited. The thread count is the 18th of these fields.
-        let threads = rest.get(17).and_then(|count| count.parse().ok()).unwrap_or(1);
-        if matches!((rest.first()?, threads), (&"Z", ..=1) | (&"X", _)) {
-            return None;
-        }
-        let family = Lineage { parent: rest.get(1)?.parse().ok()?, group: rest.get(2)?.parse().ok()? };
-        Some((Self { pid, start_ticks: rest.get(19)?.parse().ok()? }, family))
+        ProcessStat::read(pid).filter(|stat| !stat.has_exited()).map(Self::from)
     }
 
     /// Signals the process; safe against PID reuse. Returns `false` if it has exited or permission is denied.
@@ -44,13 +29,10 @@ impl ProcessIdentity {
     }
 }
 
-/// The parent and process group of a process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Lineage {
-    /// The parent's PID.
-    pub(crate) parent: i32,
-    /// The process group ID.
-    pub(crate) group: i32,
+impl From<ProcessStat> for ProcessIdentity {
+    fn from(stat: ProcessStat) -> Self {
+        Self { pid: stat.pid, start_ticks: stat.start_ticks }
+    }
 }
 
 /// A process whose exit is detected immediately, even if it is not a child of this process.

@@ -2,7 +2,7 @@
 
 use super::config::REPLICATION_ROLE;
 use crate::types::process::Program;
-use process::ProcessIdentity;
+use process::{ProcessIdentity, ProcessStat};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -54,13 +54,6 @@ impl Child {
     }
 }
 
-/// The state letter and the parent of a process.
-fn read_state(pid: i32) -> Option<(char, i32)> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-    Some((fields.next()?.chars().next()?, fields.next()?.parse().ok()?))
-}
-
 /// The activity of the startup process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum StartupActivity {
@@ -85,10 +78,10 @@ impl StartupWatch {
 
     pub(super) fn sample(&mut self, program: &Program) -> StartupActivity {
         let Some(startup) = Child::Startup.find_all(program).pop() else { return StartupActivity::Working };
-        let is_child = |pid: &i32| read_state(*pid).is_some_and(|(_, parent)| parent == startup.pid);
+        let is_child = |pid: &i32| ProcessStat::read(*pid).is_some_and(|stat| stat.parent == startup.pid);
         match program.members().into_iter().find(is_child) {
             Some(pid) => self.record_run(pid, fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default()),
-            None if read_state(startup.pid).is_some_and(|(state, _)| state == 'S') => {
+            None if ProcessStat::read(startup.pid).is_some_and(|stat| stat.state == 'S') => {
                 StartupActivity::Sleeping
             }
             None => StartupActivity::Working,

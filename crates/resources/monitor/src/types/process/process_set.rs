@@ -1,6 +1,6 @@
 //! Tracks all processes of a resource, so that a stop can verify that none remains.
 
-use process::{Cgroup, CgroupError, EnvironmentMarker, Job, ProcessIdentity};
+use process::{Cgroup, CgroupError, EnvironmentMarker, Job, ProcessIdentity, ProcessStat};
 use resource_api::ResourceId;
 use resource_api::message::MonitorEnvironment;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -113,14 +113,5 @@ fn process_group_members(leader: ProcessIdentity) -> Vec<i32> {
     if ProcessIdentity::from_pid(leader.pid).is_some_and(|now| now != leader) {
         return Vec::new();
     }
-    let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
-    pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .filter(|pid: &i32| {
-            let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-            // The fields after the name are the state, the parent PID and the process group.
-            let mut fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();
-            fields.nth(2).and_then(|group| group.parse().ok()) == Some(leader.pid)
-                && ProcessIdentity::from_pid(*pid).is_some()
-        })
-        .collect()
+    ProcessStat::list_running().filter(|stat| stat.group == leader.pid).map(|stat| stat.pid).collect()
 }

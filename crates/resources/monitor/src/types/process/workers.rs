@@ -3,6 +3,7 @@
 //! nginx and HAProxy keep their old workers if they reject a configuration, and the sender of the signal is not told. All
 //! health checks then pass with the old files. A new worker is the evidence that the reload has taken effect.
 
+use process::ProcessStat;
 use resource_api::{Failure, Outcome};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,7 +30,7 @@ pub(in crate::types) struct Workers {
 impl Workers {
     /// Returns `None` unless the process is the master of one of the [`PROGRAMS`].
     pub(in crate::types) fn find(master: i32) -> Option<Self> {
-        let program = Stat::read(master)?.name;
+        let program = ProcessStat::read(master)?.name;
         let before = PROGRAMS.contains(&program.as_str()).then(|| list_workers(master, &program))?;
         (!before.is_empty()).then_some(Self { master, program, before })
     }
@@ -37,12 +38,13 @@ impl Workers {
     /// Waits for a worker that was not there before.
     pub(in crate::types) async fn wait_for_new(&self) -> Result<(), Outcome> {
         let (mut last_busy, mut previous) = (Instant::now(), BTreeSet::new());
-        while let Some(master) = Stat::read(self.master).filter(|master| !master.has_exited()) {
+        while let Some(master) = ProcessStat::read(self.master).filter(|master| !master.has_exited()) {
             let new = &list_workers(self.master, &self.program) - &self.before;
             if !new.is_disjoint(&previous) {
                 return Ok(());
             }
-            if master.is_busy() {
+            // The master runs, or waits for a disk.
+            if matches!(master.state, 'R' | 'D') {
                 last_busy = Instant::now();
             } else if new.is_empty() && last_busy.elapsed() >= IDLE_TIMEOUT {
                 let text = format!(
@@ -60,34 +62,6 @@ impl Workers {
 }
 
 fn list_workers(master: i32, program: &str) -> BTreeSet<i32> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    let is_worker = |stat: Stat| stat.parent == master && stat.name == program && !stat.has_exited();
-    pids.filter(|pid| Stat::read(*pid).is_some_and(is_worker)).collect()
-}
-
-/// The first fields of `/proc/PID/stat`.
-struct Stat {
-    name: String,
-    state: char,
-    parent: i32,
-}
-
-impl Stat {
-    fn read(pid: i32) -> Option<Self> {
-        let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let (name, rest) = text.split_once('(')?.1.rsplit_once(')')?;
-        let mut fields = rest.split_whitespace();
-        let (state, parent) = (fields.next()?.chars().next()?, fields.next()?.parse().ok()?);
-        Some(Self { name: name.to_owned(), state, parent })
-    }
-
-    /// Whether the process is running or waits for a disk.
-    fn is_busy(&self) -> bool {
-        matches!(self.state, 'R' | 'D')
-    }
-
-    fn has_exited(&self) -> bool {
-        matches!(self.state, 'Z' | 'X')
-    }
+    let workers = ProcessStat::list_running().filter(|stat| stat.parent == master && stat.name == program);
+    workers.map(|stat| stat.pid).collect()
 }

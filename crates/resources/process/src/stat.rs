@@ -1,0 +1,84 @@
+//! Reads the state of processes from `/proc/PID/stat`.
+
+use std::fs;
+
+/// Fields of `/proc/PID/stat`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProcessStat {
+    /// The process ID.
+    pub pid: i32,
+    /// The command name.
+    pub name: String,
+    /// The state of the main thread, such as `R` or `S`.
+    pub state: char,
+    /// The parent's PID.
+    pub parent: i32,
+    /// The process group ID.
+    pub group: i32,
+    /// The start time, in clock ticks since boot.
+    pub start_ticks: u64,
+    threads: u32,
+}
+
+impl ProcessStat {
+    /// Returns `None` if there is no such process. One that has exited exists until its parent reaps it.
+    pub fn read(pid: i32) -> Option<Self> {
+        Self::parse(pid, &fs::read(format!("/proc/{pid}/stat")).ok()?)
+    }
+
+    /// Lists the processes that have not exited.
+    pub fn list_running() -> impl Iterator<Item = Self> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let all = entries.filter_map(|entry| Self::read(entry.file_name().to_str()?.parse().ok()?));
+        all.filter(|stat| !stat.has_exited())
+    }
+
+    /// The command name, in parentheses, may contain any byte. The third field follows the last closing parenthesis.
+    fn parse(pid: i32, bytes: &[u8]) -> Option<Self> {
+        let text = String::from_utf8_lossy(bytes);
+        let (name, rest) = text.split_once('(')?.1.rsplit_once(')')?;
+        let rest: Vec<&str> = rest.split_whitespace().collect();
+        let field = |number: usize| rest.get(number - 3);
+        Some(Self {
+            pid,
+            name: name.to_owned(),
+            state: field(3)?.chars().next()?,
+            parent: field(4)?.parse().ok()?,
+            group: field(5)?.parse().ok()?,
+            threads: field(20)?.parse().ok()?,
+            start_ticks: field(22)?.parse().ok()?,
+        })
+    }
+
+    /// Whether all threads have exited. The main thread may exit first, for example after a kill, and the process holds
+    /// its files and ports until the last one has.
+    pub fn has_exited(&self) -> bool {
+        matches!((self.state, self.threads), ('Z', ..=1) | ('X', _))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(name: &[u8], state: char, threads: u32) -> ProcessStat {
+        let rest = format!(") {state} 5 6 6 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 {threads} 0 777 5636096\n");
+        ProcessStat::parse(7, &[b"7 (", name, rest.as_bytes()].concat()).unwrap()
+    }
+
+    #[test]
+    fn name_may_contain_any_byte() {
+        let stat = parse(b"a) R 1 (\xc3", 'S', 1);
+        assert_eq!(stat.name, "a) R 1 (\u{fffd}");
+        assert_eq!((stat.state, stat.parent, stat.group, stat.start_ticks), ('S', 5, 6, 777));
+    }
+
+    #[test]
+    fn process_has_exited_with_its_last_thread() {
+        let cases = [('S', 1), ('Z', 2), ('Z', 1), ('X', 0)];
+        assert_eq!(
+            cases.map(|(state, threads)| parse(b"a", state, threads).has_exited()),
+            [false, false, true, true]
+        );
+    }
+}
