@@ -4,7 +4,8 @@
 //! or `steadfast.xz`. Without the variable, these tests are reported as skipped.
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
-use crate::e2e::failover::{FILE, online_on, start_serving};
+use crate::e2e::failover::{FILE, online_on, start_serving, wait_until_group_on};
+use crate::e2e::reconfiguration::{takeover_ms, wait_until_gated};
 use crate::e2e::witness;
 use crate::released::read_state;
 use api::{CredentialInfo, Phase, TokenInfo};
@@ -283,6 +284,29 @@ fn finish_upgrade(node: Node<'_>) {
         assert!(upgraded.stderr.contains(text), "{}", upgraded.stderr);
     }
     assert_eq!(ownership(), Some(before));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn upgrade_removes_the_watchdog_requirement_of_existing_network_checks() {
+    let Some(released) = Released::find(test_name!()) else { return };
+    let cluster = hosts!(1);
+    let n1 = cluster.node(1);
+    let server = n1.within(|| std::net::TcpListener::bind("127.0.0.1:8080").unwrap());
+    n1.start_program(&released.program);
+    n1.ok(&format!("init --name {NAME}"));
+    n1.apply(&format!(
+        "[cluster]\nname = '{NAME}'\n[[group]]\nname = 'web'\n\
+         [[group.resource]]\nname = 'ip'\ntype = 'ip-address'\naddress = '10.99.0.200/24'\n\
+         [[group.resource]]\nname = 'check'\ntype = 'health-check'\ntcp = '{}'\n",
+        server.local_addr().unwrap()
+    ))
+    .ok();
+    upgrade(n1);
+    wait_until_group_on(n1, "web", "n1");
+    assert_eq!(takeover_ms(n1), None, "{}", n1.ok("explain web"));
+    finish_upgrade(n1);
+    wait_until_gated(n1);
 }
 
 /// Waits until both nodes and the witness vote.
