@@ -59,7 +59,28 @@ fn is_frozen(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
         && group.policy.found_twice == model::desired::MultipleActivePolicy::Block
         && known.instances.iter().filter(serves).count() > 1;
     let is_restoring = !view.unconfirmed_old_nodes.is_empty();
-    spec.maintenance || known.maintenance || group.policy.unmanaged || stuck || twice || is_restoring
+    spec.maintenance
+        || known.maintenance
+        || group.policy.unmanaged
+        || stuck
+        || twice
+        || is_restoring
+        || view.is_wanted_offline(&group.name) && has_held_primary(view, group)
+}
+
+/// Whether the group has a healthy primary that has refused its demotion.
+fn has_held_primary(view: &View, group: &GroupSpec) -> bool {
+    let known = group_view(view, &group.name);
+    known.instances.iter().any(|instance| {
+        let serves = |resource: &model::desired::ResourceSpec| {
+            resource_state(&known, &instance.node, &resource.name).is_serving()
+        };
+        instance.primary
+            && known.replication.demotion_obstacles.contains_key(&instance.node)
+            && !known.replication.vetoes.contains_key(&instance.node)
+            && is_on_available_node(view, instance)
+            && group.resources.iter().all(serves)
+    })
 }
 
 /// Whether the instance's node is available, so that it can execute steps.

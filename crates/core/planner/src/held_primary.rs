@@ -1,10 +1,10 @@
 //! Keeps a primary that has refused its demotion on its node, so that the groups that were stopped for it start again.
 //!
 //! The primary still leaves if those groups cannot run there. Its node then treats the demotion like any other, and is
-//! fenced if it fails.
+//! fenced if it fails. A group that is set offline is frozen instead, and the groups that were stopped for it stay offline.
 
 use crate::ids::NodeIx;
-use crate::problem::{Group, Instance, Problem};
+use crate::problem::{FreezeReason, Group, Instance, Problem};
 
 /// Marks the held primaries, and exempts them and their related groups from a drain.
 pub(crate) fn hold_primaries(problem: &mut Problem<'_>) {
@@ -12,6 +12,9 @@ pub(crate) fn hold_primaries(problem: &mut Problem<'_>) {
     for (ix, node) in held.collect::<Vec<_>>() {
         crate::migration::pin_with_related_groups(problem, ix, node);
         (problem.groups[ix].held_on, problem.groups[ix].move_target) = (Some(node), None);
+        if problem.is_wanted_offline(ix) {
+            problem.groups[ix].frozen.get_or_insert(FreezeReason::HeldPrimary);
+        }
     }
 }
 

@@ -133,7 +133,11 @@ pub(crate) fn build_report(
             places: choice.places.iter().map(place).collect(),
             reason: crate::migration::describe_migration(group, outcome == Outcome::Stays, || {
                 let is_held = choice.places.iter().any(|at| at.primary && group.held_on == Some(at.node));
-                let held = group.view.replication.describe_held_primary().filter(|_| is_held);
+                let held = group
+                    .view
+                    .replication
+                    .describe_held_primary()
+                    .filter(|_| is_held && group.frozen.is_none());
                 held.unwrap_or_else(|| {
                     sentences::describe_group(problem, placement, &ordered.continuity, ix, outcome)
                 })

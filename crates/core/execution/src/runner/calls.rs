@@ -60,6 +60,9 @@ impl Runner {
                 "{holder} was removed or reconfigured, but has not stopped on this node yet"
             )));
         }
+        if let Some(primary) = self.find_demoting_primary(&ownership.group) {
+            return Err(OrderError::InvalidState(format!("the primary of {primary} is being demoted")));
+        }
         let is_open = self.open_group(clock, ownership, false)?;
         let resource = self.resource_mut(&ownership.group, name)?;
         resource.state = State::Starting;
@@ -78,6 +81,16 @@ impl Runner {
         }
         self.mark_changed(&ownership.group);
         Ok(())
+    }
+
+    /// A primary that the group runs with, during its demotion. The report does not show that, so a new plan may keep it.
+    fn find_demoting_primary(&self, group: &GroupName) -> Option<&GroupName> {
+        let targets = self.groups.get(group)?.spec.as_ref()?.policy.runs_with.iter();
+        let is_demoting = |resource: &LocalResource| matches!(resource.call, Some((_, Verb::Demote)));
+        let mut primaries = targets.filter(|target| target.primary).map(|target| &target.group);
+        primaries.find(|name| {
+            self.groups.get(*name).is_some_and(|local| local.resources.values().any(is_demoting))
+        })
     }
 
     /// Extends the deadline of an open group, which writes the gates of all its resources.

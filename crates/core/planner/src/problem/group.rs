@@ -91,6 +91,8 @@ pub(crate) enum FreezeReason {
     Blocked(ResourceIx, NodeIx),
     /// The group was found on several nodes with `found_twice = "block"`.
     FoundTwice,
+    /// The group is set offline, but its primary has refused its demotion.
+    HeldPrimary,
 }
 
 impl<'a> Group<'a> {
@@ -179,6 +181,7 @@ impl<'a> Group<'a> {
                 | FreezeReason::Unmanaged
                 | FreezeReason::UnmanagedResource(..),
             ) => instance.is_present(),
+            Some(FreezeReason::HeldPrimary) => false,
             _ => instance.states.iter().all(|(resource, state)| {
                 state.is_serving()
                     || (*state == State::Failed && self.resource(resource).policy.on_fail == OnFail::Ignore)

@@ -382,6 +382,10 @@ fn describe_frozen(problem: &Problem<'_>, ix: GroupIx, frozen: FreezeReason) -> 
             group.name(),
             name(resource)
         ),
+        FreezeReason::HeldPrimary => format!(
+            "the group stops as soon as its primary can be demoted: {}",
+            group.view.replication.demotion_obstacles.values().next().map_or("", String::as_str)
+        ),
         FreezeReason::FoundTwice => {
             "the group is running on more than one node and found_twice is `block`; stop it manually on all nodes but \
              one"

@@ -190,11 +190,21 @@ async fn roles_pending(
     }
     let mut groups = inputs.view.groups.iter().filter(|(name, _)| watched.contains_key(name.as_str()));
     let held = groups.find_map(|(name, group)| Some((name, group.replication.describe_held_primary()?)));
-    held.map_or(Ok(false), |(name, why)| {
-        Err(CliError::new(format!("the switchover of group {name} was undone"))
-            .because(crate::paint::sanitize(&why))
-            .next(format!("release the device; a drain then continues, or run: steadfast group move {name}")))
-    })
+    held.map_or(Ok(false), |(name, why)| Err(held_primary_error(&inputs.view, name, &why)))
+}
+
+fn held_primary_error(view: &View, name: &GroupName, why: &str) -> CliError {
+    let (text, next) = match view.is_wanted_offline(name) {
+        true => (
+            format!("group {name} cannot be stopped yet"),
+            "release the device; the stop then continues, see: steadfast status".to_owned(),
+        ),
+        false => (
+            format!("the switchover of group {name} was undone"),
+            format!("release the device; a drain then continues, or run: steadfast group move {name}"),
+        ),
+    };
+    CliError::new(text).because(crate::paint::sanitize(why)).next(next)
 }
 
 /// Formats the current state of a group as one line.

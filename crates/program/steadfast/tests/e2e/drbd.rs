@@ -335,3 +335,82 @@ fn drbd_move_and_drain_are_undone_while_the_device_is_in_use() {
     assert_eq!(first.events_with_id(events::DemotionRefused::ENTRY.id).len(), 3);
     assert!(first.events_with_id(events::ResourceFailed::ENTRY.id).is_empty());
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn drbd_stop_waits_while_the_device_is_in_use() {
+    let cluster = own_kernels!(2 of 3);
+    let [first, _] = start_example(&cluster);
+    let booted = first.sh("cat /proc/sys/kernel/random/boot_id");
+    first.sh("systemd-run --unit holder sh -c 'exec sleep 1000 3</dev/drbd0'");
+    for command in ["group offline data", "cluster stop"] {
+        first.run(command).refused(&["cannot be stopped yet", "(sleep) has /dev/drbd0 open"]);
+        assert_eq!(first.group("data-address").state, api::GroupState::Offline);
+        if command != "cluster stop" {
+            first.ok("group online data --no-wait");
+            wait_until_serving(first);
+        }
+    }
+    first.sh("systemctl stop holder");
+    wait_for_status(first, "DRBD is down", |status| {
+        group(status, "data").is_some_and(|group| group.state == api::GroupState::Offline)
+    });
+    assert_eq!(first.sh("cat /proc/sys/kernel/random/boot_id"), booted);
+    assert!(first.events_with_id(events::ResourceFailed::ENTRY.id).is_empty());
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn drbd_keeps_serving_and_reports_a_typo_a_disabled_helper_and_differing_blocks() {
+    let cluster = own_kernels!(2 of 3);
+    let [first, second] = start_example(&cluster);
+    let edit = |script: &str| [first, second].map(|node| node.sh(script));
+    let generation = first.group("data-address").generation;
+    edit("echo 'resource other { nett {} }' >/etc/drbd.d/other.res");
+    wait_for_alarm(first, &["settings of DRBD resource data are unknown", "other.res:1"]);
+    wait_for_status(first, "the agent's health check has failed", |_| {
+        first.ok("logs data/drbd").contains("`monitor` exited with code 5")
+    });
+    write_synced(first, "with-typo");
+    edit("rm /etc/drbd.d/other.res");
+    wait_until_green(first);
+
+    first.sh("echo -n disabled >/sys/module/drbd/parameters/usermode_helper");
+    let alarm = wait_for_alarm(first, &["the kernel calls no handlers"]);
+    wait_for_status(first, "the replica has left the set", |status| members(status) == [first.name()]);
+    first.sh(alarm.split('`').nth(3).unwrap());
+    wait_until_green(first);
+
+    edit(&format!("sed -i 's/protocol C;/& verify-alg crc32c;/' {RESOURCE_FILE}; drbdadm adjust data"));
+    second.sh(&format!("dd if=/dev/urandom of={} bs=4k seek=8000 count=1 oflag=direct", lab::LOCAL_DISK));
+    first.sh("drbdadm verify data");
+    let alarm = wait_for_alarm(first, &[&format!("blocks that differ on {}", second.name())]);
+    second.sh(&format!(
+        "while drbdadm cstate data | grep Verify; do sleep 1; done; {}",
+        alarm.split('`').nth(1).unwrap()
+    ));
+    wait_until_green(first);
+    assert_eq!(first.group("data-address").generation, generation);
+    // The agent also rejects a late notification of the promotion, which has no effect.
+    for event in first.events_with_id(events::ResourceFailed::ENTRY.id) {
+        assert!(format!("{event:?}").contains("`notify`"), "{event:?}");
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn drbd_failed_stop_names_the_user_of_the_device_and_ends_with_it() {
+    let cluster = own_kernels!(2 of 3);
+    let [first, second] = start_example(&cluster);
+    let text = first.ok("export").replace("looks_alive", "offline_within = \"20s\"\nlooks_alive");
+    first.sh("systemd-run --unit holder sh -c 'exec sleep 1000 3</dev/drbd0'");
+    first
+        .apply(&text.replace("runs_with", &format!("possible_owners = [\"{}\"]\nruns_with", second.name())))
+        .ok();
+    wait_for_status(second, "the stop has failed", |status| {
+        let reason = group(status, "data").and_then(|group| group.resources[0].reason.as_deref());
+        reason.is_some_and(|text| text.contains("DRBD cannot stop because") && text.contains("(sleep)"))
+    });
+    first.sh("systemctl stop holder");
+    wait_until_serving(second);
+}

@@ -307,3 +307,22 @@ fn primary_that_refuses_its_demotion_stays_with_its_follower_unless_that_cannot_
         assert_eq!(cluster.planned_nodes(), ["n3"; 2], "{availability:?}");
     }
 }
+
+#[test]
+fn stop_waits_for_a_primary_that_refuses_its_demotion_and_its_follower_stays_offline() {
+    let held = ReplicationReport { demotion_obstacle: Some("it is open".to_owned()), ..Default::default() };
+    let mut cluster = drbd_cluster(&[1, 3]);
+    cluster.report_with([Some(Primary), Some(Streaming), Some(Streaming)], &held);
+    cluster.web().wanted_offline = true;
+    let plan = planner::plan(&cluster.state.spec, &cluster.view);
+    assert_eq!(planner::check::check_plan(&cluster.state.spec, &cluster.view, &plan), [""; 0]);
+    assert!(plan.steps.is_empty() && plan.report.groups[1].places.is_empty(), "{plan:?}");
+    assert_eq!(
+        plan.report.groups[0].reason,
+        "the group stops as soon as its primary can be demoted: it is open"
+    );
+
+    cluster.web().replication.demotion_obstacles.clear();
+    let steps = planner::plan(&cluster.state.spec, &cluster.view).steps;
+    assert!(steps.iter().any(|step| step.action == planner::Action::Demote), "{steps:?}");
+}

@@ -216,3 +216,34 @@ fn refused_demotion_leaves_a_healthy_primary() {
     }));
     assert!(node.state("data") == State::Online && node.is_primary());
 }
+
+#[test]
+fn group_does_not_start_beside_a_primary_that_is_being_demoted() {
+    let (mut all, mut follower) = (spec(&[("data", "dummy")]), spec(&[("disk", "dummy")]).groups.remove(0));
+    all.groups[0].policy.clones = Some(model::desired::Clones { primaries: 1, ..Default::default() });
+    let mut node = TestNode::running(&all);
+    node.order(Action::Promote, None, 1).unwrap();
+    node.finish_all_calls();
+    follower.name = group("app");
+    follower.policy.runs_with = vec![model::desired::Target { group: group("web"), primary: true }];
+    all.groups.push(follower);
+    let held = [(group("web"), Generation(1)), (group("app"), Generation(2))].into();
+    node.runner.apply_revision(node.clock, Revision(3), &all.into(), held, BTreeSet::new());
+    node.heartbeat(3);
+    assert_eq!(node.finish_call(&Outcome::not_running()), "probe disk");
+
+    node.order_demotion(false);
+    let start = Order {
+        action: Action::Start,
+        group: group("app"),
+        resource: Some(resource("disk")),
+        generation: Generation(2),
+        revision: Revision(0),
+        reason: String::new(),
+        stays_primary: false,
+    };
+    let refusal = node.runner.execute_order(node.clock, &start).unwrap_err();
+    assert_eq!(refusal.to_string(), "the primary of web is being demoted");
+    node.finish_all_calls();
+    node.runner.execute_order(node.clock, &start).unwrap();
+}

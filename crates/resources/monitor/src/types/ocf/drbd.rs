@@ -16,6 +16,7 @@
 mod assessment;
 mod demotion;
 pub mod handlers;
+mod selinux;
 mod settings;
 mod socket;
 mod status;
@@ -69,6 +70,20 @@ impl Drbd {
             Verb::Demote => match self.supervisor.prepare_demotion().await {
                 Ok(()) => call.await,
                 Err(text) => Outcome { text, ..Outcome::new(CallVerdict::Running { role: Role::Primary }) },
+            },
+            Verb::Probe | Verb::LooksAlive | Verb::IsAlive => match call.await {
+                outcome if outcome.is_success() => outcome,
+                outcome => match self.supervisor.find_role_without_configuration().await {
+                    Some(role) => Outcome::new(CallVerdict::Running { role }),
+                    None => outcome,
+                },
+            },
+            Verb::Terminate => match call.await {
+                outcome if outcome.is_success() => outcome,
+                outcome => match self.supervisor.take_down().await {
+                    Some(text) => Outcome { text, ..outcome },
+                    None => outcome,
+                },
             },
             _ => call.await,
         };

@@ -84,7 +84,12 @@ impl Assessment<'_> {
             let done = status.size_kib.saturating_sub(source.out_of_sync_kib).saturating_mul(100);
             u8::try_from(done.checked_div(status.size_kib)?).ok()
         };
-        let problems = [self.describe_disk(state), self.describe_connection(), self.describe_settings()];
+        let problems = [
+            self.describe_disk(state),
+            self.describe_connection(),
+            self.describe_differences(),
+            self.describe_settings(),
+        ];
         let problems: Vec<String> = problems.into_iter().flatten().collect();
         ReplicationReport {
             state,
@@ -131,6 +136,18 @@ impl Assessment<'_> {
             }
             _ => None,
         }
+    }
+
+    /// The replica stays in the in-sync set, because a verification also marks blocks that were changed while it ran.
+    fn describe_differences(&self) -> Option<String> {
+        let (resource, status) = (self.resource, self.status);
+        let differing = status.connections.iter().find(|peer| peer.has_differing_blocks());
+        let peer = differing.filter(|_| status.is_primary && status.disk == Disk::UpToDate)?;
+        let node = self.find_peer(peer).map_or("the replica", |peer| peer.name.as_str());
+        Some(format!(
+            "DRBD resource {resource} has blocks that differ on {node}; to overwrite that copy, run `drbdadm invalidate \
+             {resource}` there"
+        ))
     }
 
     fn describe_connection(&self) -> Option<String> {

@@ -81,8 +81,7 @@ impl DemotionGuard {
         let began = Instant::now();
         while utilities.is_demotion_refused().await {
             if began.elapsed() >= CLOSE_TIMEOUT {
-                let minors = utilities.read_status().await.ok().flatten().unwrap_or_default().minors;
-                let obstacle = Obstacle::new(list_openers(&minors).await, Instant::now());
+                let obstacle = find_obstacle(utilities).await;
                 return Err(self.0.lock().insert(obstacle).describe());
             }
             sleep(RETRY_DELAY).await;
@@ -98,6 +97,12 @@ impl DemotionGuard {
         obstacle.take_if(|known| !is_primary || !known.remains(&current, Instant::now()));
         obstacle.as_ref().map(Obstacle::describe)
     }
+}
+
+/// Finds the current users of the resource's devices.
+pub(super) async fn find_obstacle(utilities: &Utilities) -> Obstacle {
+    let minors = utilities.read_status().await.ok().flatten().unwrap_or_default().minors;
+    Obstacle::new(list_openers(&minors).await, Instant::now())
 }
 
 async fn list_openers(minors: &[u32]) -> Vec<Opener> {

@@ -14,6 +14,7 @@ const NET_OPTIONS: [(&str, &[&str], Risk); 7] = [
 ];
 /// The only policy that suspends writes until the handler has returned.
 const FENCING_POLICY: &str = "resource-and-stonith";
+pub(super) const USERMODE_HELPER_PATH: &str = "/sys/module/drbd/parameters/usermode_helper";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Risk {
@@ -39,6 +40,8 @@ pub(super) struct Settings {
     changes: Vec<(String, Risk)>,
     /// The unsafe settings that are in effect in the kernel.
     kernel_changes: Vec<(String, Risk)>,
+    /// The reason why no handler can work on this node, as a clause with the remedy.
+    pub(super) handler_problem: Option<String>,
 }
 
 /// The words before a `;` or a `{`, without their quotes.
@@ -65,16 +68,20 @@ impl Settings {
         let mut kernel_changes = check_net_options(&running);
         kernel_changes.extend(has_other_policy(&running).then_some(fencing));
         let location = file.lines().find_map(|line| line.strip_prefix("# defined at ")).map(str::to_owned);
-        Self { hosts: find_hosts(&configured), location, changes, kernel_changes }
+        Self { hosts: find_hosts(&configured), location, changes, kernel_changes, handler_problem: None }
     }
 
     /// Whether the primary waits for every member of the in-sync set until its removal has been committed.
     pub(super) fn keeps_replicas_current(&self) -> bool {
-        self.changes.iter().chain(&self.kernel_changes).all(|(_, risk)| *risk != Risk::StaleReplica)
+        self.handler_problem.is_none()
+            && self.changes.iter().chain(&self.kernel_changes).all(|(_, risk)| *risk != Risk::StaleReplica)
     }
 
     /// The changes that make the settings safe, as a clause.
     pub(super) fn describe_problem(&self, resource: &str) -> Option<String> {
+        if let Some(problem) = &self.handler_problem {
+            return Some(format!("DRBD resource {resource} has unsafe settings: {problem}"));
+        }
         let adjust = format!("run `drbdadm adjust {resource}`");
         if self.changes.is_empty() {
             let is_pending = !self.kernel_changes.is_empty();
@@ -86,6 +93,18 @@ impl Settings {
             (self.location.as_deref().unwrap_or("its configuration"), changes.join(", "));
         Some(format!("DRBD resource {resource} has unsafe settings: in {location}, {changes}, then {adjust}"))
     }
+}
+
+/// Checks the module parameter that names the program through which the kernel calls all handlers. LINSTOR and Ganeti
+/// disable it.
+pub(super) fn check_usermode_helper(value: &str) -> Option<String> {
+    let value = value.trim();
+    matches!(value.rsplit('/').next()?, "disabled" | "true").then(|| {
+        format!(
+            "the kernel calls no handlers, because `usermode_helper` is {value}; remove that option from /etc/modprobe.d, \
+             and run `echo -n /sbin/drbdadm >{USERMODE_HELPER_PATH}`"
+        )
+    })
 }
 
 fn check_net_options(statements: &[Statement]) -> Vec<(String, Risk)> {

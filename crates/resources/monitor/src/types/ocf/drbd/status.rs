@@ -78,6 +78,11 @@ impl Connection {
             && self.volumes.iter().all(|(state, _)| replicates(state))
     }
 
+    /// Whether DRBD knows of blocks that differ and does not copy them, as after `drbdadm verify`.
+    pub(super) fn has_differing_blocks(&self) -> bool {
+        self.out_of_sync_kib > 0 && self.is_current() && !self.is_sync_source()
+    }
+
     /// Whether this node is being resynchronized from the peer.
     pub(super) fn is_sync_source(&self) -> bool {
         self.volumes.iter().any(|(state, _)| SYNC_TARGET_STATES.contains(&state.as_str()))

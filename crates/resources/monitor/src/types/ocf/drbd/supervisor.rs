@@ -1,7 +1,7 @@
 //! Polls a DRBD resource, reports its state, and changes the replica record for promotions and fence requests.
 
 use super::assessment::{Assessment, data_identity, with_obstacle};
-use super::demotion::DemotionGuard;
+use super::demotion::{DemotionGuard, find_obstacle};
 use super::settings::Settings;
 use super::socket::{self, DeviceLink, FENCE_REQUEST, FENCE_TIMEOUT, FENCED};
 use super::status::{Disk, Status};
@@ -11,6 +11,7 @@ use crate::types::record_channel::RecordChannel;
 use model::NodeId;
 use model::stored::{ReplicaChange, ReplicationReport, ReplicationState};
 use nonpoison::Mutex;
+use resource_api::outcome::Role;
 use resource_api::replication::ReplicationView;
 use resource_api::{Outcome, ResourceId, Verb};
 use std::collections::BTreeSet;
@@ -229,6 +230,23 @@ impl Supervisor {
             self.poll(&mut channel, &view, false).await;
         }
         result
+    }
+
+    /// The role of a resource that is up although `drbdadm` cannot read its configuration. After a typo in any file of
+    /// DRBD, the agent reports every resource as failed or stopped, and none could be started again.
+    pub(super) async fn find_role_without_configuration(&self) -> Option<Role> {
+        let status = self.utilities.read_status().await.ok()??;
+        let role = if status.is_primary { Role::Primary } else { Role::Replica };
+        self.utilities.read_settings().await.is_err().then_some(role)
+    }
+
+    /// Takes the resource down after a failed termination, so that the next one succeeds: DRBD has no process to kill.
+    /// Describes the users of the device if they prevent that.
+    pub(super) async fn take_down(&self) -> Option<String> {
+        if !self.utilities.is_down_refused().await {
+            return None;
+        }
+        Some(format!("DRBD cannot stop because {}", find_obstacle(&self.utilities).await.describe()))
     }
 
     fn promotion(&self) -> ReplicaChange {

@@ -2,7 +2,7 @@
 
 use super::assessment::Assessment;
 use super::demotion::Obstacle;
-use super::settings::Settings;
+use super::settings::{Settings, check_usermode_helper};
 use super::status::{Disk, Status};
 use crate::types::physical_disk::openers::Opener;
 use model::NodeId;
@@ -148,6 +148,32 @@ fn drbd_settings_count_only_once_the_kernel_has_them() {
     let settings = parse_settings(FILE, &KERNEL.replace("resource-and-stonith", "dont-care"));
     assert!(settings.describe_problem("r0").unwrap().ends_with("unsafe settings: run `drbdadm adjust r0`"));
     assert!(!settings.keeps_replicas_current());
+}
+
+#[test]
+fn drbd_without_a_usermode_helper_is_unsafe() {
+    for (helper, is_safe) in
+        [("/sbin/drbdadm\n", true), ("", true), ("disabled\n", false), ("/bin/true\n", false)]
+    {
+        let mut settings = parse_settings(FILE, KERNEL);
+        settings.handler_problem = check_usermode_helper(helper);
+        assert_eq!(
+            (settings.keeps_replicas_current(), settings.describe_problem("r0").is_none()),
+            (is_safe, is_safe)
+        );
+    }
+}
+
+#[test]
+fn drbd_blocks_that_differ_are_reported_unless_they_are_being_copied() {
+    let (node, status) = (Node::with_file(FILE), status_text("Primary", "UpToDate", CURRENT));
+    let (members, report) = node.assess(&status);
+    assert!(report.problem.unwrap().contains("blocks that differ on n2") && members == [1, 2]);
+    let syncing =
+        status_text("Primary", "UpToDate", ["Connected", "Secondary", "SyncSource", "Inconsistent"]);
+    for status in [status.replace("out-of-sync:250", "out-of-sync:0"), syncing] {
+        assert_eq!(node.assess(&status).1.problem, None);
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Runs `drbdadm` and `drbdsetup` for one resource.
 
-use super::settings::Settings;
+use super::settings::{Settings, USERMODE_HELPER_PATH, check_usermode_helper};
 use super::status::Status;
 use process::{Job, SEARCH_PATH, Termination};
 use std::io;
@@ -43,7 +43,11 @@ impl Utilities {
             false => process::installed_program(),
         };
         let is_installed = |word: &str| find_program(word, HANDLER_PATH).is_some();
-        Ok(Settings::parse(&file, &kernel, &program.to_string_lossy(), &is_installed))
+        let mut settings = Settings::parse(&file, &kernel, &program.to_string_lossy(), &is_installed);
+        settings.handler_problem =
+            check_usermode_helper(&std::fs::read_to_string(USERMODE_HELPER_PATH).unwrap_or_default())
+                .or_else(super::selinux::find_problem);
+        Ok(settings)
     }
 
     /// Calls `on_change` when DRBD reports a change of the resource. Returns when `drbdsetup` ends.
@@ -70,6 +74,12 @@ impl Utilities {
     pub(super) async fn is_demotion_refused(&self) -> bool {
         let demoted = self.run_drbdadm(["secondary"], QUERY_TIMEOUT).await;
         demoted.is_err_and(|why| why.contains("held open"))
+    }
+
+    /// Tries to take the resource down, and returns whether DRBD has refused that because a device is open.
+    pub(super) async fn is_down_refused(&self) -> bool {
+        let stopped = run_utility("drbdsetup", &["down", &self.resource], QUERY_TIMEOUT).await;
+        stopped.is_err_and(|why| why.contains("held open"))
     }
 
     async fn run_drbdadm<const N: usize>(
