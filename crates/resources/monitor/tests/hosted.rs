@@ -8,6 +8,8 @@ mod client;
 mod disk_faults;
 #[path = "hosted/ip_address.rs"]
 mod ip_address;
+#[path = "hosted/nvme_target.rs"]
+mod nvme_target;
 #[path = "hosted/physical_disk.rs"]
 mod physical_disk;
 #[path = "hosted/reservations.rs"]

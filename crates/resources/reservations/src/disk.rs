@@ -93,7 +93,15 @@ impl SharedDisk {
         }
         // All paths are registered before the reservation exists, because the disk may already be mounted.
         let mut known = KnownPaths::default();
-        self.register(path, own, &mut known)?;
+        if let Err(error) = self.register(path, own, &mut known) {
+            // LIO keeps a registration that it has rejected because it cannot save it. Other nodes would take the key
+            // for a takeover in progress.
+            let is_holder = before.holder.is_some_and(|holder| holder.key == own);
+            if matches!(error, ReservationError::Refused { .. }) && !is_holder {
+                let _ = path.send(Command::Unregister(own));
+            }
+            return Err(error);
+        }
         self.register_remaining_paths(own, &mut known);
         for _ in 0..STEPS_MAX {
             let command = match next_step(&path.registrations()?, own, &is_rival) {
@@ -111,6 +119,26 @@ impl SharedDisk {
             path.send(command)?;
         }
         Err(ReservationError::Preempted { device: self.device.clone() })
+    }
+
+    /// Changes this host's registration to `own` if it has a former key, and returns whether it had. Unlike SCSI, NVMe
+    /// rejects a registration from a host that is registered with another key.
+    ///
+    /// # Errors
+    /// The error of a failed command.
+    pub fn replace_former_key(
+        &self,
+        own: Key,
+        is_former: impl Fn(Key) -> bool,
+    ) -> Result<bool, ReservationError> {
+        let (path, found) = self.read()?;
+        // The disk accepts the command only if `old` is the key of this host.
+        for old in found.keys.into_iter().filter(|key| is_former(*key)) {
+            if path.send(Command::Replace { old, new: own })? == Reply::Good {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether a working path lacks the key `own`. Tests the paths that are new or have returned since `known` was
@@ -172,8 +200,10 @@ impl SharedDisk {
             Ok(Reply::Conflict) => Err(ReservationError::Refused {
                 device: self.device.clone(),
                 command: command.name(),
-                response: "reservation conflict; on NVMe, check that the nodes differ in /etc/nvme/hostid"
-                    .to_owned(),
+                response:
+                    "reservation conflict; on NVMe, this host is registered with another key: check that the \
+                           nodes differ in /etc/nvme/hostid, and list the keys with `nvme resv-report`"
+                        .to_owned(),
             }),
             Err(error) => {
                 if matches!(error, ReservationError::System { .. }) {

@@ -127,7 +127,9 @@ pub(crate) fn next_step(found: &Registrations, own: Key, is_rival: impl Fn(Key) 
     if !found.keys.contains(&own) {
         return Step::Preempted;
     }
-    if let Some(rival) = found.keys.iter().find(|key| **key != own && is_rival(**key)) {
+    // The holder comes last, because Linux's NVMe target removes no key at the request of the holder.
+    let rivals = found.keys.iter().filter(|key| **key != own && is_rival(**key));
+    if let Some(rival) = rivals.min_by_key(|key| found.holder.is_some_and(|holder| holder.key == **key)) {
         return Step::Preempt(*rival);
     }
     match found.holder {

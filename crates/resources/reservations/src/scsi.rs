@@ -73,7 +73,9 @@ impl DiskPath for ScsiPath {
                 Status(other) => return Err(self.rejected_error(name, format!("status {other:#x}"))),
             }
         }
-        Err(self.rejected_error(name, "check condition; see `dmesg` for details".to_owned()))
+        let response = "check condition; see `dmesg`, and on a Linux target (LIO) run `mkdir -p $(cat \
+                        /sys/kernel/config/target/dbroot)/pr`";
+        Err(self.rejected_error(name, response.to_owned()))
     }
 }
 

@@ -322,3 +322,40 @@ fn check_foreign_reservation(n1: Node<'_>, n2: Node<'_>) {
     n1.ok("group offline data");
     n2.sh(&format!("{persist} --clear -K 9"));
 }
+
+/// The defaults of newer distributions: LVM has a devices file, multipathd puts all paths into one group, and LIO has no
+/// directory for its registrations.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn unsuitable_defaults_of_lvm_multipathd_and_lio_are_reported() {
+    let cluster = own_kernels!(2 of 2);
+    let [n1, storage] = cluster.all();
+    let san = San::serve(storage.host(), 1).unwrap();
+    let config = "defaults {\nfind_multipaths greedy\n}\nblacklist {\ndevnode \"^ubd\"\n}\n\
+                  overrides {\npath_grouping_policy multibus\ndetect_pgpolicy no\n}\n";
+    n1.write_file("/etc/multipath.conf", config);
+    san.attach(n1.host()).unwrap();
+    n1.sh(&format!(
+        "vgcreate --setautoactivation n shop {}; lvcreate -y -L 32M -n a shop; mkfs.ext4 -q /dev/shop/a
+         vgchange -an shop; printf 'devices {{\\nuse_devicesfile = 1\\n}}\\n' >/etc/lvm/lvmlocal.conf
+         mkdir -p /etc/lvm/devices; touch /etc/lvm/devices/system.devices",
+        San::device(0)
+    ));
+    storage.sh("rm -r /var/target/pr /etc/target/pr");
+    cluster.form_services(&[n1], None);
+    let wait_for_text = |text: &str| eventually(text, || n1.ok("group show data").contains(text));
+    let disk = group("data", &[("a", "device = '/dev/shop/a'\nvolume_group = 'shop'".to_owned())]);
+    n1.apply(&format!("[cluster]\nname = 'shop'\nprofile = 'patient'\n{disk}"));
+    wait_for_text("`lvm vgimportdevices shop`");
+    n1.sh("lvm vgimportdevices shop");
+    n1.ok("resource clear data/a");
+
+    wait_until_group_on(n1, "data", "n1");
+    wait_for_text("dbroot)/pr`");
+    assert_eq!(registered(n1, 0), "", "a key would make the start fail on the next owner");
+    n1.ok("group offline data");
+    storage.sh("mkdir -p $(cat /sys/kernel/config/target/dbroot)/pr");
+    n1.ok("group online data");
+    wait_for_text("has several paths in one group");
+    assert_eq!(registered(n1, 0), "11");
+}

@@ -33,6 +33,7 @@ mod offline;
 mod online;
 pub(super) mod openers;
 mod options;
+mod path_groups;
 mod record;
 mod reservation;
 mod storage;

@@ -1,7 +1,8 @@
-//! SCSI reservations of a `physical-disk` that two nodes share. Both are hosts on one machine, each with its own path
-//! to the disk. All scenarios are in one test, because the machine has one SCSI target (`scsi_target.rs`).
+//! SCSI and NVMe reservations of a `physical-disk` that two nodes share. Both are hosts on one machine, each with its own path
+//! to the disk. Each protocol has one test, because the machine has one target for it.
 
 use crate::client::{Client, run_on, text};
+use crate::nvme_target::make_shared_namespace;
 use crate::physical_disk::{IMAGE, LoopDevice, check_done, check_failed, lab, make_image, open};
 use crate::scsi_target::make_shared_disk;
 use ::reservations::{Key, Registrations, SharedDisk};
@@ -17,7 +18,8 @@ const RESERVED: &str = "reserved for this node";
 fn cluster() -> Cluster {
     let nodes = [(1, "n1"), (2, "n2")];
     let nodes = nodes.map(|(number, name)| ClusterNode { name: name.to_owned(), online: true, number });
-    Cluster { nodes: nodes.into(), reserves_disks: Some(ClusterId([0xab; 16])), ..Cluster::single_node("n1") }
+    let (reserves_disks, disk_users) = (Some(ClusterId([0xab; 16])), Some(Vec::new()));
+    Cluster { nodes: nodes.into(), reserves_disks, disk_users, ..Cluster::single_node("n1") }
 }
 
 fn start_monitor(host: &Host, device: &str, reservation: &str) -> Client {
@@ -80,6 +82,41 @@ fn only_the_node_that_has_a_shared_disk_mounted_can_write_to_it() {
     let [at_n1, at_n2] = disk.each_ref().map(String::as_str);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(check_compare_and_swap([at_n1, at_n2]));
+    let mut first = check_exclusive_writes([n1, n2], [at_n1, at_n2]);
+    check_late_reservation(n1, at_n1);
+    check_lost_reservation(&mut first, at_n1);
+    check_foreign_reservation_is_kept(&mut first, at_n1, at_n2);
+    check_stale_reservation_is_removed_when_off(&mut first, n2, at_n1, at_n2);
+}
+
+#[test]
+#[ignore = "leaves NVMe controllers behind: `cargo xtask kernels` runs it in guests"]
+fn only_the_node_that_has_an_nvme_namespace_mounted_can_write_to_it() {
+    let name = "only_the_node_that_has_an_nvme_namespace_mounted_can_write_to_it";
+    let Some(lab) = lab(name, 2, &["mkfs.ext4"]) else { return };
+    let (n1, n2) = (&lab.hosts()[0], &lab.hosts()[1]);
+    let Some(disk) = make_shared_namespace(64) else {
+        return lab::skip(name, "the kernel's NVMe target has no reservations");
+    };
+    let [at_n1, at_n2] = disk.each_ref().map(String::as_str);
+    let mut first = check_exclusive_writes([n1, n2], [at_n1, at_n2]);
+    check_lost_reservation(&mut first, at_n1);
+
+    // A key of a current member on this host means that two nodes have the same host ID.
+    let (key, on_n1) = (|number| Key::new(0xabab_abab, number), SharedDisk::open(Path::new(at_n1)).unwrap());
+    on_n1.reserve(key(2), |_| false).unwrap();
+    check_failed(&first.call(Verb::Online), Failure::Generic, &["/etc/nvme/hostid"]);
+    on_n1.release(key(2)).unwrap();
+    // The node held the disk under another number, before it was evicted and joined again.
+    on_n1.reserve(key(7), |_| false).unwrap();
+    check_reserved(&mut first);
+    assert_eq!(registrations(at_n2).keys, [key(1)].into());
+    check_done(&first.call(Verb::Offline));
+    check_stale_reservation_is_removed_when_off(&mut first, n2, at_n1, at_n2);
+}
+
+/// Formats the disk, and lets the second node take it from the first and release it. Returns the first monitor.
+fn check_exclusive_writes([n1, n2]: [&Host; 2], [at_n1, at_n2]: [&str; 2]) -> Client {
     // The file system excludes the last block, so that writing to it is harmless.
     run_on(n1, "mkfs.ext4", &["-q", at_n1, "60M"]);
     let (mut first, mut second) = (start_monitor(n1, at_n1, "auto"), start_monitor(n2, at_n2, "auto"));
@@ -96,10 +133,7 @@ fn only_the_node_that_has_a_shared_disk_mounted_can_write_to_it() {
     check_done(&second.call(Verb::Offline));
     assert_eq!(registrations(at_n1), Registrations::default());
     assert!(can_write(n1, at_n1) && can_write(n2, at_n2));
-    check_late_reservation(n1, at_n1);
-    check_lost_reservation(&mut first, at_n1);
-    check_foreign_reservation_is_kept(&mut first, at_n1, at_n2);
-    check_stale_reservation_is_removed_when_off(&mut first, n2, at_n1, at_n2);
+    first
 }
 
 /// The first node is not notified, as if it were partitioned: it learns of the takeover only from the disk.

@@ -16,6 +16,9 @@ struct Target {
     /// The registrants whose commands fail in transport.
     down: Vec<&'static str>,
     rejects_preempt: bool,
+    /// Commands take effect but report an error, as on LIO without its directory `pr`.
+    cannot_save: bool,
+    is_nvme: bool,
     /// Another node takes the disk over immediately before the next registration.
     is_taken_before_register: bool,
 }
@@ -24,7 +27,7 @@ impl Target {
     fn execute(&mut self, sender: &'static str, command: Command) -> Reply {
         let registered = self.keys.get(sender).copied();
         match command {
-            Command::Register(key) => {
+            Command::Register(key) if !self.is_nvme || registered.is_none_or(|old| old == key) => {
                 if std::mem::take(&mut self.is_taken_before_register) {
                     (self.keys, self.holder) = ([("2a", N2)].into(), Some("2a"));
                 }
@@ -91,7 +94,10 @@ impl DiskPath for ModelPath {
 
     fn send(&self, command: Command) -> Result<Reply, ReservationError> {
         let mut target = self.connect()?;
-        if target.rejects_preempt && matches!(command, Command::Preempt { .. }) {
+        if target.cannot_save {
+            target.execute(self.1, command);
+        }
+        if target.cannot_save || (target.rejects_preempt && matches!(command, Command::Preempt { .. })) {
             let (device, response) = (self.1.into(), "check condition".to_owned());
             return Err(ReservationError::Refused { device, command: command.name(), response });
         }
@@ -177,4 +183,33 @@ fn rejected_preempt_and_missing_paths_are_errors() {
     let error = model.disk(&["2a"]).reserve(N2, |_| true).unwrap_err();
     assert!(error.to_string().contains("rejected the command PREEMPT AND ABORT"), "{error}");
     assert!(model.disk(&[]).reserve(N2, |_| true).unwrap_err().to_string().contains("no working path"));
+}
+
+#[test]
+fn rejected_registration_leaves_no_key_and_ends_no_reservation() {
+    let model = Model::default();
+    let disk = model.disk(&["1a", "1b"]);
+    model.target().cannot_save = true;
+    assert!(matches!(disk.reserve(N1, |_| true), Err(ReservationError::Refused { .. })));
+    assert_eq!(disk.registrations().unwrap(), Registrations::default());
+
+    model.target().cannot_save = false;
+    disk.reserve(N1, |_| true).unwrap();
+    model.target().cannot_save = true;
+    disk.reserve(N1, |_| true).unwrap_err();
+    assert_eq!(model.target().holder, Some("1a"));
+}
+
+#[test]
+fn nvme_host_replaces_only_its_own_former_key() {
+    let model = Model::default();
+    model.target().is_nvme = true;
+    let namespace = |host| SharedDisk { is_multipath: false, ..model.disk(&[host]) };
+    namespace("1").reserve(N1, |_| true).unwrap();
+    assert!(namespace("1").reserve(N2, |_| true).unwrap_err().to_string().contains("another key"));
+    assert!(!namespace("1").replace_former_key(N2, |_| false).unwrap());
+    assert!(!namespace("2").replace_former_key(N2, |key| key == N1).unwrap());
+    assert!(namespace("1").replace_former_key(N2, |key| key == N1).unwrap());
+    namespace("1").reserve(N2, |_| true).unwrap();
+    assert_eq!(namespace("2").registrations().unwrap().keys, [N2].into());
 }

@@ -169,3 +169,10 @@ fn concurrent_takeovers_have_one_winner_in_every_interleaving() {
         );
     }
 }
+
+#[test]
+fn holder_is_preempted_after_other_rivals() {
+    let holder = Some(ReservationHolder { key: Key(1), kind: WRITE_EXCLUSIVE_REGISTRANTS_ONLY });
+    let found = Registrations { keys: [1, 2, 3].map(Key).into(), holder };
+    assert_eq!(next_step(&found, Key(3), |_| true), Step::Preempt(Key(2)));
+}

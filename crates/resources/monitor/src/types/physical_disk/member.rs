@@ -58,6 +58,11 @@ impl Member {
         key != self.own_key && key.node_number(self.cluster_mark).is_some()
     }
 
+    /// Whether `key` belongs to a node that has left this cluster. That may be this node, before it joined again.
+    pub(super) fn is_former_key(&self, key: Key) -> bool {
+        key.node_number(self.cluster_mark).is_some_and(|number| !self.names.contains_key(&number))
+    }
+
     /// Describes the owner of a key.
     pub(super) fn describe_owner(&self, key: Key) -> String {
         match key.node_number(self.cluster_mark) {

@@ -64,9 +64,10 @@ pub(super) async fn online(resource: &DiskResource, deadline: Duration) -> Resul
     let unknown = "no multi-mount protection, so a simultaneous mount on another machine cannot be detected";
     let is_guarded = is_guarded || reservation_state == ReservationState::Reserved;
     let unknown = if is_guarded { String::new() } else { format!("{kind} has {unknown}") };
-    let messages =
-        [repaired.text, reservation_state.status_text(), unknown].into_iter().filter(|text| !text.is_empty());
-    let messages: Vec<String> = messages.collect();
+    let maps = resource.disk.storage.reserved_multipath_devices();
+    let warning = super::path_groups::find_warning(maps).await.unwrap_or_default();
+    let mut messages = vec![repaired.text, reservation_state.status_text(), unknown, warning];
+    messages.retain(|text| !text.is_empty());
     Ok(Outcome { text: messages.join("; "), ..Outcome::done() }.with_output(&repaired.output))
 }
 

@@ -160,7 +160,7 @@ impl Reservation {
             }
             let is_alone =
                 || disk.registrations().is_ok_and(|found| found.holder.is_none() && !member.has_peer(&found));
-            match disk.reserve(member.own_key, |key| member.is_peer_key(key)) {
+            match reserve_disk(&disk, member) {
                 Ok(paths) => {
                     self.memory().paths.insert(device.to_owned(), paths);
                     self.record.update(|held| held.disks.extend([device.to_owned()]))?;
@@ -191,7 +191,7 @@ impl Reservation {
                 "{name} is reserved for {owner}, and cannot be reserved for this node: {why}"
             ));
         }
-        let taken = disk.reserve(member.own_key, |key| member.is_peer_key(key));
+        let taken = reserve_disk(&disk, member);
         taken.and_then(|_| disk.release(member.own_key)).map_err(|error| describe_failure(&error))
     }
 
@@ -366,6 +366,15 @@ impl Reservation {
     /// Returns this node's reservation identity, if its cluster uses reservations.
     fn member(&self) -> Option<Member> {
         Member::new(&self.context.cluster_facts().cluster, &self.context.place.node)
+    }
+}
+
+fn reserve_disk(disk: &SharedDisk, member: &Member) -> Result<KnownPaths, ReservationError> {
+    let reserve = || disk.reserve(member.own_key, |key| member.is_peer_key(key));
+    let replace = || disk.replace_former_key(member.own_key, |key| member.is_former_key(key));
+    match reserve() {
+        Err(ReservationError::Refused { .. }) if matches!(replace(), Ok(true)) => reserve(),
+        result => result,
     }
 }
 

@@ -105,7 +105,17 @@ impl Storage {
 
     /// Whether the resource has reserved a multipath device, which can get new paths.
     pub(super) fn has_reserved_multipath(&self) -> bool {
-        self.reservation.record.read().disks.iter().any(|disk| disk.starts_with("/dev/mapper"))
+        !self.reserved_multipath_devices().is_empty()
+    }
+
+    pub(super) fn reserved_multipath_devices(&self) -> Vec<PathBuf> {
+        self.reservation
+            .record
+            .read()
+            .disks
+            .into_iter()
+            .filter(|disk| disk.starts_with("/dev/mapper"))
+            .collect()
     }
 
     /// Registers new paths. Does nothing once the resource has stopped, so it may overlap with any other operation. The

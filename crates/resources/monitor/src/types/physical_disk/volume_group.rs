@@ -19,6 +19,10 @@ use tokio::runtime::Handle;
 /// Timeout for one LVM command. It reads every disk of the machine, and may have to wait for a path failover.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// With this file, LVM ignores the disks that it does not list (lvmdevices(8)). `vgcreate` and `vgextend` add a disk only
+/// on the node on which they run.
+const DEVICES_FILE: &str = "/etc/lvm/devices/system.devices";
+
 /// One logical volume, and the volume group that contains it.
 pub(super) struct VolumeGroup {
     pub(super) name: String,
@@ -60,9 +64,13 @@ impl VolumeGroup {
         let volumes =
             volumes.and_then(|paths| paths.iter().map(|path| fs::canonicalize(path).ok()).collect());
         let volumes: Vec<PathBuf> = volumes.ok_or_else(|| {
-            let why = format!(
-                "cannot find all physical volumes of the volume group {name}; run `vgs -o +pv_name {name}`"
-            );
+            let remedy = match Path::new(DEVICES_FILE).exists() {
+                true => {
+                    format!("add its disks to this node's devices file with `lvm vgimportdevices {name}`")
+                }
+                false => format!("run `vgs -o +pv_name {name}`"),
+            };
+            let why = format!("cannot find all physical volumes of the volume group {name}; {remedy}");
             Outcome::failed(Failure::Generic, why).with_output(&listed.output)
         })?;
         self.listed().clone_from(&volumes);
