@@ -12,6 +12,8 @@ pub struct FileStatus {
     pub paths: Vec<String>,
     /// The current version; null if none has been published.
     pub version: Option<u64>,
+    /// Whether the responding node lacks quorum, so that the version and all reports may be out of date.
+    pub stale: bool,
     /// The nodes that may run the group.
     pub nodes: Vec<NodeFileStatus>,
     /// The certificates of the current version that expire first.

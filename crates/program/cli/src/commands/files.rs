@@ -245,6 +245,11 @@ async fn show_status(
     if all.is_empty() && !format.json {
         context.out.message("no group lists `files`");
     }
+    if all.iter().any(|status| status.stale) && !format.json {
+        context
+            .out
+            .message("warning: this node has no quorum, so the reports are stale; see `steadfast status`");
+    }
     for status in all.iter().filter(|_| !format.json) {
         let version =
             status.version.map_or_else(|| "not published".to_owned(), |number| format!("version {number}"));
@@ -254,7 +259,7 @@ async fn show_status(
         );
         text += &table(
             &["NODE", "VERSION", "STATE"],
-            status.nodes.iter().map(|node| node_row(node, status.version)).collect(),
+            status.nodes.iter().map(|node| node_row(node, status)).collect(),
             context.out.width(),
         );
         for certificate in &status.certificates {
@@ -268,7 +273,8 @@ async fn show_status(
     format.print_if_json(&all, context.out).map(|()| Exit::Done)
 }
 
-fn node_row(node: &NodeFileStatus, current: Option<u64>) -> Vec<String> {
+fn node_row(node: &NodeFileStatus, status: &FileStatus) -> Vec<String> {
+    let current = status.version;
     let state = match (&node.problem, &node.drift) {
         _ if !node.up => "down".to_owned(),
         (Some(problem), _) => problem.clone(),
@@ -277,6 +283,7 @@ fn node_row(node: &NodeFileStatus, current: Option<u64>) -> Vec<String> {
         (None, None) if node.version == current => "current".to_owned(),
         (None, None) => "catching up".to_owned(),
     };
+    let state = if status.stale && node.up { format!("unknown (last report: {state})") } else { state };
     vec![
         sanitize(&node.node),
         node.version.map_or_else(|| "-".to_owned(), |number| number.to_string()),

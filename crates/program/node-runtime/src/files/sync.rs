@@ -134,7 +134,7 @@ pub(super) async fn synchronize_now(
 }
 
 /// Describes the last installation once. A poll or a takeover may have made it before the coordinator's request arrived.
-pub(super) fn take_installation(group: &mut OpenGroup<'_>) -> StepResult {
+fn take_installation(group: &mut OpenGroup<'_>) -> StepResult {
     let Some(installed) = group.state.unreported.take() else { return StepResult::default() };
     let warnings = installed.saved.iter().map(describe_saved).collect();
     StepResult { actions: vec!["installed".to_owned()], warnings, ..StepResult::default() }

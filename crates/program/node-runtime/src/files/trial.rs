@@ -6,7 +6,7 @@ use super::requests::StepResult;
 use super::services::Services;
 use super::sync::{self, Drift, describe_saved};
 use crate::local_files::LocalGroup;
-use execution::files::{Trial, current_version, published_files};
+use execution::files::{Trial, current_version, list_paths, published_files};
 use model::desired::{GroupSpec, OnFail};
 use model::stored::{Actor, Command};
 
@@ -36,9 +36,10 @@ pub(super) async fn run_trial(
     let installed = group.install(&new, || files.running.may_use_files(spec)).await;
     let (services, installations) = (Services::find(files, spec), group.state.installations);
     drop(group);
+    let replaced = installed.as_ref().ok().and_then(Option::as_ref).map(describe_saved);
     let result = async {
-        let warnings =
-            installed?.as_ref().map(describe_saved).into_iter().chain(services.describe_untried()).collect();
+        installed?;
+        let warnings = replaced.iter().cloned().chain(services.describe_untried()).collect();
         let actions = services.reload_and_check().await?;
         let mut group = files.local.open(&local, spec).await;
         if !group.has_open_trial() || group.state.installations != installations {
@@ -49,7 +50,10 @@ pub(super) async fn run_trial(
     };
     match result.await {
         Ok(result) => Ok(result),
-        Err(why) => Err(format!("{why}; {}", undo_trial(files, &local, spec, &services).await)),
+        Err(why) => {
+            let undone = undo_trial(files, &local, spec, &services).await;
+            Err([why, undone].into_iter().chain(replaced).collect::<Vec<_>>().join("; "))
+        }
     }
 }
 
@@ -65,15 +69,17 @@ async fn undo_trial(
     if services.has_only_new_failures() {
         forgive_failures(files, spec).await;
     }
-    let mut clauses = sync::take_installation(&mut files.local.open(local, spec).await).warnings;
-    clauses.insert(
-        0,
-        match restored {
-            Ok(_) => "the node has its previous files again".to_owned(),
-            Err(error) => format!("and with the previous files, {error}"),
-        },
-    );
-    clauses.join("; ")
+    let result = match restored {
+        Ok(_) => "the node has its previous files again".to_owned(),
+        Err(error) => format!("and with the previous files, {error}"),
+    };
+    let installed = files.local.open(local, spec).await.state.unreported.take();
+    let Some(saved) = installed.and_then(|installed| installed.saved) else { return result };
+    format!(
+        "{result}; the rejected contents of {} are kept in {}",
+        list_paths(&saved.paths),
+        saved.directory.display()
+    )
 }
 
 /// The failures were those of the files, and must not keep the group off this node.

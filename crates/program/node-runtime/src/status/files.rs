@@ -70,6 +70,7 @@ fn file_status(node: &LocalMember, state: &ClusterState, group: &GroupSpec) -> F
         group: group.name.to_string(),
         paths: group.policy.files.iter().map(ToString::to_string).collect(),
         version: current.map(|version| version.number),
+        stale: !node.quorum().has,
         nodes: nodes.collect(),
         certificates: certificates
             .map(|it| CertificateExpiry { path: it.path.to_string(), expires: it.not_after.to_string() })

@@ -139,8 +139,12 @@ fn files_that_fail_only_in_the_real_service_are_replaced_with_the_previous_versi
         start_app(&cluster, &format!("{keys}\n{check}"));
         for settings in ["version=sick\n", "exit 3\n"] {
             n3.write_file(SETTINGS, settings);
-            n3.run(&format!("{PUBLISH} --skip-drill"))
-                .refused(&["were not published", "its previous files again"]);
+            let error = n3.run(&format!("{PUBLISH} --skip-drill")).refused(&[
+                "were not published",
+                "its previous files again",
+                "rejected contents of",
+            ]);
+            assert!(!error.contains("unpublished contents"), "{error}");
             eventually("the previous version", || {
                 online_on(n3, "web").is_some_and(|it| loaded_version(if it == "n1" { n1 } else { n2 }) == "1")
             });
@@ -158,7 +162,8 @@ fn failed_publication_of_a_new_path_leaves_the_owner_its_own_files() {
     n1.apply(&configuration("on_publish = 'SIGHUP'").replace("'/etc/app'", "'/etc/app', '/etc/extra'")).ok();
     [n1, n2].iter().for_each(|node| node.write_file("/etc/extra", node.name()));
     n2.write_file(SETTINGS, "exit 3\n");
-    n2.run(&format!("{PUBLISH} --skip-drill")).refused(&["were not published"]);
+    n1.write_file(SETTINGS, "version=edited\n");
+    n2.run(&format!("{PUBLISH} --skip-drill")).refused(&["were not published", "unpublished contents of"]);
     assert_eq!(n1.sh("cat /etc/app/settings /etc/extra"), "version=1\nn1");
     eventually("the report", || file_status(n2).nodes.iter().all(|node| node.version == Some(1)));
     assert_eq!(n1.read_file("/etc/extra"), b"n1");

@@ -51,6 +51,33 @@ fn node_that_cannot_install_a_version_is_no_successor_until_it_can() {
     n2.run(PUBLISH).refused(&["no second node", "--allow-unprotected"]);
 }
 
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn edit_without_quorum_makes_the_status_stale_and_is_copied_before_it_is_replaced() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    start_app(&cluster, "");
+    assert!(!file_status(n1).stale);
+    [n2, n3].iter().for_each(|node| node.power_off());
+    eventually("the stop", || {
+        file_status(n1).stale && n1.try_sh("pgrep -f '/opt/app/[r]un'").code == Some(1)
+    });
+    n1.write_file(SETTINGS, "version=edited\n");
+    let status = n1.run("files status web").exited(0);
+    assert!(
+        status.stdout.contains("unknown (last report: ") && status.stderr.contains("stale"),
+        "{status:?}"
+    );
+
+    n3.power_on();
+    n3.start();
+    wait_until_group_on(n3, "web", "n1");
+    assert!(!file_status(n1).stale);
+    n1.wait_for_event(events::LocalEditsSaved::ENTRY);
+    assert_eq!(n1.sh(&format!("cat {}/*{SETTINGS}", n1.data_path("files/edits"))), "version=edited\n");
+    assert_eq!(n1.read_file(SETTINGS), b"version=1\n");
+}
+
 /// Begins a publication on n3 whose trial on n1 does not end for a few seconds.
 fn begin_slow_trial(cluster: &Cluster) -> std::process::Child {
     let [n1, _, n3] = cluster.all();
