@@ -49,6 +49,12 @@ admin {
     /// Upgrades the cluster to the newest protocol version that all members support. Older software is rejected afterwards.
     UPGRADE: Post "/v1/upgrade" -> Upgraded,
         Administrator, client(upgrade, CLUSTER_TIMEOUT);
+    /// Replaces the cluster CA, the certificates of the members and the cluster's keys, and waits for the members that are up.
+    ROTATE_KEYS: Post "/v1/key-rotation" -> KeyRotationStatus,
+        Administrator, client(rotate_keys, RECOVERY_TIMEOUT);
+    /// Returns the state of the latest rotation of the keys.
+    KEY_ROTATION: Get "/v1/key-rotation" -> KeyRotationStatus,
+        Administrator, client(key_rotation, CLUSTER_TIMEOUT);
     /// Forces a quorum after the permanent loss of nodes: removes the lost nodes and makes this node the only voter.
     QUORUM_FORCE: Post "/v1/quorum/force" body(request: QuorumForce) -> Changed,
         Administrator, client(quorum_force, JOIN_TIMEOUT * if request.fence { 10 } else { 1 });

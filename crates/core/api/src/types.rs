@@ -20,6 +20,7 @@ mod replication;
 mod report;
 mod resource_types;
 mod rollouts;
+mod rotation;
 mod secrets;
 mod status;
 mod verbs;
@@ -66,6 +67,7 @@ pub use rollouts::{
     OsUpdateRequest, RebootPolicy, RolloutNode, RolloutNodeState, RolloutRequest, RolloutStarted,
     RolloutState, RolloutStatus,
 };
+pub use rotation::{KeyRotationStatus, PublishedKey};
 pub use secrets::{SecretInfo, SecretRequest};
 pub use status::{
     Alarm, Baseline, Database, DatabaseState, GroupState, GroupStatus, MembershipStatus, NetworkStatus,

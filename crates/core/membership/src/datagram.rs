@@ -4,7 +4,7 @@
 //! cluster's heartbeat key) has been verified in constant time. A replayed datagram is harmless, because its sequence
 //! number is not new (see [`crate::peers`]).
 
-use model::stored::{HEARTBEAT_BODY_LEN, Heartbeat, HeartbeatError};
+use model::stored::{HEARTBEAT_BODY_LEN, Heartbeat, HeartbeatError, HeartbeatKeys};
 
 /// The key that authenticates the heartbeats of a cluster.
 pub type Key = [u8; 32];
@@ -51,6 +51,14 @@ pub fn open(key: &Key, datagram: &[u8]) -> Result<Heartbeat, DatagramError> {
     Ok(Heartbeat::decode(body)?)
 }
 
+/// Like [`open`], with each key that a member accepts. Also returns whether the sender has used the current key.
+pub fn open_with_any(keys: &HeartbeatKeys, datagram: &[u8]) -> Result<(Heartbeat, bool), DatagramError> {
+    match (open(&keys.current, datagram), &keys.former) {
+        (Err(DatagramError::Foreign), Some(former)) => Ok((open(former, datagram)?, false)),
+        (opened, _) => Ok((opened?, true)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -74,6 +82,18 @@ mod tests {
         assert_eq!(open(&[8; 32], &sealed), Err(DatagramError::Foreign));
         assert_eq!(open(&[7; 32], &sealed[1..]), Err(DatagramError::Foreign));
         assert_eq!(open(&[7; 32], b""), Err(DatagramError::Foreign));
+    }
+
+    #[test]
+    fn former_key_is_accepted_only_during_a_rotation() {
+        let (old, new) = (seal(&[7; 32], &beat()), seal(&[8; 32], &beat()));
+        let mut keys = HeartbeatKeys { current: [8; 32], former: Some([7; 32]), sending: [7; 32] };
+        assert_eq!(
+            [&old, &new].map(|it| open_with_any(&keys, it)),
+            [Ok((beat(), false)), Ok((beat(), true))]
+        );
+        keys.former = None;
+        assert_eq!(open_with_any(&keys, &old), Err(DatagramError::Foreign));
     }
 
     #[test]

@@ -13,6 +13,7 @@
 //! * [`incarnation`]: distinguishes a restarted node from a clone.
 //! * [`voters`]: selects the voters.
 //! * [`reconcile`]: the leader's next change of the Raft membership.
+//! * [`rotation`]: the stages of a rotation of the keys.
 //! * [`force`]: the conditions and the steps of `quorum force`.
 //! * [`liveness`]: evaluates indirect evidence that an unreachable node is alive.
 //! * [`fence_vote`]: the tiebreaker of a two-node cluster that has fence devices and no witness.
@@ -30,6 +31,7 @@ pub mod peers;
 pub mod profile;
 pub mod reconcile;
 pub mod requirements;
+pub mod rotation;
 pub mod timers;
 pub mod topology;
 pub mod voters;

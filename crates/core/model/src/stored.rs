@@ -49,6 +49,7 @@ mod rejection;
 mod replication;
 mod reservation;
 mod rollout;
+mod rotation;
 mod secret;
 mod state;
 mod storage;
@@ -74,7 +75,7 @@ pub use group::{
 };
 pub use guard::{GuardDeed, GuardNote, GuardPolicy, Permit, Permits};
 pub use heartbeat::{HEARTBEAT_BODY_LEN, Heartbeat, HeartbeatError};
-pub use identity::{Identity, MemberHint};
+pub use identity::{HeartbeatKeys, Identity, MemberHint};
 pub use image::{ImageRecord, StartedImage};
 pub use join::{
     Hello, HelloAnswer, JoinAnswer, JoinRequest, JoinToken, TOKEN_PREFIX, TokenError, WitnessBriefing,
@@ -94,6 +95,7 @@ pub use rollout::{
     BundledPackage, FileBefore, RolloutChange, RolloutControl, RolloutFailure, RolloutJournal,
     RolloutPurpose, RolloutRecord, RolloutStage, RolloutState, RolloutTurn,
 };
+pub use rotation::{KeyRotation, NewKeys, NewSigningKey, RotationProgress, RotationStage, SharedKeys};
 pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, SecretRecord, Secrets};
 pub use state::{
     ClusterRecord, ClusterState, CredentialKind, CredentialRecord, EvictedRecord, NodeRecord, Role,

@@ -115,6 +115,7 @@ types! {
     TypeProblem VotePlace
     ConfigVersion DeltaPart
     SecretRecord
+    KeyRotation RotationProgress RotationStage NewKeys NewSigningKey SharedKeys
     FileRecord FileVersion FileContents FileSet CertificateValidity NodeFiles
     FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
     GroupRecord OwnershipRecord OwnershipStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeCapabilities GateKind WatchdogRecord
@@ -216,6 +217,14 @@ fn file_commands_and_records_round_trip() {
     check_samples("file-commands", &commands);
     check_samples("file-rejections", &samples::files::rejections());
     check_samples("cluster-state-with-files", &[samples::files::cluster_state()]);
+}
+
+#[test]
+fn rotation_commands_and_records_round_trip() {
+    let commands = samples::rotation::commands();
+    assert!(commands.iter().all(|command| command.since_version() == 4));
+    check_samples("rotation-commands", &commands);
+    check_samples("documents-with-rotation", &[samples::rotation::documents()]);
 }
 
 #[test]

@@ -67,7 +67,7 @@ pub use open::{IfMissing, OpenError, OpenStore, create_backend, open_backend, op
 pub use passive_voter::{VotePlaceError, VotePlaces};
 pub use place::{VoteRecordError, first_vote_record, vote_record_name};
 pub use raft_status::{EngineStopReason, LostEntries, RaftPeerStatus, RaftStatus, Role};
-pub use sealing::SealingError;
+pub use sealing::{SealingError, WrappingKey, create_envelope, retained_sealing_key};
 pub use settings::EngineSettings;
 pub use timeouts::runtime_timeout;
 

@@ -39,6 +39,7 @@ mod reservations;
 mod restart_grace;
 mod restore;
 mod rollouts;
+mod rotation;
 mod secrets;
 mod tokens;
 mod vote_places;
@@ -154,7 +155,6 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
             true => apply_command(state, ctx, command),
             false => Err(Rejection::RevisionMoved { expected: *revision, current: state.revision }),
         },
-        Command::EndSessions {} => Ok(credentials::end_sessions(state, &ctx)),
         // Not reached: `apply_command` handles both.
         Command::Form { .. } | Command::Restore { .. } => Err(Rejection::AlreadyFormed),
         Command::ConfirmOldNodeDown { node } => Ok(restore::confirm_old_node(state, &ctx, *node)),
@@ -223,11 +223,13 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
             members::report_capabilities(state, *node, capabilities)
         }
         Command::SettleProfile { profile } => Ok(configure::settle_profile(state, *profile)),
-        Command::CreateCredential { name, kind, role, expires } => {
-            credentials::create(state, &ctx, name, kind, *role, *expires)
-        }
-        Command::RevokeCredential { name } => credentials::revoke(state, &ctx, name),
-        Command::SetSecret { name, value } => secrets::set_or_remove(state, &ctx, name, value.as_ref()),
+        Command::CreateCredential { .. }
+        | Command::RevokeCredential { .. }
+        | Command::SetSecret { .. }
+        | Command::EndSessions {}
+        | Command::RotateKeys { .. }
+        | Command::AdvanceRotation { .. }
+        | Command::SetMemberKeys { .. } => apply_to_access(state, &ctx, command),
         Command::PublishFiles { group, contents, if_version } => {
             files::publish(state, &ctx, group, contents, *if_version)
         }
@@ -242,6 +244,30 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         | Command::RecordUse { .. } => apply_to_components(state, &ctx, command),
         // Not reached: data nodes unseal commands on receipt, and a witness applies no commands.
         Command::Sealed { .. } => Ok(Accepted::unchanged()),
+    }
+}
+
+/// Applies a command that concerns credentials, secrets or keys.
+fn apply_to_access(state: &mut ClusterState, ctx: &CommandContext, command: &Command) -> CommandResult {
+    match command {
+        Command::CreateCredential { name, kind, role, expires } => {
+            credentials::create(state, ctx, name, kind, *role, *expires)
+        }
+        Command::RevokeCredential { name } => credentials::revoke(state, ctx, name),
+        Command::SetSecret { name, value } => secrets::set_or_remove(state, ctx, name, value.as_ref()),
+        Command::EndSessions {} => Ok(credentials::end_sessions(state, ctx)),
+        Command::RotateKeys { keys } => rotation::begin(state, ctx, keys),
+        Command::AdvanceRotation { number, stage } => Ok(rotation::advance(state, *number, *stage)),
+        Command::SetMemberKeys { node, rotation, certificate, wrapping_key } => {
+            let (rotation, wrapping_key) = (*rotation, wrapping_key.as_ref());
+            rotation::set_member_keys(
+                state,
+                *node,
+                &rotation::MemberKeys { rotation, certificate, wrapping_key },
+            )
+        }
+        // Not reached: `apply_to_cluster` handles all other commands.
+        _ => Ok(Accepted::unchanged()),
     }
 }
 

@@ -11,3 +11,4 @@ mod reservation_model;
 mod reservations;
 mod restore;
 mod rollouts;
+mod rotation;

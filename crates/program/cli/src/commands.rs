@@ -44,6 +44,7 @@ pub(crate) mod report;
 pub(crate) mod resource;
 pub(crate) mod restore;
 pub(crate) mod rollout;
+mod rotate_keys;
 pub(crate) mod run;
 pub(crate) mod secret;
 pub(crate) mod session;

@@ -14,6 +14,7 @@
 mod args;
 mod commands;
 mod context;
+mod encryption;
 mod exit;
 mod failure;
 mod files;
@@ -25,6 +26,7 @@ mod layout;
 mod offline;
 mod out;
 mod paint;
+mod prompt;
 #[cfg(test)]
 mod quoted_commands;
 #[cfg(test)]

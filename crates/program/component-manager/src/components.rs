@@ -28,7 +28,8 @@ mod verified;
 
 pub(crate) use baseline_changes::check_signed_with;
 pub use baseline_changes::{
-    Draft, changed_components, check_signed, draft, install, signed_baseline, signed_text, valid_signers,
+    Draft, changed_components, check_signed, draft, install, next_signing_key, signed_baseline, signed_text,
+    valid_signers,
 };
 pub use inventories::{InventoryRequest, cluster_inventories, own_inventory};
 pub use last_ready::check_components;

@@ -44,7 +44,7 @@ pub fn non_member_tls_config() -> Result<Arc<ServerConfig>, TlsError> {
     serve::non_member_config(&authority::self_signed(&key, &name)?, &key)
 }
 
-/// Creates the TLS server configuration of a cluster member, which verifies client certificates. All arguments are
+/// Creates the TLS server configuration of a cluster member, which requests client certificates. All arguments are
 /// in PEM format.
 pub fn member_tls_config(
     certificate: &str,
@@ -52,6 +52,11 @@ pub fn member_tls_config(
     authority: &str,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     serve::member_config(certificate, &Secret::new(key), authority)
+}
+
+/// The fingerprints of the earlier certificates for which a client's chain has a valid proof.
+pub fn proven_predecessors(chain: &[rustls::pki_types::CertificateDer<'_>]) -> Vec<String> {
+    peer_network::tls::succession::predecessors(chain).collect()
 }
 
 /// A node that runs in the caller's process and opens no sockets.

@@ -200,6 +200,7 @@ async fn start(
     let executor = Arc::new(RealTimeCommitter);
     let engine = Engine::start_with_leases(settings, store, executor, transport, sink, hooks).await?;
     engine.enable_keepalives(clock::random());
+    engine.add_wrapping_key(store::engine::WrappingKey::derive(&identity.key));
     Ok(engine)
 }
 

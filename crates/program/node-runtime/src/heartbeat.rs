@@ -138,10 +138,15 @@ pub async fn receive_heartbeats(heartbeats: Arc<Heartbeats>, socket: Arc<Datagra
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => continue,
             Err(error) => return error,
         };
-        let Some(key) = heartbeats.node.heartbeat_key() else { continue };
+        let Some(keys) = heartbeats.node.heartbeat_keys() else { continue };
         let (heartbeat, keepalive) = buffer[..length].split_at(length.min(SEALED_LEN));
-        match datagram::open(&key, heartbeat) {
-            Ok(beat) => handle_heartbeat(&heartbeats, &beat, keepalive),
+        match datagram::open_with_any(&keys, heartbeat) {
+            Ok((beat, has_current_key)) => {
+                if has_current_key && keys.former.is_some() {
+                    heartbeats.node.new_key_senders.lock().insert(beat.node);
+                }
+                handle_heartbeat(&heartbeats, &beat, keepalive);
+            }
             Err(problem) => {
                 if let Some(count) = rejected.record_occurrence(from.ip()) {
                     heartbeats.node.log.raise(events::HeartbeatRejected {

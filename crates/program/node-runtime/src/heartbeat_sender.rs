@@ -46,7 +46,7 @@ pub(crate) fn send_heartbeats(
     is_recipient: impl Fn(NodeId) -> bool,
 ) {
     let node = &heartbeat_sender.node;
-    let (Some(id), Some(key)) = (node.id(), node.heartbeat_key()) else {
+    let (Some(id), Some(keys)) = (node.id(), node.heartbeat_keys()) else {
         return;
     };
     // A node whose database cannot participate must appear down to the others. A node that is only opening its
@@ -69,7 +69,7 @@ pub(crate) fn send_heartbeats(
             clock: clock::wall(),
             boot: clock::moment(),
         };
-        buffer[..SEALED_LEN].copy_from_slice(&datagram::seal(&key, &beat));
+        buffer[..SEALED_LEN].copy_from_slice(&datagram::seal(&keys.sending, &beat));
         for (member, endpoint) in &recipients {
             if source_address_for(&own_ips, endpoint.0.ip()) == Some(*own) {
                 let keepalive =

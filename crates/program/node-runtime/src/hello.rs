@@ -360,7 +360,7 @@ pub fn look_up_certificate(hellos: &Arc<Hellos>, certificate: &str, from: IpAddr
             && !no_response
             && hellos.unknown_certificates.record_occurrence(from).is_some()
         {
-            let reason = "it was issued by the cluster CA but belongs to no member".to_owned();
+            let reason = "it belongs to no member".to_owned();
             let (from, fingerprint) = (from.to_string(), Some(certificate));
             hellos.node.log.raise(events::UnknownCertificateRefused { from, fingerprint, reason });
         }

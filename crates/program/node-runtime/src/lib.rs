@@ -6,6 +6,7 @@
 //!
 //! * [`member`]: this node's identity, the database, the other members and requests to them.
 //! * [`enter`]: forming, joining and restoring a cluster. [`hello`]: the identity handshake. [`force`]: forcing quorum.
+//! * [`rotation`]: replacing the cluster's keys.
 //! * [`fence_devices`], [`tiebreaker`]: the devices, and tiebreakers without a process.
 //! * [`liveness`], [`reachability`]: nodes that are alive but unreachable. [`reconcile`]: the voters and their records.
 //! * [`running`]: the resources of this node, its lease gate and its watchdog. [`types`]: resource types.
@@ -57,6 +58,7 @@ pub mod reachability;
 mod recipient_failures;
 pub mod reconcile;
 mod requirements;
+pub mod rotation;
 pub mod running;
 pub mod shutdown_progress;
 pub mod status;

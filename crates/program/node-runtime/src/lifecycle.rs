@@ -6,7 +6,7 @@ use crate::subsystems::Subsystems;
 use crate::tasks::TaskDriver;
 use crate::{
     disk_watch, drills, engine, fence_devices, files, forecast, heartbeat, hello, hooks, leading, leases,
-    liveness, outages, reachability, reconcile, requirements, running, tiebreaker, types,
+    liveness, outages, reachability, reconcile, requirements, rotation, running, tiebreaker, types,
 };
 use node_data::identity;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("lost nodes", &all.node, heartbeat::large_cluster::report_lost_nodes);
     tasks.keep_running("cluster membership", &all.reconciler, reconcile::reconcile_members);
     tasks.keep_running("node record", &all.node, reconcile::reconcile_own_record);
+    tasks.keep_running("key rotation", &all.node, rotation::run);
     tasks.keep_running("tiebreaker checks", &all.tiebreaker, tiebreaker::run_checks);
     tasks.keep_running("fence device tiebreaker", &all.tiebreaker, tiebreaker::fence_vote::run);
     tasks.keep_running("quorum watch", &all.node, reconcile::watch_quorum);

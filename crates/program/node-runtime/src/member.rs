@@ -17,14 +17,13 @@ use crate::config::Config;
 use crate::leader_state::LeaderState;
 use crate::recipient_failures::RecipientFailures;
 use crate::vote_state::TiebreakerState;
-use membership::datagram::Key;
 use membership::incarnation::Incarnations;
 use membership::peers::PeerTable;
 use membership::profile::TimerTransition;
 use membership::timers::Timers;
 use membership::topology::{DISTANT_PEERS_PROTOCOL, FULL_MESH_MEMBERS_MAX};
 use model::desired::Profile;
-use model::stored::{ClusterState, Identity, MemberHint};
+use model::stored::{ClusterState, HeartbeatKeys, Identity, MemberHint};
 use model::{Incarnation, Moment, NodeId, NodeName};
 use node_data::idle::Idle;
 use node_data::{DataDir, EventLog};
@@ -33,7 +32,7 @@ use obstacle::MembershipObstacle;
 use peer_network::tls::{self, TlsError};
 use peer_network::{Links, MemberDirectory};
 use rustls::ServerConfig;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -56,7 +55,7 @@ pub struct LocalMember {
     pub members: MemberDirectory,
     /// The connections to the other members.
     pub links: Links,
-    /// The identity of this node in its cluster; changes at `init`, at `join`, and when it is evicted.
+    /// The identity of this node in its cluster; changes at `init`, at `join`, in a rotation, and when it is evicted.
     pub identity: watch::Sender<Option<Arc<Identity>>>,
     /// The certificate and rules of the TLS listener.
     pub listener: watch::Sender<Arc<ServerConfig>>,
@@ -86,8 +85,10 @@ pub struct LocalMember {
     timers: RwLock<Timers>,
     /// The timers before the last profile change, and the time until which other members may still use them.
     previous_timers: Mutex<TimerTransition>,
-    /// The cached heartbeat key, with the identity from which it was decoded.
-    heartbeat_key: Mutex<Option<(Arc<Identity>, Key)>>,
+    /// The decoded keys of `identity`, because they are needed for every datagram.
+    heartbeat_keys: Mutex<Option<HeartbeatKeys>>,
+    /// The members from which a heartbeat with the new key has arrived, while a rotation accepts two keys.
+    pub(crate) new_key_senders: Mutex<BTreeSet<NodeId>>,
 }
 
 impl std::fmt::Debug for LocalMember {
@@ -135,7 +136,8 @@ impl LocalMember {
             incarnations: Mutex::new(Incarnations::new(timers.contest, timers.heartbeat)),
             timers: RwLock::new(timers),
             previous_timers: Mutex::default(),
-            heartbeat_key: Mutex::default(),
+            heartbeat_keys: Mutex::default(),
+            new_key_senders: Mutex::default(),
             config,
             dir: Arc::new(dir),
             incarnation_history: history,
@@ -172,33 +174,38 @@ impl LocalMember {
         self.identity.borrow().as_ref().map(|identity| identity.node)
     }
 
-    /// The heartbeat key, once this node is a member. Cached, because it is needed for every datagram.
-    pub fn heartbeat_key(&self) -> Option<Key> {
-        use base64::Engine as _;
-        let identity = self.identity.borrow().clone()?;
-        let mut known = self.heartbeat_key.lock();
-        if let Some((_, key)) = known.as_ref().filter(|(from, _)| Arc::ptr_eq(from, &identity)) {
-            return Some(*key);
-        }
-        let text = identity.heartbeat_key.expose_secret();
-        let key = base64::engine::general_purpose::STANDARD.decode(text).ok()?.try_into().ok()?;
-        *known = Some((identity, key));
-        Some(key)
+    /// The heartbeat keys, while this node is a member.
+    pub fn heartbeat_keys(&self) -> Option<HeartbeatKeys> {
+        self.id().and(*self.heartbeat_keys.lock())
+    }
+
+    /// Uses the certificate of `identity` for new connections. Fails without changing anything if it is not usable.
+    pub(crate) fn activate_certificate(&self, identity: &Identity) -> Result<(), TlsError> {
+        let server =
+            tls::serve::member_config(&identity.certificate, &identity.key, &identity.ca_certificate)?;
+        self.links.become_member(identity)?;
+        self.listener.send_replace(server);
+        Ok(())
+    }
+
+    /// Publishes an identity whose certificate is active, and uses its heartbeat keys.
+    pub(crate) fn publish_identity(&self, identity: Identity) {
+        self.use_heartbeat_keys(&identity);
+        self.identity.send_replace(Some(Arc::new(identity)));
+    }
+
+    pub(crate) fn use_heartbeat_keys(&self, identity: &Identity) {
+        *self.heartbeat_keys.lock() = identity.heartbeat_keys();
     }
 
     /// Activates an identity: the listener's certificate, the client certificate and the member directory.
     ///
     /// Fails without changing anything if the certificates are not usable.
     pub fn become_member(&self, identity: Identity) -> Result<(), TlsError> {
-        let server =
-            tls::serve::member_config(&identity.certificate, &identity.key, &identity.ca_certificate)?;
-        let client =
-            tls::connect::member_config(&identity.certificate, &identity.key, &identity.ca_certificate)?;
-        self.links.become_member(client, identity.cluster);
-        self.members.reset(&identity.members);
-        self.listener.send_replace(server);
+        self.activate_certificate(&identity)?;
+        self.members.reset(&identity.members, identity.rotation_number());
         // The identity must change before the obstacle is cleared: see `record_obstacle`.
-        self.identity.send_replace(Some(Arc::new(identity)));
+        self.publish_identity(identity);
         self.obstacle.send_replace(MembershipObstacle::default());
         self.sync_peer_table();
         self.engine_wakeup.notify_one();

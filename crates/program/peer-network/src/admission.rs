@@ -130,6 +130,7 @@ pub fn build_identity(
         ca_certificate: response.ca_certificate.clone(),
         heartbeat_key: response.heartbeat_key.clone(),
         founding: None,
+        rotation: response.rotation.clone(),
         members: response.members.clone(),
     })
 }

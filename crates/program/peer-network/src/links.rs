@@ -11,8 +11,9 @@
 //! an id by which duplicates are detected.
 
 use super::peer_endpoints::{INCARNATION, MEMBERS, RAFT};
+use crate::member_directory::{CertificateOwner, MemberDirectory};
 use crate::network::Network;
-use crate::tls::{self, connect};
+use crate::tls::{self, TlsError, connect, succession};
 use api::Problem;
 use api::endpoint::{EncodesAs, PeerEndpoint, PeerResponse};
 use bytes::Bytes;
@@ -21,10 +22,11 @@ use hyper::client::conn::http1::SendRequest;
 use hyper::header::HOST;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use model::stored::MemberHint;
+use model::stored::{Identity, MemberHint};
 use model::{ClusterId, Endpoint, Incarnation, NodeId};
 use nonpoison::{Mutex, RwLock};
 use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
@@ -95,6 +97,7 @@ type LinkKey = (NodeId, Endpoint);
 struct Membership {
     /// The TLS configuration and the cluster id. `None` until this node is a member.
     client: Option<(Arc<ClientConfig>, ClusterId)>,
+    ca_certificate: Option<CertificateDer<'static>>,
     links: Mutex<BTreeMap<LinkKey, Link>>,
 }
 
@@ -130,9 +133,13 @@ impl Links {
     }
 
     /// Uses this identity for all further requests, and closes the open connections.
-    pub fn become_member(&self, client: Arc<ClientConfig>, cluster: ClusterId) {
-        let membership = Membership { client: Some((client, cluster)), links: Mutex::default() };
-        *self.0.membership.write() = Arc::new(membership);
+    ///
+    /// Fails without changing anything if the certificates are not usable.
+    pub fn become_member(&self, identity: &Identity) -> Result<(), TlsError> {
+        let client = Some((connect::member_config(&identity.certificate, &identity.key)?, identity.cluster));
+        let ca_certificate = Some(tls::parse_certificate(&identity.ca_certificate)?);
+        *self.0.membership.write() = Arc::new(Membership { client, ca_certificate, links: Mutex::default() });
+        Ok(())
     }
 
     /// Sends a request to a member, without knowledge of which networks are healthy.
@@ -173,31 +180,29 @@ impl Links {
         }
     }
 
-    /// Returns the certificate fingerprint of the node or witness at `endpoint`.
-    pub async fn certificate_at(&self, endpoint: Endpoint, timeout: Duration) -> io::Result<String> {
-        let client = self.0.membership.read().client.clone();
-        let (client, cluster) = client.ok_or_else(|| io::Error::other("this node is not a member yet"))?;
+    /// Identifies the node or witness at `endpoint`. Fails with [`io::ErrorKind::InvalidData`] if the server there does
+    /// not belong to this cluster.
+    pub async fn owner_at(
+        &self,
+        endpoint: Endpoint,
+        directory: &MemberDirectory,
+        timeout: Duration,
+    ) -> io::Result<CertificateOwner> {
+        let membership = self.0.membership.read().clone();
+        let (client, cluster) =
+            membership.client.clone().ok_or_else(|| io::Error::other("this node is not a member yet"))?;
         let from = source_address_for(&self.0.local_ips, endpoint.0.ip());
-        let stream =
-            match connect::open(&self.0.network, client.clone(), endpoint, tls::SERVER_NAME, from, timeout)
-                .await
-            {
-                // The TLS handshake failed. A witness presents its certificate only to clients that name their cluster.
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    connect::open(
-                        &self.0.network,
-                        client,
-                        endpoint,
-                        &tls::witness_name(cluster),
-                        from,
-                        timeout,
-                    )
-                    .await
-                }
-                result => result,
-            };
-        let certificate = connect::server_certificate(&stream?);
-        Ok(tls::fingerprint(&certificate.ok_or_else(|| io::Error::other("the server has no certificate"))?))
+        // A witness presents its certificate only to clients that name their cluster.
+        for name in [tls::SERVER_NAME, &tls::witness_name(cluster)] {
+            let stream =
+                connect::open(&self.0.network, client.clone(), endpoint, name, from, timeout).await?;
+            let chain = connect::server_chain(&stream);
+            let owner = directory.chain_owner(chain);
+            if owner != CertificateOwner::Unknown || chain.get(1) == membership.ca_certificate.as_ref() {
+                return Ok(owner);
+            }
+        }
+        Err(io::Error::new(io::ErrorKind::InvalidData, "the server's certificate is not from this cluster"))
     }
 
     async fn call_on_any_network(
@@ -329,7 +334,7 @@ impl Links {
         }
     }
 
-    /// Opens a connection, and verifies that the server presents the member's certificate.
+    /// Opens a connection, and verifies that the server presents the member's certificate or its successor.
     async fn open_connection(
         &self,
         membership: &Membership,
@@ -345,9 +350,9 @@ impl Links {
             false => tls::SERVER_NAME.to_owned(),
         };
         let stream = connect::open(&self.0.network, client, endpoint, &name, from, timeout).await?;
-        let presented =
-            connect::server_certificate(&stream).map(|certificate| tls::fingerprint(&certificate));
-        if presented.as_deref() != Some(to.certificate.as_str()) {
+        let chain = connect::server_chain(&stream);
+        let presented = chain.first().map(tls::fingerprint);
+        if !presented.into_iter().chain(succession::predecessors(chain)).any(|it| it == to.certificate) {
             return Err(io::Error::other(format!("the server's certificate is not that of {}", to.name)));
         }
         let (sender, connection) =

@@ -1,20 +1,22 @@
 //! The member directory: the name, addresses and single valid certificate of each cluster member.
 //!
-//! A chain to the cluster CA proves only that a member once issued the certificate, so every request is also checked
-//! against this directory. There are three special cases:
+//! Every request is checked against this directory. There are four special cases:
 //!
 //! * The certificate of an *evicted* node is rejected permanently. The node is given the reason, so that it can stop.
 //! * A node that was offline does not know the members that joined in the meantime. One of them may now be the leader,
 //!   and thus the only node that could send the update. Such a certificate is *unknown*: the node queries the members
 //!   that it knows, and if one of them lists the certificate, its owner is *introduced* and accepted.
 //! * A joining node has no cluster database yet. It starts with the member list from the join response.
+//! * During a rotation, a member presents a *successor* of the listed certificate, which is accepted in its place.
 //!
 //! A member may also *move* to other addresses. It announces them in its hello request, because it can record them in
 //! the cluster database only after it is reachable there.
 
+use crate::tls::{self, succession};
 use model::stored::{ClusterState, MemberHint};
 use model::{Endpoint, NodeId, NodeName};
 use nonpoison::RwLock;
+use rustls::pki_types::CertificateDer;
 use std::collections::BTreeMap;
 use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
@@ -35,6 +37,10 @@ struct Entries {
     introduced: BTreeMap<NodeId, MemberHint>,
     evicted: BTreeMap<String, NodeName>,
     moved: BTreeMap<NodeId, AddressChange>,
+    /// The fingerprint of the latest successor that was presented for a listed or evicted certificate.
+    successors: BTreeMap<String, String>,
+    /// The rotation during which the directory was reset.
+    rotation: u32,
 }
 
 /// An address change that a member has announced and that is not recorded yet.
@@ -47,6 +53,12 @@ struct AddressChange {
 impl Entries {
     fn all(&self) -> impl Iterator<Item = &MemberHint> {
         self.members.values().chain(self.introduced.values())
+    }
+
+    fn listed_owner(&self, fingerprint: &str) -> Option<CertificateOwner> {
+        let evicted = self.evicted.get(fingerprint).map(|name| CertificateOwner::Evicted(name.clone()));
+        let member = || self.all().find(|member| member.certificate == fingerprint);
+        evicted.or_else(|| member().map(|member| CertificateOwner::Member(member.id, member.name.clone())))
     }
 
     /// Returns the member with its announced addresses, if they replace the listed ones.
@@ -73,18 +85,20 @@ impl MemberDirectory {
         self.0.write()
     }
 
-    /// Replaces the contents with `members`, for example those from a join response.
-    pub fn reset(&self, members: &[MemberHint]) {
+    /// Replaces the contents with `members`, for example those from a join response. `rotation` is the number of the
+    /// latest rotation that this member knows.
+    pub fn reset(&self, members: &[MemberHint], rotation: u32) {
         let members = members.iter().map(|member| (member.id, member.clone())).collect();
-        *self.write() = Entries { members, ..Entries::default() };
+        *self.write() = Entries { members, rotation, ..Entries::default() };
     }
 
     /// Updates the directory from the cluster database. A state in which no cluster has been formed is ignored.
     pub fn update_from_state(&self, state: &ClusterState) {
-        if state.cluster.is_none() {
+        let mut entries = self.write();
+        // A joining node replays earlier rotations, whose certificates the members no longer use.
+        if state.cluster.is_none() || state.rotation_number() < entries.rotation {
             return;
         }
-        let mut entries = self.write();
         let known_until = state.last_node;
         let listed = members_of(state).into_iter().map(|member| (member.id, member)).collect();
         // A joining node replays the log from the start. Meanwhile it must still accept the later members, which it
@@ -139,15 +153,24 @@ impl MemberDirectory {
     /// Returns the owner of the certificate with this fingerprint.
     pub fn certificate_owner(&self, fingerprint: &str) -> CertificateOwner {
         let entries = self.read();
-        if let Some(name) = entries.evicted.get(fingerprint) {
-            return CertificateOwner::Evicted(name.clone());
+        let predecessors = entries.successors.iter().filter(|(_, successor)| *successor == fingerprint);
+        let mut known_as = [fingerprint].into_iter().chain(predecessors.map(|(listed, _)| listed.as_str()));
+        known_as
+            .find_map(|fingerprint| entries.listed_owner(fingerprint))
+            .unwrap_or(CertificateOwner::Unknown)
+    }
+
+    /// Returns the owner of the first certificate of a peer's TLS chain. If that is the successor of a known
+    /// certificate, [`Self::certificate_owner`] accepts it too, until the database lists another one.
+    pub fn chain_owner(&self, chain: &[CertificateDer<'_>]) -> CertificateOwner {
+        let Some(fingerprint) = chain.first().map(tls::fingerprint) else { return CertificateOwner::Unknown };
+        let is_listed = |fingerprint: &String| self.read().listed_owner(fingerprint).is_some();
+        if !is_listed(&fingerprint)
+            && let Some(listed) = succession::predecessors(chain).find(is_listed)
+        {
+            self.write().successors.insert(listed, fingerprint.clone());
         }
-        entries
-            .all()
-            .find(|member| member.certificate == fingerprint)
-            .map_or(CertificateOwner::Unknown, |member| {
-                CertificateOwner::Member(member.id, member.name.clone())
-            })
+        self.certificate_owner(&fingerprint)
     }
 
     /// Returns the member with this id, which may be an introduced one.
@@ -208,7 +231,7 @@ mod tests {
     #[test]
     fn announced_endpoints_replace_listed_ones() {
         let directory = MemberDirectory::default();
-        directory.reset(&[hint(1, "aa"), hint(2, "bb")]);
+        directory.reset(&[hint(1, "aa"), hint(2, "bb")], 0);
         let elsewhere: Vec<Endpoint> = vec!["10.0.0.9:7400".parse().unwrap()];
         directory.set_announced_endpoints(NodeId(2), &elsewhere);
         assert_eq!(directory.endpoints(NodeId(2)), elsewhere);
@@ -233,7 +256,7 @@ mod tests {
         let mut state =
             ClusterState { cluster: Some(cluster), last_node: NodeId(2), ..ClusterState::default() };
         let directory = MemberDirectory::default();
-        directory.reset(&[hint(5, "leader")]);
+        directory.reset(&[hint(5, "leader")], 0);
         directory.update_from_state(&state);
         assert!(matches!(directory.certificate_owner("leader"), CertificateOwner::Member(NodeId(5), _)));
         state.last_node = NodeId(5);
@@ -246,9 +269,26 @@ mod tests {
     }
 
     #[test]
+    fn successor_is_accepted_only_while_its_predecessor_is_listed() {
+        let [old, new] =
+            ["n1", "n1"].map(|name| tls::authority::generate_self_signed(&name.parse().unwrap()).unwrap());
+        let pem = succession::extend_chain(&old.certificate, &old.key, &new.certificate, &new.key).unwrap();
+        let chain = tls::parse_chain(&pem).unwrap();
+        let (directory, n1) =
+            (MemberDirectory::default(), CertificateOwner::Member(NodeId(1), hint(1, "").name));
+        directory.reset(&[hint(1, &tls::fingerprint(&chain[2]))], 0);
+        assert_eq!(directory.chain_owner(&chain[..1]), CertificateOwner::Unknown);
+        assert_eq!(directory.chain_owner(&chain), n1);
+        assert_eq!(directory.certificate_owner(&tls::fingerprint(&chain[0])), n1);
+        directory.write().members.insert(NodeId(1), hint(1, "another successor"));
+        assert_eq!(directory.chain_owner(&chain), CertificateOwner::Unknown);
+        assert_eq!(directory.chain_owner(&chain[2..]), CertificateOwner::Unknown);
+    }
+
+    #[test]
     fn introduction_adds_members_but_does_not_replace_certificates() {
         let directory = MemberDirectory::default();
-        directory.reset(&[hint(1, "aa")]);
+        directory.reset(&[hint(1, "aa")], 0);
         assert_eq!(directory.certificate_owner("bb"), CertificateOwner::Unknown);
         directory.introduce(vec![hint(1, "zz"), hint(2, "bb")]);
         assert_eq!(

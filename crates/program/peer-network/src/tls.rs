@@ -7,12 +7,14 @@
 //!   node: the cluster database records one certificate for each member ([`fingerprint`]), and no other is accepted.
 //! * **No names are resolved.** Every node certificate contains the same name, [`SERVER_NAME`]; that of a witness also
 //!   contains [`witness_name`]. Nodes are identified by their fingerprints.
-//! * **A chain to the cluster CA is not sufficient** to act as a member: see
-//!   [`MemberDirectory`](crate::MemberDirectory).
+//! * **Members do not rely on the cluster CA.** The handshake proves that the peer holds the key of its certificate, and
+//!   the [`MemberDirectory`](crate::MemberDirectory) decides whose that is. Members thus stay connected while a rotation
+//!   replaces the CA, which authenticates them only to clients and joining nodes.
 
 pub mod authority;
 pub mod connect;
 pub mod serve;
+pub mod succession;
 pub mod verify;
 #[cfg(test)]
 mod version_tests;
@@ -42,9 +44,6 @@ pub enum TlsError {
     /// rustls rejected the configuration, for example because the certificate and key do not match.
     #[error("TLS error: {0}")]
     Rustls(#[from] rustls::Error),
-    /// The cluster CA certificate cannot be used to verify clients.
-    #[error("the cluster CA certificate is unusable: {0}")]
-    Authority(#[from] rustls::server::VerifierBuilderError),
 }
 
 /// Returns the cryptography provider. ring is selected explicitly, so that other crates' features cannot change it.
@@ -80,6 +79,11 @@ fn to_hex(bytes: &[u8]) -> String {
 /// Parses a PEM certificate.
 pub fn parse_certificate(pem: &str) -> Result<CertificateDer<'static>, TlsError> {
     Ok(CertificateDer::from_pem_slice(pem.as_bytes())?)
+}
+
+/// Parses all certificates in a PEM text.
+pub fn parse_chain(pem: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    Ok(CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?)
 }
 
 /// Parses a PEM private key.

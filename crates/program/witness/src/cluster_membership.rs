@@ -1,20 +1,18 @@
 //! The witness's membership in one cluster.
 
+use crate::keys::ActiveKeys;
 use crate::{Witness, engine, heartbeat, hello};
-use base64::Engine as _;
 use lease::Voter;
-use membership::datagram::Key;
 use membership::incarnation::Incarnations;
 use membership::timers::Timers;
 use model::desired::Profile;
 use model::stored::{Identity, WitnessBriefing};
-use model::{Incarnation, Moment, NodeId, Revision};
+use model::{ClusterId, ClusterName, Incarnation, Moment, NodeId, Revision};
 use node_data::identity::IdentityError;
 use node_data::{DataDir, clock, disk_space, identity};
 use nonpoison::Mutex;
-use peer_network::tls::{self, TlsError};
+use peer_network::tls::TlsError;
 use peer_network::{Links, MemberDirectory};
-use rustls::ServerConfig;
 use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
@@ -62,12 +60,13 @@ pub(crate) struct ClusterMembership {
     /// The record of acknowledged log entries. It is kept in the in-memory runtime directory, so that an old copy of
     /// the data directory can be detected.
     pub(crate) acknowledged_path: PathBuf,
-    pub(crate) identity: Identity,
+    pub(crate) cluster: ClusterId,
+    pub(crate) cluster_name: ClusterName,
+    id: NodeId,
     pub(crate) incarnation_history: Vec<Incarnation>,
     pub(crate) member_directory: MemberDirectory,
     pub(crate) links: Links,
-    pub(crate) server: Arc<ServerConfig>,
-    pub(crate) heartbeat_key: Key,
+    keys: Mutex<Arc<ActiveKeys>>,
     pub(crate) voter: Mutex<Voter>,
     pub(crate) incarnations: Mutex<Incarnations>,
     /// The time since which the witness has been receiving the heartbeats of this cluster.
@@ -80,11 +79,6 @@ pub(crate) struct ClusterMembership {
     learned: Mutex<LearnedState>,
     engine: Mutex<Option<Engine<Tokio>>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
-}
-
-fn decode_heartbeat_key(identity: &Identity) -> Option<Key> {
-    let key = identity.heartbeat_key.expose_secret();
-    base64::engine::general_purpose::STANDARD.decode(key).ok()?.try_into().ok()
 }
 
 impl Default for LearnedState {
@@ -101,16 +95,12 @@ impl ClusterMembership {
         identity: Identity,
     ) -> Result<Arc<Self>, MembershipError> {
         let incarnation_history = identity::begin_incarnation(&dir)?;
-        let (certificate, key, ca_certificate) =
-            (&identity.certificate, &identity.key, &identity.ca_certificate);
-        let server = tls::serve::member_config(certificate, key, ca_certificate)?;
         let own_ips = witness.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
         let incarnation = incarnation_history.last().copied().unwrap_or(Incarnation([0; 8]));
         let links = Links::new(witness.config.platform.peer_network(), own_ips, incarnation);
-        links.become_member(tls::connect::member_config(certificate, key, ca_certificate)?, identity.cluster);
+        links.become_member(&identity)?;
         let directory = MemberDirectory::default();
-        directory.reset(&identity.members);
-        let heartbeat_key = decode_heartbeat_key(&identity).ok_or(MembershipError::HeartbeatKey)?;
+        directory.reset(&identity.members, identity.rotation_number());
         let timers = Timers::for_profile(Profile::Default);
         let run_dir = witness.config.socket.parent().unwrap_or(dir.path());
         let membership = Arc::new(Self {
@@ -121,8 +111,6 @@ impl ClusterMembership {
             incarnation_history,
             member_directory: directory,
             links,
-            server,
-            heartbeat_key,
             voter: Mutex::new(Voter::new(clock::moment())),
             incarnations: Mutex::new(Incarnations::new(timers.contest, timers.heartbeat)),
             started: clock::moment(),
@@ -132,7 +120,10 @@ impl ClusterMembership {
             learned: Mutex::default(),
             engine: Mutex::default(),
             tasks: Mutex::default(),
-            identity,
+            cluster: identity.cluster,
+            cluster_name: identity.cluster_name.clone(),
+            id: identity.node,
+            keys: Mutex::new(ActiveKeys::new(identity)?),
         });
         let tasks = vec![
             scheduling::spawn(hello::run_hello_loop(membership.clone())),
@@ -140,7 +131,7 @@ impl ClusterMembership {
             scheduling::spawn(engine::supervise(membership.clone())),
         ];
         *membership.tasks.lock() = tasks;
-        witness.lock_memberships().insert(membership.identity.cluster, membership.clone());
+        witness.lock_memberships().insert(membership.cluster, membership.clone());
         Ok(membership)
     }
 
@@ -160,7 +151,22 @@ impl ClusterMembership {
     }
 
     pub(crate) fn id(&self) -> NodeId {
-        self.identity.node
+        self.id
+    }
+
+    pub(crate) fn keys(&self) -> Arc<ActiveKeys> {
+        self.keys.lock().clone()
+    }
+
+    /// Stores a changed identity, and then uses it.
+    pub(crate) fn replace_identity(&self, identity: Identity) -> Result<(), MembershipError> {
+        let keys = ActiveKeys::new(identity)?;
+        identity::store(&self.dir, &keys.identity)?;
+        if keys.identity.certificate != self.keys().identity.certificate {
+            self.links.become_member(&keys.identity)?;
+        }
+        *self.keys.lock() = keys;
+        Ok(())
     }
 
     pub(crate) fn incarnation(&self) -> Incarnation {
@@ -180,17 +186,17 @@ impl ClusterMembership {
         let before = std::mem::replace(&mut self.lock_learned().acceptance, acceptance.clone());
         match acceptance {
             Acceptance::Rejected(why) if before != Acceptance::Rejected(why.clone()) => {
-                tracing::error!(cluster = %self.identity.cluster_name, "this witness is not voting: {why}");
+                tracing::error!(cluster = %self.cluster_name, "this witness is not voting: {why}");
             }
             Acceptance::Accepted if before != Acceptance::Accepted => {
-                tracing::info!(cluster = %self.identity.cluster_name, "this witness was accepted and may vote");
+                tracing::info!(cluster = %self.cluster_name, "this witness was accepted and may vote");
             }
             _ => {}
         }
     }
 
     /// Applies the cluster data from a node, unless a later revision has already been applied.
-    pub(crate) fn apply_briefing(&self, briefing: WitnessBriefing) {
+    pub(crate) fn apply_briefing(&self, briefing: &WitnessBriefing) {
         {
             let mut state = self.lock_learned();
             if briefing.revision < state.revision {
@@ -204,10 +210,10 @@ impl ClusterMembership {
         if self.member_directory.members() == briefing.members {
             return;
         }
-        self.member_directory.reset(&briefing.members);
+        let identity = Identity { members: briefing.members.clone(), ..self.keys().identity.clone() };
+        self.member_directory.reset(&identity.members, identity.rotation_number());
         // Store the addresses, so that the witness can reach the nodes immediately after a restart.
-        let identity = Identity { members: briefing.members, ..self.identity.clone() };
-        if let Err(error) = identity::store(&self.dir, &identity) {
+        if let Err(error) = self.replace_identity(identity) {
             tracing::warn!(%error, "could not store the member addresses");
         }
     }
@@ -230,7 +236,7 @@ impl ClusterMembership {
 
     /// Describes the witness's role in the cluster, as a phrase that follows "this witness".
     pub(crate) fn describe(&self) -> String {
-        let cluster = &self.identity.cluster_name;
+        let cluster = &self.cluster_name;
         match self.acceptance() {
             Acceptance::Rejected(why) => return format!("is not voting in {cluster}: {why}"),
             Acceptance::Pending => return format!("is waiting for a response from a node of {cluster}"),

@@ -85,7 +85,7 @@ fn data_nodes(membership: &ClusterMembership) -> Vec<NodeId> {
 
 fn log_if_changed(membership: &ClusterMembership, last_reported: &mut String, problem: String) {
     if *last_reported != problem {
-        tracing::error!(cluster = %membership.identity.cluster_name, "the witness database is unusable: {problem}");
+        tracing::error!(cluster = %membership.cluster_name, "the witness database is unusable: {problem}");
         *last_reported = problem;
     }
 }

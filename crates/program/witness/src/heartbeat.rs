@@ -50,7 +50,7 @@ fn send_heartbeat(membership: &ClusterMembership, keepalives: &[(NodeId, Vec<u8>
             clock: clock::wall(),
             boot: clock::moment(),
         };
-        let sealed = datagram::seal(&membership.heartbeat_key, &beat);
+        let sealed = datagram::seal(&membership.keys().heartbeat.sending, &beat);
         for member in membership.member_directory.members().into_iter().filter(|member| !member.witness) {
             let keepalive = keepalives.iter().find(|(to, _)| *to == member.id).map(|(_, sealed)| &sealed[..]);
             if is_ack_only && keepalive.is_none() {
@@ -78,7 +78,7 @@ pub(crate) async fn listen(witness: &Witness, socket: &DatagramSocket) -> std::i
         };
         let (heartbeat, keepalive) = buffer[..length].split_at(length.min(SEALED_LEN));
         for membership in witness.all_memberships() {
-            if let Ok(beat) = datagram::open(&membership.heartbeat_key, heartbeat) {
+            if let Ok((beat, _)) = datagram::open_with_any(&membership.keys().heartbeat, heartbeat) {
                 let is_accepted =
                     membership.incarnations().record_message(clock::moment(), beat.node, beat.incarnation);
                 let engine = membership.engine().filter(|_| is_accepted && !keepalive.is_empty());

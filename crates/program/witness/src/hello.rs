@@ -16,7 +16,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a certificate check. It is short, because the check delays the next round.
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The interval between rounds while no node has accepted this witness.
+/// The interval between rounds while no node has accepted this witness, and during a rotation of the keys.
 const HELLO_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The interval between rounds after that. Members join and move, and a restarted node forgets earlier hello requests.
@@ -43,20 +43,22 @@ pub(crate) async fn run_hello_loop(membership: Arc<ClusterMembership>) {
         } else if membership.acceptance() == Acceptance::Accepted {
             find_foreign_endpoints(&membership).await;
         }
+        let is_settled = is_accepted && membership.keys().heartbeat.former.is_none();
         tokio::select! {
-            () = tokio::time::sleep(if is_accepted { HELLO_INTERVAL } else { HELLO_RETRY_DELAY }) => {}
+            () = tokio::time::sleep(if is_settled { HELLO_INTERVAL } else { HELLO_RETRY_DELAY }) => {}
             () = membership.hello_requested.notified() => {}
         }
     }
 }
 
-/// Records the addresses whose certificate is not from this cluster's CA. Heartbeats would cause warnings there.
+/// Records the addresses at which another cluster responds. Heartbeats would cause warnings there.
 async fn find_foreign_endpoints(membership: &ClusterMembership) {
     let nodes = membership.member_directory.members().into_iter().filter(|member| !member.witness);
     let mut unchecked: Vec<Endpoint> = nodes.flat_map(|node| node.endpoints).collect();
     unchecked.retain(|endpoint| !membership.foreign_endpoints.lock().contains(endpoint));
     for endpoint in unchecked {
-        let found = membership.links.certificate_at(endpoint, CERTIFICATE_TIMEOUT).await;
+        let found =
+            membership.links.owner_at(endpoint, &membership.member_directory, CERTIFICATE_TIMEOUT).await;
         if found.is_err_and(|error| error.kind() == std::io::ErrorKind::InvalidData) {
             membership.foreign_endpoints.lock().push(endpoint);
         }
@@ -77,7 +79,11 @@ async fn send_hello(membership: &ClusterMembership, node: NodeId) -> Option<Acce
     match call_node(membership, node, peer_endpoints::HELLO, &hello).await {
         Ok(HelloAnswer::Welcome { .. }) => {
             if let Ok(briefing) = call_node(membership, node, peer_endpoints::WITNESS, &()).await {
-                membership.apply_briefing(briefing);
+                membership.apply_briefing(&briefing);
+                let node = membership.member_directory.member(node)?;
+                if let Err(error) = crate::keys::follow_rotation(membership, &node, briefing).await {
+                    tracing::warn!(%error, "could not change to the cluster's new keys yet");
+                }
             }
             Some(Acceptance::Accepted)
         }

@@ -67,11 +67,11 @@ pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Resul
 /// Returns the response to a repeated join, if this witness is a member of the cluster that issued the token.
 fn confirm_joined(witness: &Witness, token: &JoinToken) -> Option<JoinResponse> {
     let membership = witness.all_memberships().into_iter().find(|membership| {
-        is_issued_by_cluster_of(token, &membership.identity)
+        is_issued_by_cluster_of(token, &membership.keys().identity)
             && !matches!(membership.acceptance(), Acceptance::Rejected(_))
     })?;
     Some(JoinResponse {
-        cluster: membership.identity.cluster_name.to_string(),
+        cluster: membership.cluster_name.to_string(),
         node: witness.config.node.to_string(),
         voter: membership
             .engine()

@@ -17,6 +17,7 @@ mod engine;
 mod heartbeat;
 mod hello;
 mod join;
+mod keys;
 mod local;
 mod network;
 
@@ -107,7 +108,7 @@ impl Witness {
     /// Leaves a cluster permanently. The files are moved aside, and no further requests from that cluster are served.
     fn retire(&self, membership: &Arc<ClusterMembership>) -> std::io::Result<()> {
         membership.dir.set_aside(&clock::wall().unix_ms().to_string())?;
-        self.lock_memberships().remove(&membership.identity.cluster);
+        self.lock_memberships().remove(&membership.cluster);
         let membership = membership.clone();
         scheduling::spawn(async move {
             // Allow time for the response to be sent.

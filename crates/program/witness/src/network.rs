@@ -101,11 +101,8 @@ async fn serve_connection(witness: &Witness, router: Router<Arc<ClusterMembershi
     else {
         return;
     };
-    let fingerprint =
-        stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(tls::fingerprint);
-    let CertificateOwner::Member(node, _) = fingerprint.map_or(CertificateOwner::Unknown, |fingerprint| {
-        membership.member_directory.certificate_owner(&fingerprint)
-    }) else {
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    let CertificateOwner::Member(node, _) = membership.member_directory.chain_owner(chain) else {
         // The client may have joined recently. The next hello round fetches the member list from the known nodes.
         membership.hello_requested.notify_one();
         return;
@@ -136,12 +133,12 @@ async fn handshake(
     let membership = witness
         .all_memberships()
         .into_iter()
-        .find(|membership| Some(tls::witness_name(membership.identity.cluster)) == name);
+        .find(|membership| Some(tls::witness_name(membership.cluster)) == name);
     let Some(membership) = membership else {
         let _ = start.into_stream(witness.join_tls_config.clone()).await;
         return None;
     };
-    let stream = start.into_stream(membership.server.clone()).await.ok()?;
+    let stream = start.into_stream(membership.keys().server.clone()).await.ok()?;
     Some((membership, stream))
 }
 
@@ -185,7 +182,7 @@ async fn handle_retire(
         Some(Ok(())) => {
             tracing::warn!(
                 "this witness has left cluster {} because quorum was forced on {by}",
-                membership.identity.cluster_name
+                membership.cluster_name
             );
             Ok(Json(()))
         }

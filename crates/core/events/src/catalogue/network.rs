@@ -105,7 +105,8 @@ catalogue! {
         problem: String,
     } => "{count} heartbeats from {from} were rejected: {problem}."
     cause: "The heartbeats are not authenticated with this cluster's key, or are replays. Another cluster uses the \
-            same addresses and port, an evicted node is still sending, or the packets are forged.",
+            same addresses and port, an evicted node is still sending, a member is catching up with a rotation of the \
+            keys, or the packets are forged.",
     remedy: "Identify the host with that address. If `steadfast node list` does not show it as a member, stop its \
              daemon.";
 }

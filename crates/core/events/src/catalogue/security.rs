@@ -103,6 +103,38 @@ catalogue! {
     cause: "`steadfast session end-all` was run, or the sessions were ended from the web console.",
     remedy: "No action is needed. `steadfast console` prints a new sign-in link.";
 
+    20510 KeyRotationBegan "KEY_ROTATION_BEGAN" Information {
+        /// the user who began the rotation
+        by: String,
+    } => "The cluster CA and the cluster's keys were replaced by {by}."
+    cause: "`steadfast cluster rotate-keys` was run. The members now replace their certificates. Console sessions and \
+            join tokens are no longer valid.",
+    remedy: "`steadfast cluster rotate-keys --status` lists the clients that need the new CA certificate, and the \
+             secrets to change.";
+
+    20511 MemberCertificateReplaced "MEMBER_CERTIFICATE_REPLACED" Information {
+        /// the node or witness
+        member: NodeName,
+    } => "Member {member} has a new key and certificate."
+    cause: "The cluster's keys were rotated. A member that was down replaces its certificate when it returns.",
+    remedy: "No action is needed. Its previous certificate is now rejected.";
+
+    20512 KeyRotationCompleted "KEY_ROTATION_COMPLETED" Information {
+        /// the members that have not replaced their certificates, or "none"
+        pending: String,
+    } => "The previous keys of the cluster are no longer accepted. Members without a new certificate: {pending}."
+    cause: "All members that are up use the keys of the latest rotation.",
+    remedy: "Start the members that are listed, or remove them with `steadfast node evict NAME`.";
+
+    20513 KeysNotAdopted "KEYS_NOT_ADOPTED" Error {
+        /// the error
+        problem: String,
+    } => "This node cannot change to the cluster's new keys: {problem}."
+    cause: "The file `identity.json` in the data directory cannot be written. Once the rotation is complete, the other \
+            members reject the heartbeats of this node.",
+    remedy: "Repair the file system of `data_dir`. The node retries by itself; `steadfast cluster rotate-keys --status` \
+             shows the result.";
+
     20517 SecretSet "SECRET_SET" Information {
         /// the name of the secret
         secret: model::SecretName,

@@ -40,6 +40,8 @@ impl Backup {
             protocol: state.version(),
             state: ClusterState {
                 cluster: None,
+                rotation: None,
+                wrapping_keys: BTreeMap::new(),
                 tokens: BTreeMap::new(),
                 recent: VecDeque::new(),
                 ..state.clone()

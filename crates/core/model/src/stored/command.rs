@@ -424,6 +424,30 @@ pub enum Command {
         /// The node name.
         node: NodeName,
     },
+    /// Replaces the cluster CA and the cluster's keys, and so begins a rotation. Since protocol 4.
+    RotateKeys {
+        /// The new keys.
+        keys: Box<super::NewKeys>,
+    },
+    /// Moves a rotation to a later stage. Since protocol 4.
+    AdvanceRotation {
+        /// The number of the rotation.
+        number: u32,
+        /// The stage. An earlier one is ignored.
+        stage: super::RotationStage,
+    },
+    /// Records the public keys that a member uses. Since protocol 4.
+    SetMemberKeys {
+        /// The member.
+        node: NodeId,
+        /// The command is ignored unless this is the number of the latest rotation, or 0 before the first.
+        rotation: u32,
+        /// The fingerprint of its certificate, which can change once in each rotation.
+        certificate: String,
+        /// See [`super::ClusterState::wrapping_keys`]. A witness has none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        wrapping_key: Option<String>,
+    },
     /// Creates a credential.
     CreateCredential {
         /// The credential name.

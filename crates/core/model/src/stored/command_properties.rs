@@ -13,6 +13,7 @@ impl Command {
             | Self::EndRestartGrace { .. } => 3,
             Self::BeginMigration { .. } | Self::AdvanceMigration { .. } => 3,
             Self::RestartInstances { .. } | Self::PublishFiles { .. } | Self::ReportFiles { .. } => 4,
+            Self::RotateKeys { .. } | Self::AdvanceRotation { .. } | Self::SetMemberKeys { .. } => 4,
             Self::SetStopped { .. } | Self::SetSecret { .. } => 3,
             Self::Configure { spec, .. } if spec.profile == Profile::Dedicated => 3,
             Self::StartRollout { purpose: RolloutPurpose::OsUpdate(_), .. }
@@ -89,6 +90,8 @@ impl Command {
             Self::ConfirmDown { .. } | Self::ConfirmOldNodeDown { .. } => "confirm that a node is down",
             Self::SettleProfile { .. } => "complete a profile change",
             Self::Evict { .. } => "evict a node",
+            Self::RotateKeys { .. } | Self::AdvanceRotation { .. } => "rotate the cluster's keys",
+            Self::SetMemberKeys { .. } => "record the keys of a member",
             Self::IfUnchanged { command, .. } => command.verb(),
             Self::EndSessions {} => "end all sessions",
             Self::CreateCredential { role: Role::Administrator, .. } => "create a credential",

@@ -137,6 +137,9 @@ pub struct JoinAnswer {
     /// Problems that the administrator should fix, such as an unreachable address of the node.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// See [`super::Identity::rotation`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rotation: Option<super::RotationProgress>,
 }
 
 /// The message that a daemon sends to each peer at startup, with its identity, incarnation and versions.
@@ -166,6 +169,12 @@ pub struct WitnessBriefing {
     pub profile: Profile,
     /// The members, the witness included.
     pub members: Vec<MemberHint>,
+    /// The keys of the latest rotation. Since protocol 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<super::SharedKeys>,
+    /// The recorded certificate of the witness is from before that rotation. Since protocol 4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_new_certificate: bool,
 }
 
 /// A peer's response to a [`Hello`].

@@ -249,6 +249,12 @@ pub enum Rejection {
         /// The limit.
         mib: u64,
     },
+    /// A rotation of the keys cannot begin now. Since protocol 4.
+    #[error("the keys were not rotated: {why}")]
+    NotRotatable {
+        /// The reason, with the next command.
+        why: String,
+    },
     /// A signer of this name exists.
     #[error("a signer named `{name}` already exists; `steadfast baseline signer list` shows the signers")]
     SignerExists {

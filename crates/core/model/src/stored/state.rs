@@ -44,6 +44,13 @@ pub struct ClusterState {
     /// Present if the cluster was restored from a backup. Since protocol 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<super::RestoreRecord>,
+    /// The latest rotation of the cluster's keys. Since protocol 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rotation: Option<super::KeyRotation>,
+    /// The X25519 public key of each node in base64, to which a rotation encrypts the new key for the witness's log.
+    /// Since protocol 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub wrapping_keys: BTreeMap<NodeId, String>,
     /// Join tokens. Used and expired ones are kept for a while, so that their rejection can be explained.
     #[serde(default)]
     pub tokens: BTreeMap<TokenId, TokenRecord>,

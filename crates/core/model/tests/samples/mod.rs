@@ -14,6 +14,7 @@ mod policies;
 pub(crate) mod replication;
 pub(crate) mod reservations;
 mod rollouts;
+pub(crate) mod rotation;
 mod secrets;
 
 use model::desired::{
@@ -368,6 +369,7 @@ impl Samples for Identity {
             ca_certificate: "authority".to_owned(),
             heartbeat_key: Secret::new("heartbeat key"),
             founding: Some(Secret::new("{}")),
+            rotation: None,
             members: MemberHint::samples(),
         };
         vec![Self { founding: None, ..founder.clone() }, founder]
@@ -410,6 +412,7 @@ impl Samples for JoinAnswer {
             heartbeat_key: Secret::new("heartbeat key"),
             members: MemberHint::samples(),
             warnings: vec!["10.1.0.2:7400 does not answer".to_owned()],
+            rotation: None,
         }]
     }
 }
@@ -441,7 +444,13 @@ impl Samples for HelloAnswer {
 
 impl Samples for WitnessBriefing {
     fn samples() -> Vec<Self> {
-        vec![Self { revision: Revision(42), profile: Profile::Fast, members: MemberHint::samples() }]
+        vec![Self {
+            revision: Revision(42),
+            profile: Profile::Fast,
+            members: MemberHint::samples(),
+            keys: None,
+            needs_new_certificate: false,
+        }]
     }
 }
 
@@ -449,6 +458,8 @@ impl Samples for ClusterState {
     fn samples() -> Vec<Self> {
         let full = Self {
             session_epoch: 0,
+            rotation: None,
+            wrapping_keys: BTreeMap::new(),
             files: BTreeMap::new(),
             cluster: ClusterRecord::samples().pop(),
             revision: Revision(42),

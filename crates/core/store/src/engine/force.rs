@@ -12,7 +12,7 @@ use super::message::{PeerReply, PeerRequest, PeerResponse, RefusedMessage, decod
 use super::network::TransportError;
 use super::open::OpenStore;
 use super::record::{self, RecordName};
-use super::sealing::SealingError;
+use super::sealing::{SealingError, Sender};
 use super::types::{Entry, LeaderId, LogId, Payload, Vote};
 use super::verify::StoredSnapshot;
 use model::NodeId;
@@ -98,7 +98,8 @@ impl<R: AsyncRuntime> Engine<R> {
         // The witness's log starts later, so the earlier entries must come from its snapshot.
         let mut snapshot = self.fetch_snapshot(witness).await.ok_or(FetchLogError::NoSnapshot)?;
         let after = snapshot.meta.last_log_id;
-        let decrypted = self.0.peers.audience.sealing.unseal_state(after, Arc::new(snapshot.state));
+        let decrypted =
+            self.0.peers.audience.sealing.unseal_state(after, Arc::new(snapshot.state), Sender::Witness);
         snapshot.state = Arc::unwrap_or_clone(decrypted?);
         let entries = self.fetch_log(witness, after).await?;
         Ok(WitnessLog { snapshot: Some(snapshot), after, entries })
@@ -114,7 +115,7 @@ impl<R: AsyncRuntime> Engine<R> {
             }
             _ => return Err(FetchLogError::UnexpectedResponse),
         };
-        self.0.peers.audience.sealing.unseal_entries(&mut entries)?;
+        self.0.peers.audience.sealing.unseal_entries(&mut entries, Sender::Witness)?;
         Ok(entries)
     }
 

@@ -10,7 +10,7 @@ use super::log::LogStore;
 use super::message::{PeerReply, PeerRequest, PeerResponse, decode, encode};
 use super::passive_voter::{PlaceVoter, VotePlaces};
 use super::quorum::{ELECTIONS_DEFERRED_REASON, QuorumTracker};
-use super::sealing::SealingPolicy;
+use super::sealing::{SealingPolicy, seal_entries, seal_state};
 use super::settings::EngineSettings;
 use super::timeouts;
 use super::types::{LogId, Snapshot, SnapshotData, Types, Vote};
@@ -264,7 +264,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         // Every success must come from the peer: that of a learner counts toward a lease as soon as it is promoted.
         let is_heartbeat = request.entries.is_empty();
         if !is_heartbeat && self.audience.must_seal_for(self.target) {
-            self.audience.sealing.seal_entries(&mut request.entries).map_err(network_error)?;
+            seal_entries(&self.audience.applied(), &mut request.entries).map_err(network_error)?;
         }
         let (term, before) = (request.vote.leader_id.term, request.prev_log_id);
         let content = (term, before, request.leader_commit);
@@ -370,7 +370,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
             return Ok(SnapshotResponse::new(higher_vote.unwrap_or(vote)));
         }
         if self.audience.must_seal_for(self.target) {
-            let sealed = self.audience.sealing.seal_state(meta.last_log_id, &state);
+            let sealed = seal_state(meta.last_log_id, &state);
             state = sealed.map_err(|error| streaming_error(network_error(error)))?;
         }
         let request = PeerRequest::<R>::Snapshot { vote, meta, state };

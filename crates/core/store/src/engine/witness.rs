@@ -8,6 +8,7 @@
 use super::handle::Engine;
 use super::message::{PeerReply, PeerRequest, PeerResponse, RefusedMessage, decode, encode};
 use super::raft_status::Role;
+use super::sealing::{WrappingKey, seal_state};
 use super::types::Snapshot;
 use super::verify::StoredSnapshot;
 use model::NodeId;
@@ -92,13 +93,18 @@ impl<R: AsyncRuntime> Engine<R> {
         };
         let audience = &self.0.peers.audience;
         if audience.must_seal_for(from) {
-            match audience.sealing.seal_state(meta.last_log_id, &state) {
+            match seal_state(meta.last_log_id, &state) {
                 Ok(sealed) => state = sealed,
                 Err(error) => return refuse(&error.to_string()),
             }
         }
         let stored = StoredSnapshot { meta, state: state.as_ref() };
         serde_json::to_string(&stored).map_or_else(|error| refuse(&error.to_string()), PeerReply::State)
+    }
+
+    /// Lets this data node open the envelopes that a rotation of the keys has addressed to `key`.
+    pub fn add_wrapping_key(&self, key: WrappingKey) {
+        self.0.peers.audience.sealing.add_wrapping_key(key);
     }
 
     /// Converts a request to the form that this node stores: unsealed on a data node, and unchanged on a witness.
@@ -110,10 +116,13 @@ impl<R: AsyncRuntime> Engine<R> {
         if audience.is_witness {
             return Ok(request);
         }
+        let sender = audience.kind_of(request.sender());
         match &mut request {
-            PeerRequest::Append { request, .. } => audience.sealing.unseal_entries(&mut request.entries)?,
+            PeerRequest::Append { request, .. } => {
+                audience.sealing.unseal_entries(&mut request.entries, sender)?;
+            }
             PeerRequest::Snapshot { meta, state, .. } => {
-                *state = audience.sealing.unseal_state(meta.last_log_id, Arc::clone(state))?;
+                *state = audience.sealing.unseal_state(meta.last_log_id, Arc::clone(state), sender)?;
             }
             _ => {}
         }

@@ -146,6 +146,7 @@ fn revoke_all(state: &mut ClusterState, node: NodeId) -> bool {
 pub(super) fn retire(state: &mut ClusterState, ctx: &CommandContext, id: NodeId) {
     super::rollouts::remove_node(state, ctx, id);
     super::files::remove_node(state, id);
+    super::rotation::remove_member(state, id);
     if let Some(member) = state.nodes.remove(&id).or_else(|| state.witnesses.remove(&id)) {
         let record = EvictedRecord {
             name: member.name,

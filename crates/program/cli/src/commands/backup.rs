@@ -2,6 +2,7 @@
 
 use super::Format;
 use crate::context::Context;
+use crate::encryption::{self, EncryptOptions};
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::files;
@@ -16,8 +17,9 @@ const HEADER_BYTES_MAX: u64 = 256;
 
 /// Save the cluster database to a file, for `steadfast restore`
 ///
-/// The backup contains the cluster configuration and all secrets, so only the owner can read the file. It contains
-/// no application data. An existing backup is replaced atomically; any other file is left unchanged.
+/// The backup contains the cluster configuration and all secrets, so only the owner can read the file. With a
+/// public key or a passphrase, it is encrypted in the age format. It contains no application data. An existing backup
+/// is replaced atomically, an encrypted one only by another encrypted one; any other file is left unchanged.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Backup file to write, or - for standard output
@@ -25,6 +27,8 @@ pub(crate) struct Args {
     /// Back up this node's copy of the database, which needs no quorum and may lack the latest changes
     #[arg(long)]
     allow_stale: bool,
+    #[command(flatten)]
+    encryption: EncryptOptions,
     #[command(flatten)]
     format: Format,
 }
@@ -35,12 +39,19 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         return Err(CliError::usage("a backup is not written to a terminal, or together with --json")
             .next("steadfast backup FILE"));
     }
+    let encryptor = args.encryption.encryptor(context.out)?;
+    let is_encrypted = encryptor.is_some();
     if !is_stdout {
-        require_replaceable(&args.file)?;
+        require_replaceable(&args.file, is_encrypted)?;
     }
     let file = context.client()?.download_backup(&BackupQuery { allow_stale: args.allow_stale }).await?;
     let backup = backup_file::decode(&file)
         .map_err(|error| CliError::new("cannot verify the backup that the node sent").because(error))?;
+    let file = match encryptor {
+        Some(encryptor) => encryption::encrypt(encryptor, &file)
+            .map_err(|error| CliError::new("cannot encrypt the backup").because(error))?,
+        None => file.to_vec(),
+    };
     match is_stdout {
         // A pipeline whose reader has exited has no backup, so a broken pipe is not a success here.
         true => context.out.bytes(&file).map_err(|error| match error {
@@ -54,6 +65,9 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     let info = BackupInfo::from(&backup);
     match args.format.json {
         true => context.out.json(&info)?,
+        false if is_encrypted => {
+            context.out.message(&format!("encrypted and saved {}", describe_backup(&info)));
+        }
         false => context.out.message(&format!("saved {}", describe_backup(&info))),
     }
     Ok(Exit::Done)
@@ -73,8 +87,9 @@ fn write_error(path: &Path) -> CliError {
     CliError::new(format!("cannot write the backup to {}", path.display()))
 }
 
-/// Accepts a path that does not exist, an empty regular file, or an earlier backup.
-fn require_replaceable(path: &Path) -> Result<(), CliError> {
+/// Accepts a path that does not exist, an empty regular file, or an earlier backup. An encrypted file can only be
+/// recognized by its format, and is not replaced by plaintext.
+fn require_replaceable(path: &Path, is_encrypted: bool) -> Result<(), CliError> {
     let is_replaceable = match std::fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             files::existing_parent_dir(path).map(|_| true)
@@ -84,9 +99,15 @@ fn require_replaceable(path: &Path) -> Result<(), CliError> {
             let next = "specify a file name, or - for standard output";
             return Err(write_error(path).because("it is not a regular file").next(next));
         }
-        Ok(_) => File::open(path)
-            .and_then(|file| files::read_bounded(file, HEADER_BYTES_MAX))
-            .map(|start| start.is_empty() || backup_file::has_header(&start)),
+        Ok(_) => match File::open(path).and_then(|file| files::read_bounded(file, HEADER_BYTES_MAX)) {
+            Ok(start) if encryption::is_encrypted(&start) && !is_encrypted => {
+                let next = "add --recipient KEY or --passphrase, or choose another name";
+                return Err(write_error(path).because("the existing file is encrypted").next(next));
+            }
+            read => read.map(|start| {
+                start.is_empty() || backup_file::has_header(&start) || encryption::is_encrypted(&start)
+            }),
+        },
     };
     match is_replaceable.map_err(|error| write_error(path).because(error))? {
         true => Ok(()),

@@ -1,7 +1,7 @@
 //! `steadfast cluster`: operations on all members.
 
 use super::waiting::WaitOptions;
-use super::{Format, cluster_stop, protocol_features, update_os, working_dir};
+use super::{Format, cluster_stop, protocol_features, rotate_keys, update_os, working_dir};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -47,6 +47,7 @@ pub(crate) enum Command {
         format: Format,
     },
     UpdateOs(update_os::Args),
+    RotateKeys(rotate_keys::Args),
 }
 
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
@@ -54,6 +55,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::Stop(options) => cluster_stop::run(true, options, context).await,
         Command::Start(options) => cluster_stop::run(false, options, context).await,
         Command::UpdateOs(args) => update_os::run(args, context).await,
+        Command::RotateKeys(args) => rotate_keys::run(args, context).await,
         Command::Upgrade { keep_protocol, interrupt, format } => {
             upgrade(keep_protocol, interrupt, format, context).await
         }

@@ -21,6 +21,7 @@ const FEATURES: [(u32, &[&str]); 3] = [
             "a disk stays reserved until its evicted owner is confirmed down",
             "PostgreSQL: rolling restarts, `wal_directory`, `clone_command` and `source`",
             "`steadfast files publish`, for the files that a group lists",
+            "`steadfast cluster rotate-keys`",
         ],
     ),
 ];

@@ -3,6 +3,7 @@
 use super::Format;
 use super::backup::describe_backup;
 use crate::context::Context;
+use crate::encryption::{self, DecryptOptions};
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::files;
@@ -25,11 +26,13 @@ pub(crate) struct Args {
     #[arg(long)]
     verify_only: bool,
     #[command(flatten)]
+    decryption: DecryptOptions,
+    #[command(flatten)]
     format: Format,
 }
 
 pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
-    let (file, info) = read_backup(&args.file)?;
+    let (file, info) = read_backup(&args.file, &args.decryption, context.out)?;
     if args.verify_only {
         if args.format.json {
             context.out.json(&info)?;
@@ -48,8 +51,13 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
 }
 
 /// Reads and verifies a backup, so that an unusable file is reported with its name and without a request.
-fn read_backup(path: &Path) -> Result<(Vec<u8>, BackupInfo), CliError> {
-    let limit = backup_file::BYTES_MAX as u64;
+fn read_backup(
+    path: &Path,
+    decryption: &DecryptOptions,
+    out: &mut Out,
+) -> Result<(Vec<u8>, BackupInfo), CliError> {
+    // The ASCII form of an encrypted file is 36 % larger than its plaintext.
+    let (plaintext_limit, limit) = (backup_file::BYTES_MAX as u64, backup_file::BYTES_MAX as u64 * 3 / 2);
     let (file, name) = match path.as_os_str() == "-" {
         true => (files::read_bounded(std::io::stdin().lock(), limit), "standard input".to_owned()),
         false => {
@@ -59,7 +67,12 @@ fn read_backup(path: &Path) -> Result<(Vec<u8>, BackupInfo), CliError> {
     };
     let failure = || CliError::new(format!("cannot read a backup from {name}"));
     let next = "steadfast restore FILE, with a readable file that `steadfast backup FILE` wrote";
-    let file = file.map_err(|error| failure().because(error).next(next))?;
+    let mut file = file.map_err(|error| failure().because(error).next(next))?;
+    if encryption::is_encrypted(&file) {
+        file = decryption.decrypt(&file, &name, plaintext_limit, out)?;
+    } else if decryption.are_given() && backup_file::has_header(&file) {
+        out.message(&format!("warning: the backup from {name} is not encrypted"));
+    }
     let next = "steadfast restore --verify-only FILE checks another backup";
     let backup = backup_file::decode(&file).map_err(|error| failure().because(error).next(next))?;
     Ok((file, BackupInfo::from(&backup)))

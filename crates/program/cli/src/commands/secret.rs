@@ -6,18 +6,15 @@ use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::files;
 use crate::paint::sanitize;
+use crate::prompt::read_without_echo;
 use crate::table::table;
 use api::{SecretInfo, SecretRequest};
 use model::stored::SECRET_BYTES_MAX;
 use model::{Secret, SecretName};
-use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 use std::io::{self, IsTerminal as _};
 
 /// The size limit of the input: a value and its line ending.
 const INPUT_BYTES_MAX: u64 = SECRET_BYTES_MAX as u64 + 2;
-
-/// The character that Ctrl-C produces.
-const INTERRUPT: u8 = 3;
 
 /// The `secret` subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -67,21 +64,7 @@ fn read_value(name: &SecretName, context: &mut Context<'_>) -> Result<Secret, Cl
 }
 
 fn prompt_without_echo(name: &SecretName, context: &mut Context<'_>) -> Result<String, CliError> {
-    let failure = |error| CliError::new("cannot turn off the echo of the terminal").because(error);
-    let original = tcgetattr(io::stdin()).map_err(failure)?;
-    let mut hidden = original.clone();
-    // Ctrl-C ends the line instead of killing this process, which would leave the echo off.
-    hidden.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
-    hidden.special_codes[SpecialCodeIndex::VEOL] = INTERRUPT;
-    tcsetattr(io::stdin(), OptionalActions::Flush, &hidden).map_err(failure)?;
-    context.out.message(&format!("enter the value of secret {name}:"));
-    let mut line = vec![0; SECRET_BYTES_MAX];
-    // In canonical mode, one read returns one line.
-    let length = rustix::io::read(io::stdin(), &mut line[..]);
-    // Flushing discards further pasted lines, which the shell would otherwise execute.
-    let _ = tcsetattr(io::stdin(), OptionalActions::Flush, &original);
-    line.truncate(length.map_err(|error| CliError::new("cannot read the value").because(error))?);
-    String::from_utf8(line).ok().filter(|line| line.ends_with('\n')).ok_or_else(|| {
+    read_without_echo(&format!("enter the value of secret {name}:"), context.out)?.ok_or_else(|| {
         CliError::new(format!("secret `{name}` was not set"))
             .because("the input was interrupted or is not UTF-8")
     })

@@ -9,9 +9,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use baselines::capture::{self, Provenance};
 use baselines::change::{self, Direction, RequiredApproval};
+use baselines::signature::InvalidKeyError;
 use model::stored::{
-    Actor, Baseline, BaselineSignature, ClusterState, Command, Component, Floor, OrderRule, SignedBaseline,
-    SignerRecord, Versioned, Waiver,
+    Actor, Baseline, BaselineSignature, ClusterState, Command, Component, Floor, NewSigningKey, OrderRule,
+    SignedBaseline, SignerRecord, Versioned, Waiver,
 };
 use model::{AbsolutePath, NodeName, Secret, Timestamp};
 use node_data::clock;
@@ -364,6 +365,30 @@ async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError>
             there.ok_or_else(|| problem.into())
         }
     }
+}
+
+/// Generates a successor of the cluster's signing key, with its signatures on the stored baselines. Returns `None` if
+/// the cluster has no such key.
+pub fn next_signing_key(state: &ClusterState) -> Result<Option<NewSigningKey>, InvalidKeyError> {
+    if state.signers.get(CLUSTER_SIGNER).is_none_or(|signer| signer.private_key.is_none()) {
+        return Ok(None);
+    }
+    let (seed, mut signatures) = (STANDARD.encode(clock::random::<32>()), BTreeMap::new());
+    for signed in &state.baselines {
+        let verified = baselines::signature::verify(signed, &state.signers);
+        // A signature of an earlier key with this name must stay invalid.
+        let is_valid = verified.is_ok_and(|(_, signers)| signers.contains(CLUSTER_SIGNER));
+        for old in signed.signatures.iter().filter(|signature| signature.signer == CLUSTER_SIGNER) {
+            let new = if is_valid {
+                baselines::signature::sign(CLUSTER_SIGNER, &seed, &signed.text)?
+            } else {
+                old.clone()
+            };
+            signatures.insert(old.signature.clone(), new.signature);
+        }
+    }
+    let (signer, public_key) = (CLUSTER_SIGNER.to_owned(), baselines::signature::public_key(&seed)?);
+    Ok(Some(NewSigningKey { signer, public_key, private_key: Secret::new(seed), signatures }))
 }
 
 /// Converts a signed baseline from its API representation.

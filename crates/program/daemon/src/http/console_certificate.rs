@@ -26,21 +26,26 @@ pub(crate) struct ConsoleCertificate {
 
 /// Returns the console certificate, or the reason why none is available.
 pub(crate) async fn current(node: &Arc<LocalMember>) -> Result<ConsoleCertificate, String> {
-    static LOADED: tokio::sync::Mutex<Option<(Instant, ConsoleCertificate)>> =
+    static LOADED: tokio::sync::Mutex<Option<(Instant, u32, ConsoleCertificate)>> =
         tokio::sync::Mutex::const_new(None);
     let mut loaded = LOADED.lock().await;
-    if let Some((_, certificate)) = loaded.as_ref().filter(|(at, _)| at.elapsed() < RELOAD_INTERVAL) {
+    let rotation = node.state().rotation_number();
+    if let Some((at, loaded_in, certificate)) = loaded.as_ref()
+        && at.elapsed() < RELOAD_INTERVAL
+        && *loaded_in == rotation
+    {
         return Ok(certificate.clone());
     }
     let node = node.clone();
     let certificate =
         super::compute::run_short(move || load(&node)).await.map_err(|problem| problem.message)??;
-    *loaded = Some((Instant::now(), certificate.clone()));
+    *loaded = Some((Instant::now(), rotation, certificate.clone()));
     Ok(certificate)
 }
 
 fn load(node: &LocalMember) -> Result<ConsoleCertificate, String> {
-    let cluster = node.state().cluster.clone().ok_or("this node is not a member of a cluster")?;
+    let state = node.state();
+    let cluster = state.cluster.as_ref().ok_or("this node is not a member of a cluster")?;
     let parse = |pem: &str| -> Result<_, tls::TlsError> {
         let fingerprint = tls::fingerprint(&tls::parse_certificate(pem)?);
         Ok(ConsoleCertificate {
@@ -59,15 +64,13 @@ fn load(node: &LocalMember) -> Result<ConsoleCertificate, String> {
     names.extend(node.config.console_names.iter().cloned());
     names.extend(node.config.endpoints.iter().map(|endpoint| endpoint.0.ip().to_string()));
     let (path, now) = (node.dir.path().join("console.pem"), clock::wall());
-    let heading = format!("{} for {}, made at ", cluster.id, names.join(" "));
+    let rotation = state.rotation.as_ref().map(|it| format!(" after rotation {}", it.progress.number));
+    let heading = format!("{}{} for {}, made at ", cluster.id, rotation.unwrap_or_default(), names.join(" "));
     let stored = std::fs::read_to_string(&path).ok().filter(|text| is_current(text, &heading, now.unix_ms()));
     if let Some(certificate) = stored.and_then(|text| parse(&text).ok()) {
         return Ok(certificate);
     }
-    let issuer = authority::CertificateAndKey {
-        certificate: cluster.ca_certificate.clone(),
-        key: cluster.ca_key.clone(),
-    };
+    let issuer = authority::CertificateAndKey::ca_of(cluster);
     let key_pair =
         authority::issue_console(&issuer, node.name(), names, now).map_err(|error| error.to_string())?;
     let text =

@@ -131,11 +131,9 @@ async fn serve_connection(
     let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(&node, stream)).await else {
         return;
     };
-    let certificate =
-        stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(tls::fingerprint);
-    let is_member = certificate.as_ref().is_some_and(|fingerprint| {
-        matches!(node.members.certificate_owner(fingerprint), CertificateOwner::Member(..))
-    });
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    let certificate = chain.first().map(tls::fingerprint);
+    let is_member = matches!(node.members.chain_owner(chain), CertificateOwner::Member(..));
     if is_member {
         slot.exempt_from_eviction();
     }

@@ -32,6 +32,7 @@ pub mod report;
 pub mod resources;
 pub mod restarts;
 pub mod rollouts;
+mod rotation;
 pub mod secrets;
 pub mod sessions;
 pub mod status;
@@ -157,6 +158,8 @@ fn operations_routes() -> Router<ApiState> {
     Router::new()
         .serve(endpoints::NODE_PROGRAMS, restarts::programs)
         .serve(endpoints::UPGRADE, admin::upgrade)
+        .serve(endpoints::ROTATE_KEYS, rotation::rotate_keys)
+        .serve(endpoints::KEY_ROTATION, rotation::key_rotation)
         .serve(endpoints::RESTART_NODE, restarts::restart)
         .serve(endpoints::DRILL, drills::drill_group)
         .serve(endpoints::STOP_CLUSTER, cluster_stop::stop_cluster)
@@ -234,6 +237,8 @@ fn peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::HELLO, peers::handle_hello)
         .serve(peer_endpoints::MEMBERS, peers::list_members)
         .serve(peer_endpoints::WITNESS, peers::witness_briefing)
+        .serve(peer_endpoints::SIGN_WITNESS_KEY, rotation::sign_witness_key)
+        .serve(peer_endpoints::RECORD_WITNESS_KEY, rotation::record_witness_key)
         .serve(peer_endpoints::LOG_SUMMARY, peers::log_summary)
         .serve(peer_endpoints::HEARTBEAT_AGES, peers::report_heartbeat_ages)
         .serve(peer_endpoints::ADDRESS_USES, apply::addresses::list_address_uses)

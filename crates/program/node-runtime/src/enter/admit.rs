@@ -60,7 +60,7 @@ pub async fn admit(
         return Err(Problem::new(ProblemKind::Conflict, text).next("on a member: steadfast cluster upgrade"));
     }
     warnings.extend(virtual_ip_warnings(&state, &request).into_iter().chain(size_warning(&state, &request)));
-    let ca = CertificateAndKey { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() };
+    let ca = CertificateAndKey::ca_of(cluster);
     let tls_error = |error: tls::TlsError| internal("cannot issue a certificate", &error);
     let certificate = authority::issue_node(&ca, &request.node, &csr, request.witness.then_some(cluster.id))
         .map_err(tls_error)?;
@@ -82,6 +82,7 @@ pub async fn admit(
             heartbeat_key: cluster.heartbeat_key.clone(),
             members: members_of(&state),
             warnings,
+            rotation: state.shared_keys().map(|keys| keys.progress),
         }),
         Outcome::Refused(rejection) => Err(reject_join(bootstrap, from, &request, &rejection)),
         other => Err(internal("the admission had an unexpected outcome", &other)),

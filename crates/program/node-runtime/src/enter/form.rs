@@ -110,8 +110,7 @@ fn create_first_identity(
     let node = &bootstrap.node;
     let authority = authority::create_ca(name)?;
     let key = bootstrap.join_key.key.clone();
-    let request = authority::SigningRequest::parse(&authority::create_signing_request(&key, node.name())?)?;
-    let certificate = authority::issue_node(&authority, node.name(), &request, None)?;
+    let certificate = authority::issue_own(&authority, node.name(), &key)?;
     let fingerprint = tls::fingerprint(&tls::parse_certificate(&certificate)?);
     let heartbeat_key = Secret::new(STANDARD.encode(clock::random::<32>()));
     let id = ClusterId(clock::random());
@@ -138,6 +137,7 @@ fn create_first_identity(
         ca_certificate: authority.certificate,
         heartbeat_key,
         founding: serde_json::to_string(&founding).ok().map(Secret::new),
+        rotation: None,
         members: vec![MemberHint {
             id: first,
             name: node.name().clone(),

@@ -118,7 +118,7 @@ pub fn admission_problem(error: AdmissionError, address: Endpoint) -> Problem {
     match error {
         AdmissionError::Refused(problem) => problem,
         AdmissionError::ForeignCluster(_) => {
-            Problem::new(ProblemKind::Conflict, text).next("on a member of the cluster: steadfast token create")
+            Problem::new(ProblemKind::Conflict, text).next("on a member of the cluster: steadfast token create; a rotation of its keys ends all earlier tokens")
         }
         AdmissionError::Unreachable { .. } => Problem::new(ProblemKind::Unavailable, text).next(format!(
             "on the member: steadfast status; on this node: check the address, port and firewall rules for {address}"

@@ -3,13 +3,13 @@
 use super::requests::{Step, request_steps};
 use super::source::find_version;
 use super::{GroupFiles, conflict, group_with_files};
-use api::{FileDiff, FileDiffQuery, Problem, ProblemKind};
+use api::{FileDiff, FileDiffQuery, Problem, ProblemKind, PublishedKey};
 use bytes::Bytes;
 use execution::drill::ledger::is_possible_owner;
 use execution::files::published_files;
 use group_files::Archive;
-use model::stored::ClusterState;
-use model::{ContentHash, GroupName, SecretMask};
+use model::stored::{ClusterState, FileVersion};
+use model::{ContentHash, GroupName, SecretMask, Timestamp};
 use std::sync::Arc;
 
 /// Compares two versions, or the files of each node with the current version.
@@ -27,6 +27,27 @@ pub async fn compare(
         (Some(_), None) => return Err(Problem::new(ProblemKind::BadRequest, "`from` requires `to`")),
     };
     Ok(FileDiff { diff: SecretMask::new(&state.secrets).apply(&found.diff), ..found })
+}
+
+/// The published files whose private key is the same as at the time `since`, or cannot be shown to differ.
+pub async fn unchanged_private_keys(
+    files: &GroupFiles,
+    since: Timestamp,
+) -> Result<Vec<PublishedKey>, Problem> {
+    let mut found = Vec::new();
+    for (group, record) in &files.node.state().files {
+        let load =
+            async |version: &FileVersion| files.local.load_archive(version.contents.files.archive).await;
+        let Some(current) = record.current() else { continue };
+        let archive = load(current).await.map_err(conflict)?;
+        let changed = match record.versions.iter().rfind(|version| version.at < since) {
+            Some(then) => load(then).await.map(|then| archive.changed_contents(&then)).unwrap_or_default(),
+            None => Vec::new(),
+        };
+        let unchanged = archive.private_keys().filter(|path| !changed.contains(path));
+        found.extend(unchanged.map(|path| PublishedKey { group: group.to_string(), path: path.to_string() }));
+    }
+    Ok(found)
 }
 
 async fn compare_versions(

@@ -76,9 +76,8 @@ async fn discover_at(node: &LocalMember, address: Endpoint) -> DiscoveredAddress
 
 /// Returns the member that listens at `address`, with that address as its only endpoint.
 async fn identify_member(node: &LocalMember, address: Endpoint) -> Result<MemberHint, DiscoveryError> {
-    let certificate =
-        node.links.certificate_at(address, REQUEST_TIMEOUT).await.map_err(DiscoveryError::NoMember)?;
-    let member = match node.members.certificate_owner(&certificate) {
+    let owner = node.links.owner_at(address, &node.members, REQUEST_TIMEOUT).await;
+    let member = match owner.map_err(DiscoveryError::NoMember)? {
         CertificateOwner::Member(id, _) => node.members.member(id),
         CertificateOwner::Evicted(name) => return Err(DiscoveryError::Evicted(name)),
         CertificateOwner::Unknown => None,

@@ -19,7 +19,7 @@ pub struct CertificateAndKey {
 const UNIT_NODE: &str = "node";
 const UNIT_CLIENT: &str = "client";
 
-fn subject_name(common: &str, unit: &str) -> DistinguishedName {
+pub(super) fn subject_name(common: &str, unit: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, common);
     name.push(DnType::OrganizationalUnitName, unit);
@@ -27,7 +27,14 @@ fn subject_name(common: &str, unit: &str) -> DistinguishedName {
     name
 }
 
-/// Creates the CA of a new cluster.
+impl CertificateAndKey {
+    /// The current CA of a cluster.
+    pub fn ca_of(cluster: &model::stored::ClusterRecord) -> Self {
+        Self { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() }
+    }
+}
+
+/// Creates a CA for a cluster.
 pub fn create_ca(cluster: &ClusterName) -> Result<CertificateAndKey, TlsError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(Vec::new())?;
@@ -95,6 +102,11 @@ pub fn issue_node(
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     sign(ca, params, &request.0.public_key)
+}
+
+/// Issues a node certificate for a key of this node.
+pub fn issue_own(ca: &CertificateAndKey, node: &NodeName, key: &Secret) -> Result<String, TlsError> {
+    issue_node(ca, node, &SigningRequest::parse(&create_signing_request(key, node)?)?, None)
 }
 
 /// Generates a key and issues a client certificate for it.

@@ -1,46 +1,37 @@
 //! The client side of TLS.
 
 use super::verify::{Pin, PinVerifier};
-use super::{TlsError, crypto_provider, parse_certificate, parse_private_key};
+use super::{TlsError, crypto_provider, parse_chain, parse_private_key};
 use crate::network::{Network, Stream};
 use model::{Endpoint, Secret};
-use rustls::client::Resumption;
+use rustls::client::{Resumption, WantsClientCert};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, ConfigBuilder};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Creates the client configuration with which a member connects to other members.
-pub fn member_config(
-    certificate_pem: &str,
-    key: &Secret,
-    ca_pem: &str,
-) -> Result<Arc<ClientConfig>, TlsError> {
-    let ca_certificate = parse_certificate(ca_pem)?;
-    let mut roots = RootCertStore::empty();
-    roots.add(ca_certificate.clone())?;
-    let config = ClientConfig::builder_with_provider(crypto_provider())
-        .with_protocol_versions(&[&TLS13])?
-        .with_root_certificates(roots)
-        .with_client_auth_cert(
-            vec![parse_certificate(certificate_pem)?],
-            parse_private_key(key.expose_secret())?,
-        )?;
+/// Creates the client configuration with which a member connects to other members. The caller must check the
+/// [`server_chain`] of each connection.
+pub fn member_config(certificate_pem: &str, key: &Secret) -> Result<Arc<ClientConfig>, TlsError> {
+    let config = builder(Pin::MemberDirectory)?
+        .with_client_auth_cert(parse_chain(certificate_pem)?, parse_private_key(key.expose_secret())?)?;
     Ok(apply_common_settings(config))
 }
 
 /// Creates the client configuration for a server that can only be authenticated by a pin.
 pub fn pinned_config(pin: Pin) -> Result<Arc<ClientConfig>, TlsError> {
-    let config = ClientConfig::builder_with_provider(crypto_provider())
+    Ok(apply_common_settings(builder(pin)?.with_no_client_auth()))
+}
+
+fn builder(pin: Pin) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
+    Ok(ClientConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(PinVerifier::new(pin)))
-        .with_no_client_auth();
-    Ok(apply_common_settings(config))
+        .with_custom_certificate_verifier(Arc::new(PinVerifier::new(pin))))
 }
 
 fn apply_common_settings(mut config: ClientConfig) -> Arc<ClientConfig> {
@@ -72,7 +63,7 @@ pub async fn open(
         .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "connection timed out")))
 }
 
-/// Returns the certificate that the server presented.
-pub fn server_certificate(stream: &TlsStream<Stream>) -> Option<CertificateDer<'static>> {
-    stream.get_ref().1.peer_certificates()?.first().map(|certificate| certificate.clone().into_owned())
+/// Returns the certificates that the server presented, its own first.
+pub fn server_chain(stream: &TlsStream<Stream>) -> &[CertificateDer<'static>] {
+    stream.get_ref().1.peer_certificates().unwrap_or_default()
 }

@@ -1,12 +1,11 @@
 //! The server side of TLS.
 
-use super::{TlsError, crypto_provider, parse_certificate, parse_private_key};
+use super::verify::KeyHolderVerifier;
+use super::{TlsError, crypto_provider, parse_certificate, parse_chain, parse_private_key};
 use model::Secret;
+use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
-use rustls::{RootCertStore, ServerConfig};
 use std::sync::Arc;
 
 /// Creates the server configuration of a member. It presents the node certificate and the CA certificate, so that a
@@ -17,16 +16,14 @@ pub fn member_config(
     key: &Secret,
     ca_pem: &str,
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    with_chain(
-        vec![parse_certificate(certificate_pem)?, parse_certificate(ca_pem)?],
-        key.expose_secret(),
-        ca_pem,
-    )
+    let own = [parse_certificate(certificate_pem)?, parse_certificate(ca_pem)?];
+    let predecessors = parse_chain(certificate_pem)?.into_iter().skip(1);
+    with_chain(own.into_iter().chain(predecessors).collect(), key.expose_secret(), ca_pem)
 }
 
 /// Creates a member's server configuration for browsers, with the certificate chain and the key in `pem`.
 pub fn console_config(pem: &str, ca_pem: &str) -> Result<Arc<ServerConfig>, TlsError> {
-    with_chain(CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?, pem, ca_pem)
+    with_chain(parse_chain(pem)?, pem, ca_pem)
 }
 
 fn with_chain(
@@ -34,11 +31,7 @@ fn with_chain(
     key_pem: &str,
     ca_pem: &str,
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    roots.add(parse_certificate(ca_pem)?)?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto_provider())
-        .allow_unauthenticated()
-        .build()?;
+    let verifier = Arc::new(KeyHolderVerifier::new(parse_certificate(ca_pem)?)?);
     let config = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)

@@ -1,4 +1,4 @@
-//! Authenticates a server by a pin, when the cluster CA is not known yet or the server is not a member yet.
+//! Verifies the certificates of peers by a pin instead of a trusted CA.
 
 use super::{SERVER_NAME, crypto_provider, sha256};
 use rustls::client::WebPkiServerVerifier;
@@ -6,7 +6,11 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
+    SignatureScheme,
+};
 use std::sync::Arc;
 
 /// The value by which a server is authenticated.
@@ -16,6 +20,8 @@ pub enum Pin {
     Authority([u8; 32]),
     /// The server holds the private key for this public key (`SubjectPublicKeyInfo`, DER).
     PublicKey(Vec<u8>),
+    /// The server holds the key of its certificate. The caller must look the certificate up before it sends anything.
+    MemberDirectory,
 }
 
 /// The server belongs to another cluster, or is not a Steadfast node.
@@ -74,6 +80,7 @@ impl ServerCertVerifier for PinVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match &self.pin {
+            Pin::MemberDirectory => Ok(ServerCertVerified::assertion()),
             Pin::PublicKey(expected) => {
                 let presented = ParsedCertificate::try_from(end_entity)?;
                 if presented.subject_public_key_info().as_ref() != expected.as_slice() {
@@ -94,6 +101,64 @@ impl ServerCertVerifier for PinVerifier {
                     .verify_server_cert(end_entity, &[], &name, ocsp_response, now)
             }
         }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+/// Accepts a client without a certificate, or with any certificate whose key it holds. The routes authenticate it by the
+/// fingerprint, as a member or a credential, so a certificate stays valid when its CA is replaced.
+#[derive(Debug)]
+pub(super) struct KeyHolderVerifier {
+    /// The name of the cluster CA, so that a browser offers only the certificates of this cluster.
+    authorities: Vec<DistinguishedName>,
+    provider: Arc<CryptoProvider>,
+}
+
+impl KeyHolderVerifier {
+    pub(super) fn new(ca_certificate: CertificateDer<'static>) -> Result<Self, Error> {
+        let mut roots = RootCertStore::empty();
+        roots.add(ca_certificate)?;
+        Ok(Self { authorities: roots.subjects(), provider: crypto_provider() })
+    }
+}
+
+impl ClientCertVerifier for KeyHolderVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.authorities
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

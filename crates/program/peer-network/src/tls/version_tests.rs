@@ -11,9 +11,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 fn node_and_ca() -> (authority::CertificateAndKey, String) {
     let (ca, name) = (authority::create_ca(&"shop".parse().unwrap()).unwrap(), "n1".parse().unwrap());
     let key = authority::generate_key().unwrap();
-    let request =
-        authority::SigningRequest::parse(&authority::create_signing_request(&key, &name).unwrap()).unwrap();
-    let certificate = authority::issue_node(&ca, &name, &request, None).unwrap();
+    let certificate = authority::issue_own(&ca, &name, &key).unwrap();
     (authority::CertificateAndKey { certificate, key }, ca.certificate)
 }
 
@@ -60,9 +58,7 @@ async fn cluster_clients_do_not_offer_tls_1_2() {
         let key = parse_private_key(node.key.expose_secret()).unwrap();
         Arc::new(builder.with_no_client_auth().with_single_cert(chain, key).unwrap())
     };
-    for client in
-        [connect::member_config(&node.certificate, &node.key, &ca), connect::pinned_config(pin(&ca))]
-    {
+    for client in [connect::member_config(&node.certificate, &node.key), connect::pinned_config(pin(&ca))] {
         let client = client.unwrap();
         assert_eq!(handshake(client.clone(), server(&TLS13)).await, Ok(()));
         let error = handshake(client, server(&TLS12)).await.unwrap_err();

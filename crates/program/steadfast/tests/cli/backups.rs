@@ -49,3 +49,24 @@ fn failed_backup_leaves_the_existing_file_unchanged() {
     assert!(back_up_to(dir.path().to_str().unwrap()).stderr.contains("not a regular file"));
     assert_eq!(back_up_to("- --json").code, Some(2));
 }
+
+#[test]
+fn unusable_key_is_rejected_before_any_request_and_is_not_shown() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("key").display().to_string();
+    for (contents, options, cause) in [
+        ("", "--recipient AGE-SECRET-KEY-1SECRET", "--recipient is not an age public key"),
+        ("# a comment\nAGE-SECRET-KEY-1SECRET\n", "--recipients-file @", "line 2 of"),
+        ("# a comment\n", "--recipients-file @", "contains no public key"),
+        ("\nSECRET\n", "--passphrase-file @", "is empty"),
+        ("", "--passphrase-file @.missing", "No such file"),
+        ("", "--passphrase", "not a terminal"),
+        ("", "--passphrase --recipients-file @", "cannot be used with"),
+    ] {
+        fs::write(&path, contents).unwrap();
+        let options = options.replace('@', &path);
+        let result = run(command(&format!("backup {path}.backup {options} --socket /nonexistent/socket")));
+        assert!(result.code != Some(0) && result.stderr.contains(cause), "{options}: {result:?}");
+        assert!(!result.stderr.contains("SECRET"), "{result:?}");
+    }
+}

@@ -6,7 +6,7 @@ use api::NodeState;
 use events::{CallerNotAuthenticated, CallerNotAuthorized};
 
 /// Creates a credential on `node`, and copies its files to `/tmp/NAME` on `client`.
-fn issue_credential(node: Node<'_>, client: Node<'_>, name: &str, options: &str) {
+pub(super) fn issue_credential(node: Node<'_>, client: Node<'_>, name: &str, options: &str) {
     let dir = format!("/tmp/{name}");
     node.ok(&format!("credential create {name} --out {dir} {options}"));
     let files = node.within(|| -> Vec<String> {
@@ -18,11 +18,11 @@ fn issue_credential(node: Node<'_>, client: Node<'_>, name: &str, options: &str)
     }
 }
 
-fn token_options(name: &str) -> String {
+pub(super) fn token_options(name: &str) -> String {
     format!("--ca /tmp/{name}/ca.pem --api-token-file /tmp/{name}/{name}.token")
 }
 
-fn certificate_options(name: &str) -> String {
+pub(super) fn certificate_options(name: &str) -> String {
     format!(
         "--ca /tmp/{name}/ca.pem --client-cert /tmp/{name}/{name}.crt --client-key /tmp/{name}/{name}.key"
     )

@@ -11,6 +11,7 @@ mod pgbackrest;
 mod rejoin;
 mod renames;
 mod restored_cluster;
+mod rotation;
 mod settings;
 mod shutdown;
 mod stalls;

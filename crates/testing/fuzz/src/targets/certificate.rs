@@ -10,7 +10,8 @@ use rustls::client::ResolvesClientCert;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::sign::CertifiedKey;
+use rustls::server::ParsedCertificate;
+use rustls::sign::{CertifiedKey, SigningKey};
 use rustls::version::TLS13;
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, SignatureScheme,
@@ -39,13 +40,20 @@ pub(super) const CERTIFICATE: Target = Target {
         if !run_handshake(&mut client, &mut server) {
             return Ok(());
         }
-        let good = corpus::read_files(&["testing/fuzz/corpus/certificate"]);
         match server.peer_certificates() {
             None => Ok(()),
-            Some([accepted]) => ensure(
-                good.iter().any(|good| good == accepted.as_ref()),
-                "a modified certificate was accepted",
-            ),
+            Some([accepted]) => {
+                let key =
+                    ParsedCertificate::try_from(accepted).map(|parsed| parsed.subject_public_key_info());
+                let own = client_key().public_key().map(|own| own.to_vec());
+                ensure(
+                    key.ok().map(|key| key.to_vec()) == own,
+                    "a certificate with another key was accepted",
+                )?;
+                let chain = [accepted.clone(), accepted.clone(), accepted.clone()];
+                let proven = daemon::fuzzing::proven_predecessors(&chain);
+                ensure(proven.is_empty(), "a certificate that its own key has not signed counts as a link")
+            }
             Some(_) => Err("the client presented one certificate, but the server reports several".to_owned()),
         }
     },
@@ -65,11 +73,14 @@ static MEMBER_TLS_CONFIG: LazyLock<Arc<ServerConfig>> = LazyLock::new(|| {
         .expect("the test cluster's certificates are valid")
 });
 
+fn client_key() -> Arc<dyn SigningKey> {
+    let key = PrivateKeyDer::from_pem_slice(CLIENT_KEY.as_bytes()).expect("valid PEM key");
+    ring::sign::any_supported_type(&key).expect("ring supports the daemon's key type")
+}
+
 /// Configures a client that presents `presented` and signs with the client key, whether or not they match.
 fn client_config(presented: CertificateDer<'static>) -> Arc<ClientConfig> {
     let authority = CertificateDer::from_pem_slice(CA_PEM.as_bytes()).expect("valid PEM certificate");
-    let key = PrivateKeyDer::from_pem_slice(CLIENT_KEY.as_bytes()).expect("valid PEM key");
-    let key = ring::sign::any_supported_type(&key).expect("ring supports the daemon's key type");
     let mut roots = RootCertStore::empty();
     roots.add(authority).expect("valid CA certificate");
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -78,7 +89,7 @@ fn client_config(presented: CertificateDer<'static>) -> Arc<ClientConfig> {
         .with_root_certificates(roots)
         .with_client_cert_resolver(Arc::new(FixedCertificate(Arc::new(CertifiedKey::new(
             vec![presented],
-            key,
+            client_key(),
         )))));
     Arc::new(config)
 }

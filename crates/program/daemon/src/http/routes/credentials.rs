@@ -51,10 +51,7 @@ pub async fn create(
         }
         CredentialForm::Certificate => {
             let issue_failed = |error: tls::TlsError| internal("could not issue a certificate", &error);
-            let ca = authority::CertificateAndKey {
-                certificate: cluster.ca_certificate.clone(),
-                key: cluster.ca_key.clone(),
-            };
+            let ca = authority::CertificateAndKey::ca_of(cluster);
             let key_pair = authority::issue_client(&ca, &name).map_err(issue_failed)?;
             let fingerprint =
                 tls::fingerprint(&tls::parse_certificate(&key_pair.certificate).map_err(issue_failed)?);

@@ -101,10 +101,16 @@ pub(super) async fn list_members(
 /// Returns the subset of the cluster state that a witness may read.
 pub(super) async fn witness_briefing(
     State(node): State<Arc<LocalMember>>,
-    _: AnyIncarnation,
+    AnyIncarnation(peer): AnyIncarnation,
 ) -> ApiResult<WitnessBriefing> {
     let (state, members) = (node.state(), node.members.members());
-    Ok(Json(WitnessBriefing { revision: state.revision, profile: state.spec.profile, members }))
+    Ok(Json(WitnessBriefing {
+        revision: state.revision,
+        profile: state.spec.profile,
+        members,
+        keys: state.shared_keys(),
+        needs_new_certificate: state.needs_new_certificate(peer.id),
+    }))
 }
 
 /// Summarizes the end of this node's Raft log, for a node that is about to force a quorum.

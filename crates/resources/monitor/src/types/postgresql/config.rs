@@ -18,6 +18,9 @@ use std::{fs, io};
 
 /// The database role with which replicas connect.
 pub(super) const REPLICATION_ROLE: &str = "steadfast_replication";
+
+/// The file from which libpq reads the password of that role.
+pub(super) const PASSWORD_FILE: &str = "pgpass";
 /// A standby name that no replica has, so that no commit is acknowledged.
 pub(super) const BLOCKED_NAME: &str = "steadfast_blocked";
 /// The generated file that resets the recovery targets.
@@ -81,7 +84,7 @@ pub(super) fn slot_name(node: NodeId) -> String {
 /// The connection string for the primary, through its own addresses.
 pub(super) fn connection_string(host: &Host, source: &Peer, port: u16, name: &str) -> String {
     let addresses: Vec<String> = source.addresses.iter().map(ToString::to_string).collect();
-    let passfile = quote_option(&host.files_dir.join("pgpass").to_string_lossy());
+    let passfile = quote_option(&host.files_dir.join(PASSWORD_FILE).to_string_lossy());
     format!(
         "host={} port={port} user={REPLICATION_ROLE} dbname=postgres passfile={passfile} application_name={name} \
          {CONNECTION_TIMEOUTS}",
@@ -126,8 +129,11 @@ pub(super) fn create_files_dir(host: &Host, view: &ReplicationView) -> Attempt<(
         chown(&sockets, Some(host.account.ids.uid), None)
     };
     create().map_err(|error| failed(format!("cannot create {}: {error}", sockets.display())))?;
-    write_file(host, "pgpass", &format!("*:*:*:{REPLICATION_ROLE}:{}\n", view.password.expose_secret()))
-        .map(drop)
+    write_file(host, PASSWORD_FILE, &render_password_file(view)).map(drop)
+}
+
+pub(super) fn render_password_file(view: &ReplicationView) -> String {
+    format!("*:*:*:{REPLICATION_ROLE}:{}\n", view.password.expose_secret())
 }
 
 /// The settings of a role.

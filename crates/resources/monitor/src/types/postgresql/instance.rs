@@ -108,6 +108,8 @@ pub(super) struct Supervised {
     pub(super) slots_of_primary: Vec<String>,
     disk_problem: Option<String>,
     upkeep_problem: Option<String>,
+    /// The replication password has changed, and sessions that were opened with the previous one may remain.
+    pub(super) has_outdated_sessions: bool,
     fast_until: Instant,
     upkeep_at: Instant,
     /// When `postmaster.pid` is next read.
@@ -142,6 +144,7 @@ impl Supervised {
             slots_of_primary: Vec::new(),
             disk_problem: None,
             upkeep_problem: None,
+            has_outdated_sessions: false,
             fast_until: Instant::now(),
             upkeep_at: Instant::now(),
             status_check_at: Instant::now(),
@@ -273,6 +276,7 @@ impl Supervised {
     }
 
     async fn step_running(&mut self, view: &ReplicationView, is_primary: bool) -> Attempt<ReplicationReport> {
+        self.update_password_file(view);
         let is_standby = match self.try_query("SELECT pg_is_in_recovery()").await {
             Ok(rows) => rows.first().is_some_and(|row| row.is_true(0)),
             Err(QueryError::Io(error)) if error.kind() == std::io::ErrorKind::TimedOut => {
@@ -337,8 +341,11 @@ impl Supervised {
                 }
                 false => self.maintain_standby(view).await,
             };
+            // After the primary's upkeep, which sets the password.
+            let ended = self.end_outdated_sessions(view).await;
             let rolled_out = self.roll_out_settings(view, is_primary).await;
-            self.upkeep_problem = maintained.and(announced).and(rolled_out).err().map(|failure| failure.text);
+            self.upkeep_problem =
+                maintained.and(ended).and(announced).and(rolled_out).err().map(|failure| failure.text);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The database roles that a failover or a rejoin needs. Open sessions outlive a change of their role, so such a change
 //! would otherwise go unnoticed until the next fault.
 
-use super::config::REPLICATION_ROLE;
+use super::config::{self, PASSWORD_FILE, REPLICATION_ROLE};
 use super::instance::Supervised;
 use super::{Attempt, failed};
 use resource_api::replication::ReplicationView;
@@ -55,6 +55,36 @@ impl Supervised {
             FUNCTIONS.join(", ")
         );
         self.query_rows(&sql).await.map(drop)
+    }
+
+    /// Follows a rotation of the cluster's keys. libpq reads the file for each new connection.
+    pub(super) fn update_password_file(&mut self, view: &ReplicationView) {
+        match config::update_file(&self.host, PASSWORD_FILE, &config::render_password_file(view)) {
+            Ok(has_changed) => self.has_outdated_sessions |= has_changed,
+            // The next step tries again, and a replica that cannot connect is reported.
+            Err(failure) => tracing::debug!(id = %self.spec.id, "{}", failure.text),
+        }
+    }
+
+    /// Open sessions outlast a change of the password. Those of the replicas continue, but any other one may belong to an
+    /// evicted node.
+    pub(super) async fn end_outdated_sessions(&mut self, view: &ReplicationView) -> Attempt<()> {
+        if !self.has_outdated_sessions {
+            return Ok(());
+        }
+        let addresses = view.peers.iter().flat_map(|peer| &peer.addresses);
+        let addresses: Vec<String> = addresses.map(ToString::to_string).collect();
+        let slots: Vec<String> = view.peers.iter().map(|peer| config::slot_name(peer.id)).collect();
+        let sql = format!(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{REPLICATION_ROLE}' \
+             AND client_addr <> ALL ('{{{}}}'::inet[]) AND NOT EXISTS \
+             (SELECT FROM pg_replication_slots WHERE active_pid = pid AND slot_name = ANY ('{{{}}}'))",
+            addresses.join(","),
+            slots.join(",")
+        );
+        self.query_rows(&sql).await?;
+        self.has_outdated_sessions = false;
+        Ok(())
     }
 
     /// Lets a node that must be rewound or cloned use the connections that are reserved for superusers, while the others
