@@ -69,6 +69,8 @@ pub(crate) enum Action {
     RollBackRename,
     /// Publishes new files of the group, which are broken if the flag is set.
     Publish(Role, bool),
+    /// Rotates the keys of the cluster in the background, where the next faults hit it.
+    RotateKeys,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,7 +144,7 @@ impl Random {
     fn action(&mut self) -> Action {
         use Edit::{ExtraGroup, ExtraProcess, FailingProcess, MissingDisk};
         let role = self.role();
-        let condition = match self.0.below(163) {
+        let condition = match self.0.below(171) {
             0..7 => return Action::KillService,
             7..13 => return Action::KillDaemon(role),
             13..17 => return Action::RestartDaemon(role),
@@ -176,6 +178,7 @@ impl Random {
             119..125 => return Action::RollBackRename,
             125..137 => Condition::BrokenService(Role::Standby),
             137..153 => return Action::Publish(role, self.0.one_in(3)),
+            153..161 => return Action::RotateKeys,
             _ => Condition::Edit(self.pick(&[
                 MissingDisk,
                 MissingDisk,
@@ -245,7 +248,8 @@ mod tests {
         let kinds = "KillService KillDaemon RestartDaemon Reboot MoveGroup Replace TestForecast PowerLoss HostFrozen \
                      Inbound Outbound Both Tcp Udp CarrierLoss FullDisk Drain Maintenance(Cluster) \
                      Maintenance(Group) MissingDisk FailingProcess ExtraProcess ExtraGroup ReadOnlyDisk Rename(Group) \
-                     Rename(LeadingGroup) Rename(Resources) Rename(Everything) RollBackRename BrokenService Publish";
+                     Rename(LeadingGroup) Rename(Resources) Rename(Everything) RollBackRename BrokenService Publish \
+                     RotateKeys";
         for process in ["Daemon, Owner", "Daemon, Third", "Monitor", "PluginHost", "GateKeeper", "Service"] {
             assert!(steps.contains(&format!("Begin(Stall({process}")), "{process}");
             assert!(steps.contains(&format!("BriefStall({process}")), "{process}");

@@ -52,6 +52,12 @@ impl Run<'_> {
             }
             Action::BriefStall(process, role, time) => return self.stall_briefly(step, process, role, time),
             Action::Publish(role, is_broken) => return self.publish_files(step, role, is_broken),
+            Action::RotateKeys => {
+                announce("rotate the keys".to_owned());
+                let command = "setsid steadfast cluster rotate-keys >/dev/null 2>&1 </dev/null &";
+                self.report(self.cluster.shell(self.admin_node(), command));
+                return Ok(());
+            }
             Action::Rename(rename) => return self.rename(step, Some(rename)),
             Action::RollBackRename => return self.rename(step, None),
             Action::TestForecast(role) => {
@@ -105,6 +111,7 @@ impl Run<'_> {
             | Action::End(_)
             | Action::BriefStall(..)
             | Action::Publish(..)
+            | Action::RotateKeys
             | Action::Rename(_)
             | Action::RollBackRename => {
                 unreachable!("`perform` handles these steps")

@@ -186,7 +186,14 @@ impl Run<'_> {
     /// Powers `member` off as step `step`, and compares what happens with the forecast, if there is one.
     pub(super) fn test_forecast(&mut self, step: u32, member: HostId) -> Result<(), Error> {
         self.poll_statuses()?;
-        let forecast = self.read_forecast(member).filter(|_| self.is_stable()).zip(self.client.last_write());
+        // A node with a broken service is tried if no other one is left. The check of the drill covers the warning.
+        let has_broken_successor = |loss: &Loss| {
+            let is_successor = |node: &HostId| loss.successor == Some(node.to_string());
+            self.active.values().any(|it| matches!(it, Condition::BrokenService(node) if is_successor(node)))
+        };
+        let forecast =
+            self.read_forecast(member).filter(|loss| self.is_stable() && !has_broken_successor(loss));
+        let forecast = forecast.zip(self.client.last_write());
         let text =
             forecast.as_ref().map_or_else(|| "none in this state".to_owned(), |(loss, _)| loss.to_string());
         self.timeline.print(format_args!("step {step}: begin the power loss of {member}; forecast: {text}"));
