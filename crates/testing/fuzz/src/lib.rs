@@ -9,8 +9,8 @@
 //! also saved to a file. Every input must complete without a panic within [`drive::CPU_MAX`], and must satisfy
 //! the invariants of the target: for example, decoded values round-trip, and rejected files are not modified.
 //!
-//! Fuzzing is not coverage-guided, which would require a nightly compiler. Instead, each corpus file reaches a
-//! different part of a decoder.
+//! These mutations are not coverage-guided, so that the tests are repeatable. `cargo xtask fuzz` runs the same targets
+//! under AFL++.
 //!
 //! `targets` lists the targets, `drive` runs and monitors them, and `mutate` generates the inputs.
 
