@@ -55,7 +55,7 @@ pub use check::member_addresses::{check_member_addresses, virtual_ips};
 pub use diagnostic::{Diagnostic, Severity, render};
 pub use diff::{Change, ChangeKind, Diff, Item, KeyChange, diff, interruptions};
 pub use imported::{PLACEHOLDER, check_initial_attributes, check_placeholders};
-pub use locate::{ResourceFinding, locate_findings};
+pub use locate::{ResourceFinding, locate_check_warnings, locate_findings};
 pub use node_config::{NodeConfig, NodeEnvironment, NodeOptions, WatchdogChoice, parse_node_config};
 pub use parse::{
     FAILURES_MAX, GROUPS_MAX, LIBRARIES_MAX, NODES_MAX, Parsed, RESOURCES_MAX, TESTED_NODES_MAX,

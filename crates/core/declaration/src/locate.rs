@@ -1,4 +1,4 @@
-//! Turns findings about resources, which nodes report, into diagnostics at the resources' positions in the file.
+//! Turns findings about resources and checks, which nodes report, into diagnostics at their positions in the file.
 
 use crate::findings::Findings;
 use crate::{Diagnostic, Severity};
@@ -33,6 +33,18 @@ pub fn locate_findings(text: &str, found: Vec<ResourceFinding>) -> Vec<Diagnosti
         match severity {
             Severity::Error => findings.error(&span, message),
             Severity::Warning => findings.warning(&span, message),
+        }
+    }
+    findings.into_list()
+}
+
+/// Returns a warning for each message, at the name of its `[[check]]` in `text`.
+pub fn locate_check_warnings(text: &str, messages: &BTreeMap<&str, String>) -> Vec<Diagnostic> {
+    let document = Document::parse(text).ok();
+    let mut findings = Findings::new(text);
+    for (name, check) in document.iter().flat_map(|document| named_entries(document.as_item(), "check")) {
+        if let Some(message) = messages.get(name) {
+            findings.warning(&check.get("name").and_then(Item::span).unwrap_or(0..0), message);
         }
     }
     findings.into_list()

@@ -109,6 +109,7 @@ fn read_config(
         ..NodeOptions::default()
     };
     NODE_CONFIG.read_fields(file, &mut options, findings);
+    check_paths(file, findings);
     let is_off_by_default = file.get("watchdog").is_none() && !environment.has_default_watchdog;
     if is_off_by_default || options.watchdog == Some(WatchdogChoice::Off) {
         let message =
@@ -130,6 +131,17 @@ fn check_keys(file: &Section<'_>, findings: &mut Findings<'_>) {
                 ),
             ),
             None => file.report_unknown_key(&file.label, key, &known, findings),
+        }
+    }
+}
+
+/// Reports paths that are valid only because a file name may contain invisible characters.
+fn check_paths(file: &Section<'_>, findings: &mut Findings<'_>) {
+    for (key, value) in file.entries() {
+        let path = value.get_ref().as_str().filter(|text| text.parse::<AbsolutePath>().is_ok());
+        if let Some((path, invisible)) = path.and_then(|path| Some((path, describe_invisible(path)?))) {
+            let message = format!("the path in `{}` {invisible}", excerpt(key.value));
+            findings.error_with(&value.span(), message, Some(strip_invisible(path)));
         }
     }
 }

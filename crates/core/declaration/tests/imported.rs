@@ -86,3 +86,36 @@ fn new_initial_attributes_need_their_node() {
     assert_eq!(check_initial_attributes(&parsed, &spec(""), &["n2".parse().unwrap()]), []);
     assert_eq!(check_initial_attributes(&parsed, &parsed.spec, &[]), [], "the node was evicted since");
 }
+
+#[test]
+fn rule_that_tests_an_impossible_result_of_a_check_gets_a_warning() {
+    for (condition, count) in
+        [("down", 1), ("!= fail", 1), ("> 0", 1), ("failed", 0), ("!= ok", 0), ("set", 0)]
+    {
+        let rule = format!("[[group.rule]]\nnode = {{ uplink = '{condition}' }}\nthen = 'never'\n");
+        let text = format!("{START}[[check]]\nname = 'uplink'\ninterface = 'eth1'\n{}{rule}", agent("a", ""));
+        let warnings = parse(&text).unwrap().warnings;
+        let found = warnings.iter().filter(|warning| warning.message.contains("`ok` or `failed`"));
+        assert_eq!(found.count(), count, "{condition}");
+    }
+}
+
+#[test]
+fn line_copied_from_postgresql_conf_keeps_its_meaning_or_is_refused() {
+    let is_accepted = |value: &str| {
+        let server = "name = 'server'\ntype = 'postgresql'\ndata_directory = '/srv/db'";
+        let setting = format!("a.b ={value}");
+        parse(&format!(
+            "{START}[[group]]\nname = 'db'\n[[group.resource]]\n{server}\nsettings = [{setting:?}]"
+        ))
+        .is_ok()
+    };
+    for value in
+        ["'cp %p /a'  # keep", "200 # more", "200;", "'a';", "\"a b\"", "'a", "'a' && 'b'", "'a\\tb'"]
+    {
+        assert!(!is_accepted(value), "{value}");
+    }
+    for value in ["", "''", "'it''s # a;'", "'\"a\"'", "\"$user\", \"b\"", "cp '%p' /a", "find -exec a \\;"] {
+        assert!(is_accepted(value), "{value}");
+    }
+}

@@ -96,6 +96,7 @@ fn optional_values_are_checked() {
         REQUIRED,
         &[
             ("data_dir = 'data'", ":3:12: `data` is not an absolute path…"),
+            ("data_dir = '/data '", ":3:12: the path in `data_dir` ends with a space; did you mean `/data`?"),
             ("socket = '/run/../a'", ":3:10: `/run/../a` is not an absolute path…"),
             ("console_certificate = true", ":3:23: …must be a quoted string, not `true`"),
             ("networks = '10.0.0.1, 10.0.1.1'", ":3:12: …`[\"10.0.0.1\", \"10.0.1.1\"]`?"),

@@ -14,7 +14,8 @@ pub(super) fn check(
     findings: &mut Findings<'_>,
 ) {
     let of_nodes = nodes.iter().flat_map(|node| node.spec.attributes.keys().map(String::as_str));
-    let attributes: BTreeSet<&str> = of_nodes.chain(checks.iter().map(|check| check.name.as_str())).collect();
+    let check_names: BTreeSet<&str> = checks.iter().map(|check| check.name.as_str()).collect();
+    let attributes: BTreeSet<&str> = of_nodes.chain(check_names.iter().copied()).collect();
     let capacities: BTreeSet<&str> =
         nodes.iter().flat_map(|node| node.spec.capacity.keys().map(String::as_str)).collect();
     let mut resources = groups.iter().flat_map(|group| &group.resources);
@@ -24,6 +25,7 @@ pub(super) fn check(
         check_owner_preferences(group, findings);
         for rule in &group.policy.rules {
             check_rule_has_effect(rule, group, findings);
+            check_tested_results(rule, &check_names, findings);
             let unknown = rule.attributes.iter().filter(|name| !attributes.contains(name.value.as_str()));
             // Agents can set attributes at run time. If there are agents, warn only about likely typos.
             let is_suspicious =
@@ -45,6 +47,25 @@ pub(super) fn check(
             }
         }
         check_contradictions(&group.policy.rules, group, findings);
+    }
+}
+
+/// Warns about conditions that compare a check with a value that it never has.
+fn check_tested_results(rule: &LocatedRule, checks: &BTreeSet<&str>, findings: &mut Findings<'_>) {
+    const RESULTS: [&str; 2] = [CheckSpec::OK, CheckSpec::FAILED];
+    for name in rule.attributes.iter().filter(|name| checks.contains(name.value.as_str())) {
+        match rule.at.value.node.get(&name.value) {
+            None | Some(Condition::Set | Condition::NotSet) => {}
+            Some(Condition::Is(value) | Condition::IsNot(value)) if RESULTS.contains(&value.as_str()) => {}
+            Some(_) => {
+                let message = format!(
+                    "{} does not depend on the result of check `{}`, which is always `ok` or `failed`; test one of \
+                     these values",
+                    rule.label, name.value
+                );
+                findings.warning(&name.span, message);
+            }
+        }
     }
 }
 

@@ -82,7 +82,10 @@ fn check_lists(server: &LocatedResource, findings: &mut Findings<'_>) {
         let Value::List(items) = &list.value else { continue };
         for item in items {
             let problem = match name.as_str() {
-                "settings" => item.parse::<PostgresqlSetting>().err().map(|error| error.to_string()),
+                "settings" => match item.parse::<PostgresqlSetting>() {
+                    Ok(_) => find_ambiguous_syntax(item).map(str::to_owned),
+                    Err(error) => Some(error.to_string()),
+                },
                 "source" => item.parse::<PostgresqlServer>().err().map(|error| error.to_string()),
                 "pg_hba" if !is_hba_record(item) => {
                     Some("is not a record such as \"host all all 10.0.0.0/24 scram-sha-256\"".to_owned())
@@ -96,6 +99,35 @@ fn check_lists(server: &LocatedResource, findings: &mut Findings<'_>) {
                 );
             }
         }
+    }
+}
+
+/// Describes syntax that has a meaning in `postgresql.conf`, but would become a part of the value here.
+///
+/// This is not a part of [`PostgresqlSetting`], because a stored configuration must keep its meaning.
+fn find_ambiguous_syntax(setting: &str) -> Option<&'static str> {
+    let value = setting.split_once('=')?.1.trim();
+    if let Some(rest) = value.strip_prefix('\'') {
+        return match rest.replace("''", "").split_once('\'') {
+            Some((inner, _)) if inner.contains('\\') => Some(
+                "has a backslash between quotes, which is not an escape here; write the value without the quotes",
+            ),
+            Some((_, "")) => None,
+            Some(_) => {
+                Some("has text after the closing quote; remove it, or write a quote inside the value as ''")
+            }
+            None => Some("has no closing quote"),
+        };
+    }
+    let in_double_quotes = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    if value.contains('#') {
+        Some("contains `#`; remove the comment, or enclose the value in single quotes")
+    } else if value.ends_with(';') && !value.ends_with("\\;") {
+        Some("ends with `;`; remove it, or enclose the value in single quotes")
+    } else if in_double_quotes.is_some_and(|inner| !inner.contains('"')) {
+        Some("has double quotes, which would be a part of the value; enclose the value in single quotes")
+    } else {
+        None
     }
 }
 

@@ -1,6 +1,7 @@
 //! Routes that apply and export the cluster configuration.
 
 pub(in crate::http) mod addresses;
+mod check_programs;
 pub(super) mod drills;
 pub(in crate::http) mod validation;
 
@@ -78,6 +79,7 @@ pub(super) async fn apply_text(
     };
     let Comparison { cluster, spec, changed, cluster_diagnostics: mut against, forecast, .. } = compared;
     against.extend(addresses::check_new_addresses(&api, &state, &spec, &request).await?);
+    against.extend(check_programs::warn_of_missing(node.name(), &spec, &request.text).await?);
     if has_errors(&against) {
         return Err(reject_invalid(node, &actor, &request, &against).into());
     }
