@@ -26,7 +26,10 @@ fn split_statements(text: &str) -> Result<Vec<(u32, String)>, ParseError> {
 
 pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, ParseError> {
     let mut sections: BTreeMap<&str, Vec<Element>> = BTreeMap::new();
-    for (line, statement) in split_statements(text)? {
+    let statements = split_statements(text)?;
+    let primitives = statements.iter().filter(|(_, statement)| statement.starts_with("primitive "));
+    crate::limits::check_resources(primitives.map(|(line, _)| *line))?;
+    for (line, statement) in statements {
         let parsed = match statement.strip_prefix("xml ") {
             Some(text) => parse_embedded_xml(text, line),
             None => {
@@ -52,8 +55,8 @@ pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, ParseErr
     }
     nest_resources(sections.entry("resources").or_default(), report);
     let children =
-        sections.into_iter().map(|(name, children)| Element { children, ..Element::new(name, 1, &[]) });
-    Ok(Element { children: children.collect(), ..Element::new("configuration", 1, &[]) })
+        sections.into_iter().map(|(name, children)| Element::new(name, 1, &[]).with_children(children));
+    Ok(Element::new("configuration", 1, &[]).with_children(children.collect()))
 }
 
 fn parse_embedded_xml(text: &str, line: u32) -> Option<(&'static str, Element)> {
@@ -85,7 +88,7 @@ fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)>
             let (members, rest) = rest.split_at(end.unwrap_or(rest.len()));
             let children = members.iter().map(|member| named("reference", member)).collect();
             let kind = if kind == "ms" { "master" } else { kind };
-            ("resources", with_clauses(Element { children, ..named(kind, id) }, rest)?)
+            ("resources", with_clauses(named(kind, id).with_children(children), rest)?)
         }
         ["property", ref rest @ ..] => ("crm_config", parse_pair_set("cluster_property_set", rest, line)?),
         ["rsc_defaults", ref rest @ ..] => ("rsc_defaults", parse_pair_set("meta_attributes", rest, line)?),
@@ -102,7 +105,7 @@ fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)>
         ["rsc_ticket", id, ..] => ("constraints", named("rsc_ticket", id)),
         ["tag", id, ref rest @ ..] => {
             let children = rest.iter().map(|member| named("obj_ref", member)).collect();
-            ("tags", Element { children, ..named("tag", id) })
+            ("tags", named("tag", id).with_children(children))
         }
         ["bundle", id, ..] => ("resources", named("bundle", id)),
         ["alert", id, ..] => ("alerts", named("alert", id)),
@@ -161,14 +164,7 @@ fn with_clauses(mut element: Element, words: &[&str]) -> Option<Element> {
     let mut operations = Element::new("operations", line, &[]);
     for part in words.chunk_by(|_, next| !CLAUSE_KEYWORDS.contains(next)) {
         match part {
-            ["op", name, settings @ ..] => {
-                let mut operation = Element::new("op", line, &[("name", name)]);
-                settings
-                    .iter()
-                    .filter_map(|setting| setting.split_once('='))
-                    .for_each(|(key, value)| operation.set(key, value));
-                operations.children.push(operation);
-            }
+            ["op", name, settings @ ..] => operations.children.push(parse_operation(name, settings, line)?),
             ["operations", reference] => {
                 reference.trim_start_matches('$').split_once('=').map(|(key, id)| operations.set(key, id))?;
             }
@@ -188,6 +184,28 @@ fn with_clauses(mut element: Element, words: &[&str]) -> Option<Element> {
     Some(element)
 }
 
+/// Parses `NAME=VALUE`, repeated. `op_params` and `op_meta` begin the sets of the operation.
+fn parse_operation(name: &str, words: &[&str], line: u32) -> Option<Element> {
+    let mut operation = Element::new("op", line, &[("name", name)]);
+    for part in words.chunk_by(|_, next| !["op_params", "op_meta"].contains(next)) {
+        match part {
+            ["op_params", pairs @ ..] => {
+                operation.children.push(parse_pair_set("instance_attributes", pairs, line)?);
+            }
+            ["op_meta", pairs @ ..] => {
+                operation.children.push(parse_pair_set("meta_attributes", pairs, line)?);
+            }
+            settings => {
+                for setting in settings {
+                    let (key, value) = setting.split_once('=').unwrap_or((setting, ""));
+                    operation.set(key, value);
+                }
+            }
+        }
+    }
+    Some(operation)
+}
+
 fn parse_pair_set(kind: &str, words: &[&str], line: u32) -> Option<Element> {
     let mut set = Element::new(kind, line, &[]);
     for (index, word) in words.iter().enumerate() {
@@ -202,7 +220,7 @@ fn parse_pair_set(kind: &str, words: &[&str], line: u32) -> Option<Element> {
                 continue;
             }
             None if *word == "rule" => {
-                return Some(Element { children: vec![Element::new("rule", line, &[])], ..set });
+                return Some(set.with_children(vec![Element::new("rule", line, &[])]));
             }
             Some((name, value)) => match name.strip_prefix('$').and_then(|rest| rest.split_once(':')) {
                 Some((id, name)) => vec![("id", id), ("name", name), ("value", value)],

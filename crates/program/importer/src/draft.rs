@@ -155,6 +155,27 @@ impl Section {
         }
     }
 
+    /// Removes a TOML value from a list, and returns its origin.
+    pub(crate) fn remove_item(&mut self, key: &str, value: &str) -> Option<Origin> {
+        let values = &mut self.entries.iter_mut().find(|entry| entry.key == key)?.values;
+        let index = values.iter().position(|known| known.text == value)?;
+        Some(values.remove(index).origin)
+    }
+
+    /// The approximate size of the section and its subsections in the file.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let of_entry = |entry: &Entry| {
+            entry.key.len() + entry.values.iter().map(|value| value.text.len()).sum::<usize>()
+        };
+        self.header.text.len()
+            + self
+                .entries
+                .iter()
+                .map(of_entry)
+                .chain(self.children.iter().map(Self::size_bytes))
+                .sum::<usize>()
+    }
+
     /// Adds a TOML value to an inline table.
     pub(crate) fn insert(&mut self, key: &str, name: &str, value: impl std::fmt::Display, origin: &Origin) {
         self.values(key, ["{ ", " }"]).push(Fragment::new(format!("{} = {value}", toml_key(name)), origin));

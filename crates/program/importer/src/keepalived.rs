@@ -2,25 +2,26 @@
 //!
 //! A file can have different contents for each host (`@host`). It is therefore read once for every host that it names
 //! (`preprocess`, `syntax`), each reading is interpreted (`instance`), and the results are merged (`merge`).
+//! `unread` reports the rest of each reading.
 
 mod addresses;
+mod command_remarks;
 mod commands;
 mod includes;
 mod instance;
+mod mail;
 mod merge;
+mod numbers;
 mod preprocess;
 mod syntax;
 mod tracking;
+mod unread;
 
-use crate::draft::{Draft, Section, quoted_list};
+use crate::draft::{Draft, Section};
+use crate::limits;
 use crate::report::{ParseError, Report};
 use std::path::Path;
 use syntax::Statement;
-
-/// VRRP protocol settings, which the cluster's own heartbeats and certificates replace.
-const VRRP_SETTINGS: &str = "virtual_router_id advert_int authentication unicast_src_ip unicast_peer mcast_src_ip \
-    mcast_dst_ip version vrrp_version router_id enable_script_security vmac_xmit_base accept promote_secondaries \
-    vrrp_skip_check_adv_addr skip_check_adv_addr vrrp_gna_interval vrrp_mcast_group4 vrrp_mcast_group6 native_ipv6";
 
 /// Whether the text looks like a `keepalived.conf`.
 pub(crate) fn is_keepalived(text: &str) -> bool {
@@ -33,7 +34,7 @@ pub(crate) fn is_keepalived(text: &str) -> bool {
         .any(|word| KEYWORDS.contains(&word) || includes::is_keyword(word))
 }
 
-/// Translates the file. Included files are read only if `directory`, the location of the file, is known.
+/// Translates the file. Included files and scripts are looked for only if `directory`, the location of the file, is known.
 pub(crate) fn translate(
     text: &str,
     directory: Option<&Path>,
@@ -42,8 +43,11 @@ pub(crate) fn translate(
     let (mut hosts, mut mail) = (Vec::new(), None);
     for (host, lines) in preprocess::read_for_each_host(text, directory, report)? {
         let file = syntax::parse(&lines)?;
-        mail = email_section(&file, report).or(mail);
+        check_limits(&file)?;
+        mail = mail::notify_section(&file, report).or(mail);
         hosts.push((host, instance::read_groups(&file, report)));
+        command_remarks::report_commands(&file, directory.is_some(), report);
+        unread::report_unread(&file, report);
     }
     let mut sections = vec![Section::named("[cluster]", "cluster", &Statement::default().origin())];
     sections.extend(mail);
@@ -51,44 +55,9 @@ pub(crate) fn translate(
     Ok(Draft(sections))
 }
 
-fn email_section(file: &Statement, report: &mut Report) -> Option<Section> {
-    let settings = || file.all("global_defs").flat_map(|globals| &globals.block);
-    for setting in
-        settings().filter(|setting| !["notification_email", "script_user"].contains(&setting.word(0)))
-    {
-        report_omitted(setting, report);
-    }
-    let list = settings().find(|setting| setting.word(0) == "notification_email")?;
-    let mut section = Section::named("[[notify]]", "mail", &list.origin());
-    section.set("mail", quoted_list(&list.block.iter().flat_map(|line| &line.words).collect::<Vec<_>>()));
-    report.same(&list.origin());
-    Some(section)
-}
-
-fn report_omitted(statement: &Statement, report: &mut Report) {
-    let (keyword, origin) = (statement.word(0), statement.origin());
-    match keyword {
-        _ if VRRP_SETTINGS.split_whitespace().any(|name| name == keyword) || keyword.contains("garp") => {
-            report.differs(&origin, "this setting is not needed without VRRP");
-        }
-        _ if keyword.starts_with("smtp_") || keyword == "notification_email_from" => {
-            report.differs(&origin, "email for all groups is sent through the node's sendmail");
-        }
-        "virtual_server" | "virtual_server_group" => report.lost(
-            &origin,
-            "Steadfast is not a load balancer; keep keepalived for this block, or add HAProxy to the group",
-        ),
-        "static_ipaddress" | "static_routes" | "static_rules" => {
-            report.lost(&origin, "move these entries to the network configuration of the node");
-        }
-        "virtual_rules" => report.lost(&origin, "add and remove the routing rules with a [[group.hook]]"),
-        "track_bfd" => {
-            report.lost(&origin, "add a [[check]] that queries a BFD daemon, and a rule to the group");
-        }
-        "vrrp_strict" | "strict_mode" | "no_accept" => {
-            report.differs(&origin, "the owner always accepts packets that are addressed to the virtual IP");
-        }
-        _ if keyword.starts_with(['$', '~']) => report.lost(&origin, "this line cannot be expanded"),
-        _ => report.no_equivalent(&origin, "Steadfast has no equivalent setting"),
-    }
+fn check_limits(file: &Statement) -> Result<(), ParseError> {
+    let parts = || file.all("vrrp_instance").chain(file.all("vrrp_sync_group"));
+    limits::check_groups(parts().map(|part| part.position.line))?;
+    let blocks = parts().flat_map(|part| addresses::BLOCKS.into_iter().flat_map(|keyword| part.all(keyword)));
+    limits::check_resources(blocks.flat_map(|block| &block.block).map(|line| line.position.line))
 }

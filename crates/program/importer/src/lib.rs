@@ -6,12 +6,15 @@
 //! * `draft` is the output file. It is validated like any other configuration, and rejected lines are reported.
 //! * [`compare`] plans the imported cluster in the state that a CIB describes.
 //!
-//! Nothing is dropped without a finding, and no text that looks like a password leaves this crate (`secrets`).
+//! Nothing is dropped without a finding: both trees record which of their values have been read, and a final pass
+//! (`pacemaker::unread`, `keepalived::unread`) reports the others. No text that looks like a password leaves this crate
+//! (`secrets`).
 
 pub mod compare;
 mod crmsh;
 mod draft;
 mod keepalived;
+mod limits;
 mod pacemaker;
 mod report;
 mod secrets;
@@ -109,13 +112,18 @@ pub fn import(text: &str) -> Result<Import, ParseError> {
     import_in(text, None)
 }
 
-/// Like [`import`], but also reads the files that a `keepalived.conf` includes, relative to `directory`.
+/// Like [`import`], but also reads the files that a `keepalived.conf` includes, relative to `directory`, and looks for
+/// its scripts on this machine.
 pub fn import_in(text: &str, directory: Option<&std::path::Path>) -> Result<Import, ParseError> {
     let begins_a_line = |words: &[&str]| {
         text.lines().filter_map(|line| line.split_whitespace().next()).any(|first| words.contains(&first))
     };
     let mut report = report::Report::default();
-    let (draft, extras) = if text.trim_start().starts_with('<') {
+    let is_xml = text.trim_start().starts_with('<');
+    if !is_xml {
+        limits::check_plain_text(text)?;
+    }
+    let (draft, extras) = if is_xml {
         pacemaker::translate(&xml::parse(text)?, &mut report)?
     } else if keepalived::is_keepalived(text) {
         (keepalived::translate(text, directory, &mut report)?, pacemaker::Extras::default())

@@ -12,6 +12,7 @@ mod health;
 mod implied;
 mod load_balancer_probes;
 mod location;
+mod operations;
 mod order;
 mod primitive;
 mod promotion;
@@ -20,11 +21,13 @@ mod resources;
 mod rules;
 mod status;
 mod unique_clones;
+mod unread;
 
 pub use fencing::FenceFile;
 
 use crate::compare::OldState;
 use crate::draft::{Draft, Section, quoted_list};
+use crate::limits;
 use crate::report::{Origin, ParseError, Report};
 use crate::xml::Element;
 use cib::{Cib, INFINITY, Pairs, parse_score};
@@ -123,7 +126,6 @@ struct Translation<'c> {
     report: &'c mut Report,
     properties: Pairs<'c>,
     resource_defaults: Pairs<'c>,
-    operation_defaults: Pairs<'c>,
     cluster: Section,
     nodes: Vec<Node>,
     groups: Vec<Group>,
@@ -152,6 +154,8 @@ struct Translation<'c> {
     contained: Vec<(&'c str, &'c Element)>,
     /// Whether a rule tests the node name, which is then written as a node attribute.
     needs_uname: bool,
+    /// The size of the sections of all resources so far.
+    resource_bytes: usize,
 }
 
 /// Translates `<cib>` or `<configuration>`.
@@ -162,10 +166,11 @@ pub(crate) fn translate(root: &Element, report: &mut Report) -> Result<(Draft, E
         root.line,
         "the XML has no <configuration> element; use `cibadmin -Q` to print the whole CIB",
     ))?;
+    check_limits(configuration)?;
     let mut translation = Translation::new(root, configuration, report);
     translation.add_nodes(configuration);
     translation.add_properties();
-    configuration.grandchildren("resources").for_each(|resource| translation.add_resource(resource));
+    configuration.grandchildren("resources").try_for_each(|resource| translation.add_resource(resource))?;
     translation.add_other_sections(configuration);
     translation.state = translation.old_state();
     translation.add_constraints(configuration);
@@ -176,7 +181,18 @@ pub(crate) fn translate(root: &Element, report: &mut Report) -> Result<(Draft, E
         Extras { fence_files: translation.add_fencing(configuration), state: translation.state.clone() };
     translation.add_avoided_preferences();
     extras.state.iter().for_each(|state| translation.add_home_nodes(configuration, state));
-    Ok((translation.into_draft(), extras))
+    let draft = translation.into_draft();
+    unread::report_unread(configuration, report);
+    Ok((draft, extras))
+}
+
+/// Rejects more groups or resources than a cluster can have. Fence devices become neither.
+fn check_limits(configuration: &Element) -> Result<(), ParseError> {
+    let tops = || configuration.grandchildren("resources");
+    let is_counted = |part: &&Element| part.name != "template" && part.peek("class") != Some("stonith");
+    limits::check_groups(tops().filter(is_counted).map(|top| top.line))?;
+    let primitives = tops().flat_map(Element::descendants).filter(|part| part.name == "primitive");
+    limits::check_resources(primitives.filter(is_counted).map(|primitive| primitive.line))
 }
 
 impl<'c> Translation<'c> {
@@ -192,6 +208,8 @@ impl<'c> Translation<'c> {
                 report,
             )
         };
+        // This reports the sets whose rules cannot be evaluated. Each operation looks up its own defaults.
+        defaults("op_defaults");
         let sets = root.grandchildren("status").flat_map(|node| node.grandchildren("transient_attributes"));
         Self {
             root,
@@ -200,7 +218,6 @@ impl<'c> Translation<'c> {
             state: None,
             properties,
             resource_defaults: defaults("rsc_defaults"),
-            operation_defaults: defaults("op_defaults"),
             cluster: Section::new("[cluster]", &configuration.origin()),
             nodes: Vec::new(),
             groups: Vec::new(),
@@ -217,6 +234,7 @@ impl<'c> Translation<'c> {
             ignored_failures: BTreeSet::new(),
             contained: Vec::new(),
             needs_uname: false,
+            resource_bytes: 0,
             cib,
             report,
         }
@@ -225,7 +243,7 @@ impl<'c> Translation<'c> {
     /// Whether Pacemaker stops a resource rather than violate the constraint. An unknown score counts as mandatory.
     fn is_mandatory(&self, constraint: &'c Element) -> bool {
         let parts = constraint.children.iter().map(|part| self.cib.resolve(part).unwrap_or(part));
-        let scores = [constraint].into_iter().chain(parts).filter_map(|part| part.get("score"));
+        let scores = [constraint].into_iter().chain(parts).filter_map(|part| part.peek("score"));
         let scores: Vec<_> = scores.map(parse_score).collect();
         let are_finite = !scores.is_empty()
             && scores.iter().all(|score| score.is_some_and(|score| score.abs() < INFINITY));
@@ -286,19 +304,10 @@ impl<'c> Translation<'c> {
         };
         match added {
             Ok(()) => self.report.same(&origin),
-            Err(why) => self.report.no_equivalent(&origin, why),
-        }
-    }
-
-    /// Reports the attributes of a constraint that its translation does not read.
-    fn report_unknown(&mut self, element: &Element, known: &str, origin: &Origin) {
-        let names = element
-            .attributes
-            .iter()
-            .map(|(name, _)| name)
-            .chain(element.children.iter().map(|child| &child.name));
-        for name in names.filter(|name| *name != "id" && !known.split(' ').any(|key| key == *name)) {
-            self.report.differs(origin, format!("`{name}` has no equivalent and is ignored"));
+            Err(why) => {
+                constraint.mark_omitted();
+                self.report.no_equivalent(&origin, why);
+            }
         }
     }
 

@@ -36,11 +36,17 @@ pub struct ParseError {
     /// The line number, starting at 1.
     pub line: u32,
     pub reason: &'static str,
+    /// Whether the input is too large, rather than malformed.
+    pub exceeds_limit: bool,
 }
 
 impl ParseError {
     pub(crate) fn new(line: u32, reason: &'static str) -> Self {
-        Self { line, reason }
+        Self { line, reason, exceeds_limit: false }
+    }
+
+    pub(crate) fn over_limit(line: u32, reason: &'static str) -> Self {
+        Self { line, reason, exceeds_limit: true }
     }
 }
 
@@ -97,6 +103,12 @@ impl Report {
 
     pub(crate) fn no_equivalent(&mut self, origin: &Origin, text: impl Into<String>) {
         self.add(origin, Fidelity::NoEquivalent, text.into());
+    }
+
+    /// The parts that have a finding other than [`Fidelity::Same`].
+    pub(crate) fn remarked_parts(&self) -> BTreeSet<Origin> {
+        let remarks = self.findings.iter().filter(|finding| finding.verdict != Fidelity::Same);
+        remarks.map(|finding| Origin { line: finding.line, subject: finding.subject.clone() }).collect()
     }
 
     pub(crate) fn into_findings(self) -> Vec<Finding> {

@@ -37,6 +37,9 @@ const PROGRAMS_WITHOUT_PASSWORDS: [&str; 16] = [
     "test",
 ];
 
+/// Programs that take a password only as `USER:PASSWORD`. Their `-a`, `-p`, `-P` and `-w` mean other things.
+const PROGRAMS_WITH_LOGINS: [&str; 2] = ["curl", "wget"];
+
 /// Programs whose `-p` or `-P` takes a password, even if it looks like a port.
 const PROGRAMS_WITH_PASSWORDS: [&str; 2] = ["ipmitool", "sshpass"];
 
@@ -95,8 +98,9 @@ fn has_password_option(value: &str) -> bool {
     value.split([';', '|', '&']).any(|command| {
         let words: Vec<&str> =
             command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
-        let is_one_of =
-            |word: &str, programs: &[&str]| programs.contains(&word.rsplit('/').next().unwrap_or(word));
+        let is_one_of = |word: &str, programs: &[&str]| {
+            programs.contains(&word.rsplit(['/', '(', '`']).next().unwrap_or(word))
+        };
         if words.first().is_some_and(|program| is_one_of(program, &PROGRAMS_WITHOUT_PASSWORDS)) {
             return false;
         }
@@ -110,8 +114,10 @@ fn has_password_option(value: &str) -> bool {
             };
             let next =
                 words.get(index + 1).copied().filter(|next| !next.starts_with('-')).unwrap_or_default();
+            let has_only_logins = || words[..index].iter().any(|word| is_one_of(word, &PROGRAMS_WITH_LOGINS));
             match (option, attached) {
                 ("-p" | "-P", _) if takes_password => true,
+                ("-p" | "-P" | "-a" | "-w", _) if has_only_logins() => false,
                 // `mysql -p1234` is a password. A port is rarely attached to its option.
                 ("-p", _) if attached.parse::<u16>().is_ok() => true,
                 (_, "") => is_password_argument(option, next),

@@ -31,19 +31,47 @@ pub(crate) fn dns_label(old: &str) -> String {
     label[..label.len().min(63)].trim_end_matches('-').to_owned()
 }
 
-/// Parses a Pacemaker duration (`20`, `20s`, `2min`, `PT1M`) into milliseconds.
+/// Splits a text after its leading digits, and parses them.
+fn split_number(text: &str) -> Option<(u64, &str)> {
+    let (number, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    Some((number.parse().ok()?, rest))
+}
+
+/// Parses a Pacemaker duration (`20`, `20s`, `2minutes`, `PT1M30S`) into milliseconds. Like Pacemaker, it ignores a
+/// fraction, and recognizes a unit by its first letters.
 pub(crate) fn parse_duration_ms(text: &str) -> Option<u64> {
     let text = text.trim().to_lowercase();
-    let text = text.trim_start_matches("pt");
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let unit_ms = match unit.trim() {
-        "ms" | "msec" => 1,
-        "" | "s" | "sec" => 1_000,
-        "m" | "min" => 60_000,
-        "h" | "hr" => 3_600_000,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(unit_ms)
+    if let Some(period) = text.strip_prefix('p') {
+        return parse_period_ms(period);
+    }
+    let (number, rest) = split_number(&text)?;
+    let unit = rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.').trim_start();
+    match unit.as_bytes() {
+        [b'm', b's', ..] => Some(number),
+        [b'u', b's', ..] => Some(number / 1_000),
+        [] | [b's', ..] => number.checked_mul(1_000),
+        [b'm', ..] => number.checked_mul(60_000),
+        [b'h', ..] => number.checked_mul(3_600_000),
+        _ => None,
+    }
+}
+
+/// Parses an ISO 8601 duration in lower case, without its `p`. Months and years have no fixed length.
+fn parse_period_ms(text: &str) -> Option<u64> {
+    let (date, time) = text.split_once('t').unwrap_or((text, ""));
+    // Pacemaker also accepts hours and seconds without the `t`.
+    let date_units = [('w', 604_800_000), ('d', 86_400_000), ('h', 3_600_000), ('s', 1_000)];
+    let time_units = [('h', 3_600_000), ('m', 60_000), ('s', 1_000)];
+    let mut sum = None;
+    for (mut rest, units) in [(date, &date_units[..]), (time, &time_units[..])] {
+        while !rest.is_empty() {
+            let (number, after) = split_number(rest)?;
+            let (_, unit_ms) = units.iter().find(|(letter, _)| after.starts_with(*letter))?;
+            sum = Some(number.checked_mul(*unit_ms)?.checked_add(sum.unwrap_or(0))?);
+            rest = &after[1..];
+        }
+    }
+    sum
 }
 
 /// Formats a duration in the syntax of the cluster configuration.

@@ -53,6 +53,8 @@ fn values_that_only_resemble_passwords_are_kept() {
         ("options", "-p 127.0.0.1:8443:443/tcp -p 53/udp -p8080:80 -u 1000:1000 -w /srv"),
         ("options", "/bin/ping -c 2 -W 3 -w 5 gateway"),
         ("options", "pgrep -a nginx"),
+        ("options", "/usr/bin/curl -fs -o /dev/null -w %{http_code} http://127.0.0.1/"),
+        ("options", "test $(curl -s -w %{http_code} localhost) = 200"),
         ("options", "credentials=/etc/cifs.secret,username=backup"),
         ("device", "mds1@o2ib0:mds2@o2ib0:/scratch"),
         ("image", "registry.example.com/shop:1@sha256:0123"),

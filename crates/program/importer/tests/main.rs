@@ -4,13 +4,16 @@
 mod bad_input;
 mod blocked;
 mod cib;
+mod every_value;
 mod fence_devices;
 mod keepalived;
+mod limits;
 mod losses;
 mod other_syntaxes;
 mod placement;
 mod promotion;
 mod same_behaviour;
+mod unread_values;
 
 use importer::{Fidelity, Import};
 

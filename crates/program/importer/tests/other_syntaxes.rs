@@ -56,8 +56,8 @@ fn keepalived_instance_becomes_group_with_check_and_email() {
         &["address = '10.0.0.100/24'\ninterface = 'eth0'", "address = '10.0.1.100/32'\ninterface = 'eth1'"],
     );
     assert_group(&import, "VI_1", &["failback = 'immediate'", "node = { haproxy = 'ok' }\nthen = 2"]);
-    assert_finding(&import, 18, Fidelity::Differs, "scores");
-    assert_finding(&import, 30, Fidelity::NoEquivalent, "not a load balancer");
+    assert_finding(&import, 20, Fidelity::Differs, "scores");
+    assert_finding(&import, 32, Fidelity::NoEquivalent, "not a load balancer");
     let spec = import.spec.unwrap();
     assert_eq!(spec.checks[0].command, ["/usr/bin/pgrep", "haproxy"]);
     assert_eq!((spec.checks[0].interval_ms, spec.checks[0].fall, spec.notify.len()), (2_000, 3, 1));

@@ -151,7 +151,7 @@ fn clone_with_several_instances_per_node_becomes_groups() {
     assert_eq!(import.file.matches("capacity = { pool = 2 }").count(), 2);
     let needed = two_nodes(&format!("{clone}\ncolocation c inf: a pool"));
     assert_group(&needed, "a", &["runs_with = ['pool']"]);
-    assert!(remarks(&needed, "pool")[0].contains("a node runs one"));
+    assert!(remarks(&needed, "pool").concat().contains("a node runs one"));
 }
 
 #[test]

@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 /// The maximum input size, enough for a CIB with the history of thousands of resources.
 const INPUT_BYTES_MAX: u64 = 128 << 20;
 
+const LIMIT_ADVICE: &str = "split the input, and import each part for a separate cluster";
+
 /// Convert a Pacemaker or keepalived configuration to a cluster configuration
 ///
 /// Reads a CIB (`cibadmin -Q`, `pcs cluster cib`), the output of `crm configure show`, or a keepalived.conf. The
@@ -58,7 +60,7 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliErr
         importer::import_in(&text, directory.or(Some(std::path::Path::new(".")))).map_err(|error| {
             cannot_import()
                 .because(format!("line {}: {}", error.line, error.reason))
-                .next(importer::next_step(&text))
+                .next(if error.exceeds_limit { LIMIT_ADVICE } else { importer::next_step(&text) })
         })?;
     if args.compare {
         return compare::run(&text, &import, args.format, context);

@@ -82,7 +82,7 @@ fn parse_expression(words: &[&str], line: u32) -> Option<Element> {
         ["date", "lt", end] => date(&[("operation", "lt"), ("end", end)]),
         ["date", "gt", start] => date(&[("operation", "gt"), ("start", start)]),
         ["date", "spec" | "date_spec", ref pairs @ ..] => {
-            Element { children: vec![with_pairs("date_spec", pairs)?], ..date(&[]) }
+            date(&[]).with_children(vec![with_pairs("date_spec", pairs)?])
         }
         ["date", "in" | "in_range", ref pairs @ ..]
             if pairs.iter().all(|pair| pair.starts_with("start=") || pair.starts_with("end=")) =>
@@ -141,17 +141,21 @@ fn parse_resource_sets(words: &[&str], qualifier: &str, line: u32) -> Option<Vec
     let (mut sets, mut bracket, mut is_open) = (Vec::<Element>::new(), "", false);
     for word in words {
         if let Some((key, value)) = word.split_once('=') {
-            sets.last_mut()?.attributes.insert(0, (key.to_owned(), value.to_owned()));
+            sets.last_mut()?.replace_attribute(key, value);
         } else if ["(", "[", ")", "]"].contains(word) {
             (bracket, is_open) = (if ["(", "["].contains(word) { word } else { "" }, false);
         } else {
             let (id, value) = word.split_once(':').unwrap_or((word, ""));
-            if !std::mem::replace(&mut is_open, true) || sets.last()?.text(qualifier) != value {
-                let (sequential, all) = (bracket.is_empty().to_string(), (bracket != "[").to_string());
+            if !std::mem::replace(&mut is_open, true) || sets.last()?.peek_text(qualifier) != value {
+                let attributes = [
+                    (!value.is_empty()).then_some((qualifier, value)),
+                    (!bracket.is_empty()).then_some(("sequential", "false")),
+                    (bracket == "[").then_some(("require-all", "false")),
+                ];
                 sets.push(Element::new(
                     "resource_set",
                     line,
-                    &[(qualifier, value), ("sequential", &sequential), ("require-all", &all)],
+                    &Vec::from_iter(attributes.into_iter().flatten()),
                 ));
             }
             sets.last_mut()?.children.push(Element::new("resource_ref", line, &[("id", id)]));

@@ -13,11 +13,32 @@ pub(super) struct Address {
     pub(super) mac: Option<String>,
 }
 
+/// The keywords of the lists of addresses.
+pub(super) const BLOCKS: [&str; 2] = ["virtual_ipaddress", "virtual_ipaddress_excluded"];
+
+/// The name of the macvlan interface that keepalived creates for an instance.
+pub(super) fn vmac_name(instance: &Statement) -> Option<String> {
+    let given = instance.peek_setting("use_vmac")?;
+    let default = || format!("vrrp.{}", instance.peek_setting("virtual_router_id").unwrap_or_default());
+    Some(if given.is_empty() || given.contains(':') { default() } else { given.to_owned() })
+}
+
 /// The interface that `name` stands for. The instance's macvlan interface is replaced with its parent.
-fn resolve_interface<'s>(instance: &'s Statement, name: &'s str) -> &'s str {
-    let Some(vmac) = instance.all("use_vmac").last() else { return name };
-    let default = format!("vrrp.{}", instance.setting("virtual_router_id").unwrap_or_default());
-    instance.setting("interface").filter(|_| name == vmac.word(1) || name == default).unwrap_or(name)
+pub(super) fn resolve_interface<'s>(instance: &'s Statement, name: &'s str) -> &'s str {
+    let is_vmac = vmac_name(instance).is_some_and(|vmac| vmac == name);
+    instance.peek_setting("interface").filter(|_| is_vmac).unwrap_or(name)
+}
+
+/// Reads `use_vmac`, and reports the new name of its interface.
+fn read_vmac_settings(instance: &Statement, report: &mut Report) {
+    instance.read_last("use_vmac_addr");
+    let Some((setting, name)) = instance.read_last("use_vmac").zip(vmac_name(instance)) else { return };
+    setting.mark_read(if setting.word(2).contains(':') { 3 } else { 2 });
+    let text = format!(
+        "the interface `{name}` is replaced by one named `sfmac` and eight hexadecimal digits, which differ between \
+         nodes; change firewall rules and scripts to match `sfmac*`"
+    );
+    report.differs(&setting.origin(), text);
 }
 
 /// The configured MAC address, or the one that RFC 5798 derives from the virtual router ID.
@@ -27,17 +48,18 @@ fn virtual_mac(instance: &Statement) -> Option<String> {
     if prefix.split(':').count() == 6 {
         return Some(prefix.to_owned());
     }
-    Some(format!("{prefix}:{:02x}", instance.setting("virtual_router_id")?.parse::<u8>().ok()?))
+    Some(format!("{prefix}:{:02x}", instance.peek_setting("virtual_router_id")?.parse::<u8>().ok()?))
 }
 
 pub(super) fn read_addresses(instance: &Statement, report: &mut Report) -> Vec<(Address, Origin)> {
-    let blocks = instance.all("virtual_ipaddress").chain(instance.all("virtual_ipaddress_excluded"));
-    let lines = blocks.flat_map(|block| &block.block);
+    read_vmac_settings(instance, report);
+    let lines = BLOCKS.into_iter().flat_map(|keyword| instance.read_entries(keyword));
     lines.filter_map(|line| Some((read_address(instance, line, report)?, line.origin()))).collect()
 }
 
 fn read_address(instance: &Statement, line: &Statement, report: &mut Report) -> Option<Address> {
     let (origin, given) = (line.origin(), line.word(0));
+    let mut options = line.read_words_from(1).iter().map(String::as_str);
     let is_ipv6 = given.contains(':');
     let network = if given.contains('/') {
         given.to_owned()
@@ -49,14 +71,21 @@ fn read_address(instance: &Statement, line: &Statement, report: &mut Report) -> 
         return None;
     }
     report.same(&origin);
-    let own = instance.setting("interface");
-    let interface = line.option("dev").map(|name| resolve_interface(instance, name)).or(own);
-    let has_option = |name: &str| line.option(name).is_some();
-    if line.words.len() > 1 + 2 * usize::from(has_option("dev")) + usize::from(has_option("use_vmac")) {
-        report.differs(&origin, "address options other than `dev` and `use_vmac` are not imported");
+    let own = instance.peek_setting("interface");
+    let (mut device, mut has_vmac, mut ignored) = (None, false, Vec::new());
+    while let Some(option) = options.next() {
+        match option {
+            "dev" if device.is_none() => device = options.next(),
+            "use_vmac" => has_vmac = true,
+            other => ignored.push(other),
+        }
     }
+    if !ignored.is_empty() {
+        report.differs(&origin, format!("these address options are not imported: `{}`", ignored.join(" ")));
+    }
+    let interface = device.map(|name| resolve_interface(instance, name)).or(own);
     let inherited = if interface == own { "use_vmac" } else { "use_vmac_addr" };
-    let wants_mac = has_option("use_vmac") || instance.setting(inherited).is_some();
+    let wants_mac = has_vmac || instance.peek_setting(inherited).is_some();
     let mac = virtual_mac(instance).filter(|_| wants_mac && !is_ipv6);
     if wants_mac && mac.is_none() {
         report.differs(
@@ -70,8 +99,8 @@ fn read_address(instance: &Statement, line: &Statement, report: &mut Report) -> 
 /// The routes of an instance, in the syntax of the key `routes`.
 pub(super) fn read_routes(instance: &Statement, report: &mut Report) -> Vec<(String, Origin)> {
     let mut routes = Vec::new();
-    for line in instance.all("virtual_routes").flat_map(|block| &block.block) {
-        let (text, origin) = (reorder_route(instance, line), line.origin());
+    for line in instance.read_entries("virtual_routes") {
+        let (text, origin) = (reorder_route(instance, line, report), line.origin());
         match text.parse::<Route>() {
             Ok(_) => {
                 report.same(&origin);
@@ -85,13 +114,13 @@ pub(super) fn read_routes(instance: &Statement, report: &mut Report) -> Vec<(Str
 }
 
 /// Puts the destination first and replaces keepalived's synonyms. Unknown options are kept, and fail the validation.
-fn reorder_route(instance: &Statement, line: &Statement) -> String {
+fn reorder_route(instance: &Statement, line: &Statement, report: &mut Report) -> String {
     let (mut head, mut options) = (Vec::new(), Vec::new());
     let mut words = line
-        .words
+        .read_words_from(0)
         .iter()
         .map(String::as_str)
-        .filter(|word| !["to", "unicast", "inet", "inet6", "no_track"].contains(word));
+        .filter(|word| !["to", "unicast", "inet", "inet6"].contains(word));
     let mut has_destination = false;
     while let Some(word) = words.next() {
         match word {
@@ -107,7 +136,11 @@ fn reorder_route(instance: &Statement, line: &Statement) -> String {
                 value => options.extend([word, value]),
             },
             // The scope follows from the next hop, and the protocol number identifies the owner of the route.
-            "scope" | "protocol" | "proto" => _ = words.next(),
+            "scope" | "protocol" | "proto" => {
+                let value = words.next().unwrap_or_default();
+                report.differs(&line.origin(), format!("`{word} {value}` is not imported"));
+            }
+            "no_track" => report.differs(&line.origin(), "`no_track` is not imported"),
             "blackhole" | "unreachable" | "prohibit" => head.insert(0, word),
             _ if has_destination || word == "onlink" => options.push(word),
             _ => {

@@ -5,7 +5,8 @@ use crate::report::{Origin, Report};
 use crate::secrets::redact_secret;
 
 /// Words that only a shell can run.
-const SHELL_KEYWORDS: [&str; 10] = ["if", "for", "while", "case", "cd", "exit", "exec", "!", "[[", "{"];
+pub(super) const SHELL_KEYWORDS: [&str; 10] =
+    ["if", "for", "while", "case", "cd", "exit", "exec", "!", "[[", "{"];
 
 /// The keyword, the state of a hook, and the state that `notify` passes as an argument.
 const STATES: [(&str, &str, &str); 4] = [
@@ -58,6 +59,13 @@ pub(super) fn translate_command(line: &str, origin: &Origin, report: &mut Report
     Some(search.into_iter().chain(words.into_iter().map(|(word, _)| word)).collect())
 }
 
+/// The user and the group that begin at `index` of a statement.
+pub(super) fn read_user_words(statement: &Statement, index: usize) -> &[String] {
+    statement.mark_read(index + 2);
+    let words = statement.words.get(index..).unwrap_or_default();
+    &words[..words.len().min(2)]
+}
+
 /// The user of a script; `None` for root. `own` has the script's user and group, which override `script_user`.
 pub(super) fn translate_user(
     file: &Statement,
@@ -65,8 +73,9 @@ pub(super) fn translate_user(
     origin: &Origin,
     report: &mut Report,
 ) -> Option<String> {
-    let global = file.all("global_defs").flat_map(|globals| globals.all("script_user")).last();
-    let words = if own.is_empty() { global.map_or(own, |setting| &setting.words[1..]) } else { own };
+    let global = || file.all("global_defs").filter_map(|globals| globals.read_last("script_user")).last();
+    let words =
+        if own.is_empty() { global().map_or(own, |setting| read_user_words(setting, 1)) } else { own };
     let Some(user) = words.first() else {
         report.differs(
             &Origin { line: 1, subject: "script_user".to_owned() },
@@ -83,6 +92,49 @@ pub(super) fn translate_user(
     Some(user.clone()).filter(|user| user != "root")
 }
 
+/// Translates `KEYWORD COMMAND [USER [GROUP]]` into the command and the user of a hook.
+fn read_notify(
+    file: &Statement,
+    setting: &Statement,
+    report: &mut Report,
+) -> Option<(Vec<String>, Option<String>, Origin)> {
+    const ADVICE: &str = "put the command and its arguments into one pair of quotes";
+    let (origin, user) = (setting.origin(), read_user_words(setting, 2));
+    let is_name = |word: &String| {
+        !word.starts_with('-') && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-@$".contains(c))
+    };
+    if !user.iter().all(is_name) {
+        // The words are arguments, and may be passwords.
+        setting.mark_read(setting.words.len());
+        let text = format!(
+            "keepalived ignores this line, because only a user and a group can follow the command; {ADVICE}"
+        );
+        report.no_equivalent(&origin, text);
+        return None;
+    }
+    let Some(command) = translate_command(setting.word(1), &origin, report) else {
+        report.no_equivalent(&origin, "the command is empty");
+        return None;
+    };
+    if let Some(user) = user.first() {
+        let text = format!(
+            "`{user}` is the user of the command, and keepalived ignores the line if there is no such user; if it is an \
+             argument, {ADVICE}"
+        );
+        report.differs(&origin, text);
+    }
+    let constant = if setting.word(0) == "notify" {
+        "; the priority that it receives does not include weights"
+    } else {
+        ""
+    };
+    report.differs(
+        &origin,
+        format!("the command is killed after 30s, and so are processes that it leaves in its process group{constant}"),
+    );
+    Some((command, translate_user(file, user, &origin, report), origin))
+}
+
 /// The hooks of an instance or a sync group, in the order in which keepalived starts them.
 pub(super) fn read_hooks(
     file: &Statement,
@@ -90,32 +142,14 @@ pub(super) fn read_hooks(
     priority: i32,
     report: &mut Report,
 ) -> Vec<(Hook, Origin)> {
-    let mut read = |keyword: &'static str| {
-        let setting = part.all(keyword).last()?;
-        let origin = setting.origin();
-        let Some(command) = translate_command(setting.word(1), &origin, report) else {
-            report.no_equivalent(&origin, "the command is empty");
-            return None;
-        };
-        let constant =
-            if keyword == "notify" { "; the priority that it receives does not include weights" } else { "" };
-        report.differs(
-            &origin,
-            format!("the command is killed after 30s, and so are processes that it leaves in its process group{constant}"),
-        );
-        Some((
-            command,
-            translate_user(file, setting.words.get(2..).unwrap_or_default(), &origin, report),
-            origin,
-        ))
-    };
+    // keepalived ignores a repeated keyword.
+    let mut read = |keyword: &'static str| read_notify(file, part.read_first(keyword)?, report);
     let mut hooks = Vec::new();
     for (keyword, state, _) in STATES {
         hooks.extend(read(keyword).map(|(command, user, origin)| (Hook { state, command, user }, origin)));
     }
     let Some((command, user, origin)) = read("notify") else { return hooks };
-    let (kind, priority) =
-        if part.word(0) == "vrrp_instance" { ("INSTANCE", priority) } else { ("GROUP", 0) };
+    let kind = if part.word(0) == "vrrp_instance" { "INSTANCE" } else { "GROUP" };
     for (_, state, argument) in STATES {
         let mut command = command.clone();
         if command.len() == 3 && command[..2] == ["/bin/sh", "-c"] {

@@ -1,6 +1,7 @@
 //! Expands a `keepalived.conf` for one host: comments, `@host`, `$NAME=`, `~SEQ`, `~LST` and `include`.
 
 use super::includes;
+use crate::limits;
 use crate::report::{Origin, ParseError, Report};
 use crate::words::compile_pattern;
 use regex_lite::Regex;
@@ -10,7 +11,7 @@ use std::sync::LazyLock;
 
 /// The limit on nested includes and substitutions, which ends recursive ones.
 const DEPTH_MAX: usize = 64;
-/// The limit on the text that is expanded for one host, in bytes.
+/// The limit on the text that is expanded for all hosts together, in bytes.
 const EXPANDED_BYTES_MAX: usize = 16 << 20;
 const HOSTS_MAX: usize = 32;
 
@@ -51,6 +52,7 @@ pub(super) fn read_for_each_host(
     report: &mut Report,
 ) -> Result<Vec<(Host, Vec<Line>)>, ParseError> {
     let (mut readings, mut hosts) = (BTreeMap::new(), BTreeSet::from([None]));
+    let (mut expanded_bytes, mut lines_left) = (0, limits::PARTS_MAX);
     while let Some(host) = hosts.iter().find(|host| !readings.contains_key(*host)).cloned() {
         let variables = [("_HASH", Some("#")), ("_BANG", Some("!")), ("_INSTANCE", host.as_deref())];
         let variables =
@@ -61,10 +63,12 @@ pub(super) fn read_for_each_host(
             directory: directory.map(Path::to_owned),
             variables: variables.collect(),
             lines: Vec::new(),
-            expanded_bytes: 0,
+            expanded_bytes,
+            lines_left,
             report: &mut *report,
         };
         reader.read_text(text, None, 0)?;
+        (expanded_bytes, lines_left) = (reader.expanded_bytes, reader.lines_left);
         let lines = reader.lines;
         readings.insert(host, lines);
         if hosts.len() > HOSTS_MAX + 1 {
@@ -86,6 +90,7 @@ struct Reader<'r> {
     variables: BTreeMap<String, String>,
     lines: Vec<Line>,
     expanded_bytes: usize,
+    lines_left: usize,
     report: &'r mut Report,
 }
 
@@ -143,6 +148,8 @@ impl Reader<'_> {
         } else if includes::is_keyword(first) {
             self.include(rest.trim().trim_matches('"'), position, depth)?;
         } else if !text.is_empty() {
+            self.lines_left =
+                self.lines_left.checked_sub(1).ok_or_else(|| limits::too_many_parts(position.line))?;
             self.lines.push(Line { position: position.clone(), text: text.to_owned() });
         }
         Ok(())

@@ -1,7 +1,11 @@
 //! The words, statements and blocks of a `keepalived.conf`.
+//!
+//! Each statement records how many of its words have been read, so that the rest can be reported. Only the methods
+//! whose names begin with `read` or `mark` change that number.
 
 use super::preprocess::{Line, Position};
 use crate::report::{Origin, ParseError};
+use std::cell::Cell;
 
 const DEPTH_MAX: usize = 16;
 
@@ -9,8 +13,12 @@ const DEPTH_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct Statement {
     pub(super) position: Position,
+    /// The index in the enclosing block. Unlike the line, it also orders the statements of included files.
+    pub(super) number: usize,
     pub(super) words: Vec<String>,
     pub(super) block: Vec<Statement>,
+    /// The number of leading words that have been translated or reported.
+    words_read: Cell<usize>,
 }
 
 impl Statement {
@@ -19,24 +27,53 @@ impl Statement {
         self.words.get(index).map_or("", String::as_str)
     }
 
-    /// The word that follows a keyword on this line.
-    pub(super) fn option(&self, keyword: &str) -> Option<&str> {
-        self.words.iter().position(|word| word == keyword).map(|index| self.word(index + 1))
-    }
-
     pub(super) fn all(&self, keyword: &'static str) -> impl Iterator<Item = &Statement> {
         self.block.iter().filter(move |statement| statement.word(0) == keyword)
     }
 
     /// The first argument of a keyword in its block.
-    pub(super) fn setting(&self, keyword: &'static str) -> Option<&str> {
+    pub(super) fn peek_setting(&self, keyword: &'static str) -> Option<&str> {
         self.all(keyword).last().map(|statement| statement.word(1))
     }
 
-    /// The first argument of a keyword in its block, converted from seconds to milliseconds.
-    pub(super) fn duration_ms(&self, keyword: &'static str) -> Option<u64> {
-        let duration = std::time::Duration::try_from_secs_f64(self.setting(keyword)?.parse().ok()?).ok()?;
-        u64::try_from((duration.as_micros() + 500) / 1_000).ok()
+    /// Marks the first `count` words as read.
+    pub(super) fn mark_read(&self, count: usize) {
+        self.words_read.set(self.words_read.get().max(count));
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        self.words_read.get() > 0
+    }
+
+    /// The last word that has been read, if others follow it.
+    pub(super) fn word_before_unread(&self) -> Option<&str> {
+        let count = self.words_read.get();
+        (1..self.words.len()).contains(&count).then(|| self.word(count - 1))
+    }
+
+    pub(super) fn read_word(&self, index: usize) -> &str {
+        self.mark_read(index + 1);
+        self.word(index)
+    }
+
+    pub(super) fn read_words_from(&self, index: usize) -> &[String] {
+        self.mark_read(self.words.len());
+        self.words.get(index..).unwrap_or_default()
+    }
+
+    /// The first statement with a keyword in its block. Its arguments are not marked.
+    pub(super) fn read_first(&self, keyword: &'static str) -> Option<&Statement> {
+        self.all(keyword).next().inspect(|statement| statement.mark_read(1))
+    }
+
+    /// The last statement with a keyword in its block. Its arguments are not marked.
+    pub(super) fn read_last(&self, keyword: &'static str) -> Option<&Statement> {
+        self.all(keyword).last().inspect(|statement| statement.mark_read(1))
+    }
+
+    /// The lines of all lists with a keyword in its block. The lines themselves are not marked.
+    pub(super) fn read_entries(&self, keyword: &'static str) -> impl Iterator<Item = &Statement> {
+        self.all(keyword).inspect(|list| list.mark_read(1)).flat_map(|list| &list.block)
     }
 
     /// Identifies the statement by its keyword and, for a block, its name. Other arguments may be passwords.
@@ -150,7 +187,8 @@ impl Parser {
             statement.words.push(word.to_owned());
         } else {
             let (position, words) = (position.clone(), vec![word.to_owned()]);
-            self.current.block.push(Statement { position, words, block: Vec::new() });
+            let number = self.current.block.len();
+            self.current.block.push(Statement { position, number, words, ..Statement::default() });
         }
     }
 }

@@ -1,13 +1,28 @@
 //! Translates tracked scripts, processes, interfaces and files. Each becomes a check and a rule.
 
-use super::commands::{translate_command, translate_user};
+use super::addresses::resolve_interface;
+use super::commands::{read_user_words, translate_command, translate_user};
+use super::numbers::{read_delay_ms, read_integer, read_number_at};
 use super::syntax::Statement;
 use crate::draft::{quoted, quoted_list};
 use crate::report::{Origin, Report};
 use crate::words::{format_duration, valid_name};
+use std::collections::BTreeMap;
+
+/// The highest weight, in either direction, that keepalived accepts.
+const WEIGHT_MAX: i32 = 254;
+
+/// The longest interval and timeout of a script that keepalived accepts.
+const SCRIPT_SECONDS_MAX: u64 = 4_294;
+
+/// The longest delay of a process that keepalived accepts.
+const DELAY_SECONDS_MAX: f64 = 3_600.0;
+
+/// The highest `fall` and `rise` of a check.
+const RUNS_MAX: u64 = 100;
 
 /// The keywords of the lists of tracked items.
-pub(super) const LISTS: [&str; 4] = ["track_script", "track_process", "track_interface", "track_file"];
+const LISTS: [&str; 4] = ["track_script", "track_process", "track_interface", "track_file"];
 
 /// The keywords of the definitions that the lists refer to.
 pub(super) const DEFINITIONS: [&str; 4] =
@@ -45,32 +60,69 @@ pub(super) enum Weights {
     AddressOwner,
 }
 
+/// The definitions in a file.
+pub(super) struct Definitions<'f> {
+    pub(super) file: &'f Statement,
+    /// The first definition for each list keyword and name.
+    by_name: BTreeMap<(&'static str, &'f str), &'f Statement>,
+}
+
+impl<'f> Definitions<'f> {
+    pub(super) fn new(file: &'f Statement) -> Self {
+        let entry = |statement: &'f Statement| {
+            let list = match statement.word(0) {
+                "vrrp_script" => "track_script",
+                "vrrp_track_process" => "track_process",
+                "track_file" | "vrrp_track_file" => "track_file",
+                _ => return None,
+            };
+            Some(((list, statement.word(1)), statement))
+        };
+        Self { file, by_name: file.block.iter().rev().filter_map(entry).collect() }
+    }
+}
+
 /// Translates the tracked items of an instance or a sync group.
 pub(super) fn read_tracks(
-    file: &Statement,
+    definitions: &Definitions<'_>,
     part: &Statement,
     weights: Weights,
     report: &mut Report,
 ) -> Vec<(Track, Origin)> {
-    let lines = LISTS
-        .into_iter()
-        .flat_map(|list| part.all(list).flat_map(|block| &block.block).map(move |line| (list, line)));
-    lines
-        .filter_map(|(list, line)| Some((read_track(file, list, line, weights, report)?, line.origin())))
-        .collect()
+    let mut tracks = Vec::new();
+    for list in LISTS {
+        for line in part.read_entries(list) {
+            let name = line.read_word(0);
+            let definition = definitions.by_name.get(&(list, name)).copied();
+            if definition.is_some_and(|definition| definition.number > part.number) {
+                line.mark_read(line.words.len());
+                let text = "not imported: keepalived ignores an item that is defined further down; move the definition \
+                            up if it is to take effect";
+                report.differs(&line.origin(), text);
+                continue;
+            }
+            let name = if list == "track_interface" { resolve_interface(part, name) } else { name };
+            let item = Item { list, name, line, definition };
+            tracks.extend(
+                read_track(definitions.file, item, weights, report).map(|track| (track, line.origin())),
+            );
+        }
+    }
+    tracks
 }
 
-fn read_track(
-    file: &Statement,
-    list: &str,
-    line: &Statement,
-    weights: Weights,
-    report: &mut Report,
-) -> Option<Track> {
-    let origin = line.origin();
-    let definition = find_definition(file, list, line.word(0));
-    let Some((mut weight, is_reversed)) = read_weight(line, definition, i32::from(list == "track_file"))
-    else {
+/// A line in a list of tracked items. Interfaces have no definition.
+#[derive(Clone, Copy)]
+struct Item<'f> {
+    list: &'static str,
+    name: &'f str,
+    line: &'f Statement,
+    definition: Option<&'f Statement>,
+}
+
+fn read_track(file: &Statement, item: Item<'_>, weights: Weights, report: &mut Report) -> Option<Track> {
+    let (Item { list, name, line, definition }, origin) = (item, item.line.origin());
+    let Some((mut weight, is_reversed)) = read_weight(item, report) else {
         report.lost(&origin, "the weight is not a number");
         return None;
     };
@@ -79,22 +131,24 @@ fn read_track(
     {
         report.differs(&origin, "keepalived ignores this weighted item in a sync group or with priority 255");
         return None;
-    } else if weights == Weights::SyncMember && list != "track_process" {
+    } else if weight != 0 && weights == Weights::SyncMember && list != "track_process" {
+        report.differs(
+            &origin,
+            "keepalived ignores the weight in a sync group, so a failure excludes the node",
+        );
         weight = 0;
     }
     let check = match (list, definition) {
-        ("track_interface", _) => Some(Track::interface(line.word(0)).check),
+        ("track_interface", _) => Some(Track::interface(name).check),
         ("track_script", Some(script)) => script_check(file, script, report),
-        ("track_process", Some(process)) => process_check(process),
+        ("track_process", Some(process)) => process_check(process, report),
         (_, tracked_file) => tracked_file.and_then(|tracked_file| file_check(tracked_file, report)),
     };
     let Some(check) = check else {
-        report.lost(
-            &origin,
-            format!("`{}` is not defined, or its definition names nothing to test", line.word(0)),
-        );
+        report.lost(&origin, format!("`{name}` is not defined, or its definition names nothing to test"));
         return None;
     };
+    definition.into_iter().for_each(|definition| definition.mark_read(2));
     definition.into_iter().chain([line]).for_each(|statement| report.same(&statement.origin()));
     let signed = if is_reversed { -weight } else { weight };
     let (result, score) = match weight {
@@ -105,77 +159,106 @@ fn read_track(
         }
         _ => (if weight > 0 { "ok" } else { "failed" }, Some(signed)),
     };
-    let name =
-        if definition.is_some() { valid_name(line.word(0)) } else { Track::interface(line.word(0)).name };
+    let name = if definition.is_some() { valid_name(name) } else { Track::interface(name).name };
     Some(Track { name, check, result, score })
 }
 
-/// The definition of an item in a list. Interfaces have none.
-fn find_definition<'f>(file: &'f Statement, list: &str, name: &str) -> Option<&'f Statement> {
-    let keywords: &[&str] = match list {
-        "track_script" => &["vrrp_script"],
-        "track_process" => &["vrrp_track_process"],
-        "track_file" => &["track_file", "vrrp_track_file"],
-        _ => &[],
-    };
-    file.block.iter().find(|other| keywords.contains(&other.word(0)) && other.word(1) == name)
-}
-
 /// The weight of a tracked item and whether it is reversed; `None` if the weight is invalid.
-fn read_weight(line: &Statement, definition: Option<&Statement>, default: i32) -> Option<(i32, bool)> {
-    let of_definition = definition.and_then(|definition| definition.all("weight").last());
-    let sources = || [line].into_iter().chain(of_definition);
-    let weight = sources().find_map(|source| source.option("weight"));
-    let weight = weight.map_or(Some(default), |weight| weight.parse::<i16>().ok().map(i32::from))?;
-    let is_reversed =
-        sources().flat_map(|source| source.words.iter().skip(1)).find_map(|word| match word.as_str() {
-            "reverse" => Some(true),
-            "noreverse" | "no_reverse" => Some(false),
-            _ => None,
-        });
-    Some((weight, is_reversed.unwrap_or(false)))
+fn read_weight(item: Item<'_>, report: &mut Report) -> Option<(i32, bool)> {
+    let own = read_weight_words(item.line, 1, report)?;
+    let inherited = match item.definition.and_then(|definition| definition.read_last("weight")) {
+        Some(setting) => read_weight_words(setting, 0, report)?,
+        None => (None, None),
+    };
+    if let Some((_, replaced)) = own.0.zip(inherited.0).filter(|(own, inherited)| own != inherited) {
+        report.differs(
+            &item.line.origin(),
+            format!("this weight replaces the weight {replaced} of the definition"),
+        );
+    }
+    let weight = own.0.or(inherited.0).unwrap_or(i32::from(item.list == "track_file"));
+    if weight.abs() > WEIGHT_MAX {
+        let text = format!(
+            "the weight {weight} is imported, although keepalived accepts only -{WEIGHT_MAX} to {WEIGHT_MAX}"
+        );
+        report.differs(&item.line.origin(), text);
+    }
+    Some((weight, own.1.or(inherited.1).unwrap_or(false)))
 }
 
-fn duration_value(ms: u64) -> String {
-    quoted(&format_duration(ms.clamp(100, 3_600_000)))
+/// Reads `weight NUMBER`, `reverse` and `noreverse` from `index` on, up to the first other word.
+fn read_weight_words(
+    statement: &Statement,
+    mut index: usize,
+    report: &mut Report,
+) -> Option<(Option<i32>, Option<bool>)> {
+    let (mut weight, mut is_reversed) = (None, None);
+    loop {
+        match statement.word(index) {
+            "weight" if weight.is_none() => {
+                index += 1;
+                weight = Some(i32::from(read_number_at(statement, index, &(i16::MIN..=i16::MAX), report)?));
+            }
+            word @ ("reverse" | "noreverse" | "no_reverse") if is_reversed.is_none() => {
+                is_reversed = Some(word == "reverse");
+            }
+            _ => return Some((weight, is_reversed)),
+        }
+        index += 1;
+        statement.mark_read(index);
+    }
+}
+
+fn duration_value(seconds: u64) -> String {
+    quoted(&format_duration(seconds * 1_000))
 }
 
 fn script_check(file: &Statement, script: &Statement, report: &mut Report) -> Option<CheckKeys> {
-    let (origin, setting) = (script.origin(), script.all("script").last()?);
+    let (origin, setting) = (script.origin(), script.read_last("script")?);
     let mut keys = vec![("command", quoted_list(&translate_command(setting.word(1), &origin, report)?))];
-    if setting.words.len() > 2 {
+    if !setting.read_words_from(2).is_empty() {
         report.differs(
             &origin,
             "the arguments are not imported, because keepalived ignores them outside quotes",
         );
     }
-    let user = script.all("user").last().map(|user| &user.words[1..]).unwrap_or_default();
+    let user = script.read_last("user").map(|user| read_user_words(user, 1)).unwrap_or_default();
     keys.extend(translate_user(file, user, &origin, report).map(|user| ("user", quoted(&user))));
-    let interval_ms = script.duration_ms("interval").filter(|ms| *ms > 0).unwrap_or(1_000);
-    let timeout_ms = script.duration_ms("timeout").filter(|ms| *ms > 0).unwrap_or(interval_ms);
-    keys.extend([("interval", duration_value(interval_ms)), ("timeout", duration_value(timeout_ms))]);
-    let count =
-        |key| script.setting(key).and_then(|count| count.parse::<u32>().ok()).filter(|count| *count > 1);
-    keys.extend(["fall", "rise"].into_iter().filter_map(|key| Some((key, count(key)?.to_string()))));
-    for setting in &script.block {
-        match setting.word(0) {
-            "init_fail" if count("rise").is_some() => {
-                report.differs(&setting.origin(), "the first run decides the result, regardless of `rise`");
-            }
-            "script" | "user" | "interval" | "timeout" | "fall" | "rise" | "weight" | "init_fail" => {}
-            _ => super::report_omitted(setting, report),
-        }
+    let interval = read_integer(script, "interval", 1..=SCRIPT_SECONDS_MAX, report).unwrap_or(1);
+    let timeout = read_integer(script, "timeout", 1..=SCRIPT_SECONDS_MAX, report).unwrap_or(interval);
+    keys.extend([("interval", duration_value(interval)), ("timeout", duration_value(timeout))]);
+    for key in ["fall", "rise"] {
+        let count = read_integer(script, key, 1..=u32::MAX.into(), report).filter(|count| *count > 1);
+        keys.extend(count.map(|count| (key, count.to_string())));
+    }
+    if let Some(setting) =
+        script.read_last("init_fail").filter(|_| keys.iter().any(|(key, _)| *key == "rise"))
+    {
+        report.differs(&setting.origin(), "the first run decides the result, regardless of `rise`");
     }
     Some(keys)
 }
 
-fn process_check(process: &Statement) -> Option<CheckKeys> {
-    let words = &process.all("process").last()?.words[1..];
-    let (name, param_match) = (words.first()?, process.setting("param_match"));
-    let count = |key| process.setting(key).and_then(|count| count.parse::<u32>().ok());
-    let most = count("quorum_max");
-    let least = count("quorum").unwrap_or(u32::from(most != Some(0)));
-    let is_full = words.len() > 1 || param_match.is_some() || process.setting("full_command").is_some();
+/// The argument of `param_match`, which is empty for an exact match.
+fn read_param_match<'s>(process: &'s Statement, report: &mut Report) -> Option<&'s str> {
+    let setting = process.read_last("param_match")?;
+    let kind = setting.read_word(1);
+    let is_valid = ["", "initial", "partial"].contains(&kind);
+    if !is_valid {
+        report.differs(
+            &setting.origin(),
+            format!("`{kind}` is neither `initial` nor `partial`, and is ignored"),
+        );
+    }
+    is_valid.then_some(kind)
+}
+
+fn process_check(process: &Statement, report: &mut Report) -> Option<CheckKeys> {
+    let words = process.read_first("process")?.read_words_from(1);
+    let (name, param_match) = (words.first()?, read_param_match(process, report));
+    let most = read_integer(process, "quorum_max", 0..=65_535, report);
+    let least = read_integer(process, "quorum", 1..=65_535, report).unwrap_or(u64::from(most != Some(0)));
+    let is_full = process.read_last("full_command").is_some() || words.len() > 1 || param_match.is_some();
     let mut keys = if !is_full && (least, most) == (1, None) {
         vec![("process", quoted(name))]
     } else {
@@ -191,15 +274,23 @@ fn process_check(process: &Statement) -> Option<CheckKeys> {
             format!("n=$(pgrep -c{} -- \"$1\"); [ $n -ge {least} ]{upper}", if is_full { " -f" } else { "" });
         vec![
             ("command", quoted_list(&["/bin/sh", "-c", &test, "sh", &pattern])),
-            ("interval", duration_value(1_000)),
+            ("interval", duration_value(1)),
         ]
     };
-    // The check runs once a second.
-    let runs = |key| {
-        process.duration_ms(key).or(process.duration_ms("delay")).map(|ms| (ms.div_ceil(1_000) + 1).min(100))
-    };
-    for (key, delay) in [("fall", "terminate_delay"), ("rise", "fork_delay")] {
-        keys.extend(runs(delay).map(|runs| (key, runs.to_string())));
+    let delay_ms = read_delay_ms(process, "delay", DELAY_SECONDS_MAX, report);
+    for (key, keyword) in [("fall", "terminate_delay"), ("rise", "fork_delay")] {
+        let Some(ms) = read_delay_ms(process, keyword, DELAY_SECONDS_MAX, report).or(delay_ms) else {
+            continue;
+        };
+        // The check runs once a second.
+        let runs = ms.div_ceil(1_000) + 1;
+        if runs > RUNS_MAX {
+            report.differs(
+                &process.origin(),
+                format!("`{keyword}` is reduced to {RUNS_MAX} runs of the check"),
+            );
+        }
+        keys.push((key, runs.min(RUNS_MAX).to_string()));
     }
     Some(keys)
 }
@@ -214,9 +305,10 @@ fn escape_for_pgrep(text: &str) -> String {
 /// A check that fails while the file contains a number other than 0.
 fn file_check(tracked: &Statement, report: &mut Report) -> Option<CheckKeys> {
     for setting in tracked.all("init_file") {
+        setting.mark_read(setting.words.len());
         report.no_equivalent(&setting.origin(), "the file is not created; a missing file counts as 0");
     }
     let test = "! grep -qsE '^ *[-+]?0*[1-9]' -- \"$1\"";
-    let command = quoted_list(&["/bin/sh", "-c", test, "sh", tracked.setting("file")?]);
-    Some(vec![("command", command), ("interval", duration_value(1_000))])
+    let command = quoted_list(&["/bin/sh", "-c", test, "sh", tracked.read_first("file")?.read_word(1)]);
+    Some(vec![("command", command), ("interval", duration_value(1))])
 }

@@ -77,8 +77,8 @@ impl<'c> Translation<'c> {
     /// Omits the members that location constraints ban from every node.
     pub(super) fn omit_banned_members(&mut self, locations: &[&'c Element]) {
         let mut bans: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        for location in locations.iter().filter(|location| location.get("role").is_none()) {
-            if parse_score(location.text("score")) == Some(-INFINITY) {
+        for location in locations.iter().filter(|location| location.peek("role").is_none()) {
+            if parse_score(location.peek_text("score")) == Some(-INFINITY) {
                 bans.entry(location.text("rsc")).or_default().insert(location.text("node"));
             }
         }

@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 /// Pacemaker's `INFINITY`.
 pub(super) const INFINITY: i64 = 1_000_000;
 
+/// The roles of a running resource.
+pub(super) const ROLES: [&str; 5] = ["started", "promoted", "master", "unpromoted", "slave"];
+
 pub(super) fn parse_score(text: &str) -> Option<i64> {
     match text.trim().to_lowercase().trim_start_matches('+') {
         "infinity" | "inf" => Some(INFINITY),
@@ -52,11 +55,35 @@ impl<'c> Pairs<'c> {
     }
 
     pub(super) fn flag(&self, name: &str) -> Option<bool> {
-        parse_flag(self.get(name)?)
+        self.get_as(name, parse_flag)
     }
 
     pub(super) fn score(&self, name: &str) -> Option<i64> {
-        parse_score(self.get(name)?)
+        self.get_as(name, parse_score)
+    }
+
+    /// See [`Element::get_as`].
+    pub(super) fn get_as<T>(&self, name: &str, parse: impl FnOnce(&'c str) -> Option<T>) -> Option<T> {
+        self.0.get(name).copied()?.get_as("value", parse)
+    }
+
+    /// See [`Element::get_keyword`].
+    pub(super) fn get_keyword(&self, name: &str, keywords: &[&'static str]) -> Option<&'static str> {
+        self.0.get(name)?.get_keyword("value", keywords)
+    }
+
+    /// See [`Element::peek_as`].
+    pub(super) fn peek_as<T>(&self, name: &str, parse: impl FnOnce(&'c str) -> Option<T>) -> Option<T> {
+        self.0.get(name).copied()?.peek_as("value", parse)
+    }
+
+    pub(super) fn mark_read(&self, name: &str) {
+        self.0.get(name).into_iter().for_each(|pair| pair.mark_read("value"));
+    }
+
+    /// The value of `target-role`, in lower case.
+    pub(super) fn target_role(&self) -> Option<&'static str> {
+        self.get_keyword("target-role", &[&ROLES[..], &["stopped"]].concat())
     }
 
     /// Adds the names that are not set here.
@@ -73,12 +100,8 @@ pub(super) struct Cib<'c>(BTreeMap<(&'c str, &'c str), &'c Element>);
 
 impl<'c> Cib<'c> {
     pub(super) fn new(configuration: &'c Element) -> Self {
-        let (mut by_id, mut left) = (BTreeMap::new(), vec![configuration]);
-        while let Some(element) = left.pop() {
-            by_id.extend(element.get("id").map(|id| ((element.name.as_str(), id), element)));
-            left.extend(&element.children);
-        }
-        Self(by_id)
+        let entry = |element: &'c Element| Some(((element.name.as_str(), element.peek("id")?), element));
+        Self(configuration.descendants().filter_map(entry).collect())
     }
 
     pub(super) fn find(&self, kind: &'c str, id: &'c str) -> Option<&'c Element> {
@@ -115,15 +138,17 @@ impl<'c> Cib<'c> {
     ) -> Pairs<'c> {
         let mut pairs = Pairs::default();
         for parent in parents {
+            let sets = parent.children_named(kind).filter_map(|set| self.resolve_or_report(set, report));
             let mut sets: Vec<_> =
-                parent.children_named(kind).filter_map(|set| self.resolve_or_report(set, report)).collect();
-            sets.sort_by_key(|set| -parse_score(set.text("score")).unwrap_or(0));
-            for set in sets {
+                sets.map(|set| (set.get_as("score", parse_score).unwrap_or(0), set)).collect();
+            sets.sort_by_key(|(score, _)| -score);
+            for (_, set) in sets {
                 let applies = set
                     .children_named("rule")
                     .next()
                     .map_or(Some(true), |rule| subject?.satisfies(self.resolve(rule).ok()?));
                 if applies.is_none() {
+                    set.mark_omitted();
                     report.no_equivalent(
                         &if parent.get("id").is_some() { parent.origin() } else { set.origin() },
                         "settings cannot depend on a rule; write the values into each resource",

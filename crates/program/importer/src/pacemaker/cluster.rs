@@ -27,24 +27,38 @@ fn is_pacemaker_option(name: &str) -> bool {
 }
 
 impl<'c> Translation<'c> {
-    pub(super) fn add_properties(&mut self) {
+    /// Sets the name and the maintenance mode of the cluster.
+    fn set_cluster_keys(&mut self) {
         let name = self.properties.get("cluster-name").map(dns_label).filter(|name| !name.is_empty());
-        self.cluster.set_text("name", name.as_deref().unwrap_or("cluster"));
+        let name = name.as_deref().unwrap_or("cluster");
+        self.cluster.set_text("name", name);
+        if let Some(pair) = self.properties.0.get("cluster-name").filter(|pair| pair.text("value") != name) {
+            self.report.differs(&pair.origin(), format!("renamed to {name}"));
+        }
         if self.properties.flag("maintenance-mode") == Some(true) {
             self.cluster.set("maintenance", true);
         }
+    }
+
+    pub(super) fn add_properties(&mut self) {
+        self.set_cluster_keys();
+        GENERATED_PROPERTIES.iter().for_each(|name| self.properties.mark_read(name));
         let properties = self.properties.clone();
         for (name, pair) in
             properties.0.iter().filter(|(name, _)| !GENERATED_PROPERTIES.contains(&name.as_str()))
         {
             let origin = pair.origin();
-            match (name.as_str(), pair.text("value")) {
+            match (name.as_str(), pair.peek_text("value")) {
                 ("cluster-name" | "maintenance-mode" | "symmetric-cluster" | "stop-all-resources", _)
                 | ("default-resource-stickiness" | "stonith-action" | "fencing-action", _)
                 | ("stonith-timeout" | "fencing-timeout", _)
-                | ("node-health-strategy" | "node-health-red" | "node-health-yellow" | "node-health-green", _)
-                | ("no-quorum-policy", "stop")
-                | ("placement-strategy", "default" | "balanced") => self.report.same(&origin),
+                | ("node-health-strategy" | "node-health-red" | "node-health-yellow" | "node-health-green", _) => {
+                    self.report.same(&origin);
+                }
+                ("no-quorum-policy", "stop") | ("placement-strategy", "default" | "balanced") => {
+                    pair.mark_read("value");
+                    self.report.same(&origin);
+                }
                 ("no-quorum-policy", _) => {
                     self.report.differs(
                         &origin,
@@ -69,22 +83,7 @@ impl<'c> Translation<'c> {
                 _ => self.add_cluster_attribute(pair),
             }
         }
-        self.report_unsupported_defaults();
-    }
-
-    fn report_unsupported_defaults(&mut self) {
         self.report_unsupported_meta(&self.resource_defaults.clone());
-        for (_, pair) in self
-            .operation_defaults
-            .0
-            .iter()
-            .filter(|(name, _)| !["timeout", "on-fail", "record-pending"].contains(&name.as_str()))
-        {
-            self.report.no_equivalent(
-                &pair.origin(),
-                "operation defaults other than `timeout` and `on-fail` are not imported",
-            );
-        }
     }
 
     /// Pacemaker ignores utilization unless a strategy is set.
@@ -101,11 +100,16 @@ impl<'c> Translation<'c> {
         for node in configuration.grandchildren("nodes") {
             let (short, origin) = (short_name(node), node.origin());
             let name = if short_names[&short] == 1 { short } else { dns_label(node.text("uname")) };
-            if ["remote", "ping"].contains(&node.text("type")) {
+            if matches!(
+                node.get_keyword("type", &["member", "normal", "remote", "ping"]),
+                Some("remote" | "ping")
+            ) {
+                node.mark_omitted();
                 self.report.lost(&origin, "remote nodes are not supported; make the machine a full member");
             } else if self.nodes.len() == declaration::NODES_MAX
                 || self.nodes.iter().any(|known| known.name == name)
             {
+                node.mark_omitted();
                 self.report.lost(&origin, "duplicate node name, or too many nodes");
             } else {
                 self.add_node(node, name);
@@ -127,19 +131,19 @@ impl<'c> Translation<'c> {
         let mut exported = Vec::new();
         for (key, pair) in &pairs.0 {
             attributes.insert(key.clone(), pair.text("value").to_owned());
-            match (key.as_str(), pairs.flag(key)) {
-                ("standby", Some(true)) => self
+            match key.as_str() {
+                "standby" if pairs.flag(key) == Some(true) => self
                     .report
                     .differs(&origin, format!("the node is in standby; run `steadfast node drain {name}`")),
-                ("maintenance", Some(true)) => {
+                "maintenance" if pairs.flag(key) == Some(true) => {
                     let advice =
                         format!("run `steadfast node pause {name}`, and `maintenance on` for its groups");
                     self.report.differs(&origin, format!("the node is in maintenance mode; {advice}"));
                 }
-                ("standby" | "maintenance", _) => {}
+                "standby" | "maintenance" => {}
                 _ if key.starts_with("master-") => self.report.differs(
                     &origin,
-                    "permanent promotion scores are not imported; the agent sets them again when its instances start",
+                    format!("`{key}` is not imported; the agent sets promotion scores again when its instances start"),
                 ),
                 _ => exported.push(Attribute { name: key.clone(), value: pair.text("value").to_owned(), origin: pair.origin() }),
             }
@@ -182,10 +186,12 @@ impl<'c> Translation<'c> {
                 }
                 "acls" => "use the roles viewer and operator: `steadfast credential create NAME --role ROLE`",
                 _ => {
+                    section.mark_omitted();
                     self.report.no_equivalent(&section.origin(), "unknown section");
                     continue;
                 }
             };
+            section.mark_omitted();
             section.children.iter().for_each(|child| self.report.no_equivalent(&child.origin(), advice));
         }
     }

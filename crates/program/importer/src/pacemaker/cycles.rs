@@ -26,7 +26,37 @@ impl Dependencies {
     }
 }
 
+/// Makes the orders optional through which the clone waits for a group that is to run with it.
+fn weaken_orders(
+    groups: &mut [Group],
+    clone: usize,
+    follower: usize,
+    graph: &mut Dependencies,
+    report: &mut Report,
+) {
+    for first in groups[clone].waits_for.clone() {
+        if !graph.has_path(first, follower) {
+            continue;
+        }
+        let (name, follower_name) = (groups[first].name.clone(), groups[follower].name.clone());
+        let group = &mut groups[clone];
+        for target in [name.clone(), format!("{name}:primary")] {
+            let Some(origin) = group.section.remove_item("start_after", &quoted(&target)) else { continue };
+            let text = format!(
+                "the order became `prefer_after`, because `{follower_name}` must run with `{}`, whose instances now \
+                 also run without `{name}`",
+                group.name
+            );
+            report.differs(&origin, text);
+            group.prefers_after.push((first, name.clone(), origin));
+        }
+        group.waits_for.retain(|other| *other != first);
+        graph.0[clone].retain(|other| *other != first);
+    }
+}
+
 /// Writes the mandatory colocations, and reverses those that would close a cycle. Both groups still share a node.
+/// A colocation with a clone cannot be reversed, so the order yields to it.
 pub(super) fn add_colocations(groups: &mut [Group], report: &mut Report) {
     let mut dependencies = Dependencies::of_start_order(groups);
     let all: Vec<_> = groups.iter_mut().map(|group| std::mem::take(&mut group.follows)).collect();
@@ -34,6 +64,9 @@ pub(super) fn add_colocations(groups: &mut [Group], report: &mut Report) {
         for (followed, target, origin) in links {
             let is_symmetric = groups[index].clones.is_some() == groups[followed].clones.is_some()
                 && target == groups[followed].name;
+            if !is_symmetric && groups[followed].clones.is_some() {
+                weaken_orders(groups, followed, index, &mut dependencies, report);
+            }
             let (follower, followed, target) = if is_symmetric && dependencies.has_path(followed, index) {
                 let name = groups[index].name.clone();
                 let text = format!(

@@ -26,9 +26,11 @@ impl Subject<'_> {
                 part.text("name") == name && part.get("interval").is_none_or(matches)
             })),
             "rule" if !part.children.is_empty() => {
+                // The schema requires a score, which has no effect here.
+                part.mark_read("score");
                 let results: Vec<bool> =
                     part.children.iter().map(|child| self.satisfies(child)).collect::<Option<_>>()?;
-                Some(if part.text("boolean-op") == "or" {
+                Some(if super::rules::is_disjunction(part) {
                     results.contains(&true)
                 } else {
                     !results.contains(&false)

@@ -28,11 +28,15 @@ const CONTROLLER_AGENTS: [&str; 11] = [
 /// Agents that cannot fence by themselves, or cannot report the state of their target.
 const AUXILIARY_AGENTS: [&str; 3] = ["fence_heuristics_ping", "fence_kdump", "fence_watchdog"];
 
-/// Parameters for Pacemaker's fencer that are translated, or that have no effect on the result of a fence.
+/// Parameters for Pacemaker's fencer, which are not passed to the agent.
 const FENCER_PARAMETERS: &str = "action priority provides stonith-timeout pcmk_action_limit pcmk_delay_base \
     pcmk_host_argument pcmk_host_check pcmk_host_list pcmk_host_map pcmk_list_retries pcmk_list_timeout \
     pcmk_monitor_action pcmk_monitor_retries pcmk_monitor_timeout pcmk_off_retries pcmk_off_timeout pcmk_reboot_action \
     pcmk_reboot_retries pcmk_reboot_timeout pcmk_status_retries pcmk_status_timeout";
+
+/// The highest values that a device file accepts.
+const TIMEOUT_SECONDS_MAX: u64 = 3_600;
+const RETRIES_MAX: u64 = 10;
 
 /// The file of a fence device.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
@@ -46,6 +50,7 @@ pub struct FenceFile {
 /// A fence device of the old cluster.
 pub(super) struct Device<'c> {
     id: &'c str,
+    element: &'c Element,
     origin: Origin,
     agent: &'c str,
     parameters: Pairs<'c>,
@@ -97,8 +102,11 @@ impl<'c> Device<'c> {
     fn agent_options(&self, report: &mut Report) -> Vec<(String, String)> {
         let mut options = Vec::new();
         for (name, pair) in &self.parameters.0 {
+            if FENCER_PARAMETERS.split_whitespace().any(|known| known == name) {
+                continue;
+            }
             let value = pair.text("value");
-            if FENCER_PARAMETERS.split_whitespace().any(|known| known == name) || value == "dynamic" {
+            if value == "dynamic" {
                 continue;
             }
             if name.starts_with("pcmk_")
@@ -134,27 +142,48 @@ impl<'c> Device<'c> {
     }
 
     /// The options that replace those of Pacemaker's fencer.
-    fn fencer_options(&self, node: &Node, properties: &Pairs<'c>) -> Vec<(&'c str, String)> {
-        let first_of = |pairs: &Pairs<'c>, names: &[&str]| names.iter().find_map(|name| pairs.get(name));
-        let own = |names: &[&str]| first_of(&self.parameters, names);
-        let seconds =
-            |text: &str| parse_duration_ms(text).map(|ms| ms.div_ceil(1000)).filter(|seconds| *seconds > 0);
-        let delay =
-            own(&["pcmk_delay_base"]).and_then(|text| seconds(mapped_value(text, node).unwrap_or(text)));
-        let timeout = own(&["pcmk_reboot_timeout", "pcmk_off_timeout", "stonith-timeout"])
-            .or(first_of(properties, &["fencing-timeout", "stonith-timeout"]))
-            .and_then(seconds)
-            .map(|timeout| timeout.saturating_add(delay.unwrap_or(0)).min(3600));
+    fn fencer_options(
+        &self,
+        node: &Node,
+        properties: &Pairs<'c>,
+        report: &mut Report,
+    ) -> Vec<(&'c str, String)> {
+        let own = &self.parameters;
+        let seconds = |text: &str| parse_duration_ms(text).map(|ms| ms.div_ceil(1000));
+        let first_timeout =
+            |pairs: &Pairs<'c>, names: &[&str]| names.iter().find_map(|name| pairs.get_as(name, seconds));
+        // A map has no delay for the nodes that it omits.
+        let delay_of_node = |text: &str| match mapped_value(text, node) {
+            None if text.contains(':') => Some(0),
+            mapped => seconds(mapped.unwrap_or(text)),
+        };
+        let delay = own.get_as("pcmk_delay_base", delay_of_node).filter(|delay| *delay > 0);
+        let timeout = first_timeout(own, &["pcmk_reboot_timeout", "pcmk_off_timeout", "stonith-timeout"])
+            .or_else(|| first_timeout(properties, &["fencing-timeout", "stonith-timeout"]))
+            .filter(|timeout| *timeout > 0)
+            .map(|timeout| timeout.saturating_add(delay.unwrap_or(0)));
         // Pacemaker counts attempts, not retries.
-        let attempts =
-            own(&["pcmk_reboot_retries", "pcmk_off_retries"]).and_then(|text| text.parse::<u64>().ok());
-        let retries = attempts.map(|attempts| attempts.saturating_sub(1).min(10));
+        let retries = ["pcmk_reboot_retries", "pcmk_off_retries"]
+            .iter()
+            .find_map(|name| own.get_as(name, |attempts| attempts.parse::<u64>().ok()))
+            .map(|attempts| attempts.saturating_sub(1));
+        if timeout > Some(TIMEOUT_SECONDS_MAX) || retries > Some(RETRIES_MAX) {
+            let text = format!(
+                "the timeout is limited to {TIMEOUT_SECONDS_MAX} s, and the retries to {RETRIES_MAX}"
+            );
+            report.differs(&self.origin, text);
+        }
+        let timeout = timeout.map(|timeout| timeout.min(TIMEOUT_SECONDS_MAX));
+        let retries = retries.map(|retries| retries.min(RETRIES_MAX));
         let numbers = [("delay", delay), ("pcmk_off_timeout", timeout), ("pcmk_off_retries", retries)];
         let mut options: Vec<_> =
             numbers.into_iter().filter_map(|(name, number)| Some((name, number?.to_string()))).collect();
+        let first_action = |pairs: &Pairs<'c>, names: [&str; 2]| {
+            names.iter().find_map(|name| pairs.get_keyword(name, &["reboot", "off", "poweroff"]))
+        };
         let actions = [
-            own(&["pcmk_reboot_action", "action"]),
-            first_of(properties, &["fencing-action", "stonith-action"]),
+            first_action(own, ["pcmk_reboot_action", "action"]),
+            first_action(properties, ["fencing-action", "stonith-action"]),
         ];
         if actions.into_iter().flatten().any(|action| ["off", "poweroff"].contains(&action)) {
             options.push(("pcmk_reboot_action", "off".to_owned()));
@@ -166,7 +195,7 @@ impl<'c> Device<'c> {
     fn lines(&self, node: &Node, number: usize, properties: &Pairs<'c>, report: &mut Report) -> String {
         let mut options = self.agent_options(report);
         for (name, value) in
-            self.target_options(node, number).into_iter().chain(self.fencer_options(node, properties))
+            self.target_options(node, number).into_iter().chain(self.fencer_options(node, properties, report))
         {
             if options.iter().all(|(known, _)| known != name) {
                 options.push((name.to_owned(), value));
@@ -244,8 +273,9 @@ impl<'c> Translation<'c> {
         let (origin, agent) = (element.origin(), template.unwrap_or(element).text("type"));
         let is_enabled =
             ["fencing-enabled", "stonith-enabled"].iter().find_map(|name| self.properties.flag(name));
-        let is_stopped = meta.get("target-role").is_some_and(|role| role.eq_ignore_ascii_case("stopped"));
+        let is_stopped = meta.target_role() == Some("stopped");
         if is_stopped || is_enabled == Some(false) {
+            element.mark_omitted();
             return self
                 .report
                 .differs(&origin, "omitted because the fence device, or fencing, was disabled");
@@ -253,26 +283,37 @@ impl<'c> Translation<'c> {
         if !agent.starts_with("fence_") || !agent.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
             let advice = "only fence_* agents are supported, not the plug-ins of cluster-glue; describe the device in \
                           a file, and list that file in the node's `fence`";
+            element.mark_omitted();
             return self.report.lost(&origin, advice);
         }
         let parameters =
             self.cib.pairs([element].into_iter().chain(template), "instance_attributes", self.report);
         // Old configurations switch redundant power supplies back on with separate devices.
         let powers_on =
-            ["action", "pcmk_reboot_action"].iter().any(|name| parameters.get(name) == Some("on"));
+            ["action", "pcmk_reboot_action"].iter().any(|name| parameters.peek_as(name, Some) == Some("on"));
         let is_dispensable = powers_on || AUXILIARY_AGENTS.contains(&agent);
         if is_dispensable {
+            element.mark_omitted();
             self.report.no_equivalent(&origin, "omitted because the device does not power a node off");
         }
-        self.fence_devices.push(Device { id: element.text("id"), origin, agent, parameters, is_dispensable });
+        self.fence_devices.push(Device {
+            id: element.text("id"),
+            element,
+            origin,
+            agent,
+            parameters,
+            is_dispensable,
+        });
     }
 
     /// Sets `fence` of every node, and returns the files.
     pub(super) fn add_fencing(&mut self, configuration: &'c Element) -> Vec<FenceFile> {
         let mut devices = std::mem::take(&mut self.fence_devices);
         devices.sort_by_key(|device| -device.parameters.score("priority").unwrap_or(0));
-        let mut levels: Vec<&Element> = configuration.grandchildren("fencing-topology").collect();
-        levels.sort_by_key(|level| parse_score(level.text("index")));
+        let levels = configuration.grandchildren("fencing-topology");
+        let mut levels: Vec<_> = levels.map(|level| (level.get_as("index", parse_score), level)).collect();
+        levels.sort_by_key(|(index, _)| *index);
+        let levels: Vec<&Element> = levels.into_iter().map(|(_, level)| level).collect();
         let (mut files, mut used) = (Vec::new(), std::collections::BTreeSet::new());
         for (number, node) in (1..).zip(&mut self.nodes) {
             for (index, set) in device_sets(node, &devices, &levels, self.report).into_iter().enumerate() {
@@ -288,20 +329,28 @@ impl<'c> Translation<'c> {
             }
         }
         for device in devices.iter().filter(|device| !device.is_dispensable) {
-            report_device(device, used.contains(device.id), self.report);
+            report_device(device, used.contains(device.id), &self.nodes, self.report);
         }
         files
     }
 }
 
-fn report_device(device: &Device<'_>, is_used: bool, report: &mut Report) {
+fn report_device(device: &Device<'_>, is_used: bool, nodes: &[Node], report: &mut Report) {
     let Device { origin, agent, .. } = device;
     if !is_used {
         let text = format!(
             "no imported node is known to be a target of this device; write `agent={agent}` and its options to a file, \
              and list that file in the node's `fence`"
         );
+        device.element.mark_omitted();
         return report.lost(origin, text);
+    }
+    let listed = device.parameters.get("pcmk_host_list").unwrap_or_default().split([' ', ',', ';', '\t']);
+    let mapped = device.parameters.get("pcmk_host_map").unwrap_or_default().split([';', ' ', '\t']);
+    for name in listed.chain(mapped.filter_map(|entry| entry.split([':', '=']).next())) {
+        if !name.is_empty() && !nodes.iter().any(|node| node.old_name.eq_ignore_ascii_case(name)) {
+            report.differs(origin, format!("the target `{name}` is not an imported node, so it has no file"));
+        }
     }
     report.differs(
         origin,

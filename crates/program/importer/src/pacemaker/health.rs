@@ -6,6 +6,8 @@ use crate::draft::{Section, quoted};
 
 pub(super) const HEALTH_PREFIX: &str = "#health";
 
+const STRATEGIES: [&str; 5] = ["none", "custom", "migrate-on-red", "only-green", "progressive"];
+
 /// The attribute that a health agent sets. `id` is the ID of its resource.
 pub(super) fn attribute_of_agent(kind: &str, id: &str) -> Option<String> {
     let suffix = match kind {
@@ -25,7 +27,7 @@ impl Translation<'_> {
         let Some(strategy) = self.properties.0.get("node-health-strategy") else { return };
         let (origin, colours) = (strategy.origin(), ["red", "yellow", "green"]);
         let configured = |colour: &str| self.properties.score(&format!("node-health-{colour}"));
-        let scores = match strategy.text("value") {
+        let scores = match strategy.get_keyword("value", &STRATEGIES).unwrap_or_default() {
             "migrate-on-red" => [-INFINITY, 0, 0],
             "only-green" => [-INFINITY, -INFINITY, 0],
             "progressive" => [

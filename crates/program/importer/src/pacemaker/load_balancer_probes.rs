@@ -31,6 +31,7 @@ impl<'c> Translation<'c> {
         };
         section.set_text("type", LOAD_BALANCER_PROBE);
         section.set("port", i64::from(port.get()));
+        parameters.mark_read(listener);
         let text = format!(
             "`{kind}` is replaced by the type `{LOAD_BALANCER_PROBE}`, which cannot adopt the agent's listener; when \
              you switch, stop the `nc` or `socat` process on port {port}"

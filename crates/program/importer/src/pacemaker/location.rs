@@ -1,8 +1,8 @@
 //! Translates location constraints: node names become scores and possible owners; attributes and times become rules.
 
-use super::Translation;
-use super::cib::{INFINITY, add_scores, is_promoted, is_unpromoted, parse_score};
-use super::rules::{Alternative, UNAME, expand_rule};
+use super::cib::{INFINITY, ROLES, add_scores, is_promoted, is_unpromoted, parse_score};
+use super::rules::{Alternative, IDENTITY_ATTRIBUTES, UNAME, expand_rule};
+use super::{Node, Translation};
 use crate::draft::{Section, quoted};
 use crate::report::Origin;
 use crate::xml::Element;
@@ -23,7 +23,6 @@ struct Preference {
 impl<'c> Translation<'c> {
     pub(super) fn add_location(&mut self, constraint: &'c Element) -> Result<(), String> {
         let origin = constraint.origin();
-        self.report_unknown(constraint, "rsc rsc-pattern node score role rule resource_set", &origin);
         if constraint.text("id").starts_with(DRBD_BAN_PREFIX) {
             self.report.differs(
                 &origin,
@@ -43,9 +42,8 @@ impl<'c> Translation<'c> {
         }
         for rule in constraint.children_named("rule") {
             let rule = self.cib.resolve(rule)?;
-            all.extend(
-                self.preferences(rule, &origin)?.into_iter().map(|preference| (rule.get("role"), preference)),
-            );
+            let role = rule.get_keyword("role", &ROLES);
+            all.extend(self.preferences(rule, &origin)?.into_iter().map(|preference| (role, preference)));
         }
         if all.is_empty() || groups.is_empty() && constraint.get("rsc").is_none() {
             return Err("the constraint matches no node or no resource".to_owned());
@@ -101,11 +99,13 @@ impl<'c> Translation<'c> {
 
     /// Returns the groups of a constraint, each with the role that the constraint applies to.
     fn located_groups(&mut self, constraint: &'c Element) -> Result<BTreeSet<(usize, &'c str)>, String> {
-        let (origin, role) = (constraint.origin(), constraint.text("role"));
+        let (origin, role) =
+            (constraint.origin(), constraint.get_keyword("role", &ROLES).unwrap_or_default());
         let mut ids: Vec<_> = constraint.get("rsc").map(|id| (id, role)).into_iter().collect();
         for set in constraint.children_named("resource_set") {
             let set = self.cib.resolve(set)?;
-            ids.extend(set.children.iter().map(|child| (child.text("id"), set.get("role").unwrap_or(role))));
+            let role = set.get_keyword("role", &ROLES).unwrap_or(role);
+            ids.extend(set.children.iter().map(|child| (child.text("id"), role)));
         }
         let mut groups = BTreeSet::new();
         for (id, role) in ids {
@@ -134,6 +134,7 @@ impl<'c> Translation<'c> {
         let mut remarks = Vec::new();
         let any_of = expand_rule(self, rule, &mut remarks)?;
         remarks.into_iter().for_each(|remark| self.report.differs(origin, remark));
+        self.check_tested_nodes(&any_of, origin)?;
         let Some(attribute) = rule.get("score-attribute") else {
             return Ok(vec![Preference {
                 any_of,
@@ -152,6 +153,35 @@ impl<'c> Translation<'c> {
             return Ok(of_nodes);
         }
         Ok(self.score_steps(attribute, &any_of, origin))
+    }
+
+    /// A rule on the identity of a node is evaluated for the imported nodes, so it cannot hold for any other.
+    fn check_tested_nodes(&mut self, any_of: &[Alternative], origin: &Origin) -> Result<(), String> {
+        let conditions = any_of.iter().flat_map(|option| &option.node);
+        for (attribute, condition) in
+            conditions.filter(|(name, _)| IDENTITY_ATTRIBUTES.contains(&name.as_str()))
+        {
+            if self.nodes.is_empty() {
+                return Err(format!(
+                    "the rule tests `{attribute}`, but the input lists no nodes; add a `node` statement for each"
+                ));
+            }
+            let name = condition.trim_start_matches("!= ");
+            let is_known = |node: &Node| node.old_name.eq_ignore_ascii_case(name);
+            if attribute == "#uname"
+                && !name.contains(' ')
+                && name != "set"
+                && !self.nodes.iter().any(is_known)
+            {
+                self.report
+                    .no_equivalent(origin, format!("node `{name}` is referenced but was not imported"));
+            }
+        }
+        let matches = |node: &Node| any_of.iter().any(|option| option.holds_for(&node.attributes));
+        if any_of.iter().all(Alternative::is_static) && !self.nodes.iter().any(matches) {
+            self.report.differs(origin, "a rule is omitted because it matches none of the imported nodes");
+        }
+        Ok(())
     }
 
     /// Approximates the score of an attribute that an agent sets, with one rule for each of its current values.
@@ -192,7 +222,7 @@ impl<'c> Translation<'c> {
             self.report.differs(origin, "the constraint applies to all instances, including the primary");
         }
         if (1 - INFINITY..0).contains(score) && !is_primary {
-            self.report.differs(origin, negative_score_remark(is_static));
+            self.report.differs(origin, negative_score_remark(*score, is_static));
         }
         // In an opt-in cluster, a rule also admits the nodes that currently satisfy it.
         for (node, _) in nodes.clone().filter(|_| !is_primary && (is_static || *score >= 0)) {
@@ -222,12 +252,13 @@ impl<'c> Translation<'c> {
     }
 }
 
-fn negative_score_remark(is_static: bool) -> &'static str {
-    if is_static {
+fn negative_score_remark(score: i64, is_static: bool) -> String {
+    let effect = if is_static {
         "a node with a negative total score is not a possible owner, unless stickiness keeps the group there now"
     } else {
         "a negative score only makes a node the last choice"
-    }
+    };
+    format!("the score is {score}: {effect}")
 }
 
 pub(super) fn rule_section(

@@ -8,6 +8,8 @@ use crate::report::Origin;
 use crate::xml::Element;
 use std::collections::BTreeSet;
 
+pub(super) const ACTIONS: [&str; 4] = ["start", "stop", "promote", "demote"];
+
 /// The options of an order constraint.
 #[derive(Clone, Copy)]
 pub(super) struct Strength {
@@ -21,14 +23,24 @@ impl Strength {
 }
 
 pub(super) fn is_optional(constraint: &Element) -> bool {
-    match constraint.text("kind") {
-        "" => parse_score(constraint.text("score")) == Some(0),
-        kind => kind.eq_ignore_ascii_case("optional"),
+    match read_kind(constraint) {
+        Some(kind) => kind == "optional",
+        None => constraint.get_as("score", parse_score) == Some(0),
     }
 }
 
+fn read_kind(constraint: &Element) -> Option<&'static str> {
+    constraint.get_keyword("kind", &["mandatory", "optional", "serialize"])
+}
+
+/// The actions of `first` and `then`; empty if they are not set.
+fn read_actions(constraint: &Element) -> (&'static str, &'static str) {
+    let first = constraint.get_keyword("first-action", &ACTIONS).unwrap_or_default();
+    (first, constraint.get_keyword("then-action", &ACTIONS).unwrap_or(first))
+}
+
 fn is_symmetrical(constraint: &Element) -> bool {
-    parse_flag(constraint.text("symmetrical")) != Some(false)
+    constraint.get_as("symmetrical", parse_flag) != Some(false)
 }
 
 fn is_start(action: &str) -> bool {
@@ -37,12 +49,12 @@ fn is_start(action: &str) -> bool {
 
 /// Whether `then` runs only while `first` does.
 pub(super) fn is_start_requirement(constraint: &Element) -> bool {
-    let action = constraint.text("first-action");
-    is_start(action)
-        && ["", "start"].contains(&constraint.get("then-action").unwrap_or(action))
+    let (first, then) = read_actions(constraint);
+    is_start(first)
+        && ["", "start"].contains(&then)
         && is_symmetrical(constraint)
         && !is_optional(constraint)
-        && !constraint.text("kind").eq_ignore_ascii_case("serialize")
+        && read_kind(constraint) != Some("serialize")
 }
 
 /// Returns the `first` and `then` of each asymmetrical order, and whether it orders starts.
@@ -51,25 +63,17 @@ pub(super) fn one_way_orders(configuration: &Element) -> BTreeSet<(&str, &str, b
         configuration.grandchildren("constraints").filter(|constraint| constraint.name == "rsc_order");
     orders
         .filter(|order| !is_symmetrical(order))
-        .map(|order| (order.text("first"), order.text("then"), is_start(order.text("first-action"))))
+        .map(|order| (order.text("first"), order.text("then"), is_start(read_actions(order).0)))
         .collect()
 }
 
 impl<'c> Translation<'c> {
     pub(super) fn add_order(&mut self, constraint: &'c Element) -> Result<(), String> {
         let origin = constraint.origin();
-        self.report_unknown(
-            constraint,
-            "first then first-action then-action kind score symmetrical require-all resource_set",
-            &origin,
-        );
-        let action = constraint.text("first-action");
-        let ends = [
-            (constraint.text("first"), action),
-            (constraint.text("then"), constraint.get("then-action").unwrap_or(action)),
-        ];
+        let (first, then) = read_actions(constraint);
+        let ends = [(constraint.text("first"), first), (constraint.text("then"), then)];
         let sets = self.sets(constraint, ends, "action")?;
-        if constraint.text("kind").eq_ignore_ascii_case("serialize") {
+        if read_kind(constraint) == Some("serialize") {
             let members = sets.iter().flat_map(|set| &set.members);
             let names: Vec<_> = members.map(|member| self.target_name(*member, false)).collect();
             self.cluster.push("one_at_a_time", quoted_list(&names), &origin);
@@ -81,7 +85,7 @@ impl<'c> Translation<'c> {
             self.order(pair[0], pair[1], strength, &origin);
         }
         sets.windows(2).for_each(|pair| self.order_sets(&pair[0], &pair[1], strength, &origin));
-        if parse_flag(constraint.text("require-all")) == Some(false) {
+        if constraint.get_as("require-all", parse_flag) == Some(false) {
             // One instance of the first clone, on any node, is sufficient.
             for first in &sets[0].members {
                 let later = self.groups[first.group].later_clones.iter_mut();
@@ -169,9 +173,12 @@ impl<'c> Translation<'c> {
             self.report.no_equivalent(origin, text);
             return self.order_starts(first, then, false, origin);
         }
-        if strength.is_mandatory && !strength.is_symmetrical && !self.has_both_directions(first, then) {
-            self.report
-                .differs(origin, "the order is symmetrical now: the later group stops with the earlier one");
+        if !strength.is_symmetrical && !self.has_both_directions(first, then) {
+            let effect = if strength.is_mandatory { "stops with" } else { "is stopped before" };
+            self.report.differs(
+                origin,
+                format!("the order is symmetrical now: the later group {effect} the earlier one"),
+            );
         }
         self.order_starts(first, then, strength.is_mandatory, origin);
     }

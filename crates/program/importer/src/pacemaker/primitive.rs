@@ -1,7 +1,7 @@
-//! A primitive: its agent, its parameters and its operations.
+//! A primitive: its agent, its parameters and its restart limit.
 
 use super::Translation;
-use super::cib::{INFINITY, Pairs, parse_flag};
+use super::cib::{INFINITY, Pairs};
 use super::defaults::Subject;
 use super::unique_clones::CloneInstance;
 use crate::draft::Section;
@@ -53,38 +53,6 @@ fn agent_remark(provider: &str, name: &str) -> Option<&'static str> {
     }
 }
 
-/// Sets the timeouts of a resource from its operations. `default_ms` returns the default for a name and an interval.
-fn set_timeouts(
-    operations: &[&Element],
-    default_ms: impl Fn(&str, &str) -> Option<u64>,
-    section: &mut Section,
-) {
-    let timeouts = |names: &[&str]| -> Vec<Option<u64>> {
-        let named = operations.iter().filter(|op| names.contains(&op.text("name")));
-        named.map(|op| op.get("timeout").and_then(parse_duration_ms)).collect()
-    };
-    // The primitive's own operation precedes that of its template.
-    let first = |name| timeouts(&[name]).into_iter().flatten().next().or_else(|| default_ms(name, "0"));
-    let longest = |names: &[&str]| timeouts(names).into_iter().flatten().max();
-    let monitor = operations.iter().filter(|op| op.text("name") == "monitor").map(|op| {
-        op.get("timeout").and_then(parse_duration_ms).or_else(|| default_ms("monitor", op.text("interval")))
-    });
-    let monitor = monitor.max().unwrap_or_else(|| default_ms("monitor", "0"));
-    for (key, limit_ms) in [
-        ("online_within", first("start").max(longest(&["promote", "migrate_to", "migrate_from"]))),
-        ("offline_within", first("stop").max(longest(&["demote"]))),
-        ("check_within", monitor),
-    ] {
-        limit_ms.into_iter().for_each(|ms| section.set_text(key, &format_duration(ms)));
-    }
-}
-
-fn has_ignored_settings(operation: &Element) -> bool {
-    !operation.children.is_empty()
-        || (operation.text("name") != "monitor"
-            && !["", "restart", "fence"].contains(&operation.text("on-fail")))
-}
-
 impl<'c> Translation<'c> {
     /// Translates a primitive. Returns `None`, and adds a finding, if it does not become a resource.
     pub(super) fn translate_primitive(
@@ -123,7 +91,10 @@ impl<'c> Translation<'c> {
                     .to_owned(),
             ),
         };
-        let kind = kind.map_err(|why| self.report.lost(&origin, why)).ok()?;
+        let kind = kind
+            .map_err(|why| self.report.lost(&origin, why))
+            .inspect_err(|()| element.mark_omitted())
+            .ok()?;
         Some(Primitive {
             id,
             kind,
@@ -163,7 +134,7 @@ impl<'c> Translation<'c> {
 
     fn set_restarts(&mut self, primitive: &Primitive<'c>, section: &mut Section) {
         let origin = section.origin();
-        let span_ms = primitive.meta.get("failure-timeout").and_then(parse_duration_ms).filter(|ms| *ms > 0);
+        let span_ms = primitive.meta.peek_as("failure-timeout", parse_duration_ms).filter(|ms| *ms > 0);
         self.failure_timeouts_ms.extend(span_ms.map(|ms| (primitive.id.to_owned(), ms)));
         let restarts = match primitive.meta.score("migration-threshold") {
             Some(1) => return section.set_text("restarts", "never"),
@@ -178,6 +149,7 @@ impl<'c> Translation<'c> {
                 );
             }
         };
+        primitive.meta.mark_read("failure-timeout");
         let (count, span) =
             (restarts.min(FAILURES_MAX.into()), format_duration(span_ms.unwrap_or(FAILURE_WINDOW_MS)));
         section.set_text("restarts", &format!("{count} in {span}"));
@@ -188,79 +160,6 @@ impl<'c> Translation<'c> {
             );
         } else if span_ms.is_none() {
             self.report.differs(&origin, "failures of the resource now expire after one day");
-        }
-    }
-
-    fn set_on_fail(&mut self, primitive: &Primitive<'c>, on_fail: Option<&str>, section: &mut Section) {
-        let is_clone =
-            |source: &&Element| ["clone", "master", "master_slave"].contains(&source.name.as_str());
-        match on_fail {
-            // Pacemaker stops only the failed instance, whereas `on_fail = "stop"` would stop all of them.
-            Some("stop") if primitive.instance.is_none() && primitive.sources.iter().any(is_clone) => {
-                section.set_text("on_fail", "failover");
-                self.report.differs(
-                    &section.origin(),
-                    "a failed instance is stopped, but it can be replaced on another node, and is retried later",
-                );
-            }
-            Some(same @ ("ignore" | "block" | "stop" | "demote")) => section.set_text("on_fail", same),
-            Some("standby") => section.set_text("on_fail", "drain"),
-            Some("fence") => {
-                section.set_text("on_fail", "drain");
-                self.report.differs(
-                    &section.origin(),
-                    "a failure drains the node, which is fenced only if the resource cannot be stopped",
-                );
-            }
-            _ => {}
-        }
-    }
-
-    fn add_operations(&mut self, primitive: &Primitive<'c>, section: &mut Section) {
-        let sets = primitive.sources.iter().flat_map(|source| source.children_named("operations"));
-        let all =
-            sets.filter_map(|set| self.cib.resolve_or_report(set, self.report)).flat_map(|set| &set.children);
-        let all: Vec<_> =
-            all.filter(|operation| parse_flag(operation.text("enabled")) != Some(false)).collect();
-        let values = |name: &'static str, key: &'static str| {
-            all.iter().filter(move |op| op.text("name") == name).filter_map(move |op| op.get(key))
-        };
-        let origin = section.origin();
-        let agent = primitive.sources.iter().copied().rfind(|source| source.get("type").is_some());
-        let default = |key: &str, name: &str, interval: &str| {
-            self.defaults_for("op_defaults", Subject { agent, operation: Some((name, interval)) }).get(key)
-        };
-        set_timeouts(
-            &all,
-            |name, interval| default("timeout", name, interval).and_then(parse_duration_ms),
-            section,
-        );
-        let interval = values("monitor", "interval").next().unwrap_or("0");
-        // Without a monitor, only a start can fail.
-        let of_start =
-            values("start", "on-fail").find(|action| interval == "0" && ["stop", "block"].contains(action));
-        let on_fail = values("monitor", "on-fail")
-            .next()
-            .or(of_start)
-            .or_else(|| default("on-fail", "monitor", interval));
-        self.ignored_failures.extend((on_fail == Some("ignore")).then_some(primitive.id));
-        match values("monitor", "interval").filter_map(parse_duration_ms).filter(|ms| *ms > 0).min() {
-            Some(ms) => {
-                section.set_text("looks_alive", &format_duration(ms));
-                if ms > 60_000 {
-                    section.set_text("is_alive", &format_duration(ms));
-                }
-            }
-            None => {
-                self.report.differs(&origin, "the resource was not monitored; it is now checked every 5 s");
-            }
-        }
-        self.set_on_fail(primitive, on_fail, section);
-        if all.iter().copied().any(has_ignored_settings) {
-            self.report.differs(
-                &origin,
-                "per-operation settings are ignored, except timeout, interval and a monitor's on-fail",
-            );
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Translates colocation constraints, and reads the resource sets that order constraints use too.
 
 use super::Translation;
-use super::cib::{INFINITY, add_scores, is_promoted, is_unpromoted, parse_flag, parse_score};
+use super::cib::{INFINITY, ROLES, add_scores, is_promoted, is_unpromoted, parse_flag, parse_score};
+use super::order::ACTIONS;
 use crate::draft::quoted;
 use crate::report::Origin;
 use crate::xml::Element;
@@ -27,7 +28,17 @@ pub(super) struct Set<'c> {
 
 impl<'c> Translation<'c> {
     pub(super) fn members(&mut self, id: &'c str, qualifier: &'c str, origin: &Origin) -> Vec<Member<'c>> {
-        self.groups_of(id, origin).into_iter().map(|group| Member { group, id, qualifier }).collect()
+        let groups = self.groups_of(id, origin);
+        let needs_primary =
+            is_promoted(qualifier) || is_unpromoted(qualifier) || ["promote", "demote"].contains(&qualifier);
+        if needs_primary
+            && !groups.is_empty()
+            && !groups.iter().any(|group| self.groups[*group].has_primaries)
+        {
+            self.report
+                .differs(origin, format!("`{id}` has no primary, so `{qualifier}` does not apply to it"));
+        }
+        groups.into_iter().map(|group| Member { group, id, qualifier }).collect()
     }
 
     /// Returns the sets of a constraint. A plain one gets a set for each of `ends`: an ID with a role or action.
@@ -40,18 +51,17 @@ impl<'c> Translation<'c> {
         let (origin, mut sets) = (constraint.origin(), Vec::new());
         for set in constraint.children_named("resource_set") {
             let set = self.cib.resolve(set)?;
-            self.report_unknown(set, "sequential require-all role action score resource_ref", &origin);
-            let members = set
-                .children
-                .iter()
-                .flat_map(|child| self.members(child.text("id"), set.text(qualifier), &origin));
-            let [is_sequential, requires_all] =
-                ["sequential", "require-all"].map(|key| parse_flag(set.text(key)) != Some(false));
+            let is_order = qualifier == "action";
+            let value = set
+                .get_keyword(qualifier, if is_order { &ACTIONS[..] } else { &ROLES[..] })
+                .unwrap_or_default();
+            let members =
+                set.children.iter().flat_map(|child| self.members(child.text("id"), value, &origin));
             sets.push(Set {
                 members: members.take(MEMBERS_MAX + 1).collect(),
-                is_sequential,
-                requires_all,
-                score: parse_score(set.text("score")),
+                is_sequential: set.get_as("sequential", parse_flag) != Some(false),
+                requires_all: !is_order || set.get_as("require-all", parse_flag) != Some(false),
+                score: if is_order { None } else { set.get_as("score", parse_score) },
             });
         }
         if sets.is_empty() {
@@ -82,26 +92,23 @@ impl<'c> Translation<'c> {
 
     pub(super) fn add_colocation(&mut self, constraint: &'c Element) -> Result<(), String> {
         let origin = constraint.origin();
-        self.report_unknown(
-            constraint,
-            "rsc with-rsc rsc-role with-rsc-role score node-attribute resource_set",
-            &origin,
-        );
         if !self.identifies_nodes(constraint.get("node-attribute").unwrap_or("#uname")) {
             return Err(
                 "colocation is by node, not an attribute; see `apart_by` and `possible_owners`".to_owned()
             );
         }
-        let ends = [("rsc", "rsc-role"), ("with-rsc", "with-rsc-role")]
-            .map(|(id, role)| (constraint.text(id), constraint.text(role)));
+        let ends = [("rsc", "rsc-role"), ("with-rsc", "with-rsc-role")].map(|(id, role)| {
+            (constraint.text(id), constraint.get_keyword(role, &ROLES).unwrap_or_default())
+        });
         if ends.iter().all(|(id, _)| self.cib.find("template", id).or(self.cib.find("tag", id)).is_some()) {
             self.report
                 .differs(&origin, "omitted: it names two templates or tags, so Pacemaker ignored it too");
+            constraint.mark_omitted();
             return Ok(());
         }
         let sets = self.sets(constraint, ends, "role")?;
         let score =
-            parse_score(constraint.text("score")).or(sets[0].score).ok_or("the score is not a number")?;
+            constraint.get_as("score", parse_score).or(sets[0].score).ok_or("the score is not a number")?;
         // In a set each member follows the one before it. Of two sets, the first follows the second.
         for set in sets.iter().filter(|set| set.is_sequential) {
             let score = set.score.unwrap_or(score);

@@ -10,6 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The node attribute that replaces `#uname` in the new file.
 pub(super) const UNAME: &str = "uname";
 
+/// The built-in attributes that never change.
+pub(super) const IDENTITY_ATTRIBUTES: [&str; 3] = ["#uname", "#id", "#kind"];
+
 /// A group has at most 100 rules.
 const ALTERNATIVES_MAX: usize = 100;
 
@@ -33,7 +36,7 @@ impl Alternative {
     /// Whether the alternative tests only the identity of a node, which never changes.
     pub(super) fn is_static(&self) -> bool {
         self.time.is_empty()
-            && self.node.iter().all(|(attribute, _)| ["#uname", "#id", "#kind"].contains(&attribute.as_str()))
+            && self.node.iter().all(|(attribute, _)| IDENTITY_ATTRIBUTES.contains(&attribute.as_str()))
     }
 
     /// Whether these attributes satisfy the node conditions. As in Pacemaker, the comparison is case-insensitive.
@@ -46,6 +49,10 @@ impl Alternative {
                 .is_ok_and(|condition| condition.matches(value.as_deref()))
         })
     }
+}
+
+pub(super) fn is_disjunction(rule: &Element) -> bool {
+    ["boolean-op", "boolean_op"].iter().find_map(|name| rule.get_keyword(name, &["and", "or"])) == Some("or")
 }
 
 /// Expands a rule into its alternatives. Appends a remark to `remarks` wherever the translation is not exact.
@@ -77,9 +84,11 @@ fn expand_part<'c>(
         "rule" => {}
         other => return Err(format!("<{other}> is not supported in a rule")),
     }
-    let is_or = part.get("boolean-op").or(part.get("boolean_op")) == Some("or");
+    let is_or = is_disjunction(part);
     let mut all = if is_or { Vec::new() } else { vec![Alternative::default()] };
     for child in &part.children {
+        // The schema requires a score in a nested rule, where it has no effect.
+        child.mark_read("score");
         let further = expand_part(translation, child, budget, remarks)?;
         let both = |a: &Alternative, b: &Alternative| Alternative {
             node: [&a.node[..], &b.node].concat(),
@@ -111,13 +120,19 @@ fn translate_expression(
     if ["#is_dc", "#role", "#ra-version", "#cluster-name", "#site-name"].contains(&attribute) {
         remarks.push("the rule tests a built-in attribute of Pacemaker, which no node has in Steadfast");
     }
-    let condition = match part.text("operation") {
+    let kind = part.get_keyword("type", &["string", "integer", "number", "version"]);
+    let operation = part.text("operation");
+    let is_numeric = kind.is_some_and(|kind| kind != "string");
+    if ["eq", "ne"].contains(&operation) && is_numeric && value.parse::<i64>().is_err() {
+        remarks.push("the values are compared as strings, regardless of `type`");
+    }
+    let condition = match operation {
         "eq" => value.to_owned(),
         "ne" => format!("!= {value}"),
         "defined" => "set".to_owned(),
         "not_defined" => "not set".to_owned(),
         "lt" | "lte" | "gt" | "gte"
-            if value.parse::<i64>().is_err() || ["string", "version"].contains(&part.text("type")) =>
+            if value.parse::<i64>().is_err() || matches!(kind, Some("string" | "version")) =>
         {
             remarks.push(
                 "only integers can be compared by order, so the rule lists the current node values that match",
@@ -165,15 +180,12 @@ fn translate_date_expression(
     part: &Element,
     remarks: &mut Vec<&'static str>,
 ) -> Result<Vec<(&'static str, String)>, String> {
+    let operation = part.get_keyword("operation", &["gt", "lt", "in_range", "date_spec"]);
     if let Some(spec) = part.children_named("date_spec").next() {
-        return spec
-            .attributes
-            .iter()
-            .filter(|(name, _)| name != "id")
-            .map(|(name, value)| translate_date_spec(name, value))
-            .collect();
+        let names = spec.peek_all().map(|(name, ..)| name).filter(|name| *name != "id");
+        return names.map(|name| translate_date_spec(name, spec.text(name))).collect();
     }
-    let ends: &[_] = match part.text("operation") {
+    let ends: &[_] = match operation.unwrap_or_default() {
         _ if part.children_named("duration").next().is_some() => {
             return Err("durations are not supported in rules; write the last day as `until`".to_owned());
         }

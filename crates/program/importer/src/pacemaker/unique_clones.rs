@@ -68,7 +68,8 @@ pub(super) fn needed_ids(configuration: &Element) -> BTreeSet<&str> {
         let all = configuration.grandchildren("constraints");
         all.filter(|constraint| constraint.name != "rsc_order" || !super::order::is_optional(constraint))
     };
-    let plain = constraints().flat_map(|constraint| [constraint.text("with-rsc"), constraint.text("first")]);
+    let plain = constraints()
+        .flat_map(|constraint| [constraint.peek_text("with-rsc"), constraint.peek_text("first")]);
     let relations = constraints().filter(|constraint| constraint.name != "rsc_location");
     let in_sets = relations.flat_map(|constraint| constraint.grandchildren("resource_set"));
     let in_tags = configuration.grandchildren("tags").flat_map(|tag| &tag.children);
@@ -88,7 +89,7 @@ impl<'c> Translation<'c> {
             return Vec::new();
         }
         let meta = self.cib.pairs([top], "meta_attributes", self.report).inheriting(&self.resource_defaults);
-        let number = |name: &str| meta.get(name).and_then(|text| text.parse::<u64>().ok());
+        let number = |name: &str| meta.get_as(name, |text| text.parse::<u64>().ok());
         let (count, per_node) =
             (number("clone-max").unwrap_or(self.nodes.len() as u64), number("clone-node-max").unwrap_or(1));
         let is_promotable = top.name != "clone" || meta.flag("promotable") == Some(true);
@@ -103,8 +104,9 @@ impl<'c> Translation<'c> {
             && !ids.iter().any(|id| self.needed_ids.contains(id));
         let origin = top.origin();
         if !is_split {
-            if per_node > 1 || meta.flag("globally-unique") == Some(true) {
-                let text = "instances are identical, and a node runs one at most; use separate groups if they differ";
+            if meta.flag("globally-unique") == Some(true) || per_node > 1 {
+                let text = "instances are identical, and a node runs one at most, regardless of `globally-unique` and \
+                            `clone-node-max`; use separate groups if they differ";
                 self.report.differs(&origin, text);
             }
             return Vec::new();
@@ -128,7 +130,7 @@ impl<'c> Translation<'c> {
     fn depends_on_others(&self, ids: &[&str]) -> bool {
         let constraints = self.configuration.grandchildren("constraints");
         let mut relations = constraints.filter(|constraint| constraint.name != "rsc_location");
-        relations.any(|constraint| ["rsc", "then"].iter().any(|key| ids.contains(&constraint.text(key))))
+        relations.any(|constraint| ["rsc", "then"].iter().any(|key| ids.contains(&constraint.peek_text(key))))
     }
 
     fn add_capacity(&mut self, top: &Element, name: &str, amount: u64) {

@@ -139,3 +139,21 @@ fn strict_import_fails_on_a_loss_and_fence_files_are_written() {
     let again = n1.run_with("import --fence-dir /run/fences -", old).exited(1);
     assert!(again.stderr.contains("cannot write") && text_of(n1, path) == "edited", "{again:?}");
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn import_and_apply_name_a_script_that_cannot_be_run() {
+    let cluster = in_process!(1);
+    let n1 = cluster.node(1);
+    let old = "vrrp_script alive { script /etc/keepalived/removed.sh }\nvrrp_instance front { track_script { alive } }";
+    let imported = n1.run_with("import -", old).exited(0);
+    assert!(imported.stderr.contains("/etc/keepalived/removed.sh"), "{imported:?}");
+    let export = n1.ok("export");
+    for (program, warns) in
+        [("/etc/keepalived/removed.sh", true), ("/etc/passwd", true), ("/bin/true", false)]
+    {
+        let file = format!("{export}\n[[check]]\nname = 'alive'\ncommand = ['{program}']\n");
+        let dry_run = n1.run_with("apply --file - --dry-run", &file).exited(3);
+        assert_eq!(dry_run.stderr.contains("check `alive` fails on n1"), warns, "{dry_run:?}");
+    }
+}
