@@ -114,7 +114,11 @@ static SERVICES: [Service; 9] = [
         settings: &[
             Setting::text("image", "The full name of the image, which must be present on every node."),
             Setting::lines("ports", "8080:8080", "The published ports, each as `HOST_PORT:CONTAINER_PORT`."),
-            Setting::lines("volumes", "/srv/data:/data", "The volumes, each as `HOST_PATH:CONTAINER_PATH`."),
+            Setting::lines(
+                "volumes",
+                "/srv/data:/data:z",
+                "The volumes, each as `HOST_PATH:CONTAINER_PATH[:OPTIONS]`.",
+            ),
             Setting {
                 is_required: false,
                 ..Setting::lines(

@@ -99,7 +99,11 @@ impl ImageCache {
             (self.store, self.polls) = (find_store(&podman).await, 0);
             self.images.clear();
         }
-        let indexes = self.store.as_ref().map(|store| [store.image_index(), store.container_index()]);
+        // Newer versions of Podman list `--rm` containers in a second file, so the directory of both is watched.
+        let indexes = self
+            .store
+            .as_ref()
+            .map(|store| [store.image_index(), store.container_index().with_file_name("")]);
         let modified = scheduling::run_at_normal_priority(move || {
             indexes.map(|paths| paths.map(|path| path.metadata().ok()?.modified().ok()))
         });

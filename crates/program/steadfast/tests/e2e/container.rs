@@ -7,10 +7,13 @@ mod database;
 mod drills;
 mod firewall;
 mod gate;
+mod health;
 mod images;
 mod lifecycle;
 mod names;
 mod options;
+mod runtime;
+mod udp;
 
 use crate::e2e::cluster::{Node, eventually};
 use std::time::{Duration, Instant};
@@ -21,6 +24,8 @@ const IMAGE: &str = "localhost/records:1";
 
 /// The name that Podman knows the resource `web/app` by.
 const CONTAINER: &str = "steadfast-web-app";
+
+const NETAVARK: &str = "/usr/lib/podman/netavark";
 
 /// A group that prefers n2 and cannot run on other nodes than n1 and n2. `parameters` completes its container.
 fn configuration(parameters: &str) -> String {
@@ -43,6 +48,29 @@ fn install(nodes: &[Node<'_>]) {
     for node in nodes {
         node.sh(&format!("cd {EXAMPLE_DIR}; ./install.sh"));
     }
+}
+
+/// Selects `cni` or `netavark` on a node, before Podman has run there.
+fn select_backend(node: Node<'_>, backend: &str) {
+    node.write_file(
+        "/etc/containers/containers.conf",
+        format!("[network]\nnetwork_backend = \"{backend}\"\n"),
+    );
+}
+
+/// Whether the node's Podman supports CNI, which version 5 has dropped. Records a skip otherwise.
+fn has_cni_or_skip(test: &str, node: Node<'_>) -> bool {
+    let has_cni = sh(node, "podman --version").starts_with("podman version 4.");
+    if !has_cni {
+        lab::machine_lacks(test, "Podman with CNI on its hosts");
+    }
+    has_cni
+}
+
+/// Replaces a program on a node with a shell script, in which `$real` is the original.
+fn wrap_program(node: Node<'_>, path: &str, script: &str) {
+    node.sh(&format!("mv {path} /root/wrapped"));
+    node.write_script(path, &format!("#!/bin/sh\nreal=/root/wrapped\n{script}\n"));
 }
 
 /// The IDs of all containers on a node, running or not.

@@ -5,12 +5,16 @@
 //! processes therefore remain in the resource's cgroup, where the lease gate covers their sockets although they are in
 //! another network namespace, and where they can be killed without Podman's help.
 
+mod conntrack;
 mod endpoint;
 mod firewall;
+mod health;
 mod hosts;
+mod leftovers;
 mod limits;
 mod podman;
 mod rules;
+mod runtime;
 mod spec;
 
 use super::health_check::HealthCheckResource;
@@ -18,12 +22,14 @@ use super::params;
 use super::process::{Children, Program};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use firewall::Firewall;
+use health::HealthCommand;
 use limits::CgroupLimits;
 use model::catalogue::CONTAINER;
 use nonpoison::Mutex;
 use podman::Podman;
 use resource_api::message::MonitorEnvironment;
 use resource_api::{Failure, FromMonitor, Instance, Outcome, ResourceId, TypeDescription, Verb};
+use runtime::RuntimeCheck;
 use spec::ContainerSpec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,11 +54,17 @@ pub(super) struct Container {
     children: Children,
     /// The locks are kept here because a resource can be opened again while its container is being removed.
     locks: Mutex<BTreeMap<ResourceId, ContainerLock>>,
+    runtime: RuntimeCheck,
 }
 
 impl ResourceType for Container {
     fn problem(&self) -> Option<String> {
-        podman::find_podman().err().map(|outcome| outcome.text)
+        // Podman initializes its storage when it first runs, so it is left alone on a node without containers.
+        let is_used = !self.locks.lock().is_empty();
+        match podman::find_podman() {
+            Ok(_) => is_used.then(|| self.runtime.problem()).flatten(),
+            Err(missing) => Some(missing.text),
+        }
     }
 
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
@@ -71,12 +83,11 @@ impl ResourceType for Container {
         let program = Arc::new(program);
         let podman = Podman::new(id, &context.place.run_dir);
         let health = spec.health.as_ref().map(|check| {
-            let (podman, program, command) = (podman.clone(), program.clone(), check.command.clone());
+            let command =
+                Arc::new(HealthCommand::new(podman.clone(), program.clone(), check.command.clone()));
             let pid_file = podman.pid_file();
-            // The command inherits the cgroup of `podman exec`, which must therefore be the gated one.
-            let job = Box::new(move || program.attach_job(podman.exec_job(&command)?));
             Arc::new(HealthCheckResource::embedded(
-                job,
+                Box::new(move |time_limit| Box::pin(command.clone().check(time_limit))),
                 check.interval,
                 check.timeout,
                 check.failures,
@@ -141,6 +152,7 @@ impl ContainerResource {
             hosts::update_group(&self.id, &self.context);
             if let Some(endpoint) = self.podman.endpoint().await {
                 self.firewall_of(&endpoint).record_rules().await;
+                conntrack::delete_stale_entries(endpoint.address, &self.spec.ports).await;
             }
             let Some(health) = &self.health else { return Ok(()) };
             health.wait_for_success(until.saturating_duration_since(Instant::now())).await.map_err(unhealthy)
@@ -213,7 +225,7 @@ impl ContainerResource {
 
     /// Removes the container, and its names from the other containers of the group.
     async fn remove(&self) -> Result<(), Outcome> {
-        self.podman.remove().await.inspect(|()| hosts::update_group(&self.id, &self.context))
+        self.podman.remove(&self.spec.ports).await.inspect(|()| hosts::update_group(&self.id, &self.context))
     }
 
     /// Removes a dead container without delaying the current call. A failure is reported by the next start or stop.
@@ -248,6 +260,7 @@ impl ContainerResource {
         let Some(endpoint) = self.podman.endpoint().await else { return Ok(()) };
         hosts::update_group(&self.id, &self.context);
         if self.firewall_of(&endpoint).repair().await? {
+            conntrack::delete_stale_entries(endpoint.address, &self.spec.ports).await;
             self.context.send(FromMonitor::NetworkRepaired { id: self.id.clone() });
         }
         Ok(())

@@ -52,12 +52,11 @@ enum Target {
     Url(Url),
     Tcp(SocketAddr),
     Command(Job),
-    /// A command whose job is built again for each check.
-    Embedded(JobFactory),
+    Embedded(EmbeddedCheck),
 }
 
-/// Builds the job of a check.
-pub(super) type JobFactory = Box<dyn Fn() -> Result<Job, Outcome> + Send + Sync>;
+/// Runs the check of another resource once, with a time limit.
+pub(super) type EmbeddedCheck = Box<dyn Fn(Duration) -> Future<Result<(), Outcome>> + Send + Sync>;
 
 impl Target {
     fn from_instance(instance: &Instance) -> Result<Self, Outcome> {
@@ -125,12 +124,12 @@ impl Target {
                 Err(_) => Err(failed(timed_out())),
             },
             Self::Command(job) => check_command(job, time_limit).await,
-            Self::Embedded(build_job) => check_command(&build_job()?, time_limit).await,
+            Self::Embedded(check) => check(time_limit).await,
         }
     }
 }
 
-async fn check_command(job: &Job, time_limit: Duration) -> Result<(), Outcome> {
+pub(super) async fn check_command(job: &Job, time_limit: Duration) -> Result<(), Outcome> {
     let failed = |why: String| Outcome::failed(Failure::Generic, why);
     let program = job.program.display();
     let ended = run(job, time_limit).await.map_err(|error| match job.program.exists() {
@@ -173,13 +172,13 @@ pub(super) struct HealthCheckResource {
 impl HealthCheckResource {
     /// Creates the health check of another resource, which creates and removes `online_marker` itself.
     pub(super) fn embedded(
-        job: JobFactory,
+        check: EmbeddedCheck,
         interval: Duration,
         timeout: Duration,
         failures: u32,
         online_marker: PathBuf,
     ) -> Self {
-        let (target, history) = (Target::Embedded(job), Mutex::default());
+        let (target, history) = (Target::Embedded(check), Mutex::default());
         Self {
             target,
             interval,

@@ -2,7 +2,10 @@
 
 // needs-packages-full: dbus, firewalld
 
-use super::{CONTAINER, configuration, containers, install, request, sh};
+use super::{
+    CONTAINER, NETAVARK, configuration, containers, has_cni_or_skip, install, request, select_backend, sh,
+    wrap_program,
+};
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually};
 use crate::e2e::failover::wait_until_group_on;
 use crate::e2e::mixed_versions::Released;
@@ -57,10 +60,7 @@ fn check_backend(cluster: &Cluster, backend: &str) {
     let [n1, n2, n3, client] = cluster.all();
     let Some(()) = cluster.form_under_systemd(&[n1, n2, n3]) else { return };
     for node in [n1, n2] {
-        node.write_file(
-            "/etc/containers/containers.conf",
-            format!("[network]\nnetwork_backend = \"{backend}\"\n"),
-        );
+        select_backend(node, backend);
     }
     install(&[n1, n2]);
     n2.sh(&format!("cp /lib/systemd/system/nftables.service {}; systemctl daemon-reload", Init::UNITS));
@@ -74,14 +74,15 @@ fn check_backend(cluster: &Cluster, backend: &str) {
 
     let commands = [
         "systemctl reload nftables",
-        "iptables -t nat -F PREROUTING",
+        "nft flush chain inet netavark PREROUTING || iptables -t nat -F PREROUTING",
         "echo 0 >/proc/sys/net/ipv4/ip_forward",
     ];
     for command in commands {
         assert_repaired(n2, client, command);
         eventually("outgoing connections work", || n2.try_sh(OUTGOING).code == Some(0));
     }
-    n2.sh("iptables -P FORWARD DROP; iptables -F");
+    // The rules of netavark's own table cannot override the policy of another one.
+    n2.sh("nft flush table inet netavark || { iptables -P FORWARD DROP; iptables -F; }");
     eventually("outgoing connections are allowed again", || n2.try_sh(OUTGOING).code == Some(0));
     assert!(count_repairs(n2) <= 8, "each fault needs at most one repair of each container");
     assert_eq!(n2.events_with_id(ResourceFailed::ENTRY.id), []);
@@ -90,7 +91,10 @@ fn check_backend(cluster: &Cluster, backend: &str) {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn forwarding_is_restored_after_a_firewall_reload_with_cni() {
-    check_backend(&hosts!(4), "cni");
+    let cluster = hosts!(4);
+    if has_cni_or_skip(test_name!(), cluster.node(1)) {
+        check_backend(&cluster, "cni");
+    }
 }
 
 #[test]
@@ -132,12 +136,11 @@ fn forwarding_is_restored_after_a_reload_of_firewalld() {
 fn container_fails_over_if_its_forwarding_cannot_be_restored() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
-    n2.write_file("/etc/containers/containers.conf", "[network]\nnetwork_backend = \"cni\"\n");
+    select_backend(n2, "netavark");
     install(&[n1, n2]);
     n1.apply(&configuration(PUBLISHED).replace("100 in 15m", "1 in 15m")).ok();
     wait_until_group_on(n1, "web", "n2");
-    n2.sh("mv /usr/lib/cni/portmap /root/portmap");
-    n2.write_script("/usr/lib/cni/portmap", "#!/bin/sh\n[ $CNI_COMMAND != ADD ] && exec /root/portmap\n");
+    wrap_program(n2, NETAVARK, "case $* in *setup*) exit 1; esac; exec $real \"$@\"");
     n2.sh("nft flush ruleset");
     let failure = n2.wait_for_event(ResourceFailed::ENTRY).text;
     assert!(failure.contains("packet forwarding was removed, and cannot be restored"), "{failure}");

@@ -1,7 +1,10 @@
 //! Starting, adopting, recovering and removing containers.
 
-use super::{CONTAINER, configuration, containers, install, request, sh, wait_patiently, wait_until_gated};
-use crate::e2e::cluster::{Node, eventually, wait_for};
+use super::{
+    CONTAINER, NETAVARK, configuration, containers, has_cni_or_skip, install, request, select_backend, sh,
+    wait_patiently, wait_until_gated, wrap_program,
+};
+use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::watchdog::signal;
 
@@ -17,19 +20,26 @@ health_failures = 2
 "#;
 
 /// The example's service, whose records need not survive a failover.
-const STATELESS: &str = "ports = [\"8080:8080\"]\nvolumes = [\"/srv/data:/data\"]\nstay_with_volumes = false";
+pub(super) const STATELESS: &str =
+    "ports = [\"8080:8080\"]\nvolumes = [\"/srv/data:/data\"]\nstay_with_volumes = false";
 
 /// Waits until another container than `previous` serves clients on `node`, and returns its ID.
-fn wait_for_replacement(node: Node<'_>, client: Node<'_>, previous: &str) -> String {
+pub(super) fn wait_for_replacement(node: Node<'_>, client: Node<'_>, previous: &str) -> String {
     wait_for("a new container serves", || {
         let id = Some(containers(node)).filter(|id| !id.is_empty() && id != previous)?;
         request(client, "").and(online_on(node, "web")).map(|_| id)
     })
 }
 
+/// The rules that forward port 8080: one for each container, with CNI and with both drivers of netavark.
+fn port_rules(node: Node<'_>) -> String {
+    let pattern = "--dports 8080|^-A NETAVARK-DN.*--dport 8080 -j DNAT|dport 8080 dnat";
+    sh(node, &format!("(iptables -t nat -S; nft list table inet netavark) | grep -E -e '{pattern}' || true"))
+}
+
 fn assert_nothing_left(node: Node<'_>) {
     eventually("the container is removed", || containers(node).is_empty());
-    assert_eq!(sh(node, "iptables -t nat -S | grep -E -e '--dports? 8080' || true"), "");
+    assert_eq!(port_rules(node), "");
     // A standby may be drilling the container.
     let outside_drills = "for pid in $(pgrep -x 'conmon|httpd' -r R,S,D); do grep -s '^0::' /proc/$pid/cgroup; done \
                           | grep -v steadfast-drill || true";
@@ -114,25 +124,54 @@ fn container_stays_with_local_volumes_unless_configured_otherwise() {
     assert_nothing_left(n2);
 }
 
+/// Kills Podman while `program` hangs, after it has forwarded the port. `script` replaces the program.
+fn interrupt_start(cluster: &Cluster, backend: &str, program: &str, script: &str) {
+    let [n1, n2, _, client] = cluster.all();
+    select_backend(n2, backend);
+    install(&[n1, n2]);
+    wrap_program(n2, program, script);
+    n1.apply(&configuration(STATELESS).replace("\"n1\", ", "")).ok();
+    eventually("Podman hangs", || sh(n2, "ls /root").contains("hung"));
+    let rules = port_rules(n2);
+    assert_eq!(rules.lines().count(), 1, "{rules}");
+    n2.sh("pkill -KILL -f '^/usr/bin/podman run'");
+    wait_for_replacement(n2, client, "");
+    let rules = port_rules(n2);
+    assert_eq!(rules.lines().count(), 1, "{rules}");
+}
+
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn interrupted_start_does_not_divert_the_ports_of_the_next_container() {
+    let script =
+        "$real \"$@\" || exit; case $* in *setup*) ! mkdir /root/hung 2>/dev/null || sleep 1000; esac";
+    interrupt_start(&formed!(3 of 4), "netavark", NETAVARK, script);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn interrupted_start_leaves_no_rules_of_cni() {
+    let cluster = formed!(3 of 4);
+    if has_cni_or_skip(test_name!(), cluster.node(1)) {
+        // `tuning` is the last CNI plug-in.
+        let script = "[ $CNI_COMMAND = ADD ] && mkdir /root/hung 2>/dev/null && sleep 1000; exec $real";
+        interrupt_start(&cluster, "cni", "/usr/lib/cni/tuning", script);
+    }
+}
+
+/// A failed start kills the whole cgroup, so conmon cannot record the exit of the container.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn container_that_was_killed_with_its_conmon_is_removed_by_the_first_stop() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
-    n2.write_file("/etc/containers/containers.conf", "[network]\nnetwork_backend = \"cni\"\n");
     install(&[n1, n2]);
-    // `tuning` is the last CNI plug-in, so the port is already forwarded when it hangs.
-    n2.sh("mv /usr/lib/cni/tuning /root/tuning");
-    let hangs_once = "#!/bin/sh\n[ $CNI_COMMAND = ADD ] && mkdir /root/hung 2>/dev/null && sleep 1000\nexec /root/tuning\n";
-    n2.write_file("/usr/lib/cni/tuning", hangs_once);
-    n2.sh("chmod +x /usr/lib/cni/tuning");
-    n1.apply(&configuration(STATELESS).replace("\"n1\", ", "")).ok();
-    eventually("Podman hangs", || sh(n2, "ls /root").contains("hung"));
-    let count_rules = || sh(n2, "iptables -t nat -S | grep -c -e '--dports 8080'");
-    assert_eq!(count_rules(), "1");
-    n2.sh("pkill -KILL -f '^/usr/bin/podman run'");
-    wait_for_replacement(n2, client, "");
-    assert_eq!(count_rules(), "1");
+    n1.apply(&configuration(STATELESS)).ok();
+    let first = wait_for_replacement(n2, client, "");
+    n2.sh("echo 1 >/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/$(podman ps --format '{{.Pid}}')/cgroup)/cgroup.kill");
+    wait_for_replacement(n2, client, &first);
+    let events = n2.events("");
+    assert!(!events.iter().any(|event| event.text.contains("podman rm")), "{events:#?}");
 }
 
 /// On n1, Podman runs with the distribution's settings: overlay storage, the systemd cgroup manager and the journal.
@@ -176,7 +215,7 @@ fn container_survives_a_daemon_restart_and_is_removed_after_a_power_failure() {
     wait_until_served_by("n2");
     n1.host().start().unwrap();
     let is_stored =
-        || sh(n1, "cat /var/lib/containers/storage/overlay-containers/containers.json").contains(&first);
+        || sh(n1, "cat /var/lib/containers/storage/overlay-containers/*containers.json").contains(&first);
     n1.sh(&mount);
     assert!(is_stored());
     n1.sh("systemctl start steadfast");

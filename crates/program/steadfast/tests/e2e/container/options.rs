@@ -41,7 +41,35 @@ fn options_apply_to_the_container_and_pass_a_drill() {
     assert_eq!(containers(n2), running);
 }
 
-/// Hosts with their own kernel have no CPU controller, so `cpus` is not tested here.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn busy_container_is_throttled_to_its_cpus() {
+    let cluster = own_kernels!(1 of 1);
+    let [n1] = cluster.all();
+    install(&[n1]);
+    n1.host().enable_cpu_controller();
+    n1.host().reboot_with(lab::Init::OwnKernel).unwrap();
+    cluster.form_services(&[n1], None);
+    let parameters = "cpus = \"0.2\"\nexclusive = \"gate\"\nonline_within = \"10m\"\n\
+        command = [\"sh\", \"-c\", \"while :; do :; done\"]";
+    n1.apply(&configuration(parameters).replace("[\"n2\"]", "[\"n1\"]").replace(", \"n2\"", "")).ok();
+    wait_patiently("the container runs", || online_on(n1, "web").is_some());
+    let cgroup =
+        sh(n1, "echo /sys/fs/cgroup$(sed -n 's/^0:://p' /proc/$(podman ps --format '{{.Pid}}')/cgroup)");
+    let read = || {
+        let stat = sh(n1, &format!("cat {cgroup}/cpu.stat"));
+        let value =
+            |key| stat.lines().find_map(|line| line.strip_prefix(key)).unwrap().parse::<u64>().unwrap();
+        ["usage_usec ", "nr_periods ", "nr_throttled "].map(value)
+    };
+    let before = read();
+    wait_patiently("the container is throttled", || read()[2] >= before[2] + 50);
+    let after = read();
+    // The quota is 20 ms in each period. The kernel overruns it by up to a tick, and deducts that in the next period.
+    let usage_per_period_us = (after[0] - before[0]) / (after[1] - before[1]);
+    assert!(usage_per_period_us < 25_000, "{before:?}, then {after:?}");
+}
+
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn limits_are_enforced_behind_the_gate_and_survive_a_daemon_restart() {

@@ -5,6 +5,7 @@
 //! installed, and compares them at each check.
 
 use super::endpoint::Endpoint;
+use super::leftovers::NETAVARK_TABLE;
 use super::podman::{Podman, find_program, run};
 use super::rules::Rules;
 use process::Job;
@@ -48,6 +49,7 @@ impl Firewall<'_> {
             }
             return Ok(false);
         }
+        delete_flushed_table().await;
         let mut problem = String::new();
         for _ in 0..REPAIR_ATTEMPTS {
             if let Err(why) = self.podman.reload_network().await {
@@ -59,7 +61,7 @@ impl Firewall<'_> {
                 self.podman.record_rules(&rules);
                 return Ok(rules != found || is_intact);
             }
-            "`podman network reload` had no effect; check `iptables-save` and `sysctl net.ipv4.ip_forward`"
+            "`podman network reload` had no effect; check `nft list ruleset` and `sysctl net.ipv4.ip_forward`"
                 .clone_into(&mut problem);
         }
         let text =
@@ -74,6 +76,18 @@ impl Firewall<'_> {
         let (iptables, nftables) = tokio::time::timeout(LIST_TIMEOUT, both).await.ok()?;
         // `nft` fails on a kernel that has only the legacy tables.
         Some(Rules::find(self.endpoint, &iptables?, &nftables.unwrap_or_default()))
+    }
+}
+
+/// Deletes netavark's table if `nft flush table` has emptied it. netavark adds the rules of a subnet only together
+/// with its chain.
+async fn delete_flushed_table() {
+    let table = list_rules("nft", &["list", "table", NETAVARK_TABLE]).await;
+    if table.is_some_and(|table| !table.is_empty() && !table.contains("masquerade"))
+        && let Some(nft) = find_program("nft")
+        && let Err(why) = run(Job::new(nft).arg(format!("delete table {NETAVARK_TABLE}"))).await
+    {
+        tracing::warn!(%why, "could not delete the empty table of netavark");
     }
 }
 

@@ -61,7 +61,8 @@ impl CgroupLimits {
             enabled.map_err(|error| {
                 let why = format!(
                     "`{parameter}` requires the cgroup v2 controller `{controller}`, which cannot be enabled in {}: \
-                     {error}; boot this node with `systemd.unified_cgroup_hierarchy=1`, or remove the parameter",
+                     {error}; check that `cat /proc/cmdline` has neither `cgroup_disable` nor \
+                     `systemd.unified_cgroup_hierarchy=0`, or remove the parameter",
                     root.display()
                 );
                 Outcome::failed(Failure::NotInstalled, why)

@@ -12,10 +12,11 @@
 
 use super::endpoint::{Endpoint, INSPECT_FORMAT};
 use super::hosts::Names;
+use super::leftovers::remove_nat_rules;
 use super::rules::Rules;
 use super::spec::ContainerSpec;
 use model::GroupName;
-use model::desired::{ImageName, container_name};
+use model::desired::{ImageName, PublishedPort, container_name};
 use process::{Job, SEARCH_PATH, Termination};
 use resource_api::{Failure, Outcome, ResourceId};
 use std::fs;
@@ -76,9 +77,16 @@ impl Podman {
         Ok(spec.complete_run_job(job))
     }
 
-    /// The job that runs a command in the container.
-    pub(super) fn exec_job(&self, command: &[String]) -> Result<Job, Outcome> {
-        Ok(command.iter().fold(podman_job(&["exec", "--", &self.name])?, Job::arg))
+    /// Returns once Podman has responded to a query that needs the lock of its storage.
+    pub(super) async fn ping(&self) {
+        if let Ok(job) = podman_job(&["images", "--quiet"]) {
+            let _ = run(job).await;
+        }
+    }
+
+    /// The job that runs a command in the container, with one more variable.
+    pub(super) fn exec_job(&self, variable: &str, command: &[String]) -> Result<Job, Outcome> {
+        Ok(command.iter().fold(podman_job(&["exec", "--env", variable, "--", &self.name])?, Job::arg))
     }
 
     /// The paths that the image declares as volumes. Fails if this node lacks the image.
@@ -157,14 +165,18 @@ impl Podman {
     }
 
     /// Removes the container with its network and anonymous volumes, unless that is known to be done.
-    pub(super) async fn remove(&self) -> Result<(), Outcome> {
+    pub(super) async fn remove(&self, ports: &[PublishedPort]) -> Result<(), Outcome> {
         if self.is_removed() {
             return Ok(());
         }
         let id = fs::read_to_string(self.state_dir.join("id")).unwrap_or_default();
-        run(podman_job(&["rm", "--force", "--ignore", "--volumes", "--time=0", &self.name])?).await?;
+        let job = || podman_job(&["rm", "--force", "--ignore", "--volumes", "--time=0", &self.name]);
+        // If conmon was killed, the first attempt of Podman 5.1 to 5.5 only records the container's exit, and fails.
+        if run(job()?).await.is_err() {
+            run(job()?).await?;
+        }
         if !id.trim().is_empty() && self.container_pid().is_none() {
-            remove_nat_rules(id.trim()).await?;
+            remove_nat_rules(id.trim(), ports).await?;
         }
         self.reset_state_dir()?;
         fs::write(self.state_dir.join("removed"), "").map_err(|error| self.write_error(&error))
@@ -182,25 +194,6 @@ impl Podman {
     }
 }
 
-/// Deletes the NAT rules of a container. Podman forgets them if it is killed while it sets up the network, and they
-/// would then divert the published ports of the next container.
-async fn remove_nat_rules(container_id: &str) -> Result<(), Outcome> {
-    let Some(iptables) = find_program("iptables") else { return Ok(()) };
-    let list = ["--wait", "--table", "nat", "--list-rules"].into_iter().fold(Job::new(&iptables), Job::arg);
-    let rules = run(Job { output_max: 16 << 20, ..list }).await?;
-    let Some(script) = deletion_script(&rules, container_id) else { return Ok(()) };
-    let restore = Job::new(iptables.with_file_name("iptables-restore")).arg("--wait").arg("--noflush");
-    run(Job { input: Some(script.into_bytes()), ..restore }).await.map(drop)
-}
-
-/// The input of `iptables-restore` that deletes the rules whose comment names a container; `None` if there are none.
-fn deletion_script(rules: &str, container_id: &str) -> Option<String> {
-    let own =
-        rules.lines().filter(|rule| rule.contains(container_id)).filter_map(|rule| rule.strip_prefix("-A "));
-    let deletions: String = own.flat_map(|rule| ["-D ", rule, "\n"]).collect();
-    (!deletions.is_empty()).then(|| format!("*nat\n{deletions}COMMIT\n"))
-}
-
 pub(super) fn find_podman() -> Result<PathBuf, Outcome> {
     let why =
         "Podman is not installed on this node; run `apt install podman crun` or `dnf install podman crun`";
@@ -211,7 +204,7 @@ pub(super) fn find_program(name: &str) -> Option<PathBuf> {
     SEARCH_PATH.split(':').map(|dir| Path::new(dir).join(name)).find(|path| path.is_file())
 }
 
-fn podman_job(args: &[&str]) -> Result<Job, Outcome> {
+pub(super) fn podman_job(args: &[&str]) -> Result<Job, Outcome> {
     Ok(args.iter().fold(Job::new(find_podman()?).env("PATH", SEARCH_PATH), Job::arg))
 }
 
@@ -240,14 +233,5 @@ mod tests {
     fn names_of_different_resources_differ() {
         assert_eq!(container_name("web", "app"), "steadfast-web-app");
         assert_ne!(container_name("a-b", "c"), container_name("a", "b-c"));
-    }
-
-    #[test]
-    fn only_the_rules_of_the_container_are_deleted() {
-        let rules = "-N DNAT-a\n-A PORTS -m comment --comment \"id: aaaa\" -j DNAT-a\n\
-                     -A PORTS -m comment --comment \"id: bbbb\" -j DNAT-b\n";
-        let expected = "*nat\n-D PORTS -m comment --comment \"id: aaaa\" -j DNAT-a\nCOMMIT\n";
-        assert_eq!(deletion_script(rules, "aaaa").as_deref(), Some(expected));
-        assert_eq!(deletion_script(rules, "cccc"), None);
     }
 }

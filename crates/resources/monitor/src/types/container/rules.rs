@@ -9,6 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The built-in chains that forwarded packets traverse.
 const FORWARDING_CHAINS: [&str; 3] = ["PREROUTING", "FORWARD", "POSTROUTING"];
 
+/// The same in nftables, as the declarations of base chains name them.
+const FORWARDING_HOOKS: [&str; 3] = [" hook prerouting ", " hook forward ", " hook postrouting "];
+
 /// The rules of a container, as the tools print them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Rules(BTreeSet<String>);
@@ -22,7 +25,8 @@ impl Rules {
             rule.split(|c: char| !c.is_ascii_digit() && c != '.').any(|word| word == address)
                 || from_subnet.iter().any(|words| rule.contains(words)) && !rule.contains("dport")
         };
-        let all = iptables.split("\nCOMMIT\n").flat_map(reachable_rules).chain(nftables.lines());
+        let iptables = iptables.split("\nCOMMIT\n").flat_map(reachable_in_iptables);
+        let all = iptables.chain(nftables.split("\ntable ").flat_map(reachable_in_nftables));
         Self(all.filter(is_own).map(|rule| rule.trim().to_owned()).collect())
     }
 
@@ -45,19 +49,40 @@ impl Rules {
     }
 }
 
-/// The rules of one table that a forwarded packet can reach. Flushing a built-in chain leaves the others in place.
-fn reachable_rules(table: &str) -> Vec<&str> {
-    let mut chains = BTreeMap::<&str, Vec<&str>>::new();
+/// The rules of a table, by chain.
+type Chains<'a> = BTreeMap<&'a str, Vec<&'a str>>;
+
+fn reachable_in_iptables(table: &str) -> Vec<&str> {
+    let mut chains = Chains::new();
     for rule in table.lines() {
         if let Some((chain, _)) = rule.strip_prefix("-A ").and_then(|rest| rest.split_once(' ')) {
             chains.entry(chain).or_default().push(rule);
         }
     }
-    let (mut pending, mut reachable) = (FORWARDING_CHAINS.to_vec(), Vec::new());
+    reachable_rules(chains, FORWARDING_CHAINS.to_vec())
+}
+
+fn reachable_in_nftables(table: &str) -> Vec<&str> {
+    let (mut chains, mut base_chains, mut chain) = (Chains::new(), Vec::new(), "");
+    for line in table.lines().map(str::trim) {
+        if let Some(name) = line.strip_prefix("chain ").and_then(|rest| rest.strip_suffix(" {")) {
+            chain = name;
+        } else if FORWARDING_HOOKS.iter().any(|hook| line.contains(hook)) {
+            base_chains.push(chain);
+        } else {
+            chains.entry(chain).or_default().push(line);
+        }
+    }
+    reachable_rules(chains, base_chains)
+}
+
+/// The rules that a packet can reach from the chains in `pending`. Flushing one of those leaves the others in place.
+fn reachable_rules<'a>(mut chains: Chains<'a>, mut pending: Vec<&'a str>) -> Vec<&'a str> {
+    let mut reachable = Vec::new();
     while let Some(chain) = pending.pop() {
         let rules = chains.remove(chain).unwrap_or_default();
-        // A jump to another chain has no options, so its target is the last word.
-        pending.extend(rules.iter().filter_map(|rule| rule.rsplit(' ').next()));
+        let words = rules.iter().flat_map(|rule| rule.split([' ', ',']));
+        pending.extend(words.filter(|word| chains.contains_key(word)));
         reachable.extend(rules);
     }
     reachable
@@ -99,7 +124,8 @@ mod tests {
 
     #[test]
     fn rules_in_nftables_are_included() {
-        let ruleset = "table inet any {\n\tchain zones {\n\t\tip saddr 10.88.0.0/16 goto trusted\n\
+        let ruleset = "table inet any {\n\tchain first {\n\t\ttype nat hook prerouting priority dstnat; policy accept;\n\
+            \t\tjump zones\n\t}\n\tchain zones {\n\t\tip saddr 10.88.0.0/16 goto trusted\n\
             \t\tip saddr 10.88.0.0/16 tcp dport 81 jump mark\n\t\ttcp dport 80 dnat ip to 10.88.0.2:8080\n\t}\n}\n";
         let rules = find("", ruleset);
         assert_eq!(
@@ -107,5 +133,6 @@ mod tests {
             "ip saddr 10.88.0.0/16 goto trusted\ntcp dport 80 dnat ip to 10.88.0.2:8080\n"
         );
         assert!(rules.are_plausible(true));
+        assert_eq!(find("", &ruleset.replace("jump zones", "")), Rules::default());
     }
 }
