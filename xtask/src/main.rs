@@ -128,14 +128,14 @@ fn test_everything() -> Result<(), Failure> {
     for workload in ["drbd", "shared-disk", "container"] {
         chaos(&[workload, "--steps", "30"])?;
     }
-    for distribution in [&DEBIAN_13, &SID] {
-        suite::run_on(distribution, Tier::Full, &[])?;
-    }
+    suite::run_on(&DEBIAN_13, Tier::Full, &[])?;
     packages::test(Some(&DEBIAN_13))?;
     for workload in DEBIAN_13.workloads {
         chaos(&[workload, "--distribution", DEBIAN_13.name])?;
     }
-    kernels(&[])
+    kernels(&[])?;
+    // Last, because sid changes daily and a failure ends the run.
+    suite::run_on(&SID, Tier::Full, &[])
 }
 
 /// Builds the program and the plug-in host, and runs the demo.

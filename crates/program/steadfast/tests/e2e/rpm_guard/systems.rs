@@ -64,7 +64,7 @@ tar -cf packages.tar packages
 
 /// Turns a Debian host into one that has only an rpm database. Debian's rpm defaults to a per-user database.
 const CONFIGURE: &str = r#"
-rm -rf /var/lib/dpkg/status /var/lib/rpm /etc/yum.repos.d /etc/zypp/repos.d
+rm -rf /var/lib/dpkg/status /var/lib/rpm /etc/yum.repos.d /etc/zypp/repos.d /etc/zypp/systemCheck*
 mkdir -p /etc/rpm /etc/yum.repos.d /etc/zypp/repos.d /etc/dnf/vars
 printf '%s\n' '%_dbpath /var/lib/rpm' '%__plugindir /usr/lib64/rpm-plugins' > /etc/rpm/macros
 [ -e /usr/bin/dnf ] || ln -s dnf5 /usr/bin/dnf
