@@ -7,7 +7,7 @@
 use model::stored::RotationStage;
 use std::time::Duration;
 
-/// The longest duration of a stage under one leader. Whoever knows the previous heartbeat key can make a member appear
+/// The longest duration of a stage under one leader. An evicted node with the previous heartbeat key can make a member appear
 /// to be up, and must not be able to keep that key valid.
 pub const STAGE_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -61,7 +61,8 @@ pub enum ConnectionError {
     ResponseTimedOut(Duration),
     /// The server certificate is not signed by the cluster CA.
     #[error(
-        "the node belongs to another cluster, or to none yet: its certificate is not signed by this cluster's CA"
+        "the node belongs to another cluster, or to none yet, or the keys were rotated: its certificate is not signed \
+         by this CA"
     )]
     OtherCluster,
     /// The server certificate has expired or is not yet valid.
@@ -148,7 +149,8 @@ impl Attempt {
         match self.cause {
             ConnectionError::PermissionDenied => "the same command as root, for example with sudo".to_owned(),
             ConnectionError::OtherCluster | ConnectionError::NotANode => {
-                "steadfast credential create NAME --out DIR, on a node of the intended cluster".to_owned()
+                "on a node of the intended cluster: steadfast credential create NAME --out DIR; after a rotation, \
+                 `steadfast cluster rotate-keys --status` prints the CA certificate".to_owned()
             }
             ConnectionError::CertificateOutOfDate => "date -u, on this host and on that node".to_owned(),
             _ if self.is_local() => "systemctl status steadfast; without systemd: steadfast run".to_owned(),

@@ -130,8 +130,8 @@ catalogue! {
         /// the error
         problem: String,
     } => "This node cannot change to the cluster's new keys: {problem}."
-    cause: "The file `identity.json` in the data directory cannot be written. Once the rotation is complete, the other \
-            members reject the heartbeats of this node.",
+    cause: "The file `identity.json` in the data directory cannot be written. The node keeps its previous \
+            certificate, and the keys cannot be rotated again.",
     remedy: "Repair the file system of `data_dir`. The node retries by itself; `steadfast cluster rotate-keys --status` \
              shows the result.";
 

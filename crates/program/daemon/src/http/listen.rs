@@ -6,6 +6,7 @@
 use super::connection_limit::{ConnectionLimiter, ConnectionSlot};
 use api_server::Connection;
 use axum::Router;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use node_runtime::heartbeat;
@@ -137,7 +138,13 @@ async fn serve_connection(
     if is_member {
         slot.exempt_from_eviction();
     }
-    let service = api_server::service(router, Connection::Tls { certificate, from }, slot);
+    // The predecessor of the client's certificate may become known only after the handshake.
+    let unknown_chain = if is_member { Vec::new() } else { chain.to_vec() };
+    let routes = api_server::service(router, Connection::Tls { certificate, from }, slot);
+    let service = service_fn(move |request| {
+        drop(node.members.chain_owner(&unknown_chain));
+        routes.call(request)
+    });
     let mut server = auto::Builder::new(TokioExecutor::new());
     // A member's connections stay open between requests. All other clients must send a request within the timeout.
     let header_timeout = (!is_member).then_some(HEADER_READ_TIMEOUT);

@@ -207,9 +207,17 @@ fn file_peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::FILE_ACCESS, bundles::file_access)
 }
 
+fn witness_peer_routes() -> Router<ApiState> {
+    Router::new()
+        .serve(peer_endpoints::WITNESS, peers::witness_briefing)
+        .serve(peer_endpoints::SIGN_WITNESS_KEY, rotation::sign_witness_key)
+        .serve(peer_endpoints::RECORD_WITNESS_KEY, rotation::record_witness_key)
+}
+
 fn peer_routes() -> Router<ApiState> {
     drill_peer_routes()
         .merge(file_peer_routes())
+        .merge(witness_peer_routes())
         .serve(peer_endpoints::RAFT, peers::handle_raft_message)
         .serve(peer_endpoints::LEASE, execution::handle_lease_request)
         .serve(peer_endpoints::REPORT, execution::handle_report)
@@ -236,9 +244,6 @@ fn peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::LOST_NODES, peers::suspect_lost_nodes)
         .serve(peer_endpoints::HELLO, peers::handle_hello)
         .serve(peer_endpoints::MEMBERS, peers::list_members)
-        .serve(peer_endpoints::WITNESS, peers::witness_briefing)
-        .serve(peer_endpoints::SIGN_WITNESS_KEY, rotation::sign_witness_key)
-        .serve(peer_endpoints::RECORD_WITNESS_KEY, rotation::record_witness_key)
         .serve(peer_endpoints::LOG_SUMMARY, peers::log_summary)
         .serve(peer_endpoints::HEARTBEAT_AGES, peers::report_heartbeat_ages)
         .serve(peer_endpoints::ADDRESS_USES, apply::addresses::list_address_uses)

@@ -11,7 +11,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use events::Draft;
 use model::stored::{
-    Actor, ClusterState, Command, JoinAnswer, JoinRequest, NewNode, Outcome, Proposal, Rejection,
+    Actor, ClusterRecord, ClusterState, Command, JoinAnswer, JoinRequest, NewNode, Outcome, Proposal,
+    Rejection,
 };
 use model::{Endpoint, RequestId, Timestamp};
 use node_data::clock;
@@ -60,11 +61,8 @@ pub async fn admit(
         return Err(Problem::new(ProblemKind::Conflict, text).next("on a member: steadfast cluster upgrade"));
     }
     warnings.extend(virtual_ip_warnings(&state, &request).into_iter().chain(size_warning(&state, &request)));
-    let ca = CertificateAndKey::ca_of(cluster);
-    let tls_error = |error: tls::TlsError| internal("cannot issue a certificate", &error);
-    let certificate = authority::issue_node(&ca, &request.node, &csr, request.witness.then_some(cluster.id))
-        .map_err(tls_error)?;
-    let fingerprint = tls::fingerprint(&tls::parse_certificate(&certificate).map_err(tls_error)?);
+    let (certificate, fingerprint) = issue_certificate(cluster, &request, &csr)
+        .map_err(|error| internal("cannot issue a certificate", &error))?;
     let command = admit_command(&request, hash, fingerprint);
     let proposal = Proposal {
         request: RequestId(clock::random()),
@@ -87,6 +85,18 @@ pub async fn admit(
         Outcome::Refused(rejection) => Err(reject_join(bootstrap, from, &request, &rejection)),
         other => Err(internal("the admission had an unexpected outcome", &other)),
     }
+}
+
+/// Returns the certificate of a new member, and its fingerprint.
+fn issue_certificate(
+    cluster: &ClusterRecord,
+    request: &JoinRequest,
+    csr: &SigningRequest,
+) -> Result<(String, String), tls::TlsError> {
+    let (ca, witness_of) = (CertificateAndKey::ca_of(cluster), request.witness.then_some(cluster.id));
+    let certificate = authority::issue_node(&ca, &request.node, csr, witness_of)?;
+    let fingerprint = tls::fingerprint(&tls::parse_certificate(&certificate)?);
+    Ok((certificate, fingerprint))
 }
 
 /// A warning for each virtual IP that is an address of the joining member.

@@ -80,7 +80,7 @@ impl LocalMember {
     ///
     /// Fails if no outcome is obtained. A rejection by the state machine is an outcome, not an error.
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, WriteError> {
-        if !self.state().supports_protocol(proposal.command.since_version()) {
+        if !self.require_engine()?.state().supports_protocol(proposal.command.since_version()) {
             return Err(WriteError::NeedsUpgrade { verb: proposal.command.verb() });
         }
         let started = Instant::now();
