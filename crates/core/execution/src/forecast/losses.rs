@@ -100,6 +100,10 @@ impl Scenario<'_> {
             ms => format!("after {}", HumanDuration::from_ms(ms)),
         };
         match impact {
+            Impact::Continues if self.has_only_disk(group) => self.new_loss(
+                LossOutcome::Down,
+                "the group stays down because the primary's disk has failed, and no other one is in sync",
+            ),
             Impact::Continues => self.new_loss(LossOutcome::Continues, "the other instances keep running"),
             Impact::Interrupted { after_ms } => NodeLoss {
                 after_ms: (!is_fenced).then_some(after_ms),
@@ -129,6 +133,15 @@ impl Scenario<'_> {
             }
             Impact::Down { reason } => self.loss_without_takeover(group, &reason, terms),
         }
+    }
+
+    /// Whether the group's primary has lost its own disk, and works only with that of the lost node.
+    fn has_only_disk(&self, group: &GroupSpec) -> bool {
+        let is_diskless =
+            self.view.groups.get(&group.name).is_some_and(|it| it.replication.diskless_primary.is_some());
+        let lost = self.state.node_named(self.node).map(|(id, _)| id);
+        is_diskless
+            && self.state.replicas.get(&group.name).is_some_and(|it| it.in_sync.iter().copied().eq(lost))
     }
 
     /// The time for which the group, or one that it starts after, replays its log on `successor`.

@@ -277,6 +277,21 @@ fn primary_without_a_disk_is_replaced_only_by_a_replica_that_is_in_sync() {
 }
 
 #[test]
+fn primary_without_a_disk_does_not_survive_the_loss_of_the_last_disk() {
+    for (in_sync, expected) in [(&[3][..], LossOutcome::Down), (&[1, 3], LossOutcome::Continues)] {
+        let mut cluster = drbd_cluster(in_sync);
+        cluster.report([Some(Primary), Some(Streaming), Some(Cloning)]);
+        let losses = cluster.forecast_for("web").losses;
+        let outcome_of = |node| losses.iter().find(|loss| loss.node == name(node)).map(|loss| loss.outcome);
+        assert_eq!(
+            [outcome_of("n2"), outcome_of("n3")],
+            [LossOutcome::Continues, expected].map(Some),
+            "{losses:#?}"
+        );
+    }
+}
+
+#[test]
 fn demoted_primary_without_a_disk_is_not_promoted_again() {
     let mut cluster = drbd_cluster(&[3]);
     let designated = OwnershipRecord { primary: true, ..instance(&cluster.state.spec.groups[0], 1).0 };
