@@ -140,6 +140,8 @@ fn group_is_restored_to_a_point_in_time_after_a_switchover() {
     first.ok(&format!("group promote db --on {} --accept-data-loss", first.name()));
     shop.assert_no_row_is_lost();
     shop.wait_until_protected();
+    assert!(!is_from_backup(second), "the backup precedes the discarded WAL");
+    assert_eq!(super::kept_dirs(second), "", "the replica had replayed the discarded WAL");
     pgbackrest(first, "--type=full backup");
     shop.write_during(|| first.power_off());
 }

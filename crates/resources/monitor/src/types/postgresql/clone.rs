@@ -128,6 +128,10 @@ impl Supervised {
             return Err(unusable("another database"));
         } else if view.record.lineage.as_ref().is_none_or(|lineage| has_diverged(lineage, control.reached)) {
             return Err(unusable("a backup of an abandoned timeline"));
+        } else if control.reached.timeline < view.record.lossy_epoch {
+            // Until the first segment of the new timeline is archived, the server reads that of the old one beyond the
+            // fork. It then reports the new timeline, so that the divergence cannot be detected.
+            return Err(unusable("a backup from before a promotion that discarded WAL"));
         }
         let has_restore_command = self.spec.config.has_setting("restore_command");
         self.host.with_data_dir(move |dir| adapt_backup(dir, has_restore_command)).await
