@@ -13,7 +13,7 @@ fn needed_role(method: &str, path: &str) -> usize {
     let has_any = |parts: &[&str]| parts.iter().any(|part| path.contains(part));
     match method {
         "GET" if has_any(&["backup", "export", "tokens", "credentials", "sessions"]) => 2,
-        "GET" if path == "/v1/report" || path == "/v1/secrets" => 2,
+        "GET" if ["/v1/report", "/v1/secrets", "/v1/key-rotation"].contains(&path) => 2,
         "GET" if path == "/v1/files/group/diff" => 2,
         "GET" if path.starts_with("/v1/logs/") => 1,
         "GET" if has_any(&["config/diff", "config/versions/"]) => 2,
