@@ -13,6 +13,8 @@ pub struct Inventory {
     pub resolutions: BTreeMap<String, Resolution>,
     /// The installed versions of the packages that the baseline names.
     pub packages: BTreeMap<String, PackageVersion>,
+    /// The installed successor of each package that the baseline knows by a former name.
+    pub renamed: BTreeMap<String, PackageVersion>,
     /// The time at which each relevant package was last installed or changed.
     pub installed: BTreeMap<String, Timestamp>,
 }

@@ -89,6 +89,7 @@ pub(crate) fn matching_inventory(baseline: &Baseline) -> Inventory {
         files,
         resolutions: baseline.subjects.iter().map(resolution).collect(),
         packages: packages.map(|package| (package.name.clone(), package)).collect(),
+        renamed: BTreeMap::new(),
         installed: BTreeMap::new(),
     }
 }

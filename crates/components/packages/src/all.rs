@@ -112,6 +112,18 @@ impl Packages {
         installed
     }
 
+    /// Returns the installed dpkg package that has succeeded each of these names, if there is one.
+    pub fn renamed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
+        let mut renamed = BTreeMap::new();
+        for package in self.dpkg.iter().flat_map(Dpkg::packages) {
+            for former in package.former_names.iter().filter(|name| names.contains(name.as_str())) {
+                let (name, version) = (package.name.clone(), package.version.clone());
+                renamed.insert(former.clone(), PackageVersion { name, version, scheme: PackageScheme::Dpkg });
+            }
+        }
+        renamed
+    }
+
     /// Returns the time at which each named dpkg package was last installed or changed.
     pub fn change_times(&self, names: &BTreeSet<&str>) -> BTreeMap<String, SystemTime> {
         let Some(dpkg) = &self.dpkg else { return BTreeMap::new() };

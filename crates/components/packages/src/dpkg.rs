@@ -38,6 +38,8 @@ pub struct Package {
     pub version: String,
     /// Whether the package is fully unpacked and configured.
     pub is_fully_installed: bool,
+    /// The names that the package had before, such as `libssl3` for `libssl3t64`.
+    pub former_names: Vec<String>,
 }
 
 /// The contents of the database.

@@ -4,7 +4,7 @@ use super::{EvaluationInput, Finding, FindingClass};
 use crate::compare::{self, Relation};
 use crate::inventory::{FoundFile, PathContent};
 use model::AbsolutePath;
-use model::stored::{Component, Content, KnownContent, Subject, Waiver};
+use model::stored::{Component, Content, KnownContent, PackageVersion, Subject, Waiver};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,7 @@ fn is_waived(input: &EvaluationInput<'_>, path: &AbsolutePath, content: Option<&
     input.baseline.waivers.iter().any(applies)
 }
 
-/// Classifies a file that does not exist. It is `Missing` unless it is optional, or its package was upgraded and no
+/// Classifies a file that does not exist. It is `Missing` unless it is optional, or an upgrade has removed it and no
 /// subject depends on the file any longer.
 fn classify_missing(
     input: &EvaluationInput<'_>,
@@ -77,9 +77,10 @@ fn classify_missing(
     if subjects().iter().all(|(_, subject)| subject.optional.contains(path)) {
         return None;
     }
-    let is_newer = expected.package.as_ref().is_some_and(|was| {
-        let is = input.inventory.packages.get(&was.name);
-        is.and_then(|is| compare::compare_packages(was, is)) == Some(Ordering::Greater)
+    let is_newer = expected.package.as_ref().is_some_and(|was| match installed_version(input, was) {
+        Some(_) => is_upgraded(input, was),
+        // A library with a new soname comes in a new package, and the former one is removed once it is unused.
+        None => subjects().iter().all(|(name, subject)| is_intact_after_upgrade(input, name, subject)),
     });
     let needs_file = |name: &String| {
         input.inventory.resolutions.get(name).is_none_or(|resolution| resolution.files.contains(path))
@@ -88,16 +89,54 @@ fn classify_missing(
     Some(if is_newer && !is_needed { FindingClass::Newer } else { FindingClass::Missing })
 }
 
+/// The installed version of a package, under its own name or a new one.
+fn installed_version<'a>(
+    input: &EvaluationInput<'a>,
+    package: &PackageVersion,
+) -> Option<&'a PackageVersion> {
+    input.inventory.packages.get(&package.name).or_else(|| input.inventory.renamed.get(&package.name))
+}
+
+fn is_upgraded(input: &EvaluationInput<'_>, was: &PackageVersion) -> bool {
+    installed_version(input, was).and_then(|is| compare::compare_packages(was, is)) == Some(Ordering::Greater)
+}
+
+/// Whether one of a subject's packages was upgraded, and all its dependencies still resolve.
+fn is_intact_after_upgrade(input: &EvaluationInput<'_>, name: &str, subject: &Subject) -> bool {
+    let mut packages =
+        subject.files.iter().filter_map(|path| input.baseline.components.get(path)?.package.as_ref());
+    input.inventory.resolutions.get(name).is_some_and(|now| now.problems.is_subset(&subject.problems))
+        && packages.any(|package| is_upgraded(input, package))
+}
+
+/// Returns a file whose package has succeeded the expected one as if it had the expected package's name.
+fn with_former_name(
+    input: &EvaluationInput<'_>,
+    expected: &Component,
+    found: &FoundFile,
+) -> Option<FoundFile> {
+    let (was, is) = (expected.package.as_ref()?, found.component.package.as_ref()?);
+    (input.inventory.renamed.get(&was.name) == Some(is)).then(|| {
+        let package = Some(PackageVersion { name: was.name.clone(), ..is.clone() });
+        FoundFile { component: Component { package, ..found.component.clone() }, ..*found }
+    })
+}
+
 fn classify_content(
     input: &EvaluationInput<'_>,
     path: &AbsolutePath,
     expected: &Component,
     found_file: &FoundFile,
 ) -> Option<FindingClass> {
-    if is_below_floor(input, found_file) {
+    let renamed = with_former_name(input, expected, found_file);
+    if renamed.iter().chain([found_file]).any(|file| is_below_floor(input, file)) {
         return Some(FindingClass::BelowFloor);
     }
-    let relation = compare::relation(expected, found_file);
+    // Any package can claim to be a successor, so a file that lacks symbols stays older.
+    let relation = match (compare::relation(expected, found_file), &renamed) {
+        (Relation::Foreign, Some(renamed)) => compare::relation(expected, renamed),
+        (relation, _) => relation,
+    };
     if relation == Relation::Same {
         return classify_permissions(expected, &found_file.component);
     }

@@ -66,6 +66,44 @@ fn matching_node_is_ready_and_has_baseline_root_hash() {
 }
 
 #[test]
+fn file_of_a_renamed_package_is_compared_by_version() {
+    let evaluate = |version: &str, is_successor: bool| {
+        let (baseline, mut found) = (validated(), packaged(5, version));
+        let mut inventory = matching_inventory(&baseline);
+        let new = found.package.as_mut().unwrap();
+        let former = std::mem::replace(&mut new.name, "libhelper4t64".to_owned());
+        inventory.renamed.extend(is_successor.then(|| (former, new.clone())));
+        inventory.files.insert(path(LIB), present_file(found));
+        findings_and_degree(&baseline, &inventory)
+    };
+    assert_eq!(evaluate("5.0-1", true), lowered("newer", LIB));
+    assert_eq!(evaluate("3.0-1", true), not_ready("older", LIB));
+    assert_eq!(evaluate("5.0-1", false), not_ready("foreign", LIB));
+}
+
+#[test]
+fn removed_package_is_missing_unless_an_upgrade_has_made_it_unnecessary() {
+    const DROPPED: &str = "/usr/lib/libdropped.so.1";
+    let mut dropped = packaged(7, "1.0-1");
+    dropped.package.as_mut().unwrap().name = "libdropped1".to_owned();
+    let baseline = baseline(&[(LIB, packaged(4, "4.0-1")), (DROPPED, dropped)]);
+    let classify = |version: &str, is_needed: bool, problems: &[&str]| {
+        let mut inventory = matching_inventory(&baseline);
+        inventory.files.insert(path(DROPPED), PathContent::Missing);
+        inventory.packages = [(package(version).name, package(version))].into();
+        let files = [LIB].into_iter().chain(is_needed.then_some(DROPPED)).map(path).collect();
+        let problems = problems.iter().map(ToString::to_string).collect();
+        inventory.resolutions.insert("disk".to_owned(), Resolution { files, problems });
+        let findings = evaluate_at(&baseline, &inventory, 2_000).findings;
+        findings.iter().find(|finding| finding.what == DROPPED).unwrap().class
+    };
+    assert_eq!(classify("5.0-1", false, &[]), FindingClass::Newer);
+    assert_eq!(classify("4.0-1", false, &[]), FindingClass::Missing);
+    assert_eq!(classify("5.0-1", true, &[]), FindingClass::Missing);
+    assert_eq!(classify("5.0-1", false, &["a library is missing"]), FindingClass::Missing);
+}
+
+#[test]
 fn each_kind_of_difference_has_its_class() {
     assert_eq!(evaluate_with_file(LIB, PathContent::Missing), not_ready("missing", LIB));
     assert_eq!(

@@ -11,6 +11,8 @@ pub(super) struct Stanza {
     pub(super) architecture: String,
     version: String,
     status: String,
+    provides: String,
+    replaces: String,
 }
 
 impl Stanza {
@@ -18,12 +20,23 @@ impl Stanza {
     pub(super) fn into_package(self) -> Option<Package> {
         let state = self.status.split(' ').next_back()?;
         let has_files = !matches!(state, "" | "not-installed" | "config-files");
+        let former_names = self.former_names();
         has_files.then(|| Package {
             is_fully_installed: state == "installed",
+            former_names,
             name: self.name,
             architecture: self.architecture,
             version: self.version,
         })
+    }
+
+    /// A renamed package replaces its former name, and provides it at its own version (Debian Policy 7.5 and 7.6).
+    fn former_names(&self) -> Vec<String> {
+        let replaced = self.replaces.split(',').filter_map(|relation| relation.split_whitespace().next());
+        let is_provided = |name: &&str| {
+            self.provides.split(',').any(|relation| relation.trim() == format!("{name} (= {})", self.version))
+        };
+        replaced.filter(is_provided).map(str::to_owned).collect()
     }
 }
 
@@ -49,6 +62,8 @@ pub(super) fn read(path: &Path, text: &str) -> Result<Vec<Stanza>, DatabaseError
             "architecture" => stanza.architecture = value,
             "version" => stanza.version = value,
             "status" => stanza.status = value,
+            "provides" => stanza.provides = value,
+            "replaces" => stanza.replaces = value,
             _ => {}
         }
     }

@@ -53,6 +53,17 @@ fn owners(dpkg: &Dpkg, path: &str) -> String {
 }
 
 #[test]
+fn former_name_is_both_replaced_and_provided_at_the_same_version() {
+    let status = "Package: liba2\nStatus: install ok installed\nVersion: 2-1\n\
+                  Replaces: liba (<< 2), libb, libc, libd\nProvides: liba (= 2-1), libb, libc (= 1), libe (= 2-1)\n";
+    let root = root(&[("status", status)]);
+    assert_eq!(read(&root).packages()[0].former_names, ["liba"]);
+    let (packages, _) = crate::Packages::read(root.path());
+    let renamed = packages.renamed(&["liba", "libb"].into());
+    assert_eq!(Vec::from_iter(renamed.iter().map(|(old, new)| (&**old, &*new.name))), [("liba", "liba2")]);
+}
+
+#[test]
 fn owner_is_found_with_or_without_root_link() {
     let root = root(&[
         ("status", STATUS),

@@ -140,6 +140,11 @@ impl PackageCache {
         self.packages.installed(names)
     }
 
+    /// Returns the installed successors of those of these packages that were renamed.
+    pub(super) fn renamed_packages(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
+        self.packages.renamed(names)
+    }
+
     /// Returns the time at which each of these packages was last unpacked.
     pub(super) fn unpack_times(&self, names: &BTreeSet<&str>) -> BTreeMap<String, Timestamp> {
         let changed = self.packages.change_times(names).into_iter();

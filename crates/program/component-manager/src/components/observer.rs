@@ -471,6 +471,7 @@ impl Observer {
             } else {
                 BTreeMap::new()
             },
+            renamed: self.package_cache.renamed_packages(&names),
             installed: self.package_cache.unpack_times(&ruled),
         }
     }

@@ -1,10 +1,9 @@
 //! A cluster whose nodes are upgraded from Debian 12 to Debian 13, one at a time.
-//!
-//! It has no baseline, with which the upgraded nodes would not be ready until a new one is captured.
 
 // needs-packages-full: curl, haproxy
 
 use crate::e2e::cluster::{Node, eventually};
+use crate::e2e::components::shelf::{findings_on, lowered, not_ready};
 use crate::e2e::failover::wait_until_group_on;
 use api::{NodeState, ProtectionState};
 use lab::{Distribution, Init};
@@ -50,6 +49,7 @@ fn group_is_drilled_moved_and_taken_over_between_debian_12_and_13() {
         });
     };
     wait_until_served_by(n1);
+    n1.ok("baseline capture");
 
     for node in [n3, n4] {
         node.sh("systemctl stop steadfast");
@@ -59,6 +59,12 @@ fn group_is_drilled_moved_and_taken_over_between_debian_12_and_13() {
         cluster.wait_until_settled(&nodes);
     }
     assert_eq!(nodes.map(major_version), ["12", "12", "13", "13"]);
+    eventually("the upgrade is detected", || {
+        !lowered(n1, "n3").is_empty() || !not_ready(n1, "n3").is_empty()
+    });
+    let findings = findings_on(n1, "n3");
+    assert!(findings.iter().any(|(_, path)| path.ends_with("libssl.so.3")), "{findings:?}");
+    assert!(findings.iter().all(|(class, _)| class == "newer"), "{}", n1.run("component diff n3").stdout);
     assert!(n1.ok("drill web --node n3").contains("passed"));
 
     n1.host().kill().unwrap();
