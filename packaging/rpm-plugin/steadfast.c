@@ -22,6 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -51,6 +52,8 @@ enum {
     RPMTRANS_FLAG_TEST = 1,
     RPMCALLBACK_INST_OPEN_FILE = 4,
     RPMCALLBACK_INST_CLOSE_FILE = 8,
+    RPMLOG_ERR = 3,
+    RPMLOG_WARNING = 4,
     RPMTAG_NAME = 1000,
     RPMTAG_EVR = 5013,
 };
@@ -335,15 +338,14 @@ static int installs_here(struct session *session)
 /* The transaction whose test run has just timed out. dnf runs each transaction twice, but must wait only once. */
 static __thread void *timed_out_test;
 
-static int before_transaction(void *plugin, void *transaction)
+static int check_transaction(void *transaction, void *caller)
 {
     struct session session = {.transaction = transaction};
     int has_timed_out = timed_out_test == transaction;
     enum outcome outcome;
     int is_test;
-    (void)plugin;
     timed_out_test = NULL;
-    if (!find_functions(&session, __builtin_return_address(0))) {
+    if (!find_functions(&session, caller)) {
         fputs("steadfast: not checked: the guard does not support this version of rpm\n", stderr);
         return RPMRC_OK;
     }
@@ -359,6 +361,32 @@ static int before_transaction(void *plugin, void *transaction)
               stderr);
     }
     return outcome == REFUSED ? RPMRC_FAIL : RPMRC_OK;
+}
+
+/* zypper's backend for single transactions shows the user rpm's log, but not its standard error. There, the messages are
+ * collected in a file in memory, which cannot block the program as a pipe could, and then logged. */
+static int before_transaction(void *plugin, void *transaction)
+{
+    void *caller = __builtin_return_address(0);
+    int is_zypper = strcmp(program_invocation_short_name, "zypp-rpm") == 0;
+    void (*rpmlog)(int, const char *, ...) = is_zypper ? dlsym(RTLD_DEFAULT, "rpmlog") : NULL;
+    int messages = rpmlog ? (int)syscall(SYS_memfd_create, "steadfast", 0) : -1;
+    int original = messages >= 0 ? dup(STDERR_FILENO) : -1;
+    int is_collected = original >= 0 && dup2(messages, STDERR_FILENO) >= 0;
+    int result = check_transaction(transaction, caller);
+    (void)plugin;
+    if (is_collected) {
+        char text[8192];
+        ssize_t length = pread(messages, text, sizeof text, 0);
+        dup2(original, STDERR_FILENO);
+        if (length > 0)
+            rpmlog(result == RPMRC_OK ? RPMLOG_WARNING : RPMLOG_ERR, "%.*s", (int)length, text);
+    }
+    if (original >= 0)
+        close(original);
+    if (messages >= 0)
+        close(messages);
+    return result;
 }
 
 /* rpm's hook table. The entries after `tsm_pre` differ between versions and are all NULL. rpm 4.18 has 13 entries. */
