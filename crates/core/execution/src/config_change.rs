@@ -1,6 +1,7 @@
 //! The effect of a configuration change: which resources to validate before it, and whether it runs afterwards.
 //!
 //! * [`find_candidates`]: the resources that the change restarts.
+//! * [`find_untried_services`]: the services that any of their possible owners can validate before their first start.
 //! * [`affected_groups`]: the groups to wait for. `progress`: their state, and when it is final.
 //! * [`follow_edit_in_view`]: the input for plans and forecasts about the change.
 
@@ -12,6 +13,7 @@ mod view;
 pub use progress::{Progress, ProgressQuery, ProgressTracker, Stage};
 pub use view::{describe_moves_to_data, describe_outages, follow_edit_in_view};
 
+use crate::runner::{is_self_contained, provides_storage};
 use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
 use model::{GroupName, ResourceName};
 use resource_api::ResourceId;
@@ -80,6 +82,37 @@ pub fn find_candidates(before: &ClusterSpec, after: &ClusterSpec) -> Vec<Candida
         }
     }
     candidates
+}
+
+/// The required services and containers that the change adds or restarts, with a configuration whose validation is
+/// conclusive on a node that does not run their group.
+pub fn find_untried_services(before: &ClusterSpec, after: &ClusterSpec) -> Vec<(ResourceId, ResourceSpec)> {
+    let has_storage = after.groups.iter().any(provides_storage);
+    let mut untried = Vec::new();
+    for group in after.groups.iter().filter(|it| !it.policy.unmanaged && before.group(&it.name) != Some(*it))
+    {
+        let is_untried = |new: &&ResourceSpec| {
+            !(new.policy.unmanaged || new.policy.optional)
+                && find_resource(before.group(&group.name), &new.name).is_none_or(|old| !old.runs_like(new))
+        };
+        for new in group.resources.iter().filter(is_untried) {
+            let id = ResourceId { group: group.name.clone(), resource: new.name.clone() };
+            match is_self_contained(group, has_storage) {
+                true if new.kind.facts().is_service || new.is_container() => untried.push((id, new.clone())),
+                false if new.is_container() => untried.push((id, without_volumes(new))),
+                _ => {}
+            }
+        }
+    }
+    untried
+}
+
+/// A container whose validation does not depend on a mounted disk.
+fn without_volumes(container: &ResourceSpec) -> ResourceSpec {
+    let mut container = container.clone();
+    container.parameters.remove("volumes");
+    container.parameters.insert("stay_with_volumes".to_owned(), model::desired::Value::Flag(false));
+    container
 }
 
 /// The resources of its group that `resource` depends on: explicitly or implicitly, directly or transitively.

@@ -43,6 +43,7 @@ pub fn group_views(
             data_on: data_node(state, spec, record),
             added: sources.added_resources(spec, record),
             occupied: BTreeSet::new(),
+            degradations: sources.degradations(spec, record),
             replication: planner::ReplicaFacts::default(),
             migration: None,
         };
@@ -150,6 +151,21 @@ impl Sources<'_> {
         self.availabilities
             .get(&node)
             .is_some_and(|availability| !matches!(availability, NodeAvailability::Down))
+    }
+
+    /// One clause for each resource that an owner reports as running but degraded.
+    fn degradations(&self, spec: &GroupSpec, record: &GroupRecord) -> Vec<String> {
+        let owners = record.ownerships.keys().filter(|node| self.is_up(**node));
+        let instances =
+            owners.filter_map(|node| Some((*node, self.reports.latest(*node)?.groups.get(&spec.name)?)));
+        let describe = |node, name, report: &crate::order::ResourceReport| {
+            let reason = resource_api::Outcome::parse_degradation(&report.text)
+                .filter(|_| report.state.is_serving())?;
+            Some(format!("`{name}` on {}: {reason}", node_name(self.state, node)?))
+        };
+        let resources =
+            instances.flat_map(|(node, own)| own.resources.iter().map(move |entry| (node, entry)));
+        resources.filter_map(|(node, (name, report))| describe(node, name, report)).collect()
     }
 
     /// The resources that were added while the group ran on each node. A node that may not have applied the latest

@@ -46,6 +46,7 @@ mod invariants;
 mod local;
 mod maintenance;
 mod migration;
+mod monitor_events;
 mod mount_options;
 mod names;
 mod newcomers;
@@ -74,6 +75,8 @@ pub use migration::MIGRATION_TARGET_ARGUMENT;
 pub use service::{Interruption, ServiceStatus};
 pub use virtual_ips::VirtualIpState;
 pub use watchdog::WatchdogDeadline;
+
+pub(crate) use standby_services::{is_self_contained, provides_storage};
 
 use crate::order::{Order, Report};
 use lease::{GrantOutcome, GroupGeneration, LeaseHolder, Settings};

@@ -244,6 +244,9 @@ pub struct GroupView {
     /// The resources that cannot start until another group has released their address, disk, unit or data.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub occupied: BTreeSet<ResourceName>,
+    /// One clause for each resource that runs, but is degraded. Only the forecast reads this.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub degradations: Vec<String>,
     /// The state of replication, if the cluster tracks the group's replicas.
     #[serde(skip_serializing_if = "ReplicaFacts::is_empty")]
     pub replication: ReplicaFacts,

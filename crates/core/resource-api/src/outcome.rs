@@ -20,6 +20,9 @@ impl Outcome {
     /// One screen of an agent's output is enough to diagnose a failure; more would flood the logs.
     pub const OUTPUT_MAX_BYTES: usize = 4 << 10;
 
+    /// The start of the message of a degraded resource. Other nodes parse it, so it must not change.
+    const DEGRADED_PREFIX: &str = "degraded: ";
+
     /// Creates an outcome without a message or output.
     pub fn new(verdict: CallVerdict) -> Self {
         Self { verdict, text: String::new(), output: String::new() }
@@ -53,6 +56,17 @@ impl Outcome {
             from += 1;
         }
         Self { output: output[from..].to_owned(), ..self }
+    }
+
+    /// Marks a running resource as degraded. That raises an alarm, but causes no restart.
+    #[must_use]
+    pub fn with_degradation(self, reason: &str) -> Self {
+        Self { text: format!("{}{reason}", Self::DEGRADED_PREFIX), ..self }
+    }
+
+    /// The reason why a running resource is degraded, if the message of its latest outcome says so.
+    pub fn parse_degradation(text: &str) -> Option<&str> {
+        text.strip_prefix(Self::DEGRADED_PREFIX)
     }
 
     /// Whether the call succeeded or, for a health check, found the resource running.

@@ -17,6 +17,7 @@
 //! The monitor does not decide placement or restart policy, and does not communicate with other nodes.
 
 mod deadlines;
+mod degradation;
 pub mod fuzzing;
 #[cfg(test)]
 #[path = "../../../core/model/tests/formats/mod.rs"]

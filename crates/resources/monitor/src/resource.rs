@@ -7,6 +7,7 @@
 //! * While the resource is watched, it is checked periodically. Each transition between healthy and unhealthy is
 //!   reported once.
 
+use crate::degradation::Degradation;
 use crate::kind::{Future, MonitorContext, Request, Resource};
 use resource_api::message::NoticedBy;
 use resource_api::{CallVerdict, Failure, FromMonitor, Instance, Outcome, Verb};
@@ -54,6 +55,7 @@ pub(crate) async fn run_resource(
         waiting: VecDeque::new(),
         running: None,
         watched: None,
+        degradation: Degradation::default(),
         changed: Box::pin(pending()),
     };
     loop {
@@ -78,6 +80,7 @@ struct RunningResource {
     waiting: VecDeque<(u64, Request)>,
     running: Option<Operation>,
     watched: Option<CheckSchedule>,
+    degradation: Degradation,
     /// Resolves on a kernel notification. Pending forever while the resource is not watched.
     changed: Future<Outcome>,
 }
@@ -321,6 +324,9 @@ impl RunningResource {
                     // The daemon now considers the resource online, so its next failure must be reported.
                     watch.healthy = true;
                 }
+                if matches!(verb, Verb::Online | Verb::Probe) && outcome.is_success() {
+                    self.degradation = Degradation::from_outcome(&outcome);
+                }
                 self.send_response(call, outcome, began.elapsed());
                 if self.watched.is_some() && !verb.is_read_only() {
                     // Subscribe again, so that notifications refer to what is running now.
@@ -365,8 +371,10 @@ impl RunningResource {
         }
         let Some(watch) = &mut self.watched else { return };
         let was_good = std::mem::replace(&mut watch.healthy, outcome.is_success());
-        if was_good != outcome.is_success() {
-            if outcome.is_success() {
+        let is_degradation_changed =
+            outcome.is_success() && self.degradation.record_check(&outcome, noticed_by);
+        if was_good != outcome.is_success() || is_degradation_changed {
+            if outcome.is_success() && !was_good {
                 self.subscribe_to_changes();
             }
             let id = self.instance.id.clone();

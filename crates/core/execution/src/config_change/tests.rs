@@ -21,6 +21,25 @@ fn candidates(before: &[Value], after: &[Value]) -> Vec<(String, bool)> {
 }
 
 #[test]
+fn new_or_changed_service_is_untried_unless_its_files_may_be_on_a_disk() {
+    let untried = |before: &[Value], after: &[Value]| find_untried_services(&web(before), &web(after));
+    let (old, new) = (resource("app", "process", 1), resource("app", "process", 2));
+    let (ip, disk) = (resource("ip", "ip-address", 1), resource("disk", "physical-disk", 1));
+    let before = [old.clone()];
+    assert_eq!(untried(&[], &[ip.clone(), old.clone()])[0].0.to_string(), "web/app");
+    assert_eq!(untried(&before, &[new.clone(), ip.clone()]).len(), 1);
+    assert_eq!(untried(&before, &[old, ip]), []);
+    assert_eq!(untried(&before, &[disk.clone(), new]), []);
+    let mut container = resource("app", "container", 1);
+    container["parameters"]["volumes"] = json!(["/srv/data:/data"]);
+    let has_volumes = |after: &[Value]| untried(&[], after)[0].1.parameters.contains_key("volumes");
+    assert_eq!(
+        [has_volumes(std::slice::from_ref(&container)), has_volumes(&[disk, container])],
+        [true, false]
+    );
+}
+
+#[test]
 fn changed_resource_is_a_candidate_and_a_new_disk_makes_it_inconclusive() {
     let (old, new) = (resource("site", "web-site", 1), resource("site", "web-site", 2));
     let (disk, ip) = (resource("disk", "physical-disk", 1), resource("ip", "ip-address", 1));

@@ -2,7 +2,8 @@
 
 use super::design::Design;
 use crate::replicas::describe_untracked_drbd;
-use model::desired::{GroupSpec, TimeWindow};
+use model::NodeName;
+use model::desired::{ClusterSpec, GroupSpec, TimeWindow};
 use model::stored::ClusterState;
 use planner::impact::Baseline;
 use planner::{InstanceView, View};
@@ -19,7 +20,7 @@ pub enum Health {
     Down(String),
     /// A clone with roles runs without any primary, for this reason.
     NoPrimary(String),
-    /// A clone has fewer instances or primaries than configured, for this reason.
+    /// A resource is degraded, or a clone has fewer instances or primaries than configured, for this reason.
     Degraded(String),
 }
 
@@ -29,7 +30,7 @@ impl Health {
         matches!(self, Self::Healthy | Self::Degraded(_))
     }
 
-    /// Why a running clone is degraded.
+    /// Why a running group is degraded.
     pub fn degradation_reason(&self) -> Option<&str> {
         match self {
             Self::NoPrimary(reason) | Self::Degraded(reason) => Some(reason),
@@ -62,8 +63,9 @@ pub(super) fn evaluate_health(
             false => Health::Down(reason.to_owned()),
         };
     }
+    let degradations = known.map(|known| known.degradations.join("; ")).filter(|text| !text.is_empty());
     let Some(clones) = group.policy.clones.filter(|_| !view.is_wanted_offline(&group.name)) else {
-        return Health::Healthy;
+        return degradations.map_or(Health::Healthy, Health::Degraded);
     };
     let (instances, primaries) =
         (design.instance_count(&group.name), running.iter().filter(|copy| copy.primary).count());
@@ -71,21 +73,45 @@ pub(super) fn evaluate_health(
     if primaries == 0 && clones.primaries > 0 {
         Health::NoPrimary(describe_missing_primary(known, reason))
     } else if running.len() < instances {
-        let mut failures = known.into_iter().flat_map(|known| &known.failures);
-        let failed = failures.rfind(|failure| running.iter().all(|copy| copy.node != failure.node));
-        let cause = failed.map(|failure| format!("; `{}` failed on {}", failure.resource, failure.node));
-        Health::Degraded(format!(
-            "{} of {instances} instances running{}",
-            running.len(),
-            cause.unwrap_or_default()
-        ))
+        Health::Degraded(describe_missing_instances(known, &running, instances))
     } else if primaries < desired_primaries {
         Health::Degraded(format!("{primaries} of {desired_primaries} primaries running"))
     } else if let Some(known) = known.filter(|known| !known.replication.problems.is_empty()) {
-        Health::Degraded(known.replication.problems.join("; "))
+        let blocked = describe_blocked_switchover(group, design.spec(), view);
+        let problems: Vec<_> = known.replication.problems.iter().cloned().chain(blocked).collect();
+        Health::Degraded(problems.join("; "))
     } else {
-        describe_untracked_drbd(state, group).map_or(Health::Healthy, Health::Degraded)
+        describe_untracked_drbd(state, group).or(degradations).map_or(Health::Healthy, Health::Degraded)
     }
+}
+
+fn describe_missing_instances(
+    known: Option<&planner::GroupView>,
+    running: &[&InstanceView],
+    desired: usize,
+) -> String {
+    let mut failures = known.into_iter().flat_map(|known| &known.failures);
+    let failed = failures.rfind(|failure| running.iter().all(|copy| copy.node != failure.node));
+    let cause = failed.map(|failure| format!("; `{}` failed on {}", failure.resource, failure.node));
+    format!("{} of {desired} instances running{}", running.len(), cause.unwrap_or_default())
+}
+
+/// The failure of a dependent group that keeps the role on a primary without a disk, although a replica is in sync.
+fn describe_blocked_switchover(group: &GroupSpec, spec: &ClusterSpec, view: &View) -> Option<String> {
+    let known = view.groups.get(&group.name)?;
+    let primary = known.replication.diskless_primary.as_ref()?;
+    let is_successor = |node: &NodeName| {
+        node != primary && known.instances.iter().any(|it| it.node == *node && it.promotion.is_some())
+    };
+    let follows = |other: &&GroupSpec| other.policy.runs_with.iter().any(|target| target.group == group.name);
+    spec.groups.iter().filter(follows).find_map(|follower| {
+        let failure = view.groups.get(&follower.name)?.failures.iter().rfind(|it| is_successor(&it.node))?;
+        let (node, resource) = (&failure.node, format!("{}/{}", follower.name, failure.resource));
+        Some(format!(
+            "the primary has not moved to {node}, where {resource} has failed; after a repair, run `steadfast \
+             resource clear {resource}`"
+        ))
+    })
 }
 
 /// The planner's reason names the vetoes of a replicated group, and then needs no introduction.

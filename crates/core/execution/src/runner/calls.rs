@@ -1,7 +1,7 @@
 //! Calls to resource monitors, and the handling of their results.
 
 use super::failed_checks::UNRESPONSIVE_STOP_TIMEOUT;
-use super::local::{LocalGroup, LocalResource, describe_state};
+use super::local::{LocalResource, describe_state};
 use super::migration::PREPARE_TIMEOUT;
 use super::newcomers::Newcomer;
 use super::obstacles::VALIDATE_TIMEOUT;
@@ -303,54 +303,6 @@ impl Runner {
         }
     }
 
-    /// Processes a state change that a monitor detected outside a call, such as a failed health check.
-    pub fn on_monitor_event(&mut self, clock: Clock, id: &ResourceId, outcome: &Outcome) {
-        // Check the lease first: a resource that stopped because its lease expired has not failed.
-        self.stop_if_expired(clock, &id.group);
-        let (group, name, is_leaving) = (&id.group, &id.resource, self.leaving);
-        let is_closing = self.groups.get(group).is_some_and(LocalGroup::is_closing);
-        let Ok(resource) = self.resource_mut(group, name) else { return };
-        if is_closing && !is_leaving && resource.state.is_serving() {
-            // The resource is stopped in its turn, and its monitor may be ahead of the runner.
-            return;
-        }
-        // The result of a call in progress takes precedence. It may not cover this event, so probe again afterwards.
-        if resource.call.is_some() {
-            resource.needs_reprobe |= !outcome.is_success();
-            return;
-        }
-        if resource.state.is_serving() && !outcome.is_success() {
-            resource.fail_probation(clock.boot);
-        }
-        match (resource.state, outcome.verdict) {
-            (State::Online | State::Changed, CallVerdict::Running { role }) => {
-                let local = self.groups.get_mut(group);
-                if let Some(local) = local.filter(|_| role != Role::Started) {
-                    local.primary = role == Role::Primary;
-                }
-            }
-            // During a system shutdown, services and this daemon are stopped at the same time.
-            (State::Online | State::Changed, CallVerdict::NotRunning) if is_leaving => {
-                resource.record_stop_reason("the resource exited while the daemon was shutting down");
-                self.effects.push(Effect::SetHealthChecks(id.clone(), false));
-                self.mark_offline(group, name);
-            }
-            (State::Online | State::Changed, CallVerdict::NotRunning) => {
-                self.mark_failed(clock, group, name, false, exit_reason(outcome));
-            }
-            (State::Online | State::Changed, CallVerdict::Failed { failure }) => {
-                self.note_failure_in_role(group, name, failure);
-                self.diagnose_failure(clock, group, name, false, outcome);
-            }
-            (State::Offline | State::Unknown | State::StopFailed, _) => {
-                self.on_probe_result(clock, group, name, outcome);
-            }
-            _ => return,
-        }
-        self.mark_changed(group);
-        self.continue_closing(group);
-    }
-
     /// Retries the termination of resources that could not be stopped. The cause may be gone: for example, the monitor
     /// crashed during the stop, or an administrator has fixed the problem.
     pub(super) fn retry_terminations(&mut self, clock: Clock) {
@@ -373,7 +325,13 @@ impl Runner {
     }
 
     /// Updates the state of a resource from the result of a probe.
-    fn on_probe_result(&mut self, clock: Clock, group: &GroupName, name: &ResourceName, outcome: &Outcome) {
+    pub(super) fn on_probe_result(
+        &mut self,
+        clock: Clock,
+        group: &GroupName,
+        name: &ResourceName,
+        outcome: &Outcome,
+    ) {
         if self.handle_obstacle_probe(clock, group, name, outcome) {
             return;
         }
@@ -427,7 +385,7 @@ impl Runner {
             _ => State::Online,
         };
         // Keep the status text from the resource type, such as whether the disk is reserved.
-        resource.text = outcome.text.chars().take(REASON_LEN_MAX).collect();
+        resource.text = status_text(outcome);
         resource.terminate_retry_at = None;
         resource.has_run = true;
         resource.needs_start_probe = false;
@@ -539,7 +497,7 @@ impl Runner {
     }
 
     /// Continues stopping a group that is closing or was removed from the configuration.
-    fn continue_closing(&mut self, group: &GroupName) {
+    pub(super) fn continue_closing(&mut self, group: &GroupName) {
         let Some(local) = self.groups.get(group) else { return };
         if local.is_closing() {
             self.stop_and_close(group);
@@ -566,12 +524,17 @@ pub(super) fn is_stopped(outcome: &Outcome) -> bool {
     matches!(outcome.verdict, CallVerdict::Done | CallVerdict::NotRunning)
 }
 
+/// The message of a successful outcome.
+pub(super) fn status_text(outcome: &Outcome) -> String {
+    outcome.text.chars().take(REASON_LEN_MAX).collect()
+}
+
 pub(super) fn outcome_text(outcome: &Outcome) -> String {
     with_error_quote(&outcome.to_string(), &outcome.output, REASON_LEN_MAX)
 }
 
 /// The failure reason of a resource that has stopped by itself, with the exit status if the monitor reports it.
-fn exit_reason(outcome: &Outcome) -> String {
+pub(super) fn exit_reason(outcome: &Outcome) -> String {
     let separator = if outcome.text.is_empty() { "" } else { ": " };
     let reason = format!("the resource is no longer running{separator}{}", outcome.text);
     with_error_quote(&reason, &outcome.output, REASON_LEN_MAX)

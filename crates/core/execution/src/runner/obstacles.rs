@@ -403,10 +403,7 @@ impl LocalResource {
 impl LocalGroup {
     /// Whether the group depends on no other group.
     pub(super) fn is_unlinked(&self) -> bool {
-        self.spec.as_ref().is_some_and(|spec| {
-            let policy = &spec.policy;
-            policy.runs_with.is_empty() && policy.start_after.is_empty() && policy.prefer_after.is_empty()
-        })
+        self.spec.as_deref().is_some_and(super::standby_services::is_unlinked)
     }
 
     /// Whether the resource is a disk whose device no other resource or group may provide, so that it must exist even

@@ -53,6 +53,12 @@ impl Runner {
         }
     }
 
+    /// Whether the latest report of a resource names an obstacle to its demotion.
+    pub fn has_demotion_obstacle(&self, id: &resource_api::ResourceId) -> bool {
+        let resource = self.groups.get(&id.group).and_then(|local| local.resources.get(&id.resource));
+        resource.and_then(|it| it.replication.as_ref()).is_some_and(|it| it.demotion_obstacle.is_some())
+    }
+
     /// Whether a resource runs the data that its group's replica record describes, and so may change that record. An
     /// edit moves the record with the data, before the resource has restarted.
     pub fn has_configured_data(&self, id: &resource_api::ResourceId) -> bool {

@@ -86,8 +86,19 @@ impl Runner {
     }
 }
 
-pub(super) fn provides_storage(group: &GroupSpec) -> bool {
+pub(crate) fn provides_storage(group: &GroupSpec) -> bool {
     group.resources.iter().any(|resource| resource.storage_access().is_some())
+}
+
+/// Whether the group depends on no other group.
+pub(super) fn is_unlinked(group: &GroupSpec) -> bool {
+    let policy = &group.policy;
+    policy.runs_with.is_empty() && policy.start_after.is_empty() && policy.prefer_after.is_empty()
+}
+
+/// Whether the files of the group's services cannot be on a disk that the cluster mounts.
+pub(crate) fn is_self_contained(group: &GroupSpec, has_cluster_storage: bool) -> bool {
+    !has_cluster_storage || is_unlinked(group) && !provides_storage(group)
 }
 
 fn is_service(resource: &ResourceSpec) -> bool {
@@ -95,11 +106,8 @@ fn is_service(resource: &ResourceSpec) -> bool {
 }
 
 impl LocalGroup {
-    /// Whether the files of the group's services cannot be on a disk that the cluster mounts.
     fn is_self_contained(&self, has_cluster_storage: bool) -> bool {
-        self.spec
-            .as_ref()
-            .is_some_and(|spec| !has_cluster_storage || self.is_unlinked() && !provides_storage(spec))
+        self.spec.as_ref().is_some_and(|spec| is_self_contained(spec, has_cluster_storage))
     }
 }
 

@@ -29,6 +29,7 @@ static EMPTY_GROUP_VIEW: GroupView = GroupView {
     data_on: None,
     added: BTreeMap::new(),
     occupied: std::collections::BTreeSet::new(),
+    degradations: Vec::new(),
     replication: crate::ReplicaFacts::EMPTY,
     migration: None,
 };

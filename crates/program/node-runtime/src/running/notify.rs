@@ -121,7 +121,7 @@ pub(super) async fn call_with_notifications(
     arguments.extend(notify_arguments(node, &node.runtime_state(), &notice));
     let outcome = running.monitors.call(id, verb, within, arguments).await;
     if verb == Verb::Demote && outcome.verdict == (CallVerdict::Running { role: Role::Primary }) {
-        super::replication::handle_refused_demotion(node, id, &outcome.text);
+        super::replication::handle_refused_demotion(node, id);
     } else if outcome.is_success() {
         announce_completion(running.clone(), notice);
     }

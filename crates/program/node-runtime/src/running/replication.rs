@@ -69,7 +69,16 @@ pub(super) fn handle_message(running: &Arc<LocalResources>, id: &ResourceId, mes
     let node = &running.node;
     match message {
         ReplicationMessage::Report(report) => {
-            with_runner(running, |runner| runner.set_replication_report(id, report));
+            let obstacle = report.demotion_obstacle.clone();
+            let is_new = with_runner(running, |runner| {
+                let was_held = runner.has_demotion_obstacle(id);
+                runner.set_replication_report(id, report);
+                !was_held && runner.has_demotion_obstacle(id)
+            });
+            if let Some(reason) = obstacle.filter(|_| is_new == Some(true)) {
+                let group = node.state().runtime_names.configured_group(&id.group).clone();
+                node.log.raise(events::DemotionRefused { group, reason });
+            }
         }
         ReplicationMessage::Request(request) => {
             if with_runner(running, |runner| runner.has_configured_data(id)) == Some(true) {
@@ -89,10 +98,9 @@ pub(super) fn handle_message(running: &Arc<LocalResources>, id: &ResourceId, mes
 }
 
 /// Cancels a requested move, which would otherwise interrupt the service whenever the obstacle disappears.
-pub(super) fn handle_refused_demotion(node: &Arc<LocalMember>, id: &ResourceId, reason: &str) {
+pub(super) fn handle_refused_demotion(node: &Arc<LocalMember>, id: &ResourceId) {
     let state = node.state();
     let group = state.runtime_names.configured_group(&id.group).clone();
-    node.log.raise(events::DemotionRefused { group: group.clone(), reason: reason.to_owned() });
     let target = state.groups.get(&group).and_then(|known| known.move_target);
     if target.is_none() || target == node.id() {
         return;

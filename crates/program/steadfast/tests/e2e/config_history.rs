@@ -83,6 +83,29 @@ fn changed_resource_that_its_owner_rejects_is_not_stopped() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
+fn forecast_of_apply_does_not_count_on_nodes_that_reject_a_new_service() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    let text = FILE.replace("/bin/sh", "/run/shell");
+    let preview = |installed_on: &[Node<'_>]| {
+        for node in installed_on {
+            node.within(|| std::fs::copy("/bin/sh", "/run/shell")).unwrap();
+        }
+        let output = apply(n1, "--dry-run --json", &text).exited(3);
+        let response: api::ApplyResponse = serde_json::from_str(&output.stdout).unwrap();
+        (response.protection["web"].state == api::ProtectionState::Protected, output.stderr)
+    };
+    for (installed_on, rejected_by) in [(&[][..], "n1, n2, n3"), (&[n3], "n1, n2")] {
+        let (is_protected, warnings) = preview(installed_on);
+        assert!(warnings.contains(&format!("web/app cannot start on {rejected_by}: ")), "{warnings}");
+        assert!(!is_protected, "{warnings}");
+    }
+    eventually("the forecast counts on the standbys", || preview(&[n1, n2]).0);
+    assert!(!preview(&[]).1.contains("cannot start"));
+}
+
+#[test]
 #[ignore = "cargo xtask test --full"]
 fn apply_waits_for_the_change_and_rolls_back_a_failure() {
     let cluster = formed!(3);

@@ -100,7 +100,9 @@ fn nodes_are_updated_and_rebooted_in_turn_and_the_baseline_is_raised() {
     let install = install_newer_package();
     // The command fails if the group still runs on the node.
     let check = "if grep -qsx helped $(sed 's,.*,/proc/&/comm,' /steadfast/pids); then exit 9; fi";
-    let check = format!("ls /proc | grep '^[0-9]' >/steadfast/pids; {check}");
+    // A drill runs the same program in a copy of the node.
+    let pids = "grep -sL steadfast-drill /proc/[0-9]*/cgroup | cut -d / -f 3";
+    let check = format!("{pids} >/steadfast/pids; {check}");
     install_command(n1, &format!("{check}; {install}; touch /run/reboot-required"));
     install_command(
         n2,

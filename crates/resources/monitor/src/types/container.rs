@@ -12,6 +12,7 @@ mod health;
 mod hosts;
 mod leftovers;
 mod limits;
+mod listeners;
 mod podman;
 mod rules;
 mod runtime;
@@ -44,6 +45,9 @@ const STOP_MARGIN: Duration = Duration::from_secs(5);
 
 /// The interval between checks for the container's PID file during a start.
 const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The time that `podman run` has to report the exit code after the container's main process has exited.
+const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Serializes the starts, network repairs and removals of one container. The last two can outlast their call.
 type ContainerLock = Arc<tokio::sync::Mutex<()>>;
@@ -169,10 +173,33 @@ impl ContainerResource {
     }
 
     async fn reload(&self, request: &Request) -> Outcome {
-        let pid = self.podman.container_pid().filter(|pid| self.program.members().contains(pid));
-        let main =
-            pid.and_then(process::ProcessIdentity::from_pid).and_then(process::WatchedProcess::from_identity);
-        super::process::reload::reload(request, &self.program, main).await
+        super::process::reload::reload(request, &self.program, self.container_process()).await
+    }
+
+    /// The container's main process, if it is running.
+    fn container_process(&self) -> Option<process::WatchedProcess> {
+        let pid = self.podman.container_pid().filter(|pid| self.program.members().contains(pid))?;
+        process::WatchedProcess::from_identity(process::ProcessIdentity::from_pid(pid)?)
+    }
+
+    /// Waits until the container has exited. `podman run` does not notice that if conmon was killed before.
+    async fn wait_for_exit(&self) -> Outcome {
+        let unreported = async {
+            if !self.is_running() {
+                return std::future::pending().await;
+            }
+            if let Some(main) = self.container_process() {
+                let _ = main.wait_for_exit().await;
+            }
+            sleep(EXIT_REPORT_TIMEOUT).await;
+            Outcome { text: "the container has exited".to_owned(), ..Outcome::not_running() }
+                .with_output(&self.program.log_tail())
+        };
+        tokio::select! {
+            biased;
+            exit = self.program.changed() => exit,
+            exit = unreported => exit,
+        }
     }
 
     /// Waits until the container runs, and verifies that it is behind the gate.
@@ -269,12 +296,21 @@ impl ContainerResource {
     async fn check_health(self: Arc<Self>, request: Request) -> Outcome {
         // Podman cannot undo an interrupted network setup, so the repair continues if the check is cancelled.
         let repaired = scheduling::spawn(self.clone().repair_network()).await;
-        match (repaired, &self.health) {
-            _ if !self.is_running() => self.program.check_running(),
+        let outcome = match (repaired, &self.health) {
+            _ if !self.is_running() => return self.program.check_running(),
             (Ok(Err(why)), _) => why,
             (_, Some(health)) => unhealthy(health.clone().call(request).await),
             (_, None) => Outcome::running(),
+        };
+        match self.find_closed_port().await {
+            Some(reason) if outcome.is_success() => outcome.with_degradation(&reason),
+            _ => outcome,
         }
+    }
+
+    async fn find_closed_port(&self) -> Option<String> {
+        let (pid, ports) = (self.podman.container_pid()?, self.spec.ports.clone());
+        scheduling::spawn_blocking(move || listeners::find_closed_port(pid, &ports)).await.ok()?
     }
 
     /// Adds a limit that the container has reached to a failure.
@@ -323,10 +359,10 @@ impl Resource for ContainerResource {
 
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         Box::pin(async move {
-            let Some(health) = self.health.clone() else { return self.explain(self.program.changed().await) };
+            let Some(health) = self.health.clone() else { return self.explain(self.wait_for_exit().await) };
             let outcome = tokio::select! {
                 biased;
-                exit = self.program.changed() => exit,
+                exit = self.wait_for_exit() => exit,
                 verdict = health.changed() => unhealthy(verdict),
             };
             self.explain(outcome)

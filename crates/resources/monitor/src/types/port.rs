@@ -7,6 +7,9 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::TcpSocket;
 
+/// The state of a listening socket in `/proc/net/tcp`.
+pub(super) const TCP_LISTEN: &str = "0A";
+
 /// Checks that `address` can be bound, or is bound by one of `own_pids`. Servers would retry for seconds and then
 /// report the conflict among much other output.
 pub(super) fn check_available(address: SocketAddr, own_pids: &[i32]) -> Result<(), Outcome> {
@@ -45,7 +48,7 @@ fn bind_without_listening(address: SocketAddr) -> io::Result<TcpSocket> {
 fn find_listeners(address: SocketAddr) -> Vec<(i32, String)> {
     let sockets: BTreeSet<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
-        .flat_map(|list| parse_listening_sockets(&fs::read_to_string(list).unwrap_or_default()))
+        .flat_map(|list| parse_sockets(&fs::read_to_string(list).unwrap_or_default(), TCP_LISTEN))
         .filter(|(at, _)| addresses_conflict(*at, address))
         .map(|(_, inode)| format!("socket:[{inode}]"))
         .collect();
@@ -72,13 +75,13 @@ fn addresses_conflict(existing: SocketAddr, requested: SocketAddr) -> bool {
     existing.port() == requested.port() && (existing.ip() == requested.ip() || has_wildcard && same_family)
 }
 
-/// Parses `/proc/net/tcp` or `tcp6`, and returns the listening sockets with their inodes.
-fn parse_listening_sockets(list: &str) -> Vec<(SocketAddr, u64)> {
+/// Parses a table such as `/proc/net/tcp` or `udp6`, and returns the sockets in this state with their inodes.
+pub(super) fn parse_sockets(list: &str, state: &str) -> Vec<(SocketAddr, u64)> {
     let line = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let (address, port) = fields.get(1)?.split_once(':')?;
         let port = u16::from_str_radix(port, 16).ok()?;
-        (*fields.get(3)? == "0A").then_some(())?;
+        (*fields.get(3)? == state).then_some(())?;
         // An IPv6 socket may be bound to an IPv4-mapped address.
         Some((
             SocketAddr::new(parse_hex_address(address)?.to_canonical(), port),

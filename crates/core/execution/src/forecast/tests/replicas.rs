@@ -277,6 +277,23 @@ fn primary_without_a_disk_is_replaced_only_by_a_replica_that_is_in_sync() {
 }
 
 #[test]
+fn failure_that_prevents_the_switchover_from_a_primary_without_a_disk_is_named() {
+    let mut cluster = drbd_cluster(&[3]);
+    let rest = ReplicationReport { problem: Some("it has no disk".to_owned()), ..Default::default() };
+    cluster.report_with([Some(Primary), Some(Streaming), Some(Streaming)], &rest);
+    let mut reason_after_failure_on = |node| {
+        let resource = "r".parse().unwrap();
+        let failure = planner::Failure { resource, node: name(node), at_ms: 0, at_start: true };
+        cluster.view.groups.entry("x".parse().unwrap()).or_default().failures = vec![failure];
+        cluster.forecast_for("web").health.degradation_reason().unwrap().to_owned()
+    };
+    assert!(reason_after_failure_on("n2").ends_with("it has no disk"), "n2 is not in sync");
+    let reason = reason_after_failure_on("n3");
+    assert!(reason.contains("not moved to n3, where x/r has failed"), "{reason}");
+    assert!(reason.ends_with("`steadfast resource clear x/r`"), "{reason}");
+}
+
+#[test]
 fn primary_without_a_disk_does_not_survive_the_loss_of_the_last_disk() {
     for (in_sync, expected) in [(&[3][..], LossOutcome::Down), (&[1, 3], LossOutcome::Continues)] {
         let mut cluster = drbd_cluster(in_sync);

@@ -3,6 +3,7 @@
 pub(in crate::http) mod addresses;
 mod check_programs;
 pub(super) mod drills;
+mod untried;
 pub(in crate::http) mod validation;
 
 use crate::http::caller::Administrator;
@@ -15,6 +16,7 @@ use api_server::serve::EncodedJson;
 use axum::Json;
 use axum::extract::State;
 use declaration::{Severity, TypeDescriptions};
+use execution::forecast::Forecast;
 use model::desired::ClusterSpec;
 use model::stored::{Actor, ClusterState, Command, Rejection};
 use model::{ClusterName, Revision};
@@ -43,20 +45,32 @@ pub(super) enum Scrutiny {
     Drill,
 }
 
+/// Returns the diagnostics, and another forecast if a possible owner rejects a service.
 async fn test_change(
     api: &ConfigState,
     (next, before): (&ClusterState, &Arc<ClusterSpec>),
     text: &str,
     scrutiny: Scrutiny,
-) -> Result<Vec<declaration::Diagnostic>, Problem> {
-    let mut found = Vec::new();
-    if scrutiny != Scrutiny::None {
-        found = validation::validate_change(api, next, before, text).await?;
+) -> Result<(Vec<declaration::Diagnostic>, Option<Forecast>), Problem> {
+    if scrutiny == Scrutiny::None {
+        return Ok((Vec::new(), None));
     }
+    let mut found = validation::validate_change(api, next, before, text).await?;
     if scrutiny == Scrutiny::Drill && !has_errors(&found) {
         found.extend(drills::drill_change(api, next, before, text).await?);
     }
-    Ok(found)
+    if has_errors(&found) {
+        return Ok((found, None));
+    }
+    let rejections = untried::Rejections::collect(api, next, before).await?;
+    if rejections.is_empty() {
+        return Ok((found, None));
+    }
+    found.extend(rejections.to_warnings(text).await?);
+    let (state, spec) = (api.node.state(), next.spec.clone());
+    let mut view = super::plan::leader_inputs(api).await.view;
+    rejections.add_to_view(&mut view);
+    Ok((found, Some(run_off_thread(move || forecast::after_apply(&state, view, &spec)).await?)))
 }
 
 pub(super) async fn apply_text(
@@ -90,7 +104,7 @@ pub(super) async fn apply_text(
         return Err(node_runtime::problems::rejected(&moved).into());
     }
     let scrutiny = if changed { scrutiny } else { Scrutiny::None };
-    let validated = test_change(&api, (&next, &before), &request.text, scrutiny).await?;
+    let (validated, corrected) = test_change(&api, (&next, &before), &request.text, scrutiny).await?;
     if has_errors(&validated) {
         return Err(reject_invalid(node, &actor, &request, &validated).next(validation::NEXT_STEP).into());
     }
@@ -104,7 +118,7 @@ pub(super) async fn apply_text(
         revision = node.write(actor, command).await?.revision;
     }
     let (revision, diff, interrupts) = (revision.0, compared.diff, compared.interrupts);
-    let (takeovers, protection) = summarize_forecast(forecast).await?;
+    let (takeovers, protection) = summarize_forecast(corrected.unwrap_or(forecast)).await?;
     Ok(Json(ApplyResponse { revision, changed, diff, interrupts, takeovers, protection, warnings }))
 }
 
@@ -167,7 +181,7 @@ struct Comparison {
     warnings: Vec<declaration::Diagnostic>,
     diff: Vec<String>,
     interrupts: Vec<String>,
-    forecast: execution::forecast::Forecast,
+    forecast: Forecast,
 }
 
 impl Comparison {
@@ -307,7 +321,7 @@ pub async fn export(State(node): State<Arc<LocalMember>>, _: Administrator) -> A
 }
 
 async fn summarize_forecast(
-    forecast: execution::forecast::Forecast,
+    forecast: Forecast,
 ) -> Result<(Vec<api::ExpectedTakeover>, BTreeMap<String, api::Protection>), Problem> {
     let summarized = scheduling::run_at_low_real_time(move || {
         let takeovers = forecast.iter().filter_map(|(name, group)| to_api::expected_takeover(name, group));

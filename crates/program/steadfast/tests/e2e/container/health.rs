@@ -1,9 +1,46 @@
-//! `health_command` when the container, the command or Podman hangs.
+//! Health checks when a published port is closed, or when the container, the command or Podman hangs.
 
 use super::lifecycle::{STATELESS, wait_for_replacement};
 use super::{CONTAINER, configuration, containers, install, sh};
 use crate::e2e::cluster::eventually;
-use events::ResourceFailed;
+use events::{GroupDegraded, ResourceFailed};
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn wrong_published_port_raises_an_alarm_although_the_health_command_succeeds() {
+    let cluster = formed!(3 of 4);
+    let [n1, n2, _, client] = cluster.all();
+    install(&[n1, n2]);
+    let correct = configuration(&format!("{STATELESS}\nhealth_command = [\"true\"]\nstop_timeout = \"1s\""));
+    n1.apply(&correct.replace("8080:8080", "8080:80")).ok();
+    let reason =
+        "`app` on n2: published port 8080:80/tcp is closed: the container listens on 8080, but not on 80";
+    let has_alarm = |status: &api::Status| {
+        status.alarms.iter().any(|it| it.event == GroupDegraded::ENTRY.id && it.text.contains(reason))
+    };
+    n1.until("the closed port is reported", has_alarm);
+    assert!(n2.events_with_id(ResourceFailed::ENTRY.id).is_empty());
+
+    let first = containers(n2);
+    n1.apply(&correct).ok();
+    wait_for_replacement(n2, client, &first);
+    n1.until("the alarm has cleared", |status| !has_alarm(status) && status.groups[0].degraded.is_none());
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn exit_is_detected_without_a_health_command_after_conmon_was_killed() {
+    let cluster = formed!(3 of 4);
+    let [n1, n2, _, client] = cluster.all();
+    install(&[n1, n2]);
+    n1.apply(&configuration(STATELESS)).ok();
+    let first = wait_for_replacement(n2, client, "");
+    // A stopped `podman run` misses the exit in every version.
+    n2.sh("pkill -STOP -f '^/usr/bin/podman run'; pkill -KILL -x conmon; pkill -KILL -x httpd");
+    wait_for_replacement(n2, client, &first);
+    let failure = n2.wait_for_event(ResourceFailed::ENTRY).text;
+    assert!(failure.contains("the container has exited"), "{failure}");
+}
 
 /// A stopped process accepts connections, never responds, and does not react to its stop signal.
 #[test]

@@ -22,7 +22,8 @@ fn standby_without_the_image_of_the_owner_is_not_ready() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     install(&[n2]);
-    n1.apply(&configuration("")).ok();
+    let warnings = n1.apply(&configuration("")).exited(0).stderr;
+    assert!(warnings.contains("web/app cannot start on n1: ") && warnings.contains(IMAGE), "{warnings}");
     wait_until_group_on(n1, "web", "n2");
     wait_for_alarm(n3, &format!("is missing; on n2, run `podman save {IMAGE} | ssh n1 podman load`"));
     n1.wait_for_event(ImageNotReady::ENTRY);

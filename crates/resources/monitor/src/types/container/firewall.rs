@@ -49,14 +49,20 @@ impl Firewall<'_> {
             }
             return Ok(false);
         }
-        delete_flushed_table().await;
         let mut problem = String::new();
-        for _ in 0..REPAIR_ATTEMPTS {
+        for attempt in 1..=REPAIR_ATTEMPTS {
+            delete_flushed_table().await;
             if let Err(why) = self.podman.reload_network().await {
                 problem = why.text;
                 continue;
             }
             let Some(rules) = self.read_rules().await else { return Ok(true) };
+            // If rules that were flushed during the repair left the record, they would never be restored.
+            if attempt < REPAIR_ATTEMPTS
+                && recorded.as_ref().is_some_and(|recorded| !rules.includes(recorded))
+            {
+                continue;
+            }
             if !were_plausible || is_forwarding() && rules.are_plausible(self.has_ports) {
                 self.podman.record_rules(&rules);
                 return Ok(rules != found || is_intact);

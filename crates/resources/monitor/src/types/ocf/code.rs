@@ -24,8 +24,9 @@ pub(super) fn action_outcome(verb: Verb, action: &str, promotable: bool, ended: 
         (CallVerdict::Failed { .. }, meaning) => {
             with_reason(format!("`{action}` exited with code {code} ({meaning})"), &ended.output)
         }
-        (CallVerdict::Running { .. }, meaning) if code >= 190 => {
-            with_reason(meaning.to_owned(), &ended.output)
+        (CallVerdict::Running { .. }, _) if code >= 190 => {
+            let reason = with_reason(format!("`{action}` exited with code {code}"), &ended.output);
+            return Outcome::new(verdict).with_degradation(&reason).with_output(&ended.output);
         }
         // The agent may explain why the resource is not running.
         (CallVerdict::NotRunning, _) => exit_reason(&ended.output).unwrap_or_default(),

@@ -40,14 +40,17 @@ const CONCURRENT_VALIDATIONS_MAX: usize = 4;
 /// New configurations of resources, by their runtime names, sent to a node that may run them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::http) struct ValidationRequest {
-    resources: Vec<(ResourceId, ResourceSpec)>,
+    pub(super) resources: Vec<(ResourceId, ResourceSpec)>,
+    /// Selects the resources that are not running on the node, instead of those that are. Protocol 3 ignores it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_for_stopped: bool,
 }
 
 /// The result for one resource.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(in crate::http) enum Validation {
-    /// The configuration is valid, or the resource is not running on the node.
+    /// The configuration is valid, or the request does not select the resource.
     Accepted,
     /// The resource type rejects the new configuration.
     Rejected(String),
@@ -107,26 +110,32 @@ async fn validate_on(
     owner: NodeId,
     candidates: &[&Candidate],
 ) -> Vec<ResourceFinding> {
-    let node = &api.node;
     let resources = candidates
         .iter()
         .map(|candidate| (candidate.id.to_runtime(&state.runtime_names), candidate.spec.clone()))
         .collect();
-    let request = ValidationRequest { resources };
-    let results = match node.id() == Some(owner) {
-        true => Ok(validate_locally(api, request).await),
-        false => node.call(owner, peer_endpoints::VALIDATE_CHANGE, &request, PEER_TIMEOUT).await,
-    };
-    let results = results.unwrap_or_else(|error| {
-        let reason = format!("the node did not respond, or runs an older version ({error})");
-        vec![Validation::Unknown(reason); candidates.len()]
-    });
-    let owner = node.members.name(owner);
+    let results = send_request(api, owner, ValidationRequest { resources, is_for_stopped: false }).await;
+    let owner = api.node.members.name(owner);
     candidates
         .iter()
         .zip(results)
         .filter_map(|(candidate, result)| to_finding(candidate, &owner, result))
         .collect()
+}
+
+/// Validates resources on a node, which may be this one. The results are in the order of the request.
+pub(super) async fn send_request(
+    api: &ConfigState,
+    to: NodeId,
+    request: ValidationRequest,
+) -> Vec<Validation> {
+    if api.node.id() == Some(to) {
+        return validate_locally(api, request).await;
+    }
+    api.node.call(to, peer_endpoints::VALIDATE_CHANGE, &request, PEER_TIMEOUT).await.unwrap_or_else(|error| {
+        let reason = format!("the node did not respond, or runs an older version ({error})");
+        vec![Validation::Unknown(reason); request.resources.len()]
+    })
 }
 
 fn to_finding(candidate: &Candidate, owner: &str, result: Validation) -> Option<ResourceFinding> {
@@ -162,8 +171,13 @@ async fn validate_locally(api: &ConfigState, request: ValidationRequest) -> Vec<
         let reported =
             report.as_ref().and_then(|report| report.groups.get(&id.group)?.resources.get(&id.resource));
         let is_running = reported.is_some_and(|resource| resource.state.is_serving());
+        let is_selected = is_running != request.is_for_stopped;
         async move {
-            if is_running { validate_resource(api, &id, &spec, deadline).await } else { Validation::Accepted }
+            if is_selected {
+                validate_resource(api, &id, &spec, deadline).await
+            } else {
+                Validation::Accepted
+            }
         }
     });
     let validations: Vec<_> = validations.collect();

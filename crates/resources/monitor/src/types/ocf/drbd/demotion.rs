@@ -89,6 +89,11 @@ impl DemotionGuard {
         Ok(())
     }
 
+    /// The obstacle as of its latest check.
+    pub(super) fn describe_obstacle(&self) -> Option<String> {
+        self.0.lock().as_ref().map(Obstacle::describe)
+    }
+
     /// Checks whether the obstacle remains, and describes it.
     pub(super) async fn check_obstacle(&self, is_primary: bool, minors: &[u32]) -> Option<String> {
         self.0.lock().as_ref()?;

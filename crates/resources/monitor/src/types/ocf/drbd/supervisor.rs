@@ -176,7 +176,8 @@ impl Supervisor {
             }
             Err(why) => {
                 let (state, problem) = (ReplicationState::Blocked, Some(why));
-                channel.send_report(ReplicationReport { state, problem, ..ReplicationReport::default() });
+                let report = ReplicationReport { state, problem, ..ReplicationReport::default() };
+                channel.send_report(with_obstacle(report, resource, self.demotion.describe_obstacle()));
                 return true;
             }
         };
