@@ -1,20 +1,26 @@
 //! Encrypts and decrypts backups in the `age` format. Keys and passphrases stay in this process.
 
+mod key_files;
+
 use crate::failure::CliError;
 use crate::files;
 use crate::out::Out;
 use crate::prompt::read_without_echo;
 use age::armor::ArmoredReader;
 use age::secrecy::SecretString;
-use age::{DecryptError, Decryptor, Encryptor, Identity, IdentityFile, Recipient};
+use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient};
+use std::borrow::Cow;
 use std::io::{self, IsTerminal as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-/// The beginnings of the binary and the ASCII form.
-const HEADERS: [&[u8]; 2] = [b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE-----"];
+type Identities = Vec<Box<dyn Identity>>;
 
-/// The size limit of a file with keys or a passphrase.
-const KEY_FILE_BYTES_MAX: u64 = 1 << 20;
+const BINARY_HEADER: &[u8] = b"age-encryption.org/";
+
+const ARMOR_HEADER: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
+
+/// The smallest encrypted backup is larger, and an encrypted X25519 private key is smaller.
+pub(crate) const ENCRYPTED_BACKUP_BYTES_MIN: u64 = 768;
 
 /// The cost of scrypt as a power of two, in KiB of memory. It is the one that the program `age` uses.
 const WORK_FACTOR: u8 = 18;
@@ -24,7 +30,25 @@ const WORK_FACTOR_MAX: u8 = 20;
 
 /// Returns whether a file begins like an encrypted one.
 pub(crate) fn is_encrypted(start: &[u8]) -> bool {
-    HEADERS.iter().any(|header| start.starts_with(header))
+    start.starts_with(BINARY_HEADER) || find_armor(start).is_some()
+}
+
+/// The ASCII armor of a file that has one, without a preceding byte order mark or white space.
+fn find_armor(file: &[u8]) -> Option<&[u8]> {
+    let text = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file).trim_ascii_start();
+    text.starts_with(ARMOR_HEADER).then_some(text)
+}
+
+/// Removes the white space that editors and mail programs add to ASCII armor. The contents are authenticated.
+fn normalize_armor(file: &[u8]) -> Cow<'_, [u8]> {
+    let Some(armor) = find_armor(file) else { return Cow::Borrowed(file) };
+    let lines = armor.split(|byte| b"\r\n".contains(byte)).map(<[u8]>::trim_ascii);
+    let mut normalized = Vec::with_capacity(armor.len() + 1);
+    for line in lines.filter(|line| !line.is_empty()) {
+        normalized.extend_from_slice(line);
+        normalized.push(b'\n');
+    }
+    Cow::Owned(normalized)
 }
 
 /// The options that encrypt a backup.
@@ -39,17 +63,32 @@ pub(crate) struct EncryptOptions {
     /// Encrypt with a passphrase that is entered on the terminal
     #[arg(long, conflicts_with_all = ["recipient", "recipients_file", "passphrase_file"])]
     passphrase: bool,
-    /// Encrypt with the passphrase in the first line of this file
+    /// Encrypt with the passphrase in this file of one line
     #[arg(long, value_name = "FILE", conflicts_with_all = ["recipient", "recipients_file"])]
     passphrase_file: Option<PathBuf>,
 }
 
 impl EncryptOptions {
+    /// Returns whether the backup is to be encrypted.
+    pub(crate) fn are_given(&self) -> bool {
+        let has_keys = !self.recipient.is_empty() || !self.recipients_file.is_empty();
+        has_keys || self.passphrase || self.passphrase_file.is_some()
+    }
+
+    /// Returns whether the encrypted file that begins with `start` may be an earlier backup of this command. The file of
+    /// a private key that a passphrase protects must not be mistaken for one.
+    pub(crate) fn may_have_written(&self, start: &[u8]) -> bool {
+        let has_passphrase = start.starts_with(b"age-encryption.org/v1\n-> scrypt ");
+        start.starts_with(BINARY_HEADER)
+            && start.len() as u64 >= ENCRYPTED_BACKUP_BYTES_MIN
+            && (!has_passphrase || self.passphrase || self.passphrase_file.is_some())
+    }
+
     /// Reads the keys or the passphrase. Returns `None` if the backup is not to be encrypted.
     pub(crate) fn encryptor(&self, out: &mut Out) -> Result<Option<Encryptor>, CliError> {
         let mut recipients = self.read_recipients()?;
         let passphrase = match &self.passphrase_file {
-            Some(path) => Some(read_passphrase(path)?),
+            Some(path) => Some(key_files::read_new_passphrase(path)?),
             None => self.passphrase.then(|| ask_new_passphrase(out)).transpose()?,
         };
         if let Some(passphrase) = passphrase {
@@ -61,56 +100,23 @@ impl EncryptOptions {
             return Ok(None);
         }
         let encryptor = Encryptor::with_recipients(recipients.iter().map(AsRef::as_ref));
-        encryptor.map(Some).map_err(|error| CliError::usage("cannot encrypt to these keys").because(error))
+        encryptor.map(Some).map_err(|error| {
+            CliError::usage("cannot encrypt to these keys")
+                .because(error)
+                .next("repeat the command with only post-quantum keys (age1pq1…), or with none of them")
+        })
     }
 
     fn read_recipients(&self) -> Result<Vec<Box<dyn Recipient>>, CliError> {
         let mut recipients = Vec::new();
         for key in &self.recipient {
-            recipients.push(parse_recipient(key, "the value of --recipient")?);
+            recipients.push(key_files::parse_recipient(key.trim(), "the value of --recipient")?);
         }
         for path in &self.recipients_file {
-            let (text, count) =
-                (files::read_text(path, "the public keys", KEY_FILE_BYTES_MAX)?, recipients.len());
-            for (number, line) in (1..).zip(without_byte_order_mark(&text).lines().map(str::trim)) {
-                if !line.is_empty() && !line.starts_with('#') {
-                    recipients.push(parse_recipient(line, &format!("line {number} of {}", path.display()))?);
-                }
-            }
-            if recipients.len() == count {
-                return Err(
-                    CliError::usage(format!("{} contains no public key", path.display())).next(KEY_ADVICE)
-                );
-            }
+            recipients.extend(key_files::read_recipients(path)?);
         }
         Ok(recipients)
     }
-}
-
-const KEY_ADVICE: &str =
-    "`age-keygen -y IDENTITY_FILE` prints the public key; SSH keys and plug-ins are not supported";
-
-fn without_byte_order_mark(text: &str) -> &str {
-    text.trim_start_matches('\u{feff}')
-}
-
-/// The error does not quote `key`, which may be a private key.
-#[expect(deprecated, reason = "X25519 keys are what most installed versions of `age-keygen` generate")]
-fn parse_recipient(key: &str, place: &str) -> Result<Box<dyn Recipient>, CliError> {
-    match (key.parse::<age::x25519::Recipient>(), key.parse::<age::pq::Recipient>()) {
-        (Ok(recipient), _) => Ok(Box::new(recipient)),
-        (_, Ok(recipient)) => Ok(Box::new(recipient)),
-        _ => Err(CliError::usage(format!("{place} is not an age public key")).next(KEY_ADVICE)),
-    }
-}
-
-fn read_passphrase(path: &Path) -> Result<String, CliError> {
-    let text = files::read_text(path, "the passphrase", KEY_FILE_BYTES_MAX)?;
-    let line = without_byte_order_mark(&text).lines().next().filter(|line| !line.is_empty());
-    line.map(str::to_owned).ok_or_else(|| {
-        CliError::usage(format!("the first line of {} is empty", path.display()))
-            .next("write the passphrase into the first line")
-    })
 }
 
 fn ask_passphrase(prompt: &str, out: &mut Out) -> Result<String, CliError> {
@@ -144,7 +150,7 @@ pub(crate) struct DecryptOptions {
     /// Decrypt with the age private keys in this file; can be repeated
     #[arg(long, value_name = "FILE")]
     identity: Vec<PathBuf>,
-    /// Decrypt with the passphrase in the first line of this file, instead of asking for it
+    /// Decrypt with the passphrase in this file instead of prompting for it
     #[arg(long, value_name = "FILE", conflicts_with = "identity")]
     passphrase_file: Option<PathBuf>,
 }
@@ -168,10 +174,18 @@ impl DecryptOptions {
             let why = format!("the file is truncated or damaged ({error})");
             failure().because(why).next("steadfast restore --verify-only FILE checks another backup")
         };
-        let decryptor = Decryptor::new_buffered(ArmoredReader::new(file)).map_err(|error| damaged(&error))?;
-        let identities = match (decryptor.is_scrypt(), self.identity.is_empty()) {
-            (true, true) => vec![self.passphrase_identity(out)?],
-            (false, false) => self.read_identities()?,
+        if file.starts_with(b"age-encryption.org/v1\r") {
+            let next = "copy the original file again in binary mode";
+            return Err(failure()
+                .because("its line endings were converted, but it is a binary file")
+                .next(next));
+        }
+        let file = normalize_armor(file);
+        let decryptor =
+            Decryptor::new_buffered(ArmoredReader::new(&file[..])).map_err(|error| damaged(&error))?;
+        let (identities, mismatch) = match (decryptor.is_scrypt(), self.identity.is_empty()) {
+            (true, true) => self.passphrase_identity(out)?,
+            (false, false) => (self.read_identities()?, "it is not encrypted to any of these keys"),
             (true, false) => {
                 let next = "repeat the command without --identity, or with --passphrase-file FILE";
                 return Err(failure().because("it is encrypted with a passphrase").next(next));
@@ -181,12 +195,11 @@ impl DecryptOptions {
                 return Err(failure().because("it is encrypted to a public key").next(next));
             }
         };
-        let wrong_key =
-            |why: &str| failure().because(why).next("repeat the command with the right key or passphrase");
         match decryptor.decrypt(identities.iter().map(AsRef::as_ref)) {
             Ok(reader) => files::read_bounded(reader, bytes_max).map_err(|error| damaged(&error)),
-            Err(DecryptError::NoMatchingKeys) => Err(wrong_key("it is not encrypted to any of these keys")),
-            Err(DecryptError::DecryptionFailed) => Err(wrong_key("the passphrase is wrong")),
+            Err(DecryptError::NoMatchingKeys | DecryptError::DecryptionFailed) => {
+                Err(failure().because(mismatch).next("repeat the command with the right key or passphrase"))
+            }
             Err(DecryptError::ExcessiveWork { .. }) => Err(failure()
                 .because("its passphrase needs more than 1 GiB of memory")
                 .next("age --decrypt FILE | steadfast restore -")),
@@ -194,27 +207,25 @@ impl DecryptOptions {
         }
     }
 
-    fn passphrase_identity(&self, out: &mut Out) -> Result<Box<dyn Identity>, CliError> {
+    /// Also returns the reason to report if the passphrase does not match.
+    fn passphrase_identity(&self, out: &mut Out) -> Result<(Identities, &'static str), CliError> {
         let passphrase = match &self.passphrase_file {
-            Some(path) => read_passphrase(path)?,
+            Some(path) => key_files::read_passphrase(path)?,
             None => ask_passphrase("enter the passphrase of the backup:", out)?,
+        };
+        let mismatch = match passphrase.trim() == passphrase {
+            true => "the passphrase is wrong",
+            false => "the passphrase is wrong; it begins or ends with white space",
         };
         let mut identity = age::scrypt::Identity::new(SecretString::from(passphrase));
         identity.set_max_work_factor(WORK_FACTOR_MAX);
-        Ok(Box::new(identity))
+        Ok((vec![Box::new(identity) as Box<dyn Identity>], mismatch))
     }
 
-    fn read_identities(&self) -> Result<Vec<Box<dyn Identity>>, CliError> {
+    fn read_identities(&self) -> Result<Identities, CliError> {
         let mut identities = Vec::new();
         for path in &self.identity {
-            let text = files::read_text(path, "the private keys", KEY_FILE_BYTES_MAX)?;
-            let file = IdentityFile::from_buffer(without_byte_order_mark(&text).as_bytes()).ok();
-            let found = file.and_then(|file| file.into_identities().ok()).filter(|found| !found.is_empty());
-            let found = found.ok_or_else(|| {
-                CliError::usage(format!("{} is not a file of age private keys", path.display()))
-                    .next("use the file that `age-keygen` wrote, or: age --decrypt -i KEY FILE | steadfast restore -")
-            })?;
-            identities.extend(found.into_iter().map(|identity| identity as Box<dyn Identity>));
+            identities.extend(key_files::read_identities(path)?);
         }
         Ok(identities)
     }

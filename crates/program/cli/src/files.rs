@@ -66,7 +66,12 @@ pub(crate) fn read_bounded(from: impl Read, bytes_max: u64) -> io::Result<Vec<u8
     Ok(bytes)
 }
 
-fn decode_text(bytes: io::Result<Vec<u8>>, description: &str, bytes_max: u64) -> Result<String, CliError> {
+/// Converts the result of [`read_bounded`] to text. `description` names the input in error messages.
+pub(crate) fn decode_text(
+    bytes: io::Result<Vec<u8>>,
+    description: &str,
+    bytes_max: u64,
+) -> Result<String, CliError> {
     let failure = || CliError::new(format!("cannot read {description}"));
     let bytes = bytes.map_err(|error| failure().because(error))?;
     if bytes.len() as u64 > bytes_max {
@@ -89,7 +94,11 @@ impl NewFiles {
     /// Creates the directory if necessary, then the files with mode 0600. Fails if any of the files exists.
     pub(crate) fn create(dir: &Path, names: &[&str]) -> Result<Self, CliError> {
         let create_error = |path: &Path, error: io::Error| {
-            CliError::new(format!("cannot create {}", path.display())).because(error)
+            let next = match error.kind() {
+                io::ErrorKind::AlreadyExists => "choose another directory, or move the existing file away",
+                _ => "choose a directory in which you can create files",
+            };
+            CliError::new(format!("cannot create {}", path.display())).because(error).next(next)
         };
         std::fs::DirBuilder::new()
             .recursive(true)
@@ -155,6 +164,7 @@ mod tests {
         assert_eq!(created[0].metadata().unwrap().permissions().mode() & 0o777, 0o600);
         let second_error = NewFiles::create(&subdir, &["z", "y"]).map(drop).unwrap_err();
         assert!(second_error.render().contains("a/b/y"), "{}", second_error.render());
+        assert!(second_error.render().contains("choose another directory"));
         assert!(!subdir.join("z").exists(), "a failed attempt leaves no files");
         assert_eq!(std::fs::read_to_string(&created[1]).unwrap(), "2");
     }

@@ -13,13 +13,14 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 /// The number of bytes that are read from an existing file to recognize a backup.
-const HEADER_BYTES_MAX: u64 = 256;
+const HEADER_BYTES_MAX: u64 = encryption::ENCRYPTED_BACKUP_BYTES_MIN;
 
 /// Save the cluster database to a file, for `steadfast restore`
 ///
 /// The backup contains the cluster configuration and all secrets, so only the owner can read the file. With a
 /// public key or a passphrase, it is encrypted in the age format. It contains no application data. An existing backup
-/// is replaced atomically, an encrypted one only by another encrypted one; any other file is left unchanged.
+/// is replaced atomically. An encrypted backup also replaces an age file that resembles one; any other file is left
+/// unchanged.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Backup file to write, or - for standard output
@@ -39,11 +40,11 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         return Err(CliError::usage("a backup is not written to a terminal, or together with --json")
             .next("steadfast backup FILE"));
     }
-    let encryptor = args.encryption.encryptor(context.out)?;
-    let is_encrypted = encryptor.is_some();
+    let is_encrypted = args.encryption.are_given();
     if !is_stdout {
-        require_replaceable(&args.file, is_encrypted)?;
+        require_replaceable(&args.file, &args.encryption)?;
     }
+    let encryptor = args.encryption.encryptor(context.out)?;
     let file = context.client()?.download_backup(&BackupQuery { allow_stale: args.allow_stale }).await?;
     let backup = backup_file::decode(&file)
         .map_err(|error| CliError::new("cannot verify the backup that the node sent").because(error))?;
@@ -68,7 +69,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         false if is_encrypted => {
             context.out.message(&format!("encrypted and saved {}", describe_backup(&info)));
         }
-        false => context.out.message(&format!("saved {}", describe_backup(&info))),
+        false => context.out.message(&format!("saved {}; it is not encrypted", describe_backup(&info))),
     }
     Ok(Exit::Done)
 }
@@ -89,7 +90,7 @@ fn write_error(path: &Path) -> CliError {
 
 /// Accepts a path that does not exist, an empty regular file, or an earlier backup. An encrypted file can only be
 /// recognized by its format, and is not replaced by plaintext.
-fn require_replaceable(path: &Path, is_encrypted: bool) -> Result<(), CliError> {
+fn require_replaceable(path: &Path, options: &EncryptOptions) -> Result<(), CliError> {
     let is_replaceable = match std::fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             files::existing_parent_dir(path).map(|_| true)
@@ -100,9 +101,13 @@ fn require_replaceable(path: &Path, is_encrypted: bool) -> Result<(), CliError> 
             return Err(write_error(path).because("it is not a regular file").next(next));
         }
         Ok(_) => match File::open(path).and_then(|file| files::read_bounded(file, HEADER_BYTES_MAX)) {
-            Ok(start) if encryption::is_encrypted(&start) && !is_encrypted => {
+            Ok(start) if encryption::is_encrypted(&start) && !options.are_given() => {
                 let next = "add --recipient KEY or --passphrase, or choose another name";
                 return Err(write_error(path).because("the existing file is encrypted").next(next));
+            }
+            Ok(start) if encryption::is_encrypted(&start) && !options.may_have_written(&start) => {
+                let why = "the existing file is encrypted, and may be a private key instead of a backup";
+                return Err(write_error(path).because(why).next("choose another name, or remove the file"));
             }
             read => read.map(|start| {
                 start.is_empty() || backup_file::has_header(&start) || encryption::is_encrypted(&start)

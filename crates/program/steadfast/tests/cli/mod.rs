@@ -15,3 +15,4 @@ mod planning;
 mod reading;
 mod secrets;
 mod steadfast;
+mod terminal;

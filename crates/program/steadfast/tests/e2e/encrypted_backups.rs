@@ -31,9 +31,10 @@ fn backup_is_encrypted_to_public_keys_or_a_passphrase() {
     run("restore @ascii --verify-only --identity @c --identity @b").ok();
     assert!(run("restore @plain --verify-only --identity @a").exited(0).stderr.contains("is not encrypted"));
 
-    sh("printf 'two words\\r\\n' >passphrase; echo two >wrong");
+    sh("printf 'two words\\r\\n' >passphrase; echo 'two words ' >wrong");
     run("backup @shop --passphrase-file @passphrase").ok();
-    run("restore @shop --verify-only --passphrase-file @wrong").refused(&["the passphrase is wrong"]);
+    run("restore @shop --verify-only --passphrase-file @wrong")
+        .refused(&["the passphrase is wrong", "white space"]);
     run("restore @shop --verify-only --identity @a").refused(&["encrypted with a passphrase"]);
     run("restore @shop --verify-only").refused(&["not a terminal", "--passphrase-file"]);
     sh("printf 'two words' >passphrase");
