@@ -95,25 +95,6 @@ impl Archive {
         })
     }
 
-    /// The files that may contain a private key.
-    pub fn private_keys(&self) -> impl Iterator<Item = &AbsolutePath> {
-        self.entries.iter().filter_map(|(path, entry)| match &entry.content {
-            Content::File(bytes) => file_store::may_have_private_key(path, bytes).then_some(path),
-            _ => None,
-        })
-    }
-
-    /// The paths whose contents are not those in `earlier`, whatever their owners and modes.
-    pub fn changed_contents(&self, earlier: &Self) -> Vec<AbsolutePath> {
-        let is_same =
-            |path, entry: &Entry| earlier.entry(path).is_some_and(|old| old.content == entry.content);
-        self.entries
-            .iter()
-            .filter(|(path, entry)| !is_same(path, entry))
-            .map(|(path, _)| path.clone())
-            .collect()
-    }
-
     /// Checks that the files can be published.
     pub(crate) fn check_limits(&self) -> Result<(), FilesError> {
         let size = |entry: &Entry| match &entry.content {

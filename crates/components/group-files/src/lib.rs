@@ -22,6 +22,7 @@ mod format;
 mod golden;
 mod install;
 mod installation;
+mod private_keys;
 mod saved_edits;
 mod scan;
 #[cfg(test)]

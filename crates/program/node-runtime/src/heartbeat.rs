@@ -2,6 +2,7 @@
 //! (docs/design/keepalives.md).
 
 pub(crate) mod large_cluster;
+mod rejections;
 mod timer;
 
 use crate::heartbeat_sender::{DATAGRAM_LEN_MAX, HeartbeatSender, send_heartbeats};
@@ -16,9 +17,10 @@ use membership::datagram::{self, SEALED_LEN};
 use membership::peers::PeerChange;
 use membership::timers::Timers;
 use model::stored::Heartbeat;
-use model::{Moment, NodeId};
+use model::{Endpoint, Moment, NodeId};
 use node_data::clock;
 use peer_network::network::DatagramSocket;
+use rejections::MemberRejections;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use store::engine::ReceivedKeepalive;
@@ -130,7 +132,7 @@ fn evaluate_peers(
 /// Receives heartbeats on one socket until the socket fails.
 pub async fn receive_heartbeats(heartbeats: Arc<Heartbeats>, socket: Arc<DatagramSocket>) -> std::io::Error {
     let mut buffer = [0; DATAGRAM_LEN_MAX + 1];
-    let rejected = SourceRateLimiter::default();
+    let (rejected, mut member_rejections) = (SourceRateLimiter::default(), MemberRejections::default());
     loop {
         let (length, from) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
@@ -148,6 +150,10 @@ pub async fn receive_heartbeats(heartbeats: Arc<Heartbeats>, socket: Arc<Datagra
                 handle_heartbeat(&heartbeats, &beat, keepalive);
             }
             Err(problem) => {
+                let is_member = heartbeats.node.members.has_endpoint(Endpoint(from));
+                if is_member && member_rejections.record_and_excuse(from, clock::moment()) {
+                    continue;
+                }
                 if let Some(count) = rejected.record_occurrence(from.ip()) {
                     heartbeats.node.log.raise(events::HeartbeatRejected {
                         from: from.ip().to_string(),

@@ -162,6 +162,9 @@ fn database_status(node: &LocalMember) -> Database {
         _ if node.id().is_none() => {
             (DatabaseState::None, Some("this node is not a member of a cluster".to_owned()))
         }
+        MembershipObstacle::Evicted { .. } if node.engine().is_none() => {
+            (DatabaseState::Stopped, Some("this node was evicted".to_owned()))
+        }
         _ if node.engine().is_none() => {
             (DatabaseState::Stopped, Some("the database is being opened".to_owned()))
         }

@@ -150,6 +150,12 @@ impl MemberDirectory {
         all
     }
 
+    /// Returns whether a member has this address.
+    pub fn has_endpoint(&self, endpoint: Endpoint) -> bool {
+        let entries = self.read();
+        entries.all().any(|member| entries.current_endpoints(member).contains(&endpoint))
+    }
+
     /// Returns the owner of the certificate with this fingerprint.
     pub fn certificate_owner(&self, fingerprint: &str) -> CertificateOwner {
         let entries = self.read();

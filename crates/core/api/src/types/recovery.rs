@@ -1,7 +1,7 @@
 //! Types for backups and restores, and for finding members at new addresses.
 
 use super::InitResponse;
-use model::stored::Backup;
+use model::stored::{Backup, CredentialKind};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -64,7 +64,10 @@ fn restore_remarks(backup: &Backup) -> Vec<String> {
     });
     let credentials = state.credentials.iter().map(|(name, credential)| {
         let role = credential.role.as_str();
-        format!("credential {name} is not restored: run `steadfast credential create {name} --role {role}`")
+        let form = if matches!(credential.kind, CredentialKind::Certificate { .. }) { " --certificate" } else { "" };
+        format!(
+            "credential {name} is not restored: run `steadfast credential create {name} --role {role}{form} --out DIR`"
+        )
     });
     let replicated = state.spec.groups.iter().filter(|group| !group.promotes_stale());
     let replicated = replicated.map(|group| &group.name).filter(|name| state.replicas.contains_key(name));

@@ -14,6 +14,8 @@ pub struct KeyRotationStatus {
     pub by: Option<String>,
     /// Whether the previous keys are no longer accepted.
     pub complete: bool,
+    /// Whether the responding node lacks quorum, so that all other fields may be out of date.
+    pub stale: bool,
     /// The members that have not replaced their certificates. Each does so when it is up.
     pub pending: Vec<String>,
     /// The certificate of the current cluster CA, PEM.

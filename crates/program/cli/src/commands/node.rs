@@ -13,6 +13,9 @@ use api::{GroupState, GroupStatus};
 use model::NodeName;
 use planner::request::Request;
 
+const AFTER_EVICTION: &str = "if you no longer trust this machine, revoke the credentials that it knew \
+                              (`steadfast credential list`), then run `steadfast cluster rotate-keys`";
+
 /// The `node` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -107,7 +110,8 @@ pub(crate) enum Command {
     /// Permanently remove a node from the cluster
     ///
     /// An evicted node can neither vote nor run groups, and its certificate is permanently rejected. To rejoin, it
-    /// needs a new join token; `steadfast join` moves its old files aside.
+    /// needs a new join token; `steadfast join` moves its old files aside. The node still knows the cluster's keys,
+    /// until `steadfast cluster rotate-keys` replaces them.
     Evict {
         /// Node name
         #[arg(value_name = "NODE")]
@@ -160,6 +164,9 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::Evict { name, format, .. } => {
             let done = client.evict(&name).await?;
             format.print_change(&done, context.out)?;
+            if !format.json {
+                context.out.message(AFTER_EVICTION);
+            }
         }
     }
     Ok(Exit::Done)

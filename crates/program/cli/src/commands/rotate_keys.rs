@@ -11,7 +11,8 @@ use api::KeyRotationStatus;
 ///
 /// No group is interrupted. A member that is down gets its new certificate when it returns. Console sessions and unused
 /// join tokens end. The command lists the clients that need the new CA certificate, and the secrets and published
-/// keys that you must change yourself. Evict a node that you no longer trust before you run it.
+/// keys that you must change yourself. First evict a node that you no longer trust, and revoke the credentials that it
+/// knew.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Show the state of the latest rotation and what remains to do, without starting one
@@ -24,6 +25,11 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let client = context.client()?;
     let rotation = if args.status { client.key_rotation().await? } else { client.rotate_keys().await? };
+    if rotation.stale && args.status && !args.format.json {
+        context
+            .out
+            .message("warning: this node has no quorum, so this state may be stale; see `steadfast status`");
+    }
     match args.format.json {
         true => context.out.json(&rotation)?,
         false => context.out.data(&render_rotation(&rotation))?,
@@ -47,9 +53,13 @@ fn render_rotation(rotation: &KeyRotationStatus) -> String {
     let mut text = sanitize(&format!("the rotation that {by} began at {began} {state}")) + "\n";
     let keys = rotation.published_keys.iter().map(|key| format!("{} of group {}", key.path, key.group));
     for (heading, items) in [
-        ("these members get a new certificate when they are up:", &rotation.pending),
         (
-            "the clients of these credentials need the new CA certificate; revoke any that an evicted node knew:",
+            "these members keep their previous certificate until they are up and can store a new one:",
+            &rotation.pending,
+        ),
+        (
+            "the clients of these credentials need the new CA certificate; if an evicted node knew one, run \
+             `steadfast credential revoke NAME` and rotate again:",
             &rotation.credentials,
         ),
         ("change these secrets (`steadfast secret set NAME`):", &rotation.secrets),
@@ -60,7 +70,9 @@ fn render_rotation(rotation: &KeyRotationStatus) -> String {
             text.extend(items.iter().map(|item| format!("  {}\n", sanitize(item))));
         }
     }
-    text + "passwords in the cluster configuration, in fence device files and of a tiebreaker were not changed\n\
-            the CA certificate for clients and browsers is:\n"
+    text + "also change the passwords in the cluster configuration, in published files, in databases, in fence device \
+            files and of a tiebreaker\n\
+            then run `steadfast backup FILE`: earlier backups restore the previous secrets and signing key\n\
+            the CA certificate for clients (--ca accepts a file with this entire output) is:\n"
         + &rotation.ca_certificate.lines().map(|line| sanitize(line) + "\n").collect::<String>()
 }

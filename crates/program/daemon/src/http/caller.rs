@@ -80,6 +80,10 @@ pub struct Peer {
 #[derive(Debug, Clone)]
 pub struct AnyIncarnation(pub Peer);
 
+/// Marks a request whose client certificate belonged to a member when the connection was opened.
+#[derive(Debug, Clone)]
+pub(super) struct OpenedByMember;
+
 /// Associates each extractor with the caller of the same name in the declarations of endpoints.
 macro_rules! declare_callers {
     ($($caller:ident),*) => { $(
@@ -229,6 +233,11 @@ impl FromRequestParts<ApiState> for AnyIncarnation {
                 Err(Problem::new(ProblemKind::Evicted, text)
                     .next("on a member: steadfast token create; then on this node: steadfast join ADDRESS --token -")
                     .into())
+            }
+            // TCP delivers such requests when a partition ends, so they are not worth an event.
+            CertificateOwner::Unknown if parts.extensions.get::<OpenedByMember>().is_some() => {
+                let text = "the certificate of this connection was replaced by a rotation of the keys";
+                Err(Problem::new(ProblemKind::Unauthenticated, text).into())
             }
             CertificateOwner::Unknown => {
                 node_runtime::hello::look_up_certificate(&api.hellos, &certificate, from.ip());

@@ -138,11 +138,19 @@ async fn serve_connection(
     if is_member {
         slot.exempt_from_eviction();
     }
-    // The predecessor of the client's certificate may become known only after the handshake.
-    let unknown_chain = if is_member { Vec::new() } else { chain.to_vec() };
+    let (chain, fingerprint) = (chain.to_vec(), certificate.clone());
     let routes = api_server::service(router, Connection::Tls { certificate, from }, slot);
-    let service = service_fn(move |request| {
-        drop(node.members.chain_owner(&unknown_chain));
+    let service = service_fn(move |mut request: hyper::Request<hyper::body::Incoming>| {
+        // This node may learn of a predecessor of the client's certificate after the handshake.
+        if fingerprint
+            .as_ref()
+            .is_some_and(|it| node.members.certificate_owner(it) == CertificateOwner::Unknown)
+        {
+            drop(node.members.chain_owner(&chain));
+        }
+        if is_member {
+            request.extensions_mut().insert(super::caller::OpenedByMember);
+        }
         routes.call(request)
     });
     let mut server = auto::Builder::new(TokioExecutor::new());

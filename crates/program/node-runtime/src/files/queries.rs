@@ -29,25 +29,27 @@ pub async fn compare(
     Ok(FileDiff { diff: SecretMask::new(&state.secrets).apply(&found.diff), ..found })
 }
 
-/// The published files whose private key is the same as at the time `since`, or cannot be shown to differ.
-pub async fn unchanged_private_keys(
-    files: &GroupFiles,
-    since: Timestamp,
-) -> Result<Vec<PublishedKey>, Problem> {
+/// The published files with a private key that the group had at the time `since`, or may have had. If a version cannot
+/// be read, the result has more paths, so that a rotation that has succeeded is not reported as a failure.
+pub async fn unchanged_private_keys(files: &GroupFiles, since: Timestamp) -> Vec<PublishedKey> {
+    let load = async |version: &FileVersion| files.local.load_archive(version.contents.files.archive).await;
     let mut found = Vec::new();
     for (group, record) in &files.node.state().files {
-        let load =
-            async |version: &FileVersion| files.local.load_archive(version.contents.files.archive).await;
-        let Some(current) = record.current() else { continue };
-        let archive = load(current).await.map_err(conflict)?;
-        let changed = match record.versions.iter().rfind(|version| version.at < since) {
-            Some(then) => load(then).await.map(|then| archive.changed_contents(&then)).unwrap_or_default(),
-            None => Vec::new(),
+        // The version of that time may no longer be retained. Without any earlier version, all keys are new.
+        let oldest = record.versions.first().filter(|version| version.number > 1);
+        let then = record.versions.iter().rfind(|version| version.at < since).or(oldest);
+        let Some((current, then)) = record.current().zip(then) else { continue };
+        let paths: Vec<String> = match load(current).await {
+            Ok(archive) => {
+                let earlier = if then.number == current.number { None } else { load(then).await.ok() };
+                let paths = archive.private_keys_also_in(earlier.as_ref().unwrap_or(&archive));
+                paths.iter().map(ToString::to_string).collect()
+            }
+            Err(_) => current.contents.files.scope.roots().iter().map(ToString::to_string).collect(),
         };
-        let unchanged = archive.private_keys().filter(|path| !changed.contains(path));
-        found.extend(unchanged.map(|path| PublishedKey { group: group.to_string(), path: path.to_string() }));
+        found.extend(paths.into_iter().map(|path| PublishedKey { group: group.to_string(), path }));
     }
-    Ok(found)
+    found
 }
 
 async fn compare_versions(

@@ -37,7 +37,7 @@ fn assert_waits_for(node: Node<'_>, old_nodes: &[&str]) {
 fn restored_cluster_has_a_new_identity_and_starts_nothing_until_the_old_nodes_are_down() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = cluster.all();
-    n1.ok("credential create ops --role operator");
+    n1.ok("credential create ops --role operator --certificate --out /tmp/ops");
     n2.apply(FILE).ok();
     n2.ok(&format!("backup {BACKUP_PATH}"));
     assert_eq!(n2.within(|| std::fs::metadata(BACKUP_PATH)).unwrap().permissions().mode() & 0o777, 0o600);
@@ -47,7 +47,7 @@ fn restored_cluster_has_a_new_identity_and_starts_nothing_until_the_old_nodes_ar
 
     let restored = restore_on(n3, &backup);
     assert_eq!(restored.unconfirmed, ["n1", "n2"]);
-    assert!(restored.backup.remarks[0].contains("credential create ops --role operator"), "{restored:?}");
+    assert!(restored.backup.remarks[0].contains("create ops --role operator --certificate"), "{restored:?}");
     let (old, new) = (n1.identity(), n3.identity());
     assert!(old.cluster != new.cluster && old.ca_certificate != new.ca_certificate);
     assert_eq!((n3.ok("export").as_str(), n3.ok("credential list --json").trim()), (FILE, "[]"));

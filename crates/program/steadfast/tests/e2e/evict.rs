@@ -12,6 +12,7 @@ fn assert_evicted(evicted: Node<'_>) {
     assert!(status.membership.text.contains("evicted from cluster shop"), "{}", status.membership.text);
     assert!(status.membership.next.is_some_and(|next| next.contains("steadfast join")));
     evicted.wait_for_event(NotAMember::ENTRY);
+    assert!(!evicted.run("status").stdout.contains("being opened"));
     evicted.run("token create").refused(&["evicted"]);
     evicted.run("export").refused(&["evicted"]);
     evicted.apply("[cluster]\nname = \"shop\"\n").refused(&["evicted"]);
@@ -38,6 +39,7 @@ fn evicted_follower_is_removed_and_its_certificate_rejected() {
     let (evicted, stays) = (others[0], others[1]);
     let output = stays.run(&format!("node evict {}", evicted.name())).exited(0);
     assert!(output.stderr.contains("its certificate is no longer accepted"), "{}", output.stderr);
+    assert!(output.stderr.contains("steadfast cluster rotate-keys"), "{}", output.stderr);
 
     assert_removed_from(&cluster, &[leader, stays], evicted);
     assert_evicted(evicted);

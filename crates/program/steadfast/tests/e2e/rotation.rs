@@ -5,11 +5,12 @@ use crate::e2e::cluster::ask::{ClientCertificate, exchange, request};
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::components::shelf::{Shelf, not_ready, set_up_validated, sh};
 use crate::e2e::credentials::{certificate_options, issue_credential, token_options};
-use crate::e2e::failover::online_on;
+use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::witness::{FILE, add_witness, wait_online_on};
 use api::KeyRotationStatus;
 use model::stored::{Heartbeat, Identity};
-use peer_network::tls::parse_chain;
+use peer_network::tls::{authority, parse_chain, succession};
+use std::io::{BufRead, BufReader, Read, Write};
 
 pub(super) fn rotate_keys(node: Node<'_>) -> KeyRotationStatus {
     let rotation: KeyRotationStatus = serde_json::from_str(&node.ok("cluster rotate-keys --json")).unwrap();
@@ -112,8 +113,10 @@ fn rotation_outlasts_its_leader_who_then_restores_the_quorum() {
 
     others[1].kill();
     others[0].until("no quorum", |status| !status.quorum.has);
+    assert!(others[0].run("cluster rotate-keys --status").exited(0).stderr.contains("may be stale"));
+    assert!(rotation_status(others[0]).stale);
     leader.start();
-    others[0].until("quorum", |status| status.quorum.has);
+    eventually("quorum", || !rotation_status(others[0]).stale);
     others[1].start();
     wait_until_rotated(leader);
     cluster.wait_until_settled(&cluster.all::<3>());
@@ -135,6 +138,8 @@ fn node_that_missed_a_rotation_forms_a_quorum_and_a_new_node_replays_several() {
     wait_until_rotated(n3);
     n1.start();
     cluster.wait_until_settled(&[n1, n2, n3]);
+    let id = events::HeartbeatRejected::ENTRY.id;
+    assert_eq!([n1, n2, n3].map(|node| node.events_with_id(id)).concat(), []);
 
     for node in [n2, n3] {
         assert_eq!(rotate_keys(node).pending, [""; 0]);
@@ -189,4 +194,85 @@ fn baselines_stay_valid_with_a_new_signing_key() {
     assert_eq!((n2.status().baseline.generation, n2.status().alarms), (Some(1), Vec::new()));
     sh(n3, "rm /usr/lib/helped/libhelper.so.4.0");
     eventually("the baseline to be enforced", || !not_ready(n1, "n3").is_empty());
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn published_key_is_listed_until_it_is_replaced() {
+    let cluster = formed!(1);
+    let n1 = cluster.node(1);
+    let group = |name| {
+        format!(
+            "[[group]]\nname = '{name}'\nfiles = ['/etc/{name}']\n\
+             [[group.resource]]\nname = '{name}-app'\ntype = 'dummy'\n"
+        )
+    };
+    let publish = |group: &str, file: &str, certificate: &str, key: &str| {
+        let block = |label, body| format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n");
+        n1.sh(&format!("rm -f /etc/{group}/*.pem"));
+        let pem = block("CERTIFICATE", certificate) + &block("PRIVATE KEY", key);
+        n1.write_file(&format!("/etc/{group}/{file}"), pem);
+        n1.ok(&format!("files publish {group} --skip-drill"));
+    };
+    let listed = || rotation_status(n1).published_keys.into_iter().map(|key| key.path).collect::<Vec<_>>();
+    n1.sh("mkdir /etc/web /etc/later; echo 'port 443' >/etc/web/settings");
+    n1.apply(&format!("[cluster]\nname = 'shop'\n{}{}", group("web"), group("later"))).ok();
+    for group in ["web", "later"] {
+        wait_until_group_on(n1, group, "n1");
+    }
+    publish("web", "site.pem", "AAAA", "BBBB");
+    let report = n1.ok("cluster rotate-keys");
+    assert!(report.contains("GROUP`):\n  /etc/web/site.pem of group web\nalso change"), "{report}");
+
+    publish("web", "renewed.pem", "CCCC", "BBBB");
+    publish("later", "site.pem", "DDDD", "EEEE");
+    assert_eq!(listed(), ["/etc/web/renewed.pem"]);
+    publish("web", "renewed.pem", "CCCC", "FFFF");
+    assert_eq!(listed(), [""; 0]);
+}
+
+/// Requests the member list on a connection that stays open, and returns the body of a rejection.
+fn request_members(connection: &mut BufReader<impl Read + Write>) -> Result<(), String> {
+    let request = request("POST", "/peer/v1/members", "", "").replace("connection: close\r\n", "");
+    connection.get_mut().write_all(request.as_bytes()).unwrap();
+    let lines = connection.by_ref().lines().map(Result::unwrap);
+    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    let mut body = vec![0; length.unwrap()];
+    connection.read_exact(&mut body).unwrap();
+    if head[0].contains(" 200 ") { Ok(()) } else { Err(String::from_utf8(body).unwrap()) }
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn peer_is_identified_after_its_handshake_once_its_previous_certificate_is_known() {
+    let cluster = formed!(3 of 4);
+    let [n1, n2, n3, n4] = cluster.all();
+    n3.kill();
+    n1.until("quorum without n3", |status| status.quorum.has && status.quorum.present == 2);
+    n4.start();
+    n4.join(n1);
+    let (old, new) = (n4.identity(), authority::generate_self_signed(&"n4".parse().unwrap()).unwrap());
+    let chain = succession::extend_chain(&old.certificate, &old.key, &new.certificate, &new.key).unwrap();
+    [n1, n2, n4].into_iter().for_each(Node::kill);
+
+    n3.start();
+    let proof = ClientCertificate { certificate: &chain, key: new.key.expose_secret() };
+    let mut connection = BufReader::new(n4.connect(&n3.address(), &old.ca_certificate, Some(&proof)));
+    assert!(request_members(&mut connection).is_err(), "n3 does not know n4");
+    let _daemons = [n1, n2].map(Node::start_no_wait);
+    eventually("n3 to identify n4", || request_members(&mut connection).is_ok());
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn delayed_request_with_a_previous_certificate_is_rejected_as_replaced() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    let old = n2.identity();
+    let proof = ClientCertificate { certificate: &old.certificate, key: old.key.expose_secret() };
+    let mut connection = BufReader::new(n2.connect(&n1.address(), &old.ca_certificate, Some(&proof)));
+    assert_eq!(request_members(&mut connection), Ok(()));
+    rotate_keys(n1);
+    assert!(request_members(&mut connection).unwrap_err().contains("replaced by a rotation"));
 }

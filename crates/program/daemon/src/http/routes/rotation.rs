@@ -47,12 +47,13 @@ async fn describe_rotation(api: &ApiState) -> Result<KeyRotationStatus, Problem>
         began: rotation.map(|rotation| rotation.at.to_string()),
         by: rotation.map(|rotation| rotation.by.clone()),
         complete: rotation.is_some_and(|rotation| rotation.progress.stage == RotationStage::Complete),
+        stale: !api.node.quorum().has,
         pending: pending.map(|(_, member)| member.name.to_string()).collect(),
         ca_certificate: cluster.ca_certificate.clone(),
         credentials: credentials.map(|(name, _)| name.to_string()).collect(),
         secrets: secrets.map(|(name, _)| name.to_string()).collect(),
         published_keys: match rotation {
-            Some(rotation) => unchanged_private_keys(&api.files, rotation.at).await?,
+            Some(rotation) => unchanged_private_keys(&api.files, rotation.at).await,
             None => Vec::new(),
         },
     })

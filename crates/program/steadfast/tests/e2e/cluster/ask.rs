@@ -86,9 +86,9 @@ pub(crate) fn tls_client(ca: &str, proof: Option<&ClientCertificate<'_>>) -> Cli
     let config = match proof {
         None => config.with_no_client_auth(),
         Some(ClientCertificate { certificate, key }) => {
-            let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
+            let chain = CertificateDer::pem_slice_iter(certificate.as_bytes()).map(Result::unwrap).collect();
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-            config.with_client_auth_cert(vec![certificate], key).unwrap()
+            config.with_client_auth_cert(chain, key).unwrap()
         }
     };
     let name = ServerName::try_from(api::client::SERVER_NAME).unwrap();
