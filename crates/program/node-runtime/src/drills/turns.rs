@@ -18,6 +18,9 @@ pub(super) async fn run_drill(
     if !drills.node.config.platform.owns_machine() {
         return Err(DrillError::Isolation("it shares its process with other nodes".to_owned()));
     }
+    if plan.image_store.is_none() && has_container(&plan) {
+        plan.image_store = Some(wait_for_image_store(drills).await?);
+    }
     let _request = (urgency == Urgency::Requested).then(|| Claim::new(&drills.turns, |it| &mut it.requests));
     for step in &mut plan.steps {
         if let DrillStep::Resource { instance, .. } = step {
@@ -34,6 +37,22 @@ pub(super) async fn run_drill(
         .iter_mut()
         .for_each(|failure| failure.reason = drills.monitors.mask_secrets(&failure.reason));
     Ok(result)
+}
+
+fn has_container(plan: &DrillPlan) -> bool {
+    plan.steps.iter().any(|step| {
+        matches!(step, DrillStep::Resource { instance, .. } if instance.kind.has(model::catalogue::Feature::Container))
+    })
+}
+
+/// The node asks Podman for the location of its images only once a container is configured.
+async fn wait_for_image_store(drills: &Drills) -> Result<resource_api::drill::ImageStore, DrillError> {
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+    let mut store = drills.running.image_store.subscribe();
+    let found =
+        tokio::time::timeout(TIMEOUT, async { store.wait_for(Option::is_some).await.ok()?.clone() }).await;
+    let unknown = || DrillError::Isolation("the image store is unknown; check `podman info`".to_owned());
+    found.ok().flatten().ok_or_else(unknown)
 }
 
 async fn take_turn(
