@@ -38,8 +38,10 @@ pub(crate) struct InitScript {
 /// Orphans would then remain as zombies and mislead tests that check the process list.
 const IDLE_SCRIPT: &str = "exec env --ignore-signal=CHLD sleep infinity </dev/null";
 
-/// The environment tells systemd that it runs in a container and where its units are.
-const SYSTEMD_SCRIPT: &str = "read -r _ && exec env -i container=lab PATH=/usr/sbin:/usr/bin:/sbin:/bin \
+/// The environment tells systemd that it runs in a container and where its units are. Since Debian 13,
+/// `/run/lock` is created by a unit that the hosts do not load.
+const SYSTEMD_SCRIPT: &str = "read -r _ && mkdir -pm 1777 /run/lock && \
+exec env -i container=lab PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 SYSTEMD_UNIT_PATH=/etc/systemd/lab:/run/systemd/system \
 /lib/systemd/systemd --system --unit=lab.target --log-target=null --show-status=0 </dev/null";
 

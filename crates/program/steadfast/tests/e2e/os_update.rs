@@ -241,7 +241,8 @@ fn last_working_node_is_not_updated_and_abort_completes_the_current_node() {
     let nodes @ [n1, n2] = [cluster.node(1), cluster.node(2)];
     let Some(()) = cluster.form_under_systemd(&nodes) else { return };
     let [.., witness] = crate::e2e::witness::add_witness(&cluster);
-    n1.apply(FRAGILE).ok();
+    // A drill would find the defect before the group is tried on the node.
+    n1.apply(&FRAGILE.replace("preferred_owners", "drill = \"off\"\npreferred_owners")).ok();
     wait_until_group_on(n1, "db", "n1");
     install_command(n1, "");
     install_command(n2, "touch /steadfast/broken");

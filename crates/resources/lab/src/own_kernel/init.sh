@@ -19,7 +19,8 @@ mount -t sysfs sysfs /sys
 mount -t devtmpfs devtmpfs /dev
 mount -t tmpfs -o mode=755 tmpfs /run
 mount --bind "$modules" /lib/modules
-mount -t hostfs -o /srv/shared shared /srv/shared
+# Linux 6.12 rejects the directory of hostfs in the new mount API, which util-linux 2.39 uses.
+LIBMOUNT_FORCE_MOUNT2=always mount -t hostfs -o /srv/shared shared /srv/shared
 modprobe -a ipv6 macvlan
 ip -batch /.machine/run/lab/network
 exec /lib/systemd/systemd

@@ -11,7 +11,9 @@ fn wrong_published_port_raises_an_alarm_although_the_health_command_succeeds() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
     install(&[n1, n2]);
-    let correct = configuration(&format!("{STATELESS}\nhealth_command = [\"true\"]\nstop_timeout = \"1s\""));
+    let correct = configuration(&format!(
+        "{STATELESS}\nhealth_command = [\"sh\", \"-c\", \":\"]\nstop_timeout = \"1s\""
+    ));
     n1.apply(&correct.replace("8080:8080", "8080:80")).ok();
     let reason =
         "`app` on n2: published port 8080:80/tcp is closed: the container listens on 8080, but not on 80";

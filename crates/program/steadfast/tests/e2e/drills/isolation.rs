@@ -1,6 +1,6 @@
 //! Rules D1 to D6: a service that tries to affect production during a drill fails to.
 
-use super::{SETTINGS, drill, expect_drill, start_app};
+use super::{PROGRAM, SETTINGS, configuration, drill, expect_drill, start_app};
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::wait_until_group_on;
 use api::DrillVerdict;
@@ -83,6 +83,8 @@ fn drill_that_reaches_a_limit_has_no_verdict() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     start_app(&cluster);
+    // The drill of a service would pass if a busy machine delayed the excess. That of a command lasts until its exit.
+    n1.apply(&configuration(&format!("drill = {{ command = [\"{PROGRAM}\"] }}"))).ok();
     // Each would stop by itself, somewhat above the limit.
     let excesses = [
         ("for i in $(seq 1500); do sleep 888 & done", "1024 tasks"),
