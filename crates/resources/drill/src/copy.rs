@@ -51,6 +51,7 @@ pub(crate) fn run() -> Result<(), DrillError> {
     let mut steps = Role::Steps.command().spawn().context("start the steps")?;
     steps.stdin.take().map(|mut input| messages::send(&mut input, &request)).transpose()?;
     if let Some(unit_path) = unit_path {
+        crate::selinux::enter_init_domain();
         return Err(systemd::execute(&unit_path)).context("execute systemd");
     }
     while rustix::process::wait(WaitOptions::empty()).is_ok() {}

@@ -25,6 +25,7 @@ mod mount_table;
 mod overlap;
 mod requirements;
 mod sandbox;
+mod selinux;
 mod steps;
 mod supervisor;
 

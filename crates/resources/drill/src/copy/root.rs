@@ -3,6 +3,7 @@
 use crate::error::{Context as _, DrillError};
 use crate::messages::Request;
 use crate::mount_table::LocalMount;
+use crate::selinux::copy_label;
 use nix::sched::{CloneFlags, unshare};
 use rustix::fs::{CWD, FileType, Mode};
 use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind, mount_remount};
@@ -43,6 +44,11 @@ const LOOKUP_SOCKETS: [&str; 2] = ["/var/lib/sss/pipes/nss", "/run/nslcd/socket"
 
 const RUN_DEPTH_MAX: usize = 3;
 
+const SELINUXFS: &str = "/sys/fs/selinux";
+
+/// The files of selinuxfs to which a program writes a query. They change nothing.
+const SELINUX_QUERIES: [&str; 6] = ["access", "context", "create", "member", "relabel", "user"];
+
 /// Builds the root in a new mount namespace, and leaves the node's. Returns the memory file system.
 pub(super) fn enter(request: &Request, mounts: &[LocalMount]) -> Result<File, DrillError> {
     let (scratch, size_bytes) = (&request.scratch_dir, request.memory_bytes);
@@ -70,6 +76,10 @@ pub(super) fn enter(request: &Request, mounts: &[LocalMount]) -> Result<File, Dr
     request.plan.image_store.as_ref().map(super::containers::prepare).transpose()?;
     LOOKUP_SOCKETS.iter().for_each(|socket| drop(share_socket(Path::new(socket))));
     mount_new("sysfs", Path::new("root/sys"), MountFlags::RDONLY, "")?;
+    // systemd labels the directories of a unit. Podman must not find SELinux: it cannot label mounts in a user namespace.
+    if super::needs_systemd(&request.plan) && request.plan.image_store.is_none() {
+        mount_selinuxfs().context("mount selinuxfs")?;
+    }
     std::env::set_current_dir("root").context("enter the copy")?;
     rustix::process::pivot_root(".", ".").context("make the copy the root")?;
     rustix::mount::unmount(".", UnmountFlags::DETACH).context("detach the node's mounts")?;
@@ -101,17 +111,18 @@ fn share_socket(path: &Path) -> io::Result<()> {
 }
 
 fn mount_overlay(layer: &str, local: &LocalMount) -> io::Result<()> {
-    let (original, target) = (local.point.metadata()?, in_copy(&local.point));
+    let target = in_copy(&local.point);
     fs::create_dir(layer)?;
     let (lower, upper) = (Path::new(layer).join("lower"), Path::new(layer).join("upper"));
-    if original.is_file() {
+    if local.point.metadata()?.is_file() {
         // Container runtimes mount single files, such as `/etc/hosts`.
         fs::copy(&local.point, &upper)?;
+        copy_label(&local.point, &upper);
         return Ok(mount_bind(upper, target)?);
     }
     fs::create_dir(&lower)?;
     fs::create_dir(Path::new(layer).join("work"))?;
-    create_dir_like(&upper, &original)?;
+    create_dir_like(&upper, &local.point)?;
     mount_bind(&local.point, &lower)?;
     let mut flags = MountFlags::NODEV;
     flags.set(MountFlags::NOEXEC, local.is_noexec);
@@ -122,10 +133,12 @@ fn mount_overlay(layer: &str, local: &LocalMount) -> io::Result<()> {
     Ok(mount("overlay", target, "overlay", flags, Some(CString::new(options)?.as_c_str()))?)
 }
 
-fn create_dir_like(path: &Path, original: &fs::Metadata) -> io::Result<()> {
+fn create_dir_like(path: &Path, original: &Path) -> io::Result<()> {
+    let metadata = original.metadata()?;
     fs::create_dir_all(path)?;
-    std::os::unix::fs::chown(path, Some(original.uid()), Some(original.gid()))?;
-    fs::set_permissions(path, original.permissions())
+    copy_label(original, path);
+    std::os::unix::fs::chown(path, Some(metadata.uid()), Some(metadata.gid()))?;
+    fs::set_permissions(path, metadata.permissions())
 }
 
 fn mount_run() -> io::Result<()> {
@@ -136,13 +149,16 @@ fn mount_run() -> io::Result<()> {
         table.lines().filter_map(|line| line.split(' ').nth(1)).map(Path::new).collect();
     copy_tree(Path::new("/run"), false, &mount_points);
     RUN_CONFIGURATION.iter().for_each(|dir| copy_tree(Path::new(dir), true, &mount_points));
-    fs::create_dir_all("root/run/lock")?;
+    for dir in ["/run/systemd", "/run/systemd/journal", "/run/lock"].map(Path::new) {
+        fs::create_dir_all(in_copy(dir))?;
+        copy_label(dir, &in_copy(dir));
+    }
     fs::set_permissions("root/run/lock", fs::Permissions::from_mode(0o1777))
 }
 
 /// Copies directories and symbolic links, but no other mount. Entries that disappear meanwhile are omitted.
 fn copy_tree(dir: &Path, with_files: bool, mount_points: &[&Path]) {
-    if dir.metadata().and_then(|original| create_dir_like(&in_copy(dir), &original)).is_err() {
+    if create_dir_like(&in_copy(dir), dir).is_err() {
         return;
     }
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -150,17 +166,20 @@ fn copy_tree(dir: &Path, with_files: bool, mount_points: &[&Path]) {
         let is_excluded = mount_points.contains(&path.as_path())
             || RUN_EXCLUDED.iter().any(|excluded| path == Path::new(excluded))
             || !with_files && path.components().count() > RUN_DEPTH_MAX + 2;
-        let _ = match entry.file_type() {
+        let copied = match entry.file_type() {
             Ok(kind) if !is_excluded && kind.is_dir() => {
                 copy_tree(&path, with_files, mount_points);
-                Ok(())
+                continue;
             }
             Ok(kind) if kind.is_symlink() => fs::read_link(&path).and_then(|to| symlink(to, in_copy(&path))),
             Ok(kind) if !is_excluded && with_files && kind.is_file() => {
                 fs::copy(&path, in_copy(&path)).map(drop)
             }
-            _ => Ok(()),
+            _ => continue,
         };
+        if copied.is_ok() {
+            copy_label(&path, &in_copy(&path));
+        }
     }
 }
 
@@ -168,14 +187,17 @@ fn mount_dev() -> Result<(), DrillError> {
     let dev = Path::new("root/dev");
     mount_new("tmpfs", dev, MountFlags::NOSUID, "mode=755,size=1m")?;
     let populate = || -> io::Result<()> {
+        copy_label(Path::new("/dev"), dev);
         for (name, major, minor) in DEVICES {
             let number = rustix::fs::makedev(major, minor);
             rustix::fs::mknodat(CWD, dev.join(name), FileType::CharacterDevice, Mode::empty(), number)?;
             fs::set_permissions(dev.join(name), fs::Permissions::from_mode(0o666))?;
+            copy_label(&Path::new("/dev").join(name), &dev.join(name));
         }
         DEVICE_LINKS.iter().try_for_each(|(name, target)| symlink(target, dev.join(name)))?;
         [dev.join("pts"), dev.join("shm"), "shm".into()].iter().try_for_each(fs::create_dir)?;
         fs::set_permissions("shm", fs::Permissions::from_mode(0o1777))?;
+        copy_label(Path::new("/dev/shm"), Path::new("shm"));
         Ok(mount_bind("shm", dev.join("shm"))?)
     };
     populate().context("create /dev")?;
@@ -192,10 +214,29 @@ fn mount_proc() -> Result<(), DrillError> {
         let is_process = entry.file_name().to_str().is_some_and(|name| name.parse::<u32>().is_ok());
         if !is_process && (file.is_dir() || file.is_file() && file.mode() & 0o222 != 0) {
             let path = entry.path();
-            mount_bind(&path, &path)
-                .and_then(|()| mount_remount(&path, MountFlags::BIND | MountFlags::RDONLY, ""))
-                .context(format_args!("make {} read-only", path.display()))?;
+            make_read_only(&path).context(format_args!("make {} read-only", path.display()))?;
         }
     }
     Ok(())
+}
+
+/// Everything but the queries is read-only (rule D4). libselinux ignores a mount that is read-only as a whole.
+fn mount_selinuxfs() -> io::Result<()> {
+    let original = Path::new(SELINUXFS);
+    if !original.join("enforce").exists() {
+        return Ok(());
+    }
+    mount_bind(original, in_copy(original))?;
+    for entry in fs::read_dir(in_copy(original))? {
+        let entry = entry?;
+        if SELINUX_QUERIES.iter().all(|query| entry.file_name() != *query) {
+            make_read_only(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+fn make_read_only(path: &Path) -> io::Result<()> {
+    mount_bind(path, path)?;
+    Ok(mount_remount(path, MountFlags::BIND | MountFlags::RDONLY, "")?)
 }

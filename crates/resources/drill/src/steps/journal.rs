@@ -28,15 +28,23 @@ impl Journal {
         let journal = Self::default();
         fs::create_dir_all("/run/systemd/journal")?;
         std::os::unix::fs::symlink(SYSLOG_SOCKET, "/dev/log")?;
-        let (streams, collector) = (UnixListener::bind(STREAM_SOCKET)?, journal.clone());
+        let paths = [STREAM_SOCKET, NATIVE_SOCKET, SYSLOG_SOCKET];
+        let (streams, native, syslog) = crate::selinux::bind_as_journal(&paths, || {
+            (
+                UnixListener::bind(STREAM_SOCKET),
+                UnixDatagram::bind(NATIVE_SOCKET),
+                UnixDatagram::bind(SYSLOG_SOCKET),
+            )
+        });
+        let (streams, collector) = (streams?, journal.clone());
         tokio::spawn(async move {
             while let Ok((stream, _)) = streams.accept().await {
                 tokio::spawn(collector.clone().read_stream(stream));
             }
         });
-        tokio::spawn(journal.clone().read_datagrams(UnixDatagram::bind(NATIVE_SOCKET)?, native_message));
-        tokio::spawn(journal.clone().read_datagrams(UnixDatagram::bind(SYSLOG_SOCKET)?, syslog_message));
-        for path in [STREAM_SOCKET, NATIVE_SOCKET, SYSLOG_SOCKET] {
+        tokio::spawn(journal.clone().read_datagrams(native?, native_message));
+        tokio::spawn(journal.clone().read_datagrams(syslog?, syslog_message));
+        for path in paths {
             fs::set_permissions(path, fs::Permissions::from_mode(0o666))?;
         }
         Ok(journal)
