@@ -23,7 +23,8 @@ Usage: cargo xtask TASK [ARGS]
 
   demo [ARGS]     build Steadfast and run `steadfast demo ARGS`
   test [ARGS]     run the unit tests, simulations and end-to-end tests; ARGS go to the test runner
-  test --full     also run third-party agents and servers, all seeds, packages, chaos runs, distributions and kernels
+  test --full     also run third-party agents and servers, all seeds, packages, chaos runs, distributions, kernels
+                  and SELinux
   test --full ARGS
                   run the selected tests of all tiers
   test --long [FIRST_SEED]
@@ -41,6 +42,7 @@ Usage: cargo xtask TASK [ARGS]
   bench [ARGS]    build and run the benchmarks
   kernels [PACKAGES]
                   test gates, addresses and disks on Debian's kernels in QEMU
+  selinux         run the quick start, drills and group files in QEMU guests with SELinux enforcing
   fuzz [SECONDS [TARGETS]]
                   run the fuzz targets under AFL++, 120 s each by default
   tidy            check the project's rules: crate dependencies, licences, sizes, vocabulary
@@ -69,6 +71,7 @@ fn main() -> ExitCode {
         ("test-packages", rest) => test_packages(rest),
         ("test-arm64", []) => packages::test_arm64(),
         ("kernels", packages) => kernels(packages),
+        ("selinux", []) => packages::test_selinux(),
         ("fuzz", rest) => fuzz(rest),
         ("tidy", []) => cargo::run(&["test", "--package", "xtask"]),
         ("help" | "--help" | "-h", _) => {
@@ -113,7 +116,7 @@ fn test_packages(args: &[&str]) -> Result<(), Failure> {
 }
 
 /// Runs the third tier: all tests, then the packages, a chaos run for each workload and topology, the other
-/// distributions, and the kernels.
+/// distributions, the kernels, and SELinux.
 fn test_everything() -> Result<(), Failure> {
     suite::run(Tier::Full, &[])?;
     packages::test(None)?;
@@ -134,6 +137,7 @@ fn test_everything() -> Result<(), Failure> {
         chaos(&[workload, "--distribution", DEBIAN_13.name])?;
     }
     kernels(&[])?;
+    packages::test_selinux()?;
     // Last, because sid changes daily and a failure ends the run.
     suite::run_on(&SID, Tier::Full, &[])
 }

@@ -82,6 +82,19 @@ pub(crate) fn test_arm64() -> Result<(), Failure> {
     )
 }
 
+/// Builds the .deb, and tests it in virtual machines with SELinux enforcing.
+pub(crate) fn test_selinux() -> Result<(), Failure> {
+    ensure_packages(&["e2fsprogs", "mmdebstrap", "qemu-system-x86"])?;
+    let into = cargo::target_dir().join("selinux/package");
+    // The directory may contain a package of another version, or not exist.
+    let _ = std::fs::remove_dir_all(&into);
+    build_package("deb", "x86_64", &build_binaries("x86_64")?, &into)?;
+    let built =
+        std::fs::read_dir(&into).map_err(|error| format!("cannot read {}: {error}", into.display()))?;
+    let mut run = Command::new(cargo::workspace().join("xtask/selinux/run"));
+    cargo::pass_through(run.args(built.flatten().map(|entry| entry.path())))
+}
+
 fn script(name: &str) -> Command {
     Command::new(cargo::workspace().join("packaging").join(name))
 }
