@@ -122,6 +122,8 @@ pub struct LocalResources {
     busy_probe_ports: probe_ports::BusyProbePorts,
     /// The storage of Podman, once a container has needed it.
     pub(crate) image_store: watch::Sender<Option<resource_api::drill::ImageStore>>,
+    /// Completes when the notes of the previous incarnation have been restored.
+    notes_restored: std::sync::Once,
     known_instances: Mutex<lost_instances::KnownInstances>,
     /// Limits the concurrent writes about this node.
     write_permits: Semaphore,
@@ -198,6 +200,7 @@ impl LocalResources {
             own_addresses: own_addresses::OwnAddresses::new(&node.config),
             busy_probe_ports: probe_ports::BusyProbePorts::default(),
             image_store: watch::Sender::default(),
+            notes_restored: std::sync::Once::new(),
             known_instances: Mutex::default(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
             pending_releases: Mutex::default(),

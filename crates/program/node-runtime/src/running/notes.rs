@@ -172,6 +172,8 @@ fn record_ban(running: &Arc<LocalResources>, id: &ResourceId, target: &str, on: 
 
 /// The notes about this node, except those that are replicated through the database.
 pub fn own_notes(running: &LocalResources) -> OwnNotes {
+    // A peer may ask before the runner exists, and deletes the notes that the response lacks.
+    restore(running);
     let here = running.node.name();
     let in_database = running.node.state().supports_protocol(2);
     let is_shared = |note: &Note| {
@@ -253,8 +255,12 @@ fn save(running: &LocalResources) {
     }
 }
 
-/// Restores the notes that earlier incarnations have saved since the machine booted.
+/// Restores the notes that earlier incarnations have saved since the machine booted. Later calls do nothing.
 pub(super) fn restore(running: &LocalResources) {
+    running.notes_restored.call_once(|| apply_saved_notes(running));
+}
+
+fn apply_saved_notes(running: &LocalResources) {
     let Ok(content) = fs::read(notes_path(&running.node)) else { return };
     match serde_json::from_slice::<Vec<Note>>(&content) {
         Ok(notes) => notes.iter().for_each(|note| running.monitors.apply_note(note)),

@@ -27,8 +27,8 @@ fn wait_for_installers(node: Node<'_>, id: u32, installers: &[&str]) {
     eventually("the events to be logged", || node.events_with_id(id).len() >= installers.len());
     let events = node.events_with_id(id);
     let logged = events.iter().filter_map(|event| event.fields["installer"].as_str());
-    // zypper runs either `rpm` or `zypp-rpm`, depending on its backend.
-    let logged: Vec<&str> = logged.map(|name| name.trim_start_matches("zypp-")).collect();
+    // zypper runs either `rpm` or a helper that names itself `Zypp-main`.
+    let logged: Vec<&str> = logged.map(|name| if name == "Zypp-main" { "rpm" } else { name }).collect();
     assert_eq!(logged, installers);
 }
 

@@ -20,6 +20,8 @@ fn stalled_leader_is_replaced_and_resumes_as_a_follower() {
         other.until("the old leader is down", |status| {
             status.nodes.iter().any(|node| node.name == old.name() && node.state == NodeState::Down)
         });
+        // The status may show that before the event is logged, and a node that returns in between causes none.
+        other.wait_for_event(NodeDown::ENTRY);
     }
     let file = "[cluster]\nname = \"shop\"\n# while one was stalled\n";
     others[1].apply(file).ok();
@@ -31,7 +33,6 @@ fn stalled_leader_is_replaced_and_resumes_as_a_follower() {
         "the old leader must not take the leadership back"
     );
     assert_eq!(old.ok("export"), file);
-    assert!(others.iter().all(|node| !node.events_with_id(NodeDown::ENTRY.id).is_empty()));
     assert!(
         old.events_with_id(NodeDown::ENTRY.id).is_empty(),
         "the stalled node must not report the others as down"
