@@ -123,7 +123,8 @@ fn needrestart_restarts_neither_the_daemon_nor_its_units() {
     let process =
         "[[group.resource]]\nname = 'p'\ntype = 'process'\ncommand = ['/usr/local/bin/server', '1000']\n";
     let [_, _, n3] = start_cluster(&cluster, "back", unit, process);
-    n3.write_file(&format!("{}/other.service", Init::UNITS), unit);
+    // The start must not return before the program that is replaced next has been executed.
+    n3.write_file(&format!("{}/other.service", Init::UNITS), format!("{unit}Type=exec\n"));
     systemctl(n3, "start other");
     n3.sh(install);
     let listed = n3.sh("needrestart -b -l");
