@@ -2,6 +2,7 @@
 //!
 //! A rejected change never reaches the cluster database, so neither the running resource nor a later failover gets the
 //! wrong parameters. A node validates a temporary resource, which does not disturb the running one.
+//! The module `untried` sends the same request for services that do not run on the node.
 
 use super::run_off_thread;
 use crate::http::caller::Peer;
