@@ -202,7 +202,6 @@ impl Gates {
         for target in targets {
             if let Target::Address(address) = target
                 && !still_open.contains(address)
-                && !self.exempt.contains(address)
             {
                 self.close_and_reset(target, *address)?;
             }
@@ -223,9 +222,10 @@ impl Gates {
     }
 
     /// Closes the gate of an address, and destroys its sockets. Their clients are reset after the gate has opened.
+    /// The node's own addresses keep their connections, such as an administrator's SSH session.
     fn close_and_reset(&mut self, target: &Target, address: IpAddr) -> Result<(), GateError> {
         self.set_deadline(target, 0)?;
-        if !self.owns_machine {
+        if !self.owns_machine || self.exempt.contains(&address) {
             return Ok(());
         }
         match lease_gate::destroy_sockets(address) {

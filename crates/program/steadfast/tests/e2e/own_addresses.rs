@@ -1,9 +1,11 @@
-//! A node's own address is refused as a virtual IP, and is not removed if it becomes one nevertheless.
+//! A node's own address keeps its connections. It is refused as a virtual IP, and is not removed if it becomes one.
 
-use crate::e2e::cluster::{Node, eventually, wait_for};
+use crate::e2e::cluster::{Node, WAIT_TIMEOUT, eventually, wait_for};
 use crate::e2e::failover::online_on;
 use crate::e2e::mixed_versions::Released;
 use lab::Network;
+use std::io::{Read as _, Write as _};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 
 const EMPTY: &str = "[cluster]\nname = \"shop\"\n";
 
@@ -60,6 +62,38 @@ fn own_address_is_refused_and_a_foreign_virtual_ip_is_adopted() {
 
 #[test]
 #[ignore = "cargo xtask test"]
+fn connections_of_own_addresses_survive_every_start_and_stop_of_the_daemon() {
+    let cluster = hosts!(2);
+    let [n1, client] = cluster.all();
+    add_static_address(n1, "10.99.0.150");
+    let addresses: [IpAddr; 2] = [n1.host().ipv4(Network::Second).into(), "10.99.0.150".parse().unwrap()];
+    let mut sessions = addresses.map(|address| {
+        let listener = n1.within(|| TcpListener::bind((address, 22))).unwrap();
+        let connection = client.within(|| TcpStream::connect((address, 22))).unwrap();
+        connection.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+        (listener.accept().unwrap().0, connection)
+    });
+    let mut assert_connected = |step: &str| {
+        for (server, client) in &mut sessions {
+            server.write_all(b"x").and_then(|()| client.read_exact(&mut [0])).expect(step);
+        }
+    };
+    let wait_until_online = || drop(wait_for("web to be online", || online_on(n1, "web")));
+    n1.start();
+    n1.ok("init --name shop");
+    n1.apply(&config("10.99.0.100")).ok();
+    wait_until_online();
+    assert_connected("after the first start");
+    n1.kill();
+    n1.start();
+    wait_until_online();
+    assert_connected("after a crash");
+    n1.stop();
+    assert_connected("after a stop");
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
 fn node_that_joins_with_a_virtual_ip_keeps_its_address() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
@@ -108,8 +142,5 @@ fn own_address_that_the_previous_release_started_is_kept() {
     n1.apply(EMPTY).ok();
     n1.until("the group is removed", |status| status.groups.is_empty());
     assert!(lifetime_secs().is_none_or(|secs| secs > 1_000_000_000));
-    let server = std::net::SocketAddr::from((address, 7400));
-    client
-        .within(|| std::net::TcpStream::connect_timeout(&server, crate::e2e::cluster::WAIT_TIMEOUT))
-        .unwrap();
+    client.within(|| TcpStream::connect_timeout(&SocketAddr::from((address, 7400)), WAIT_TIMEOUT)).unwrap();
 }
