@@ -5,12 +5,13 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::paint::sanitize;
+use api::client::Client;
 use api::{Changed, GroupState, GroupStatus, PlanInputs, PlanInputsQuery};
 use model::desired::{ClusterSpec, GroupSpec};
 use planner::View;
 use planner::foresight::fully_settled;
 use planner::request::Request;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) async fn run(
     stopped: bool,
@@ -80,7 +81,7 @@ async fn report_exceptions(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     let expected = if stopped { GroupState::Offline } else { GroupState::Online };
-    let groups = context.client()?.groups().await?;
+    let groups = read_groups(&context.client()?).await?;
     let (reached, others): (Vec<_>, Vec<_>) = groups.iter().partition(|group| group.state == expected);
     let exempt = ExemptGroups::new(&inputs.spec, &inputs.view);
     let (others, failed): (Vec<_>, Vec<_>) =
@@ -98,6 +99,21 @@ async fn report_exceptions(
     let error = CliError::new(format!("the cluster is started, but only {summary}"));
     let error = failed.iter().map(|group| describe(group)).fold(error, CliError::because);
     Err(error.next(format!("steadfast explain {}", first.name)))
+}
+
+/// The groups, with current reasons for those that are offline. The leader's plan may still precede the request.
+async fn read_groups(client: &Client) -> Result<Vec<GroupStatus>, CliError> {
+    let mut groups = client.groups().await?;
+    let inputs = client.plan_inputs(&PlanInputsQuery::default()).await?;
+    let reports = planner::plan(&inputs.spec, &inputs.view).report.groups;
+    let mut reasons: BTreeMap<_, _> =
+        reports.into_iter().map(|it| (it.group.to_string(), it.reason)).collect();
+    for group in groups.iter_mut().filter(|group| group.state == GroupState::Offline) {
+        if let Some(reason) = reasons.remove(&group.name) {
+            group.reason = reason;
+        }
+    }
+    Ok(groups)
 }
 
 /// The groups that `cluster start` is not meant to start.
