@@ -106,6 +106,24 @@ fn forecast_of_apply_does_not_count_on_nodes_that_reject_a_new_service() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
+fn apply_warns_of_the_services_beyond_its_validation_limit() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    let warnings = |count: usize| {
+        let service = |number| {
+            format!("[[group.resource]]\nname = 's{number}'\ntype = 'process'\ncommand = ['/bin/sh']\n")
+        };
+        let services: String = (1..=count).map(service).collect();
+        apply(n1, "--dry-run", &format!("[cluster]\nname = 'shop'\n[[group]]\nname = 'web'\n{services}"))
+            .exited(3)
+            .stderr
+    };
+    assert!(!warnings(32).contains("skipped"));
+    assert!(warnings(34).contains("(2 skipped, from web/s33 on)"));
+}
+
+#[test]
 #[ignore = "cargo xtask test --full"]
 fn apply_waits_for_the_change_and_rolls_back_a_failure() {
     let cluster = formed!(3);

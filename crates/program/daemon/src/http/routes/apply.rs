@@ -63,10 +63,10 @@ async fn test_change(
         return Ok((found, None));
     }
     let rejections = untried::Rejections::collect(api, next, before).await?;
+    found.extend(rejections.to_warnings(text).await?);
     if rejections.is_empty() {
         return Ok((found, None));
     }
-    found.extend(rejections.to_warnings(text).await?);
     let (state, spec) = (api.node.state(), next.spec.clone());
     let mut view = super::plan::leader_inputs(api).await.view;
     rejections.add_to_view(&mut view);

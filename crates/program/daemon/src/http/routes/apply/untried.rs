@@ -25,9 +25,13 @@ const SERVICES_MAX: usize = 32;
 /// The time for which a node may delay the change.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The nodes that reject a service, by service, type and reason.
 #[derive(Default)]
-pub(super) struct Rejections(BTreeMap<(ResourceId, TypeName, String), Vec<NodeName>>);
+pub(super) struct Rejections {
+    /// The nodes that reject a service, by service, type and reason.
+    nodes: BTreeMap<(ResourceId, TypeName, String), Vec<NodeName>>,
+    /// The services beyond [`SERVICES_MAX`].
+    skipped: Vec<ResourceId>,
+}
 
 impl Rejections {
     /// `state` is the database after the change, and `before` the previous configuration under the new names.
@@ -39,34 +43,53 @@ impl Rejections {
         let (before, after) = (before.clone(), state.spec.clone());
         let mut services = run_off_thread(move || find_untried_services(&before, &after)).await?;
         services.retain(|(id, _)| !is_stopped_on_request(state, id.group.as_str()));
-        services.truncate(SERVICES_MAX);
+        let skipped = services.split_off(services.len().min(SERVICES_MAX)).into_iter().map(|(id, _)| id);
+        let mut rejections = Self { skipped: skipped.collect(), ..Self::default() };
         let nodes = state.nodes.iter().filter(|(id, _)| api.node.id() == Some(**id) || api.node.is_up(**id));
         let nodes: Vec<_> = nodes.collect();
         let requests: Vec<_> = nodes.iter().map(|(id, _)| validate_on(api, state, **id, &services)).collect();
-        let mut rejections = Self::default();
         for ((_, node), rejected) in nodes.iter().zip(futures::future::join_all(requests).await) {
-            rejected.into_iter().for_each(|key| rejections.0.entry(key).or_default().push(node.name.clone()));
+            for key in rejected {
+                rejections.nodes.entry(key).or_default().push(node.name.clone());
+            }
         }
         Ok(rejections)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.nodes.is_empty()
     }
 
     pub(super) async fn to_warnings(&self, text: &str) -> Result<Vec<Diagnostic>, Problem> {
-        let findings = self.0.iter().map(|((id, _, reason), nodes)| {
+        let rejected = self.nodes.iter().map(|((id, _, reason), nodes)| {
             let nodes = nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
-            let message = format!("{id} cannot start on {nodes}: {reason}");
-            ResourceFinding { id: id.clone(), severity: Severity::Warning, message }
+            let next = format!("after the change, check with `steadfast explain {}`", id.group);
+            (id, format!("{id} cannot start on {nodes}: {reason}; {next}"))
         });
-        let (findings, text) = (findings.collect(), text.to_owned());
+        let skipped = self.skipped.first().map(|id| {
+            let count = self.skipped.len();
+            let message = format!(
+                "only {SERVICES_MAX} services per change are validated on their standbys ({count} skipped, from \
+                 {id} on); after the change, check with `steadfast status`"
+            );
+            (id, message)
+        });
+        let to_finding = |(id, message): (&ResourceId, _)| ResourceFinding {
+            id: id.clone(),
+            severity: Severity::Warning,
+            message,
+        };
+        let findings: Vec<_> = rejected.chain(skipped).map(to_finding).collect();
+        if findings.is_empty() {
+            return Ok(Vec::new());
+        }
+        let text = text.to_owned();
         run_off_thread(move || declaration::locate_findings(&text, findings)).await
     }
 
     /// Marks the nodes as unable to run the services that they have rejected.
     pub(super) fn add_to_view(&self, view: &mut View) {
-        for ((id, kind, reason), nodes) in &self.0 {
+        for ((id, kind, reason), nodes) in &self.nodes {
             for node in view.nodes.iter_mut().filter(|node| nodes.contains(&node.name)) {
                 let (kind, resource, reason) = (kind.clone(), Some(id.to_string()), reason.clone());
                 node.not_ready.push(NotReady { kind, resource, reason, degree: Degree::Unable });
