@@ -60,7 +60,12 @@ fn report_no_quorum(node: &LocalMember, quorum: &Quorum, reported: &mut Reported
                 .map(|member| member.name)
                 .collect();
             let (votes, needed) = (quorum.present as u64, quorum.needed as u64);
-            let obstacle = quorum.obstacle().map(str::to_owned);
+            let obstacle = match quorum.votes {
+                0 => Some(
+                    "The voters are unknown, because this node's cluster database is not running.".to_owned(),
+                ),
+                _ => quorum.obstacle().map(str::to_owned),
+            };
             node.log.raise(events::QuorumLost { votes, needed, missing, obstacle });
         }
         // There has been no quorum since the daemon started.
