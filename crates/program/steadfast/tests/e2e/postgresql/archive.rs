@@ -39,9 +39,20 @@ fn exists(node: Node<'_>, path: &str) -> bool {
     node.try_sh(&format!("test -e {path}")).code == Some(0)
 }
 
+fn current_segment_offset(shop: &Shop) -> u64 {
+    shop.query("SELECT div(pg_current_wal_lsn() - '0/0', 16777216) * 16777216").unwrap().parse().unwrap()
+}
+
+/// Waits until the primary has no complete segment left to archive. It may archive those of its predecessor last.
 fn archive_all_rows(shop: &Shop, primary: Node<'_>) {
     let last = complete_segment(shop);
     eventually("the last segment to be archived", || exists(primary, &last));
+    let current = current_segment_offset(shop);
+    eventually("the primary to record that all is archived", || {
+        let progress = primary.try_sh(&format!("cat {DATA_DIR}/steadfast.archived")).stdout;
+        let fields: Vec<u64> = progress.split_whitespace().flat_map(str::parse).collect();
+        matches!(fields[..], [_timeline, offset, _archiver] if offset >= current)
+    });
 }
 
 /// Restores the backup outside the cluster, up to the end of the archive.
@@ -70,7 +81,7 @@ fn backup_restores_to_the_last_archived_commit_after_timelines_were_skipped() {
         let (primary, replica) = shop.wait_until_protected();
         shop.assert_no_row_is_lost();
         // Otherwise the next primary would archive a segment again, which raises another alarm.
-        let current = shop.query("SELECT div(pg_current_wal_lsn() - '0/0', 16777216) * 16777216").unwrap();
+        let current = current_segment_offset(shop);
         eventually("the replica to know that all is archived", || {
             replica.try_sh(&format!("cat {DATA_DIR}/steadfast.archived")).stdout.trim()
                 == format!("2 {current}")
