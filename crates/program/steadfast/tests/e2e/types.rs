@@ -259,3 +259,28 @@ fn group_status_and_alarm_name_the_affected_node() {
         assert_eq!(alarm.node, "n2", "{alarm:?}");
     }
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn degraded_agent_raises_an_alarm_and_is_not_restarted() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    mount_agent_dir(n1);
+    let monitor = "[ ! -e /run/degraded ] || { echo ocf-exit-reason:slow mirror >&2; exit 190; }";
+    install_agent(n1, "Mirror", &format!("{HONEST}; {monitor}"));
+    let file = "[cluster]\nname = 'shop'\n[[group]]\nname = 'web'\n[[group.resource]]\nname = 'a'\n\
+                type = 'ocf:e2e:Mirror'\nlooks_alive = '1s'\n[group.resource.parameters]\naddress = 'x'\n";
+    n1.apply(file).ok();
+    crate::e2e::failover::wait_until_group_on(n1, "web", "n1");
+    let has_alarm = |status: &api::Status| {
+        status
+            .alarms
+            .iter()
+            .any(|it| it.event == events::GroupDegraded::ENTRY.id && it.text.contains("slow mirror"))
+    };
+    n1.write_file("/run/degraded", "");
+    n1.until("the degradation is reported", has_alarm);
+    n1.sh("rm /run/degraded");
+    n1.until("the alarm has ended", |status| !has_alarm(status));
+    assert_eq!(n1.events_with_id(events::ResourceFailed::ENTRY.id), []);
+}
