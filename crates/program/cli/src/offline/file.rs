@@ -24,6 +24,13 @@ pub(super) fn read(path: &Path) -> Result<ConfigFile, CliError> {
         return Err(validation_error(&name, &found));
     }
     parsed.warnings.extend(found);
+    // An imported file can be planned before its passwords are filled in.
+    let placeholders = declaration::check_placeholders(&parsed);
+    parsed.warnings.extend(placeholders.into_iter().map(|found| Diagnostic {
+        severity: Severity::Warning,
+        message: format!("{}, or `apply` will refuse the file", found.message),
+        ..found
+    }));
     Ok(ConfigFile { name, parsed })
 }
 

@@ -84,6 +84,17 @@ fn configuration_is_planned_without_cluster() {
 }
 
 #[test]
+fn placeholder_of_an_import_is_a_warning() {
+    let fixture = Fixture::new();
+    fixture.write(
+        "imported.toml",
+        &format!("{SHOP}\n[[check]]\nname = 'db'\ncommand = ['/bin/probe', 'CHANGE-ME']\n"),
+    );
+    let remarks = fixture.load("check --file imported.toml").unwrap().remarks;
+    assert!(remarks.contains("`CHANGE-ME` stands for a value"), "{remarks}");
+}
+
+#[test]
 fn saved_status_is_replayed() {
     let fixture = Fixture::new();
     let scenario = fixture.load("plan --file shop.toml --state status.json").unwrap();
