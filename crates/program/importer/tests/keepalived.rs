@@ -1,6 +1,6 @@
 //! Tests of the syntax and the semantics of keepalived.conf.
 
-use crate::{assert_finding, assert_group, imported};
+use crate::{assert_finding, assert_group, imported, remarks};
 use importer::{Fidelity, Import};
 use model::desired::{BuiltinCheck, CheckSpec, HookState};
 
@@ -185,4 +185,115 @@ fn everything_that_decides_placement_or_traffic_is_imported_or_reported_as_lost(
     ] {
         assert_lost(&imported(&file(before, settings)), words);
     }
+}
+
+#[test]
+fn escape_sequences_in_commands_are_decoded() {
+    for (written, expected) in [
+        (r"p\x41q\101r", "pAqAr"),
+        (r"\x142-\5011", "B-A1"),
+        (r"\xc3\xa9\é", "éé"),
+        (r"\\x41", "A"),
+        (r"\xg\8", "xg8"),
+        (r"a\0b", "a"),
+        (r"'\a\b\E\f\v\cA'", "\x07\x08\x1b\x0c\x0b\x01"),
+    ] {
+        assert_eq!(
+            script_check(&format!("script \"/bin/probe {written}\"")).command,
+            ["/bin/probe", expected]
+        );
+    }
+    let import = with_address("", r#"notify_master "/bin/probe \xff""#);
+    assert_finding(&import, 5, Fidelity::Differs, "not UTF-8");
+}
+
+#[test]
+fn parameters_that_depend_on_the_running_keepalived_are_replaced_and_reported() {
+    for (written, expected, words) in [
+        ("0.${_RANDOM 1 5}", "0.1", "its minimum"),
+        ("${_RANDOM ${LOW} 9}", "3", "its minimum"),
+        ("${_RANDOM}", "0", "its minimum"),
+        ("${_ENV FLAG}", "CHANGE-ME", "environment"),
+        ("/run/${_INSTANCE}", "/run/CHANGE-ME", "does not name the host"),
+    ] {
+        let before = format!("$LOW=3\nvrrp_script up {{\nscript \"/bin/probe {written}\"\n}}");
+        let import = with_address(&before, "track_script { up }");
+        assert!(remarks(&import, "vrrp_script up").concat().contains(words), "{:?}", import.findings);
+        assert_eq!(import.spec.unwrap().checks[0].command, ["/bin/probe", expected]);
+    }
+    assert_finding(&with_address("", "preempt_delay ${_RANDOM 5 9}"), 5, Fidelity::Differs, "its minimum");
+}
+
+#[test]
+fn weights_that_keepalived_clamps_on_two_hosts_are_reported() {
+    for (priorities, weights, is_reported) in [
+        ("@a priority 120\n@b priority 110", "eth1 weight -200", true),
+        ("@a priority 120\n@b priority 110", "eth1 weight -60\neth2 weight -60\neth3 weight 50", true),
+        ("@a priority 250\n@b priority 240", "eth1 weight 20", true),
+        ("@a priority 255\n@b priority 240", "eth1 weight 20", true),
+        ("priority 100", "eth1 weight -100", true),
+        ("priority 100", "eth1 weight -99\neth2 weight 154", false),
+        ("priority 255", "eth1 weight 20", false),
+        ("@a priority 120\n@b priority 50", "eth1 weight -60", false),
+    ] {
+        let import = with_address("", &format!("{priorities}\ntrack_interface {{\n{weights}\n}}"));
+        let found = remarks(&import, "vrrp_instance web").concat();
+        assert_eq!(found.contains("range 1 to 254"), is_reported, "{priorities} {weights}");
+    }
+}
+
+#[test]
+fn weight_range_depends_on_the_tracked_item() {
+    let script = with_address("vrrp_script up {\nscript /bin/true\nweight 254\n}", "track_script { up }");
+    assert_finding(&script, 1, Fidelity::Differs, "only -253 to 253");
+    let interface = with_address("", "track_interface { eth1 weight -254 }");
+    assert_group(&interface, "web", &["then = -253"]);
+    assert_finding(&interface, 5, Fidelity::Differs, "read as -253");
+    let process = with_address("vrrp_track_process p { process nginx }", "track_process { p weight 254 }");
+    assert_group(&process, "web", &["then = 254"]);
+    assert!(remarks(&process, "p").is_empty());
+}
+
+#[test]
+fn first_of_two_equal_tracked_items_applies() {
+    let import = with_address("", "track_interface {\neth1 weight 5\neth1 weight 7\n}");
+    assert!(import.file.contains("then = 5") && !import.file.contains("then = 7"));
+    assert_finding(&import, 7, Fidelity::Differs, "another line");
+}
+
+#[test]
+fn misspelled_and_misplaced_addresses_and_blocks_are_lost() {
+    for (before, settings, words) in [
+        ("", "virtual_ipadress {\n192.0.2.1/24\n}", "did you mean `virtual_ipaddress`?"),
+        ("", "track_scripts { up }", "did you mean `track_script`?"),
+        ("vrrp_instanse db { priority 1 }", "", "did you mean `vrrp_instance`?"),
+        ("", "vips { 192.0.2.1/24 }", "only from the `virtual_ipaddress` block"),
+        ("", "192.0.2.1/24", "only from the `virtual_ipaddress` block"),
+        ("", "virtual_ipaddress 192.0.2.1/24", "between braces"),
+        ("", "virtual_ipaddress { 192.0.2.1/24 192.0.2.2/24 }", "second address"),
+        (ADDRESS, "", "not valid here"),
+        ("", "vrrp_instance db { priority 1 }", "nested in `vrrp_instance web`"),
+        ("vrrp_script unused {\nvrrp_instance db { priority 1 }\n}", "", "nested in `vrrp_script unused`"),
+    ] {
+        let import = imported(&file(before, settings));
+        assert_lost(&import, words);
+        assert_eq!(import.losses().count(), 1, "{:?}", import.findings);
+    }
+    with_address("", "unicast_peers { 192.0.2.2 }\nvirtual_ipaddress { 192.0.2.1/24 brd 192.0.2.255 }");
+}
+
+#[test]
+fn instance_without_an_address_is_reported() {
+    let import = imported(&file("", ""));
+    assert_finding(&import, 2, Fidelity::Differs, "no valid virtual IP");
+    assert_eq!(import.losses().count(), 0);
+}
+
+#[test]
+fn settings_that_are_unrelated_to_the_protocol_have_their_own_reasons() {
+    let import =
+        with_address("global_defs { enable_script_security }", "garp_master_delay 5\npromote_secondaries");
+    assert_finding(&import, 1, Fidelity::NoEquivalent, "check the permissions");
+    assert_finding(&import, 5, Fidelity::Differs, "announces its addresses");
+    assert_finding(&import, 6, Fidelity::Differs, "always enables");
 }

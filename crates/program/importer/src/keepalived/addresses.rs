@@ -16,6 +16,11 @@ pub(super) struct Address {
 /// The keywords of the lists of addresses.
 pub(super) const BLOCKS: [&str; 2] = ["virtual_ipaddress", "virtual_ipaddress_excluded"];
 
+/// Whether the word is an IP address, with or without a prefix length.
+pub(super) fn is_address(word: &str) -> bool {
+    word.split('/').next().is_some_and(|address| address.parse::<std::net::IpAddr>().is_ok())
+}
+
 /// The name of the macvlan interface that keepalived creates for an instance.
 pub(super) fn vmac_name(instance: &Statement) -> Option<String> {
     let given = instance.peek_setting("use_vmac")?;
@@ -77,6 +82,11 @@ fn read_address(instance: &Statement, line: &Statement, report: &mut Report) -> 
         match option {
             "dev" if device.is_none() => device = options.next(),
             "use_vmac" => has_vmac = true,
+            "brd" | "broadcast" | "peer" => ignored.extend([option].into_iter().chain(options.next())),
+            other if is_address(other) => report.lost(
+                &line.position.origin(other),
+                "keepalived ignores a second address on a line; put it on a line of its own",
+            ),
             other => ignored.push(other),
         }
     }

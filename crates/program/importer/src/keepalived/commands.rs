@@ -39,6 +39,12 @@ pub(super) fn translate_command(line: &str, origin: &Origin, report: &mut Report
     }
     let Some(words) = split_command(line) else { return in_shell(line) };
     let program = &words.first()?.0;
+    if words.iter().any(|(word, _)| word.contains(char::REPLACEMENT_CHARACTER)) {
+        report.differs(
+            origin,
+            "the command has bytes that are not UTF-8, which are replaced with U+FFFD; move it into a script",
+        );
+    }
     let has_operator = |(word, is_bare): &(String, bool)| {
         *is_bare
             && (word.contains(['|', ';', '<', '>', '`'])

@@ -127,7 +127,12 @@ fn read_group(
         };
         part.mark_read(2);
         report.same(&part.origin());
-        group.addresses.extend(addresses::read_addresses(part, report));
+        let addresses = addresses::read_addresses(part, report);
+        if is_instance && addresses.is_empty() {
+            report
+                .differs(&part.origin(), "the instance has no valid virtual IP, so no address moves with it");
+        }
+        group.addresses.extend(addresses);
         group.routes.extend(addresses::read_routes(part, report));
         group.tracks.extend(tracking::read_tracks(definitions, part, weights, report));
         let priority = if is_instance { read_priority(part, report) } else { 0 };

@@ -12,6 +12,10 @@ use model::desired::Route;
 /// The placeholder for the hosts that the file does not name.
 const OTHER_NODE: &str = "other-node";
 
+/// The range to which keepalived clamps the sum of a priority and its weights.
+const EFFECTIVE_PRIORITY_MIN: i32 = 1;
+const EFFECTIVE_PRIORITY_MAX: i32 = 254;
+
 /// One group on each host that has it.
 type Views<'g> = [(&'g Host, &'g HostGroup)];
 
@@ -74,6 +78,25 @@ fn collect_shared<'g, T: PartialEq>(
     all
 }
 
+/// Whether keepalived's limits on the effective priority can change the order of two hosts. That requires one host
+/// beyond a limit and another that reaches it, which a host that the file does not name is assumed to do.
+fn clamping_affects_order(views: &Views<'_>) -> bool {
+    let has_unnamed_hosts = views.iter().any(|(host, _)| host.is_none());
+    [(-1, EFFECTIVE_PRIORITY_MIN), (1, EFFECTIVE_PRIORITY_MAX)].into_iter().any(|(direction, limit)| {
+        let (mut hosts_at_limit, mut is_exceeded) = (0, false);
+        for view in views {
+            let tracks = collect_shared(std::slice::from_ref(view), |group| &group.tracks);
+            let weights = tracks.iter().filter_map(|track| track.item.score);
+            let change = weights.map(|weight| (weight * direction).max(0)).fold(0, i32::saturating_add);
+            let excess = change.saturating_add((view.1.priority - limit) * direction);
+            hosts_at_limit += usize::from(excess >= 0);
+            // Priority 255, which has no weights, is not clamped.
+            is_exceeded |= excess > 0 && change > 0;
+        }
+        is_exceeded && (hosts_at_limit > 1 || has_unnamed_hosts)
+    })
+}
+
 impl Merger<'_> {
     fn group_section(&mut self, views: &Views<'_>) -> Option<Section> {
         let (_, best) = views.iter().max_by_key(|(_, group)| group.priority)?;
@@ -84,6 +107,14 @@ impl Merger<'_> {
         }
         if views.iter().any(|(_, other)| other.preempt_delay_ms != best.preempt_delay_ms) {
             let text = "the hosts preempt differently; the setting of the host with the highest priority applies to all";
+            self.report.differs(&best.origin, text);
+        }
+        if clamping_affects_order(views) {
+            let text = format!(
+                "keepalived limits the sum of priority and weights to the range {EFFECTIVE_PRIORITY_MIN} to \
+                 {EFFECTIVE_PRIORITY_MAX}, but scores have no such limit; when the sum is outside that range, the \
+                 group may run on a different node"
+            );
             self.report.differs(&best.origin, text);
         }
         self.set_owners(&mut group, views);

@@ -4,6 +4,7 @@ use super::includes;
 use crate::limits;
 use crate::report::{Origin, ParseError, Report};
 use crate::words::compile_pattern;
+use declaration::PLACEHOLDER;
 use regex_lite::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -17,19 +18,60 @@ const HOSTS_MAX: usize = 32;
 
 static DEFINITION: LazyLock<Regex> =
     LazyLock::new(|| compile_pattern(r"(?s)^(@\S+\s+)*\$([A-Za-z_]\w*)=(.*)$"));
-static REFERENCE: LazyLock<Regex> = LazyLock::new(|| compile_pattern(r"\$\{(\w+)\}|\$(\w+)(?:\s|$)"));
+static REFERENCE: LazyLock<Regex> =
+    LazyLock::new(|| compile_pattern(r"\$\{(\w+)(\s[^}$]*)?\}|\$(\w+)(?:\s|$)"));
 static REPETITION: LazyLock<Regex> = LazyLock::new(|| compile_pattern(r"^~(SEQx?|LST)\(([^)]*)\)(.*)$"));
 
 /// The configuration ID of a host; `None` stands for every host that the file does not name.
 pub(super) type Host = Option<String>;
 
-/// The location of a line.
+/// A predefined parameter whose value is known only when keepalived starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RuntimeParameter {
+    Random,
+    Environment,
+    /// `_INSTANCE` on a host that the file does not name.
+    Instance,
+}
+
+impl RuntimeParameter {
+    /// The parameter with this name, and the text that is substituted for it.
+    fn resolve<'a>(name: &str, arguments: &'a str) -> Option<(Self, &'a str)> {
+        match name {
+            "_RANDOM" => Some((Self::Random, arguments.split_whitespace().next().unwrap_or("0"))),
+            "_ENV" => Some((Self::Environment, PLACEHOLDER)),
+            "_INSTANCE" => Some((Self::Instance, PLACEHOLDER)),
+            _ => None,
+        }
+    }
+
+    /// The text of the finding about the substitution.
+    pub(super) fn remark(self) -> String {
+        match self {
+            Self::Random => {
+                "`${_RANDOM}` is replaced with its minimum; keepalived chooses a number when it reads the file"
+                    .to_owned()
+            }
+            Self::Environment => format!(
+                "`${{_ENV}}` is replaced with {PLACEHOLDER}, because the environment of keepalived is unknown; fill \
+                 in the value"
+            ),
+            Self::Instance => format!(
+                "`${{_INSTANCE}}` is replaced with {PLACEHOLDER}, because the file does not name the host; fill in \
+                 the value"
+            ),
+        }
+    }
+}
+
+/// The location of a line, and the runtime parameters that were substituted in it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Position {
     /// The line in the main file. For an included file, this is the line of the outermost `include`.
     pub(super) line: u32,
     /// The name of the included file and the line in it.
     included: Option<String>,
+    pub(super) runtime_parameters: BTreeSet<RuntimeParameter>,
 }
 
 impl Position {
@@ -111,9 +153,10 @@ impl Reader<'_> {
                 line.push('\n');
                 line.push_str(lines.next().map_or("", |(_, next)| next));
             }
-            let position = match included {
-                Some((line, file)) => Position { line, included: Some(format!("{file}:{number}")) },
-                None => Position { line: number, included: None },
+            let position = Position {
+                line: included.map_or(number, |(line, _)| line),
+                included: included.map(|(_, file)| format!("{file}:{number}")),
+                ..Position::default()
             };
             self.expand(&line, &position, depth)?;
         }
@@ -143,8 +186,10 @@ impl Reader<'_> {
                 self.expand(body, position, depth)?;
             }
             self.variables.retain(|name, _| !names.contains(name));
-        } else if let Some(replaced) = self.substitute_first(text) {
-            replaced.lines().try_for_each(|line| self.expand(line, position, depth))?;
+        } else if let Some((replaced, runtime_parameter)) = self.substitute_first(text) {
+            let mut position = position.clone();
+            position.runtime_parameters.extend(runtime_parameter);
+            replaced.lines().try_for_each(|line| self.expand(line, &position, depth))?;
         } else if includes::is_keyword(first) {
             self.include(rest.trim().trim_matches('"'), position, depth)?;
         } else if !text.is_empty() {
@@ -155,19 +200,28 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Replaces the first reference to a defined parameter; `None` if there is none.
-    fn substitute_first(&self, text: &str) -> Option<String> {
+    /// Replaces the first reference to a defined or a runtime parameter; `None` if there is none.
+    fn substitute_first(&self, text: &str) -> Option<(String, Option<RuntimeParameter>)> {
         if !text.contains('$') {
             return None;
         }
         REFERENCE.captures_iter(text).find_map(|parts| {
-            let (whole, name) = (parts.get(0)?, parts.get(1).or(parts.get(2))?.as_str());
-            let value = match name {
-                "_PWD" => std::path::absolute(self.directory.as_ref()?).ok()?.display().to_string(),
-                _ => self.variables.get(name)?.clone(),
+            let (whole, name) = (parts.get(0)?, parts.get(1).or(parts.get(3))?.as_str());
+            let arguments = parts.get(2).map_or("", |arguments| arguments.as_str());
+            let (value, runtime_parameter) = match self.variables.get(name) {
+                _ if name == "_PWD" => {
+                    (std::path::absolute(self.directory.as_ref()?).ok()?.display().to_string(), None)
+                }
+                Some(value) if arguments.is_empty() => (value.clone(), None),
+                // A substitute in a condition would become the name of a node.
+                _ if text.starts_with('@') => return None,
+                _ => {
+                    let (parameter, substitute) = RuntimeParameter::resolve(name, arguments)?;
+                    (substitute.to_owned(), Some(parameter))
+                }
             };
             let end = whole.start() + whole.as_str().trim_end().len();
-            Some(format!("{}{value}{}", &text[..whole.start()], &text[end..]))
+            Some((format!("{}{value}{}", &text[..whole.start()], &text[end..]), runtime_parameter))
         })
     }
 

@@ -108,28 +108,58 @@ fn take_until(rest: &mut &str, is_end: fn(char) -> bool) -> Word {
     Word { text: text.to_owned(), is_bare: true }
 }
 
-/// Takes the next word of a command. Both kinds of quotes group characters, and a backslash escapes one in either.
+/// Takes the next word of a command. Both kinds of quotes group characters, and escape sequences apply in either.
+///
+/// The word ends at a NUL byte, like a C string. Bytes that are not UTF-8 become U+FFFD.
 fn take_escaped_word(rest: &mut &str) -> Option<Word> {
-    let line = *rest;
-    let (mut word, mut quote) = (Word { text: String::new(), is_bare: true }, None);
-    let mut chars = line.chars();
-    while let Some(char) = chars.next() {
+    let (mut bytes, mut is_bare, mut quote) = (Vec::new(), true, None);
+    while let Some(char) = take_char(rest) {
         match (quote, char) {
-            (_, '\\') => word.text.push(match chars.next()? {
-                'n' => '\n',
-                'r' => '\r',
-                't' => '\t',
-                other => other,
-            }),
+            (_, '\\') => bytes.extend(take_escape_sequence(rest)?),
             (Some(open), _) if char == open => quote = None,
             (None, '"' | '\'') => quote = Some(char),
             (None, _) if char.is_whitespace() => break,
-            _ => word.text.push(char),
+            _ => bytes.extend(char.encode_utf8(&mut [0; 4]).bytes()),
         }
-        word.is_bare &= quote.is_none() && char != '\\';
+        is_bare &= quote.is_none() && char != '\\';
     }
+    let text = String::from_utf8_lossy(bytes.split(|byte| *byte == 0).next()?).into_owned();
+    quote.is_none().then_some(Word { text, is_bare })
+}
+
+fn take_char(rest: &mut &str) -> Option<char> {
+    let mut chars = rest.chars();
+    let char = chars.next()?;
     *rest = chars.as_str();
-    quote.is_none().then_some(word)
+    Some(char)
+}
+
+/// Decodes the text after a backslash; `None` at the end of the line.
+fn take_escape_sequence(rest: &mut &str) -> Option<Vec<u8>> {
+    if let Some(byte) = take_byte_value(rest, 8, 3) {
+        return Some(vec![byte]);
+    }
+    let byte = match take_char(rest)? {
+        'x' => take_byte_value(rest, 16, usize::MAX).unwrap_or(b'x'),
+        'c' if rest.starts_with(|next: char| next.is_ascii()) => u8::try_from(take_char(rest)?).ok()? & 0x1f,
+        'a' => 0x07,
+        'b' => 0x08,
+        'E' => 0x1b,
+        'f' => 0x0c,
+        'n' => b'\n',
+        'r' => b'\r',
+        't' => b'\t',
+        'v' => 0x0b,
+        other => return Some(other.to_string().into_bytes()),
+    };
+    Some(vec![byte])
+}
+
+/// Takes up to `digits_max` digits, and returns the low byte of their value; `None` if there is no digit.
+fn take_byte_value(rest: &mut &str, radix: u32, digits_max: usize) -> Option<u8> {
+    let digits: Vec<u32> = rest.chars().take(digits_max).map_while(|char| char.to_digit(radix)).collect();
+    *rest = &rest[digits.len()..];
+    u8::try_from(digits.into_iter().reduce(|value, digit| (value * radix + digit) % 256)?).ok()
 }
 
 /// Splits a command into its arguments, each with whether it is unquoted. Returns `None` for an unterminated quote.

@@ -6,11 +6,15 @@ use super::numbers::{read_delay_ms, read_integer, read_number_at};
 use super::syntax::Statement;
 use crate::draft::{quoted, quoted_list};
 use crate::report::{Origin, Report};
+use crate::secrets::redact_secret;
 use crate::words::{format_duration, valid_name};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The highest weight, in either direction, that keepalived accepts.
-const WEIGHT_MAX: i32 = 254;
+/// The highest weight of a script or an interface, in either direction, that keepalived accepts.
+const SCRIPT_WEIGHT_MAX: i32 = 253;
+
+/// The same limit for a process or a file.
+const PROCESS_WEIGHT_MAX: i32 = 254;
 
 /// The longest interval and timeout of a script that keepalived accepts.
 const SCRIPT_SECONDS_MAX: u64 = 4_294;
@@ -91,7 +95,9 @@ pub(super) fn read_tracks(
 ) -> Vec<(Track, Origin)> {
     let mut tracks = Vec::new();
     for list in LISTS {
-        for line in part.read_entries(list) {
+        // keepalived ignores a repeated item.
+        let mut names = BTreeSet::new();
+        for line in part.read_entries(list).filter(|line| names.insert(line.word(0))) {
             let name = line.read_word(0);
             let definition = definitions.by_name.get(&(list, name)).copied();
             if definition.is_some_and(|definition| definition.number > part.number) {
@@ -177,13 +183,28 @@ fn read_weight(item: Item<'_>, report: &mut Report) -> Option<(i32, bool)> {
         );
     }
     let weight = own.0.or(inherited.0).unwrap_or(i32::from(item.list == "track_file"));
-    if weight.abs() > WEIGHT_MAX {
-        let text = format!(
-            "the weight {weight} is imported, although keepalived accepts only -{WEIGHT_MAX} to {WEIGHT_MAX}"
-        );
-        report.differs(&item.line.origin(), text);
-    }
+    let weight = check_weight_range(item, weight, own.0.is_none(), report);
     Some((weight, own.1.or(inherited.1).unwrap_or(false)))
+}
+
+/// Reports a weight that keepalived does not accept, and returns the weight to import.
+fn check_weight_range(item: Item<'_>, weight: i32, is_inherited: bool, report: &mut Report) -> i32 {
+    let is_script_or_interface = ["track_script", "track_interface"].contains(&item.list);
+    let max = if is_script_or_interface { SCRIPT_WEIGHT_MAX } else { PROCESS_WEIGHT_MAX };
+    if weight.abs() <= max {
+        return weight;
+    }
+    if weight.abs() == PROCESS_WEIGHT_MAX && !is_inherited {
+        let clamped = weight.clamp(-max, max);
+        report.differs(&item.line.origin(), format!("the weight {weight} is read as {clamped}"));
+        return clamped;
+    }
+    for statement in item.definition.filter(|_| is_inherited).into_iter().chain([item.line]) {
+        let text =
+            format!("the weight {weight} is imported, although keepalived accepts only -{max} to {max}");
+        report.differs(&statement.origin(), text);
+    }
+    weight
 }
 
 /// Reads `weight NUMBER`, `reverse` and `noreverse` from `index` on, up to the first other word.
@@ -268,7 +289,9 @@ fn process_check(process: &Statement, report: &mut Report) -> Option<CheckKeys> 
             None if words.len() == 1 && is_full => "( |$)",
             _ => "$",
         };
-        let pattern = format!("^{}{end}", escape_for_pgrep(&words.join(" ")));
+        let command = words.join(" ");
+        let command = redact_secret("process", &command, &process.origin(), report);
+        let pattern = format!("^{}{end}", escape_for_pgrep(command));
         let upper = most.map(|most| format!(" && [ $n -le {most} ]")).unwrap_or_default();
         let test =
             format!("n=$(pgrep -c{} -- \"$1\"); [ $n -ge {least} ]{upper}", if is_full { " -f" } else { "" });
