@@ -10,6 +10,7 @@
 //! (`pacemaker::unread`, `keepalived::unread`) reports the others. No text that looks like a password leaves this crate
 //! (`secrets`).
 
+mod advice;
 pub mod compare;
 mod crmsh;
 mod draft;
@@ -21,6 +22,7 @@ mod secrets;
 mod words;
 mod xml;
 
+pub use advice::{decompression_step, next_step};
 pub use pacemaker::FenceFile;
 pub use report::{Fidelity, Finding, ParseError, lost_parts};
 
@@ -76,17 +78,6 @@ fn is_pcs_listing(text: &str) -> bool {
     })
 }
 
-/// The command to suggest after [`import`] has failed on this text.
-pub fn next_step(text: &str) -> &'static str {
-    if ["vrrp_", "virtual_server", "global_defs"].iter().any(|keyword| text.contains(keyword)) {
-        "keepalived --config-test --use-file FILE"
-    } else if is_pcs_listing(text) {
-        "pcs cluster cib > cib.xml; steadfast import cib.xml"
-    } else {
-        "cibadmin -Q > cib.xml; steadfast import cib.xml"
-    }
-}
-
 /// Decodes a file in UTF-8, UTF-16 or Latin-1, and normalizes its line endings.
 pub fn decode(bytes: &[u8]) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
@@ -119,6 +110,9 @@ pub fn import_in(text: &str, directory: Option<&std::path::Path>) -> Result<Impo
         text.lines().filter_map(|line| line.split_whitespace().next()).any(|first| words.contains(&first))
     };
     let mut report = report::Report::default();
+    if text.trim().is_empty() {
+        return Err(ParseError::new(1, "the input is empty"));
+    }
     let is_xml = text.trim_start().starts_with('<');
     if !is_xml {
         limits::check_plain_text(text)?;

@@ -43,26 +43,36 @@ const PROGRAMS_WITH_LOGINS: [&str; 2] = ["curl", "wget"];
 /// Programs whose `-p` or `-P` takes a password, even if it looks like a port.
 const PROGRAMS_WITH_PASSWORDS: [&str; 2] = ["ipmitool", "sshpass"];
 
+/// The settings of an iSCSI target that take a user and a CHAP secret.
+const CHAP_SETTINGS: [&str; 2] = ["incominguser", "outgoinguser"];
+
 pub(crate) fn is_secret(name: &str, value: &str) -> bool {
     // Most values are plain words, and the patterns are slow.
     let is_plain = !value.contains(['=', ':', ' ', '@', '-', '%']);
     is_secret_setting(name, value)
-        || !is_plain && (has_secret_setting(value) || has_login(value) || has_password_option(value))
+        || !is_plain
+            && [has_secret_setting, has_login, has_token_in_url, has_password_option, has_snmp_secret]
+                .iter()
+                .any(|finds_secret| finds_secret(value))
 }
 
 /// Whether a parameter, variable or long option with this name holds a secret.
 fn is_secret_setting(name: &str, value: &str) -> bool {
     let name = HARMLESS_WORDS.iter().fold(name.to_lowercase(), |name, word| name.replace(word, ""));
     let ends_with = |ends: &[&str]| ends.iter().any(|end| name.ends_with(end));
+    if ends_with(&CHAP_SETTINGS) {
+        return !value.is_empty();
+    }
     if ends_with(&["user", "username", "login"]) {
         // Samba's `USER%PASSWORD`.
         return value.split([',', ' ']).next().is_some_and(|user| user.contains('%'));
     }
-    let names_a_file =
-        value.starts_with('/') && ends_with(&["file", "path", "dir", "script", "key", "credentials"]);
+    let names_a_file = value.starts_with('/') && ends_with(&["file", "path", "dir", "key", "credentials"]);
+    // Any other argument of a script that prints a password may be that password.
+    let names_a_script = ends_with(&["script"]) && value.split_whitespace().all(|word| word.starts_with('/'));
     let is_flag = ["", "true", "false", "yes", "no", "on", "off"].contains(&value);
     (SECRET_WORDS.iter().any(|word| name.contains(word)) || ends_with(&["pw", "key", "passphrase"]))
-        && !(names_a_file || is_flag || ends_with(&DESCRIPTIVE_ENDS))
+        && !(names_a_file || names_a_script || is_flag || ends_with(&DESCRIPTIVE_ENDS))
 }
 
 /// Finds `NAME=SECRET`, `NAME: SECRET`, `--NAME SECRET` and `password SECRET` inside a value.
@@ -91,6 +101,26 @@ fn has_login(value: &str) -> bool {
         let is_oracle = !is_url && !login.starts_with('/') && login.matches('/').count() == 1;
         (login.contains(':') || is_oracle) && !NO_HOST.is_match(host)
     })
+}
+
+/// Finds the URLs of chat services whose path contains the credential.
+fn has_token_in_url(value: &str) -> bool {
+    static URL: LazyLock<Regex> = LazyLock::new(|| {
+        compile_pattern(r"/bot\d+:[\w-]|hooks\.slack\.com/\w|/api/webhooks/\d|\.webhook\.office\.com/\w")
+    });
+    value.contains('/') && URL.is_match(value)
+}
+
+/// Finds the community and the passphrases in a command of Net-SNMP or of the monitoring plugin `check_snmp`.
+fn has_snmp_secret(value: &str) -> bool {
+    // The `-c` of the daemons `snmpd` and `snmptrapd` names a file.
+    static COMMAND: LazyLock<Regex> = LazyLock::new(|| {
+        compile_pattern(concat!(
+            r"\bsnmp(trap|inform|set|status|table|getnext|(bulk)?(get|walk))(\s[^;|&]*)?\s-[cAX]",
+            r"|\bcheck_snmp(\s[^;|&]*)?\s-[CAX]"
+        ))
+    });
+    value.contains("snmp") && COMMAND.is_match(value)
 }
 
 /// Finds the short options with which database clients, `curl` and similar programs take a password.

@@ -1,7 +1,7 @@
 //! Tests of passwords, encodings, and truncated, deeply nested or very large files.
 
 use crate::{CIB, CRM, KEEPALIVED, imported};
-use importer::{decode, import};
+use importer::{decode, decompression_step, import, next_step};
 
 #[test]
 fn truncated_input_never_leaks_password() {
@@ -39,10 +39,33 @@ fn embedded_passwords_are_redacted() {
         "ping -c 1 a && redis-cli -a hunter2",
         "ldapsearch -w hunter2",
         "-H 'Authorization: Bearer hunter2'",
+        "IncomingUser=joe hunter2",
+        "MaxConnections=1 OutgoingUser=joe hunter2",
+        "curl https://api.telegram.org/bot123:hunter2/sendMessage",
+        "https://hooks.slack.com/services/T1/B2/hunter2",
+        "https://discord.com/api/webhooks/1/hunter2",
+        "/usr/bin/snmptrap -v2c -c hunter2 manager",
+        "snmpbulkwalk -chunter2 switch",
+        "snmpget -v3 -X hunter2 switch",
+        "check_snmp -H switch -C hunter2",
     ] {
         let file =
             imported(&format!("primitive a Dummy params options=\"{value}\" password_file=/etc/a")).file;
         assert!(file.contains("options = \"CHANGE-ME\"") && file.contains("/etc/a"), "{file}");
+    }
+}
+
+#[test]
+fn passwords_in_the_arguments_of_scripts_and_processes_are_redacted() {
+    for text in [
+        "node 1: n1\nprimitive f stonith:fence_ipmilan params password_script=\"/bin/echo hunter2\" pcmk_host_list=n1",
+        "vrrp_track_process p { process agent --token hunter2 }\nvrrp_instance a { track_process { p } }",
+    ] {
+        let import = imported(text);
+        assert!(
+            import.file.contains("CHANGE-ME") && !format!("{import:?}").contains("hunter2"),
+            "{import:?}"
+        );
     }
 }
 
@@ -60,6 +83,11 @@ fn values_that_only_resemble_passwords_are_kept() {
         ("image", "registry.example.com/shop:1@sha256:0123"),
         ("uri", "qemu+ssh://root@peer/system"),
         ("ssl_key", "/etc/ssl/private/a.key"),
+        ("password_script", "/usr/local/bin/bmc-password"),
+        ("password_script", "/bin/cat /etc/bmc"),
+        ("options", "snmptrapd -c /etc/snmp/snmptrapd.conf"),
+        ("options", "check_snmp -H switch -c 90"),
+        ("options", "https://example.org/bot/status"),
         ("auth_type", "md5"),
         ("passive_ports", "4000-4100"),
         ("check_password", "false"),
@@ -74,11 +102,24 @@ fn advice_after_a_parse_error_fits_the_format() {
     for (text, advice) in [
         ("Cluster Name: a\nResources:\n", "pcs cluster cib"),
         ("Resources:\n Resource: a (class=ocf provider=heartbeat type=Dummy)\n", "pcs cluster cib"),
-        ("vrrp_instance a {", "keepalived --config-test"),
+        ("vrrp_instance a {", "keepalived --config-test --use-file 'old lb.conf'"),
+        ("<cib id='vrrp_ip'>", "cibadmin -Q"),
         ("<cib>", "cibadmin -Q"),
     ] {
-        assert!(import(text).is_err() && importer::next_step(text).starts_with(advice), "{text}");
+        assert!(
+            import(text).is_err() && next_step(text, "old lb.conf".as_ref()).starts_with(advice),
+            "{text}"
+        );
     }
+}
+
+#[test]
+fn empty_and_compressed_inputs_are_recognized() {
+    assert_eq!(import(" \n").unwrap_err().reason, "the input is empty");
+    let step = |bytes: &[u8], path: &str| decompression_step(bytes, path.as_ref());
+    assert_eq!(step(b"\x1f\x8b\x08", "cib.gz").unwrap(), "gzip -dc cib.gz | steadfast import -");
+    assert_eq!(step(b"BZh91", "-").unwrap(), "bzip2 -dc FILE | steadfast import -");
+    assert_eq!(step(CIB.as_bytes(), "cib.gz"), None);
 }
 
 #[test]

@@ -23,7 +23,8 @@ const LIMIT_ADVICE: &str = "split the input, and import each part for a separate
 ///
 /// Reads a CIB (`cibadmin -Q`, `pcs cluster cib`), the output of `crm configure show`, or a keepalived.conf. The
 /// cluster configuration is written to standard output. A report on standard error lists the settings that behave
-/// the same, behave differently, or have no equivalent. Passwords are not printed. No cluster is contacted or changed.
+/// the same, behave differently, or have no equivalent. Recognized passwords are replaced with CHANGE-ME; others may
+/// remain, so review the output before you share it. No cluster is contacted or changed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Input file, or `-` for standard input
@@ -45,22 +46,22 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let cannot_import = || CliError::new(format!("cannot import {}", args.file.display()));
-    let failure = || cannot_import().next("steadfast import --help");
-    let bytes = match args.file.as_os_str() == "-" {
-        true => read_bounded(std::io::stdin(), INPUT_BYTES_MAX),
-        false => std::fs::File::open(&args.file).and_then(|file| read_bounded(file, INPUT_BYTES_MAX)),
-    };
-    let bytes = bytes.map_err(|error| failure().because(error))?;
-    if bytes.len() as u64 > INPUT_BYTES_MAX {
-        return Err(failure().because(format!("the input is larger than {} MiB", INPUT_BYTES_MAX >> 20)));
+    let bytes = read_input(&args.file)
+        .map_err(|error| cannot_import().because(error).next("steadfast import --help"))?;
+    if let Some(command) = importer::decompression_step(&bytes, &args.file) {
+        return Err(cannot_import().because("the input is compressed").next(command));
     }
     let text = importer::decode(&bytes);
     let directory = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
     let import =
         importer::import_in(&text, directory.or(Some(std::path::Path::new(".")))).map_err(|error| {
-            cannot_import()
-                .because(format!("line {}: {}", error.line, error.reason))
-                .next(if error.exceeds_limit { LIMIT_ADVICE } else { importer::next_step(&text) })
+            cannot_import().because(format!("line {}: {}", error.line, error.reason)).next(
+                if error.exceeds_limit {
+                    LIMIT_ADVICE.to_owned()
+                } else {
+                    importer::next_step(&text, &args.file)
+                },
+            )
         })?;
     if args.compare {
         return compare::run(&text, &import, args.format, context);
@@ -87,6 +88,18 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliErr
         CliError::new("the generated configuration is not valid").next("see `the whole file` in the report")
     };
     import.spec.map(|_| Exit::Done).ok_or_else(unusable)
+}
+
+/// Reads the file, or standard input for `-`.
+fn read_input(path: &Path) -> std::io::Result<Vec<u8>> {
+    let bytes = match path.as_os_str() == "-" {
+        true => read_bounded(std::io::stdin(), INPUT_BYTES_MAX)?,
+        false => read_bounded(std::fs::File::open(path)?, INPUT_BYTES_MAX)?,
+    };
+    if bytes.len() as u64 > INPUT_BYTES_MAX {
+        return Err(std::io::Error::other(format!("the input is larger than {} MiB", INPUT_BYTES_MAX >> 20)));
+    }
+    Ok(bytes)
 }
 
 /// Creates the file with mode 0600, because it is going to hold a password.
