@@ -119,6 +119,12 @@ impl OldState {
         }))
     }
 
+    /// The imported primitives that run on no node. [`Self::single_failures`] has no failure for them.
+    pub fn stopped_resources(&self) -> Vec<&str> {
+        let members = self.groups.iter().flat_map(|group| &group.members).map(String::as_str);
+        members.filter(|id| self.nodes.iter().all(|node| !node.resources.contains_key(*id))).collect()
+    }
+
     /// The placement that the CIB's status records.
     pub fn recorded_placement(&self) -> Placement {
         let mut placement = Placement::new();

@@ -8,6 +8,7 @@ use crate::paint::sanitize;
 use crate::table::table;
 use importer::Import;
 use importer::compare::{Difference, OldState, Placement, differences};
+use model::desired::ClusterSpec;
 use serde::Serialize;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -33,12 +34,7 @@ pub(super) fn run(
     format: Format,
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
-    let Some((state, spec)) = import.state.as_ref().zip(import.spec.as_ref()) else {
-        return Err(CliError::new(
-            "--compare requires a CIB that has a status section and converts to a valid configuration",
-        )
-        .next("cibadmin -Q > cib.xml; steadfast import cib.xml"));
-    };
+    let (state, spec) = state_and_spec(import)?;
     let now = jiff::Zoned::now();
     let now = planner::Now::at(now.timestamp().as_millisecond().unsigned_abs(), now.offset().seconds());
     let situation = |title: &str, old: &Placement, state: &OldState| Situation {
@@ -56,6 +52,7 @@ pub(super) fn run(
                     Err(why) => comparison.remarks.push(format!("not compared: {}: {why}", failure.title)),
                 }
             }
+            comparison.remarks.extend(stopped_resources_remark(state));
         }
         Err(why) => {
             comparison.compared_with = "status";
@@ -70,6 +67,28 @@ pub(super) fn run(
         Exit::Done
     } else {
         Exit::WouldChange
+    })
+}
+
+/// Returns the two inputs of the comparison, or an error that names the missing one.
+fn state_and_spec(import: &Import) -> Result<(&OldState, &ClusterSpec), CliError> {
+    let state = import.state.as_ref().ok_or_else(|| {
+        CliError::new("--compare requires a CIB with the status of a running cluster")
+            .because("the input contains no node status")
+            .next("cibadmin -Q > cib.xml; steadfast import cib.xml --compare")
+    })?;
+    let spec = import.spec.as_ref().ok_or_else(|| {
+        CliError::new("cannot compare the placement")
+            .because("the generated configuration is not valid")
+            .next("run the import without --compare, and see `the whole file` in the report")
+    })?;
+    Ok((state, spec))
+}
+
+fn stopped_resources_remark(state: &OldState) -> Option<String> {
+    let stopped = state.stopped_resources();
+    (!stopped.is_empty()).then(|| {
+        format!("not compared: the failures of resources that are not running: {}", stopped.join(", "))
     })
 }
 
@@ -109,4 +128,38 @@ fn print(comparison: &Comparison, format: Format, context: &mut Context<'_>) -> 
     context.out.data(&format!("the placement is the same in {same} of {} situations\n", all.len()))?;
     comparison.remarks.iter().for_each(|remark| context.out.message(&sanitize(remark)));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn import_with_status(status: &str) -> Import {
+        let resources =
+            ["a", "b"].map(|id| format!("<primitive id='{id}' class='ocf' type='Dummy'/>")).concat();
+        importer::import(&format!(
+            "<cib><configuration><nodes><node id='1' uname='n1'/></nodes><resources>{resources}</resources>\
+             </configuration><status>{status}</status></cib>"
+        ))
+        .unwrap()
+    }
+
+    const A_IS_RUNNING: &str = "<node_state uname='n1' in_ccm='true' crmd='online' join='member'><lrm><lrm_resources>\
+        <lrm_resource id='a'><lrm_rsc_op operation='start' call-id='1' rc-code='0'/></lrm_resource>\
+        </lrm_resources></lrm></node_state>";
+
+    #[test]
+    fn error_names_the_missing_input() {
+        let error = |import: &Import| format!("{:?}", state_and_spec(import).unwrap_err());
+        let without_status = error(&import_with_status(""));
+        assert!(without_status.contains("no node status") && without_status.contains("cib.xml --compare"));
+        let invalid = error(&Import { spec: None, ..import_with_status(A_IS_RUNNING) });
+        assert!(invalid.contains("not valid") && !invalid.contains("status"), "{invalid}");
+    }
+
+    #[test]
+    fn resources_that_are_not_running_are_named() {
+        let remark = stopped_resources_remark(&import_with_status(A_IS_RUNNING).state.unwrap());
+        assert!(remark.unwrap().ends_with("not running: b"));
+    }
 }
