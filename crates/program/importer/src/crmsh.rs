@@ -1,8 +1,9 @@
 //! Reads the output of `crm configure show` into the tree of a CIB.
 
 mod constraints;
+mod syntax_error;
 
-use crate::report::{Origin, ParseError, Report};
+use crate::report::{ParseError, Report};
 use crate::words::split_words;
 use crate::xml::{self, Element};
 use std::collections::BTreeMap;
@@ -43,13 +44,10 @@ pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, ParseErr
                 sections.entry(section).or_default().extend(levels.children);
             }
             Some((section, element)) => sections.entry(section).or_default().push(element),
+            // The statement may be a resource or a mandatory constraint.
             None => {
-                let origin = Origin { line, subject: "this statement".to_owned() };
-                // The statement may be a resource or a mandatory constraint.
-                report.lost(
-                    &origin,
-                    "could not parse the statement; import the output of `cibadmin -Q` instead",
-                );
+                let (origin, text) = syntax_error::describe(&statement, line);
+                report.lost(&origin, text);
             }
         }
     }

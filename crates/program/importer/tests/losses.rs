@@ -21,7 +21,8 @@ fn dropped_resources_and_mandatory_constraints_head_the_file() {
         ("order x Mandatory: a b\norder y Mandatory: b a", "y"),
         ("location x a rule -inf: date spec moon=4", "x"),
         ("rsc_ticket x site: a", "x"),
-        ("colocation x inf:", "this statement"),
+        ("colocation x inf:", "x"),
+        ("unknown words", "this statement"),
     ] {
         let import = two_nodes(&format!("{RESOURCES}{statements}"));
         let lost: Vec<_> = import.losses().map(|finding| finding.subject.as_str()).collect();
@@ -56,4 +57,20 @@ fn rejected_setting_is_named() {
         import.findings
     );
     assert_eq!(import.losses().count(), 0);
+}
+
+#[test]
+fn unparsable_statement_is_named_with_the_unexpected_word_but_no_password() {
+    for (statement, subject, words) in [
+        ("primitive x IPaddr2 parms ip=192.0.2.1", "x", "at `parms`"),
+        ("primitive x Dummy params a=1 metta priority=1", "x", "at `metta`"),
+        ("primitve x Dummy params password=hunter", "x", "unknown keyword `primitve`"),
+        ("primitive x Dummy params password=my hunter", "x", "after the value of `password`"),
+        ("password hunter", "this statement", "the statement;"),
+        ("hunter", "this statement", "the statement;"),
+    ] {
+        let import = two_nodes(statement);
+        assert!(remarks(&import, subject).concat().contains(words), "{statement}: {:?}", import.findings);
+        assert!(!format!("{import:?}").contains("hunter"), "{statement}");
+    }
 }
