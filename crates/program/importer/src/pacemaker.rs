@@ -5,6 +5,7 @@ mod balance;
 mod blocked;
 mod cib;
 mod cluster;
+mod comparison;
 mod cycles;
 mod defaults;
 mod fencing;

@@ -56,6 +56,11 @@ pub(crate) fn parse_duration_ms(text: &str) -> Option<u64> {
     }
 }
 
+/// Parses the timeout of an operation, for which Pacemaker does not accept ISO 8601.
+pub(crate) fn parse_timeout_ms(text: &str) -> Option<u64> {
+    parse_duration_ms(text).filter(|_| !text.trim_start().starts_with(['p', 'P']))
+}
+
 /// Parses an ISO 8601 duration in lower case, without its `p`. Months and years have no fixed length.
 fn parse_period_ms(text: &str) -> Option<u64> {
     let (date, time) = text.split_once('t').unwrap_or((text, ""));

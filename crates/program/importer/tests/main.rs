@@ -11,7 +11,9 @@ mod limits;
 mod losses;
 mod other_syntaxes;
 mod placement;
+mod precedence;
 mod promotion;
+mod rule_expressions;
 mod same_behaviour;
 mod unread_values;
 

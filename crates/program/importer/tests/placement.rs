@@ -171,10 +171,14 @@ fn hard_error_bans_a_node_unless_it_is_ignored_or_has_expired() {
 }
 
 #[test]
-fn failed_instance_does_not_stop_the_whole_clone() {
-    let import = two_nodes("primitive a Dummy op monitor interval=5 on-fail=stop\nclone c a");
-    assert_group(&import, "c", &["on_fail = 'failover'"]);
-    assert!(remarks(&import, "a").iter().any(|text| text.contains("a failed instance")));
+fn failed_instance_stops_the_whole_clone_unless_it_is_globally_unique() {
+    let clone = "primitive a Dummy op monitor interval=5 on-fail=stop\nclone c a";
+    let anonymous = two_nodes(clone);
+    assert_group(&anonymous, "c", &["on_fail = 'stop'"]);
+    assert_eq!(remarks(&anonymous, "a"), [""; 0]);
+    let unique = two_nodes(&format!("{clone} meta globally-unique=true"));
+    assert_group(&unique, "c", &["on_fail = 'failover'"]);
+    assert!(remarks(&unique, "a").iter().any(|text| text.contains("a failed instance")));
 }
 
 #[test]

@@ -184,3 +184,54 @@ fn cloud_probe_agents_become_load_balancer_probes() {
     assert!(import.findings.iter().any(|finding| finding.text.contains("no equivalent of `log_enable`")));
     assert_group(&import, "d", &["type = 'ocf:heartbeat:azure-lb'"]);
 }
+
+#[test]
+fn dependency_on_an_early_member_is_reported() {
+    let resources =
+        "primitive a Dummy\nprimitive b Dummy\nprimitive c Dummy\nprimitive d Dummy\ngroup g a b\ntag t a";
+    for (constraint, is_reported) in [
+        ("colocation x inf: d a", true),
+        ("order x Mandatory: a d", true),
+        ("order x Mandatory: t d", true),
+        ("order x Mandatory: [ a c ] d", true),
+        ("order x Mandatory: g d", false),
+        ("order x Mandatory: b d", false),
+        ("order x Mandatory: d a", false),
+    ] {
+        let import = two_nodes(&format!("{resources}\n{constraint}"));
+        assert_eq!(remarks(&import, "x").concat().contains("members after `a`"), is_reported, "{constraint}");
+    }
+}
+
+#[test]
+fn later_member_that_stops_its_group_is_reported() {
+    let monitor = "op monitor interval=5 on-fail=stop";
+    let import = two_nodes(&format!("primitive a Dummy {monitor}\nprimitive b Dummy {monitor}\ngroup g a b"));
+    assert_eq!(remarks(&import, "a"), [""; 0]);
+    assert!(remarks(&import, "b")[0].contains("stops the whole group"));
+}
+
+#[test]
+fn invalid_address_is_reported() {
+    for (agent, is_reported) in [
+        ("IPaddr2 params ip=192.0.2.300", true),
+        ("IPv6addr params ipv6addr=2001:db8::g", true),
+        ("IPaddr2 params ip=2001:db8::1", false),
+        ("Dummy params ip=host", false),
+    ] {
+        let import = two_nodes(&format!("primitive a {agent}"));
+        assert_eq!(remarks(&import, "a").concat().contains("not a valid IP address"), is_reported, "{agent}");
+    }
+}
+
+#[test]
+fn only_timers_are_referred_to_the_profile() {
+    let import = two_nodes("property start-failure-is-fatal=false batch-limit=3 dc-deadtime=9");
+    for (name, words) in [
+        ("start-failure-is-fatal", "failed start"),
+        ("batch-limit", "no equivalent"),
+        ("dc-deadtime", "`profile`"),
+    ] {
+        assert!(remarks(&import, name)[0].contains(words), "{name}");
+    }
+}

@@ -51,8 +51,6 @@ fn durations_are_read_as_pacemaker_reads_them() {
         ("120secs", "2m"),
         ("'2 Hours'", "2h"),
         ("1.5min", "1m"),
-        ("PT1M30S", "90s"),
-        ("P10S", "10s"),
         ("1500msec", "1500ms"),
     ] {
         let import = two_nodes(&format!("primitive a Dummy op start timeout={given}"));

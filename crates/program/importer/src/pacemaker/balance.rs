@@ -390,7 +390,7 @@ impl<'a> Assignment<'a> {
             }
         }
         let meta = translation.cib.pairs([top], "meta_attributes", &mut crate::report::Report::default());
-        let meta = meta.inheriting(&translation.resource_defaults);
+        let meta = meta.with_defaults(&translation.resource_defaults);
         let is_stopped = meta.get("target-role").is_some_and(|role| role.eq_ignore_ascii_case("stopped"));
         let (current, stickiness) =
             (self.current_nodes(&ids), meta.score("resource-stickiness").unwrap_or(0));

@@ -3,13 +3,22 @@
 use super::defaults::Subject;
 use crate::report::Report;
 use crate::xml::Element;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Pacemaker's `INFINITY`.
 pub(super) const INFINITY: i64 = 1_000_000;
 
 /// The roles of a running resource.
 pub(super) const ROLES: [&str; 5] = ["started", "promoted", "master", "unpromoted", "slave"];
+
+/// The set of cluster properties that takes precedence regardless of scores.
+const BOOTSTRAP_SET_ID: &str = "cib-bootstrap-options";
+
+/// The cluster options that Pacemaker also accepts with underscores, or renames when it upgrades the schema.
+const UNDERSCORE_OPTIONS: &str = "cluster_recheck_interval dc_deadtime default_action_timeout \
+    default_migration_threshold default_resource_failure_stickiness default_resource_stickiness election_timeout \
+    is_managed_default no_quorum_policy remove_after_stop shutdown_escalation startup_fencing stonith_action \
+    stonith_enabled stop_orphan_actions stop_orphan_resources symmetric_cluster transition_idle_timeout";
 
 pub(super) fn parse_score(text: &str) -> Option<i64> {
     match text.trim().to_lowercase().trim_start_matches('+') {
@@ -45,9 +54,23 @@ pub(super) fn is_unpromoted(role: &str) -> bool {
     ["unpromoted", "slave"].contains(&role.to_lowercase().as_str())
 }
 
-/// The effective `<nvpair>` for each name.
+/// The current name of a setting in a set of this kind. Heartbeat wrote all options with underscores.
+fn current_name(name: &str, kind: &str, is_heartbeat: bool) -> String {
+    match kind {
+        "meta_attributes" if is_heartbeat => name.replace('_', "-").replace("master-", "promoted-"),
+        "meta_attributes" => name.replace("master-", "promoted-"),
+        "cluster_property_set"
+            if is_heartbeat || UNDERSCORE_OPTIONS.split_whitespace().any(|option| option == name) =>
+        {
+            name.replace('_', "-")
+        }
+        _ => name.to_owned(),
+    }
+}
+
+/// The effective `<nvpair>` for each name, and the names that the value `#default` has reset.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Pairs<'c>(pub(super) BTreeMap<String, &'c Element>);
+pub(super) struct Pairs<'c>(pub(super) BTreeMap<String, &'c Element>, BTreeSet<String>);
 
 impl<'c> Pairs<'c> {
     pub(super) fn get(&self, name: &str) -> Option<&'c str> {
@@ -86,6 +109,23 @@ impl<'c> Pairs<'c> {
         self.get_keyword("target-role", &[&ROLES[..], &["stopped"]].concat())
     }
 
+    /// Adds a pair unless its name is set. `#default` instead removes the value that is set.
+    fn add(&mut self, name: String, pair: &'c Element) {
+        if pair.peek_text("value").eq_ignore_ascii_case("#default") {
+            pair.mark_read("value");
+            self.0.remove(&name);
+            self.1.insert(name);
+        } else {
+            self.0.entry(name).or_insert(pair);
+        }
+    }
+
+    /// Inherits from `rsc_defaults`. A `#default` there also removes the resource's own value; one in a group does not.
+    pub(super) fn with_defaults(mut self, defaults: &Self) -> Self {
+        self.0.retain(|name, _| !defaults.1.contains(name));
+        self.inheriting(defaults)
+    }
+
     /// Adds the names that are not set here.
     pub(super) fn inheriting(mut self, parent: &Self) -> Self {
         for (name, pair) in &parent.0 {
@@ -118,7 +158,28 @@ impl<'c> Cib<'c> {
         self.resolve(element).map_err(|why| report.no_equivalent(&element.origin(), why)).ok()
     }
 
-    /// Collects the pairs in all sets of a kind. Earlier parents take precedence, then sets with higher scores.
+    /// The sets of an element and of its template, each with its parent, in order of precedence: the bootstrap set,
+    /// higher scores, the element before its template, and later sets before earlier ones.
+    fn sorted_sets(
+        &self,
+        parents: &[&'c Element],
+        kind: &'static str,
+        report: &mut Report,
+    ) -> Vec<(&'c Element, &'c Element)> {
+        let mut sets = Vec::new();
+        for parent in parents.iter().copied().rev() {
+            let resolved = parent.children_named(kind).filter_map(|set| self.resolve_or_report(set, report));
+            sets.extend(resolved.map(|set| {
+                let is_bootstrap = kind == "cluster_property_set" && set.peek("id") == Some(BOOTSTRAP_SET_ID);
+                ((is_bootstrap, set.get_as("score", parse_score).unwrap_or(0)), parent, set)
+            }));
+        }
+        sets.sort_by_key(|(rank, ..)| *rank);
+        sets.into_iter().rev().map(|(_, parent, set)| (parent, set)).collect()
+    }
+
+    /// Collects the pairs in all sets of a kind. Earlier parents take precedence, but a template counts as a part of
+    /// the primitive before it.
     pub(super) fn pairs(
         &self,
         parents: impl IntoIterator<Item = &'c Element>,
@@ -137,12 +198,9 @@ impl<'c> Cib<'c> {
         report: &mut Report,
     ) -> Pairs<'c> {
         let mut pairs = Pairs::default();
-        for parent in parents {
-            let sets = parent.children_named(kind).filter_map(|set| self.resolve_or_report(set, report));
-            let mut sets: Vec<_> =
-                sets.map(|set| (set.get_as("score", parse_score).unwrap_or(0), set)).collect();
-            sets.sort_by_key(|(score, _)| -score);
-            for (_, set) in sets {
+        let parents: Vec<_> = parents.into_iter().collect();
+        for merged in parents.chunk_by(|_, next| next.name == "template") {
+            for (parent, set) in self.sorted_sets(merged, kind, report) {
                 let applies = set
                     .children_named("rule")
                     .next()
@@ -157,17 +215,12 @@ impl<'c> Cib<'c> {
                 if applies != Some(true) {
                     continue;
                 }
-                // Heartbeat wrapped them in <attributes>, and wrote options with underscores.
+                // Heartbeat wrapped the pairs in <attributes>.
+                let is_heartbeat = set.children_named("attributes").next().is_some();
                 for written in set.children_named("nvpair").chain(set.grandchildren("attributes")) {
                     let Some(pair) = self.resolve_or_report(written, report) else { continue };
                     let name = written.get("name").unwrap_or(pair.text("name"));
-                    let is_option = ["meta_attributes", "cluster_property_set"].contains(&kind);
-                    let name = if is_option {
-                        name.replace('_', "-").replace("master-", "promoted-")
-                    } else {
-                        name.to_owned()
-                    };
-                    pairs.0.entry(name).or_insert(pair);
+                    pairs.add(current_name(name, kind, is_heartbeat), pair);
                 }
             }
         }

@@ -26,6 +26,22 @@ fn is_pacemaker_option(name: &str) -> bool {
         || ["stonith-", "fencing-", "pe-", "node-health-"].iter().any(|prefix| name.starts_with(prefix))
 }
 
+/// The finding for a cluster option that is not imported.
+fn option_advice(name: &str) -> &'static str {
+    match name {
+        "cluster-delay" | "dc-deadtime" | "election-timeout" => {
+            "unsupported property; `profile` sets the timers of the cluster"
+        }
+        "start-failure-is-fatal" => {
+            "unsupported property; after a failed start, other nodes are preferred, but the node is not banned"
+        }
+        "default-action-timeout" => {
+            "unsupported property; set `online_within`, `offline_within` and `check_within`"
+        }
+        _ => "Steadfast has no equivalent cluster setting",
+    }
+}
+
 impl<'c> Translation<'c> {
     /// Sets the name and the maintenance mode of the cluster.
     fn set_cluster_keys(&mut self) {
@@ -77,9 +93,7 @@ impl<'c> Translation<'c> {
                     &origin,
                     "only groups with shared storage need fencing or a watchdog; `steadfast apply` lists them",
                 ),
-                _ if is_pacemaker_option(name) => {
-                    self.report.no_equivalent(&origin, "unsupported property; `profile` sets all timers");
-                }
+                _ if is_pacemaker_option(name) => self.report.no_equivalent(&origin, option_advice(name)),
                 _ => self.add_cluster_attribute(pair),
             }
         }

@@ -8,7 +8,7 @@ use super::cib::{is_promoted, is_unpromoted, parse_flag};
 use super::defaults::Subject;
 use super::primitive::Primitive;
 use crate::draft::Section;
-use crate::words::{format_duration, parse_duration_ms};
+use crate::words::{format_duration, parse_duration_ms, parse_timeout_ms};
 use crate::xml::{Element, find_keyword};
 
 /// Pacemaker's default timeout.
@@ -121,13 +121,14 @@ impl<'c> Translation<'c> {
         let read = |source: (&'c Element, &'static str)| {
             Some(Setting { value: source.0.peek_as(source.1, &parse)?, source })
         };
-        operation.and_then(|operation| read((operation, key))).or_else(|| {
-            let agent = primitive.sources.iter().copied().rfind(|source| source.peek("type").is_some());
-            let interval = operation.and_then(|operation| operation.peek("interval")).unwrap_or("0");
-            let defaults =
-                self.defaults_for("op_defaults", Subject { agent, operation: Some((name, interval)) });
-            read((*defaults.0.get(key)?, "value"))
-        })
+        // Even an invalid value overrides `op_defaults`.
+        if let Some(operation) = operation.filter(|operation| !operation.peek_text(key).is_empty()) {
+            return read((operation, key));
+        }
+        let agent = primitive.sources.iter().copied().rfind(|source| source.peek("type").is_some());
+        let interval = operation.and_then(|operation| operation.peek("interval")).unwrap_or("0");
+        let defaults = self.defaults_for("op_defaults", Subject { agent, operation: Some((name, interval)) });
+        read((*defaults.0.get(key)?, "value"))
     }
 
     /// The longest timeout of the operations; `None` if none of them has one.
@@ -143,7 +144,7 @@ impl<'c> Translation<'c> {
         if covered.iter().all(|(name, _)| *name != main) {
             covered.push((main, None));
         }
-        let find = |operation| self.find_setting(primitive, operation, "timeout", parse_duration_ms);
+        let find = |operation| self.find_setting(primitive, operation, "timeout", parse_timeout_ms);
         let timeouts: Vec<_> = covered.into_iter().map(find).collect();
         let all_ms =
             timeouts.iter().map(|timeout| timeout.map_or(DEFAULT_TIMEOUT_MS, |timeout| timeout.value));
@@ -183,15 +184,20 @@ impl<'c> Translation<'c> {
     }
 
     fn set_on_fail(&mut self, primitive: &Primitive<'c>, action: &str, section: &mut Section) {
-        let is_clone =
-            |source: &&Element| ["clone", "master", "master_slave"].contains(&source.name.as_str());
         match action {
-            // Pacemaker stops only the failed instance, whereas `on_fail = "stop"` would stop all of them.
-            "stop" if primitive.instance.is_none() && primitive.sources.iter().any(is_clone) => {
+            // In a globally unique clone, Pacemaker stops only the failed instance. `"stop"` would stop all of them.
+            "stop" if primitive.instance.is_none() && primitive.is_in_unique_clone() => {
                 section.set_text("on_fail", "failover");
                 self.report.differs(
                     &section.origin(),
                     "a failed instance is stopped, but it can be replaced on another node, and is retried later",
+                );
+            }
+            "stop" if primitive.is_later_member() => {
+                section.set_text("on_fail", action);
+                self.report.differs(
+                    &section.origin(),
+                    "a failure stops the whole group, including the members before this resource",
                 );
             }
             "ignore" | "block" | "stop" | "demote" => section.set_text("on_fail", action),

@@ -125,6 +125,7 @@ impl<'c> Translation<'c> {
                     self.order(*first, *then, strength, origin);
                 }
             } else {
+                earlier.members.iter().for_each(|first| self.report_required_member(*first, origin));
                 let choice: Vec<_> = earlier
                     .members
                     .iter()
@@ -241,6 +242,7 @@ impl<'c> Translation<'c> {
         }
         let target = self.target_name(first, is_after_promotion);
         self.forbid_if_stopped(then.group, first, origin);
+        self.report_required_member(first, origin);
         self.groups[then.group].waits_for.push(first.group);
         self.groups[then.group].section.push("start_after", quoted(&target), origin);
     }

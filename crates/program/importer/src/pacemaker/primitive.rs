@@ -8,11 +8,15 @@ use crate::draft::Section;
 use crate::words::{format_duration, parse_duration_ms, valid_name};
 use crate::xml::Element;
 use declaration::FAILURES_MAX;
+use std::net::IpAddr;
 
 /// The failure counting window for a resource whose failures never expired in Pacemaker.
 const FAILURE_WINDOW_MS: u64 = 86_400_000;
 
 const ADDRESS_AGENTS: [&str; 3] = ["ocf:heartbeat:IPaddr", "ocf:heartbeat:IPaddr2", "ocf:heartbeat:IPv6addr"];
+
+/// The parameters in which [`ADDRESS_AGENTS`] expect the address.
+const ADDRESS_PARAMETERS: [&str; 2] = ["ip", "ipv6addr"];
 
 #[derive(Clone)]
 pub(super) struct Primitive<'c> {
@@ -28,6 +32,18 @@ pub(super) struct Primitive<'c> {
 impl Primitive<'_> {
     pub(super) fn is_address(&self) -> bool {
         ADDRESS_AGENTS.contains(&self.kind.as_str())
+    }
+
+    pub(super) fn is_in_unique_clone(&self) -> bool {
+        self.sources.iter().any(|source| ["clone", "master", "master_slave"].contains(&source.name.as_str()))
+            && self.meta.flag("globally-unique") == Some(true)
+    }
+
+    /// Whether the primitive is in a group, but is not its first member.
+    pub(super) fn is_later_member(&self) -> bool {
+        let group = self.sources.iter().find(|source| source.name == "group");
+        let first = group.and_then(|group| group.children_named("primitive").next());
+        first.is_some_and(|first| first.peek_text("id") != self.id)
     }
 
     /// The name that Pacemaker passes to the agent.
@@ -64,7 +80,7 @@ impl<'c> Translation<'c> {
         let (id, origin, agent) = (element.text("id"), element.origin(), template.unwrap_or(element));
         let defaults = self.defaults_for("rsc_defaults", Subject { agent: Some(agent), operation: None });
         self.report_unsupported_meta(&defaults);
-        let meta = meta.inheriting(&defaults);
+        let meta = meta.with_defaults(&defaults);
         let name = agent.text("type").rsplit('/').next().unwrap_or_default();
         let kind = match (agent.text("class"), agent.get("provider").unwrap_or("heartbeat"), name) {
             ("ocf", "pacemaker", "remote") => {
@@ -122,6 +138,13 @@ impl<'c> Translation<'c> {
         self.add_operations(primitive, &mut section);
         if is_built_in {
             return section;
+        }
+        for name in ADDRESS_PARAMETERS.into_iter().filter(|_| primitive.is_address()) {
+            if pairs.get(name).is_some_and(|address| address.parse::<IpAddr>().is_err()) {
+                let text =
+                    format!("`{name}` is not a valid IP address; correct it before you apply the file");
+                self.report.differs(&origin, text);
+            }
         }
         let mut parameters = Section::new("[group.resource.parameters]", &origin);
         for (name, pair) in &pairs.0 {

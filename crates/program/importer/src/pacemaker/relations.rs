@@ -223,6 +223,21 @@ impl<'c> Translation<'c> {
         }
     }
 
+    /// Reports a dependency on a member that Pacemaker can run without the later members of its group.
+    pub(super) fn report_required_member(&mut self, needed: Member<'c>, origin: &Origin) {
+        let group = &self.groups[needed.group];
+        let tagged = self.cib.find("tag", needed.id).into_iter().flat_map(|tag| &tag.children);
+        let ids: Vec<_> = tagged.map(|reference| reference.peek_text("id")).chain([needed.id]).collect();
+        let Some(position) = group.members.iter().rposition(|id| ids.contains(&id.as_str())) else { return };
+        if group.members[position + 1..].iter().any(|id| !group.has_omitted(id)) {
+            let text = format!(
+                "the constraint now requires the whole group {}, including the members after `{}`",
+                group.name, group.members[position]
+            );
+            self.report.differs(origin, text);
+        }
+    }
+
     /// A resource runs with its `container`, and starts after it.
     pub(super) fn add_containers(&mut self) {
         for (id, pair) in std::mem::take(&mut self.contained) {
@@ -241,6 +256,7 @@ impl<'c> Translation<'c> {
         let target = self.target_name(with, is_promoted(with.qualifier));
         if score == INFINITY {
             self.forbid_if_stopped(dependent, with, origin);
+            self.report_required_member(with, origin);
         }
         let group = &mut self.groups[dependent];
         if score == INFINITY {

@@ -18,9 +18,8 @@ const KNOWN_META: &str = "resource-stickiness priority target-role is-managed ma
 
 impl<'c> Translation<'c> {
     pub(super) fn report_unsupported_meta(&mut self, meta: &Pairs<'c>) {
-        for (name, pair) in
-            meta.0.iter().filter(|(name, _)| !KNOWN_META.split_whitespace().any(|known| known == *name))
-        {
+        let is_known = |name: &str| KNOWN_META.split_whitespace().any(|known| known == name);
+        for (name, pair) in meta.0.iter().filter(|(name, _)| !is_known(name)) {
             let origin = pair.origin();
             match name.as_str() {
                 "collocated" if meta.flag(name) != Some(false) => {}
@@ -30,6 +29,9 @@ impl<'c> Translation<'c> {
                 "remote-node" => self
                     .report
                     .no_equivalent(&origin, "guest nodes are not supported; make the guest a full member"),
+                _ if is_known(&name.replace('_', "-")) => self
+                    .report
+                    .differs(&origin, "omitted because Pacemaker ignores this name; it expects hyphens"),
                 _ => self.report.no_equivalent(&origin, "Steadfast has no equivalent resource setting"),
             }
         }
@@ -162,7 +164,8 @@ impl<'c> Translation<'c> {
                 "a virtual IP cannot be cloned; one node at a time has the address and receives all its traffic",
             );
         }
-        let meta = self.cib.pairs([top], "meta_attributes", self.report).inheriting(&self.resource_defaults);
+        let meta =
+            self.cib.pairs([top], "meta_attributes", self.report).with_defaults(&self.resource_defaults);
         add_clones(group, &meta, top.name != "clone");
         if let Some(max) = group.instances_max.filter(|max| (1..*max).contains(&self.nodes.len())) {
             let text =

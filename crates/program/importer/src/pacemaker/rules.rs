@@ -1,6 +1,7 @@
 //! Expands rules into alternatives. A `[[group.rule]]` supports only "and", so each alternative becomes its own rule.
 
-use super::{Node, Translation};
+use super::Translation;
+use super::comparison::Comparison;
 use crate::draft::{quoted, quoted_list};
 use crate::secrets::is_secret;
 use crate::xml::Element;
@@ -74,7 +75,7 @@ fn expand_part<'c>(
     budget.next().ok_or(TOO_LARGE)?;
     let part = translation.cib.resolve(part)?;
     match part.name.as_str() {
-        "expression" => return translate_expression(part, &translation.nodes, remarks),
+        "expression" => return translate_expression(part, translation, remarks),
         "date_expression" => {
             return Ok(vec![Alternative {
                 node: Vec::new(),
@@ -106,9 +107,18 @@ fn expand_part<'c>(
     Ok(all)
 }
 
+/// The permanent and transient values of a node attribute, except passwords.
+fn known_values<'t>(translation: &'t Translation<'_>, attribute: &str) -> BTreeSet<&'t str> {
+    let permanent = translation.nodes.iter().filter_map(|node| node.attributes.get(attribute));
+    let transient =
+        translation.transient_attributes.iter().filter(|pair| pair.peek_text("name") == attribute);
+    let values = permanent.map(String::as_str).chain(transient.map(|pair| pair.peek_text("value")));
+    values.filter(|value| !is_secret(attribute, value)).collect()
+}
+
 fn translate_expression(
     part: &Element,
-    nodes: &[Node],
+    translation: &Translation<'_>,
     remarks: &mut Vec<&'static str>,
 ) -> Result<Vec<Alternative>, String> {
     let (attribute, value) = (part.text("attribute"), part.text("value"));
@@ -121,59 +131,37 @@ fn translate_expression(
         remarks.push("the rule tests a built-in attribute of Pacemaker, which no node has in Steadfast");
     }
     let kind = part.get_keyword("type", &["string", "integer", "number", "version"]);
-    let operation = part.text("operation");
-    let is_numeric = kind.is_some_and(|kind| kind != "string");
-    if ["eq", "ne"].contains(&operation) && is_numeric && value.parse::<i64>().is_err() {
-        remarks.push("the values are compared as strings, regardless of `type`");
-    }
-    let condition = match operation {
-        "eq" => value.to_owned(),
-        "ne" => format!("!= {value}"),
-        "defined" => "set".to_owned(),
-        "not_defined" => "not set".to_owned(),
-        "lt" | "lte" | "gt" | "gte"
-            if value.parse::<i64>().is_err() || matches!(kind, Some("string" | "version")) =>
-        {
-            remarks.push(
-                "only integers can be compared by order, so the rule lists the current node values that match",
-            );
-            let values: BTreeSet<_> =
-                nodes.iter().filter_map(|node| node.attributes.get(attribute)).collect();
-            if values.is_empty() {
-                return Err(format!("`{attribute}` can be compared by order only with an integer"));
-            }
-            let passing = values
-                .into_iter()
-                .filter(|value| passes_comparison(part, value) && !is_secret(attribute, value));
-            return Ok(passing.map(|value| Alternative::of_attribute(attribute, value)).collect());
+    let comparison = Comparison { operation: part.text("operation"), kind, operand: value };
+    let known = known_values(translation, attribute);
+    let is_permanent = translation.nodes.iter().any(|node| node.attributes.contains_key(attribute));
+    let conditions = match comparison.operation {
+        "defined" => vec![Condition::Set],
+        "not_defined" => vec![Condition::NotSet],
+        "eq" | "ne" => {
+            let (conditions, remark) = comparison.equality_conditions(&known);
+            // The identity of a node never changes, so its spelling makes no difference.
+            remarks.extend(remark.filter(|_| !IDENTITY_ATTRIBUTES.contains(&attribute)));
+            conditions
         }
-        "lt" => format!("< {value}"),
-        "lte" => format!("<= {value}"),
-        "gt" => format!("> {value}"),
-        "gte" => format!(">= {value}"),
+        "lt" | "lte" | "gt" | "gte" if comparison.integer_condition().is_none() && !is_permanent => {
+            return Err(format!("`{attribute}` can be compared by order only with an integer"));
+        }
+        "lt" | "lte" | "gt" | "gte" => {
+            let (conditions, remark) = comparison.order_conditions(&known);
+            remarks.extend(remark);
+            conditions
+        }
         other => return Err(format!("unknown comparison operator `{other}`")),
     };
-    Ok(vec![Alternative::of_attribute(attribute, &condition)])
-}
-
-/// Whether a node's value passes an expression with `lt`, `lte`, `gt` or `gte`.
-fn passes_comparison(expression: &Element, value: &str) -> bool {
-    let limit = expression.text("value");
-    let version = |text: &str| {
-        text.trim_end_matches(".0").split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u64>>()
-    };
-    let order = match (expression.text("type"), value.parse::<f64>(), limit.parse::<f64>()) {
-        ("version", ..) => version(value).cmp(&version(limit)),
-        ("integer", Ok(value), Ok(limit)) => value.trunc().total_cmp(&limit.trunc()),
-        ("" | "number", Ok(value), Ok(limit)) => value.total_cmp(&limit),
-        _ => value.to_lowercase().cmp(&limit.to_lowercase()),
-    };
-    match expression.text("operation") {
-        "lt" => order.is_lt(),
-        "lte" => order.is_le(),
-        "gt" => order.is_gt(),
-        _ => order.is_ge(),
+    // A value such as `set` or `< 5` would be parsed as another condition.
+    if conditions.iter().any(|condition| condition.to_string().parse::<Condition>().as_ref() != Ok(condition))
+    {
+        return Err(format!("a rule cannot test for this value of `{attribute}`; rename the value"));
     }
+    Ok(conditions
+        .iter()
+        .map(|condition| Alternative::of_attribute(attribute, &condition.to_string()))
+        .collect())
 }
 
 fn translate_date_expression(

@@ -88,7 +88,8 @@ impl<'c> Translation<'c> {
         if ["primitive", "group"].contains(&top.name.as_str()) {
             return Vec::new();
         }
-        let meta = self.cib.pairs([top], "meta_attributes", self.report).inheriting(&self.resource_defaults);
+        let meta =
+            self.cib.pairs([top], "meta_attributes", self.report).with_defaults(&self.resource_defaults);
         let number = |name: &str| meta.get_as(name, |text| text.parse::<u64>().ok());
         let (count, per_node) =
             (number("clone-max").unwrap_or(self.nodes.len() as u64), number("clone-node-max").unwrap_or(1));
