@@ -10,8 +10,13 @@ use importer::Import;
 use importer::compare::{Difference, OldState, Placement, differences};
 use model::desired::ClusterSpec;
 use serde::Serialize;
-use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::io::{self, Read as _, Write as _};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
+
+/// The time for one run of `crm_simulate`. Version 2.1.5 never finishes a comparison of some malformed versions.
+const SIMULATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Serialize)]
 struct Comparison {
@@ -103,9 +108,25 @@ fn simulate(cib: &str, state: &OldState, option: Option<&str>) -> Result<Placeme
     let mut child = started.map_err(|_| "crm_simulate is not installed")?;
     // It reads all input before it prints, so this cannot deadlock. An early exit shows in its exit status.
     let _ = child.stdin.take().map(|mut stdin| stdin.write_all(cib.as_bytes()));
-    let output = child.wait_with_output().map_err(|error| format!("crm_simulate failed ({error})"))?;
-    let placement = state.simulated_placement(&String::from_utf8_lossy(&output.stdout));
-    placement.ok_or_else(|| format!("crm_simulate rejected this CIB ({})", output.status))
+    let (status, output) = wait_with_timeout(child, SIMULATION_TIMEOUT)
+        .map_err(|error| format!("crm_simulate failed ({error})"))?;
+    let placement = state.simulated_placement(&String::from_utf8_lossy(&output));
+    placement.ok_or_else(|| format!("crm_simulate rejected this CIB ({status})"))
+}
+
+/// Returns the exit status and the standard output of a process, or kills it after `timeout`.
+fn wait_with_timeout(mut child: Child, timeout: Duration) -> io::Result<(ExitStatus, Vec<u8>)> {
+    let (stdout, (sender, receiver)) = (child.stdout.take(), mpsc::channel());
+    std::thread::Builder::new().spawn(move || {
+        let mut output = Vec::new();
+        let read = stdout.map_or(Ok(0), |mut stdout| stdout.read_to_end(&mut output));
+        sender.send(read.map(|_| output))
+    })?;
+    let Ok(output) = receiver.recv_timeout(timeout) else {
+        child.kill().and_then(|()| child.wait())?;
+        return Err(io::Error::other(format!("no result after {}", model::HumanDuration(timeout))));
+    };
+    Ok((child.wait()?, output?))
 }
 
 fn print(comparison: &Comparison, format: Format, context: &mut Context<'_>) -> Result<(), CliError> {
@@ -155,6 +176,18 @@ mod tests {
         assert!(without_status.contains("no node status") && without_status.contains("cib.xml --compare"));
         let invalid = error(&Import { spec: None, ..import_with_status(A_IS_RUNNING) });
         assert!(invalid.contains("not valid") && !invalid.contains("status"), "{invalid}");
+    }
+
+    #[test]
+    fn process_that_hangs_is_killed() {
+        let start = |script| Command::new("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap();
+        let (status, output) = wait_with_timeout(start("echo plan; exit 3"), SIMULATION_TIMEOUT).unwrap();
+        assert_eq!((status.code(), &output[..]), (Some(3), &b"plan\n"[..]));
+        let hung = start("exec sleep 1000");
+        let process_dir = format!("/proc/{}", hung.id());
+        let error = wait_with_timeout(hung, Duration::from_millis(10)).unwrap_err();
+        assert!(error.to_string().starts_with("no result after"), "{error}");
+        assert!(!std::path::Path::new(&process_dir).exists());
     }
 
     #[test]
