@@ -237,7 +237,8 @@ fn write_units(agent: &Path) -> std::io::Result<()> {
     );
     fs::write(units.join("lab-agent.service"), unit)?;
     symlink("../lab-agent.service", units.join("multi-user.target.wants/lab-agent.service"))?;
-    // The programs under test may be in /tmp, which systemd would empty.
+    // The programs under test may be in /tmp, which systemd would empty or, since Debian 13, mount over.
+    symlink("/dev/null", units.join("tmp.mount"))?;
     fs::create_dir_all("/etc/tmpfiles.d")?;
     fs::write("/etc/tmpfiles.d/tmp.conf", "")?;
     // Events for the hundreds of terminals would take most of the boot.
@@ -249,12 +250,18 @@ fn write_units(agent: &Path) -> std::io::Result<()> {
     if fs::exists("/.dockerenv")? {
         fs::remove_file("/.dockerenv")?;
     }
-    // The kernel lacks the IPv4 tables of nftables, which Podman's networks would use.
+    select_legacy_iptables()?;
+    fs::write("/etc/fstab", "")
+}
+
+/// The kernel lacks the IPv4 tables of nftables, which Podman's networks would use.
+fn select_legacy_iptables() -> std::io::Result<()> {
     for program in ["iptables", "iptables-restore", "iptables-save"] {
         let link = Path::new("/etc/alternatives").join(program);
         if fs::remove_file(&link).is_ok() {
             symlink(format!("/usr/sbin/{}", program.replace("iptables", "iptables-legacy")), link)?;
         }
     }
-    fs::write("/etc/fstab", "")
+    fs::create_dir_all("/etc/containers/containers.conf.d")?;
+    fs::write("/etc/containers/containers.conf.d/lab.conf", "[network]\nfirewall_driver = \"iptables\"\n")
 }
