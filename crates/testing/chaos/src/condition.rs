@@ -76,11 +76,16 @@ pub(crate) enum Edit {
 impl<H: Copy> Condition<H> {
     /// Whether the affected component may or may not work when a failover needs it: a database on a full or
     /// read-only disk works until a write fails, and a link that is broken in one direction still carries the other.
-    pub(crate) fn is_partial_fault(&self) -> bool {
+    /// A member that only `lost` cannot reach may still vote, which `lost` could not know if it was the leader.
+    pub(crate) fn is_partial_fault(&self, lost: H) -> bool
+    where
+        H: PartialEq,
+    {
         match self {
             Self::FullDisk(_) | Self::ReadOnlyDisk(_) => true,
             Self::Partition(partition) => {
-                partition.direction != Direction::Both || partition.protocol.is_some()
+                let hides_member = partition.peer.is_some_and(|peer| [partition.host, peer].contains(&lost));
+                partition.direction != Direction::Both || partition.protocol.is_some() || hides_member
             }
             _ => false,
         }
@@ -166,5 +171,20 @@ impl<H: fmt::Display> fmt::Display for Partition<H> {
             Direction::Inbound => write!(f, "loss of {packets} from {peer} to {host}"),
             Direction::Outbound => write!(f, "loss of {packets} from {host} to {peer}"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn complete_partition_is_a_partial_fault_only_between_the_lost_member_and_one_other() {
+        let is_partial = |peer, lost| {
+            Condition::Partition(Partition { host: 1, peer, direction: Direction::Both, protocol: None })
+                .is_partial_fault(lost)
+        };
+        assert_eq!([1, 2, 3].map(|lost| is_partial(Some(2), lost)), [true, true, false]);
+        assert_eq!([1, 2, 3].map(|lost| is_partial(None, lost)), [false; 3]);
     }
 }

@@ -211,7 +211,7 @@ impl Run<'_> {
                 before: &before.instance,
                 writes: &run.client.writes_since(lost_at),
                 address_outage: run.address_outage_since(referee_time),
-                has_partial_fault: run.active.values().any(Condition::is_partial_fault),
+                has_partial_fault: run.active.values().any(|condition| condition.is_partial_fault(member)),
             };
             Ok(forecast::check(&forecast, &seen)?)
         })?;
