@@ -82,7 +82,8 @@ fn systemctl_restart_of_haproxy_is_no_failure_but_a_crash_is() {
     wait_until_group_on(n1, "web", "n3");
 
     n3.write_file("/etc/haproxy/haproxy.cfg", "a typo\n");
-    assert!(!n3.host().command("systemctl").args(["restart", "haproxy"]).output().unwrap().status.success());
+    // The exit code depends on the version: HAProxy 3.2 reports that it is ready before it exits.
+    n3.try_sh("systemctl restart haproxy");
     eventually("the failed restart to count as a failure", || failures(n3) > 1);
 }
 
