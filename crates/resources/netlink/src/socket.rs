@@ -74,7 +74,12 @@ impl Socket {
 
     /// Sends a request and waits for the acknowledgement or error.
     pub fn request(&mut self, message: &Message) -> io::Result<()> {
-        self.send_and_receive(message, NLM_F_ACK).map(drop)
+        self.query(message).map(drop)
+    }
+
+    /// Sends a request and returns the responses that precede the acknowledgement.
+    pub fn query(&mut self, message: &Message) -> io::Result<Vec<Reply>> {
+        Ok(self.send_and_receive(message, NLM_F_ACK)?.replies)
     }
 
     /// Sends a dump request and returns all responses. Repeats an interrupted dump a limited number of times.

@@ -50,6 +50,7 @@ use restore::RestoreTracker;
 use rtnetlink::{Notifications, RouteSocket};
 use rustix::io::Errno;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 pub(super) struct IpAddress;
@@ -287,6 +288,9 @@ impl AddressResource {
             self.check_no_duplicate(&link, request).await?;
         }
         let link = self.assign(&mut snapshot, link, metric)?;
+        if let IpAddr::V6(address) = self.network.address {
+            routes::wait_for_local_route(&mut snapshot.netlink, address, link.index).await;
+        }
         self.add_routes()?;
         self.announce_address(&link, &snapshot.links)?;
         Ok(Outcome::done())

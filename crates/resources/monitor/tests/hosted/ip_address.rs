@@ -354,7 +354,9 @@ fn connection_request_during_a_move_reaches_the_next_owner_if_its_port_preceded_
     let [n1, n2, client] = lab.hosts() else { unreachable!("the lab has three hosts") };
     let listen = |host: &Host, port: u16| host.within(|| TcpListener::bind(("::", port))).unwrap().unwrap();
     let _listeners = [listen(n1, 4000), listen(n2, 4000), listen(n2, 4001)];
-    for address in [V4, V6] {
+    // The kernel makes an IPv6 address usable asynchronously. An announcement that does not wait for that comes too early
+    // in about one move of ten.
+    for address in std::iter::once(V4).chain([V6; 30]) {
         let [mut former, mut next] = [n1, n2].map(|host| start_monitor(host, address));
         let server = |port| SocketAddr::new(strip_prefix_length(address).parse().unwrap(), port);
         assert_eq!(former.call_with(Verb::Online, PLANNED).0, Outcome::done());

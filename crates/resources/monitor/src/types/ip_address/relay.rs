@@ -13,7 +13,7 @@ use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, BufRead as _, Read as _};
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
@@ -34,21 +34,23 @@ const FLAG_MASK: u8 = 0x17;
 const SYN: u8 = 0x02;
 
 /// The ports that were listening when an address was added. They are read in the background.
-#[derive(Default)]
-pub(super) struct EarlyPorts(Arc<OnceLock<BTreeSet<u16>>>);
+pub(super) struct EarlyPorts(Option<JoinHandle<BTreeSet<u16>>>);
 
 impl EarlyPorts {
     pub(super) fn read() -> Self {
-        let ports = Self::default();
-        if let Ok(permit) = RELAY_PERMITS.try_acquire() {
-            let shared = ports.0.clone();
-            // Without the thread, there is no relay.
-            drop(std::thread::Builder::new().name("relay".to_owned()).spawn(move || {
-                shared.get_or_init(listening_ports);
-                drop(permit);
-            }));
-        }
-        ports
+        // Without the thread, no request is relayed.
+        Self(RELAY_PERMITS.try_acquire().ok().and_then(|permit| {
+            let read = move || {
+                let _permit = permit;
+                listening_ports()
+            };
+            std::thread::Builder::new().name("relay".to_owned()).spawn(read).ok()
+        }))
+    }
+
+    /// Blocks until the ports are read.
+    fn wait(self) -> BTreeSet<u16> {
+        self.0.and_then(|reader| reader.join().ok()).unwrap_or_default()
     }
 }
 
@@ -59,7 +61,7 @@ pub(super) fn start_relay(link: &Link, address: IpAddr, ports: EarlyPorts) {
     let started = open_socket().and_then(|socket| {
         // Closing a packet socket blocks for milliseconds.
         std::thread::Builder::new().name("relay".to_owned()).spawn(move || {
-            if let Err(error) = relay_requests(&socket, &link, own, address, &ports) {
+            if let Err(error) = relay_requests(&socket, &link, own, address, &ports.wait()) {
                 tracing::debug!(%address, %error, "no connection requests were relayed");
             }
             drop(permit);
@@ -109,7 +111,7 @@ fn relay_requests(
     link: &Link,
     own: Mac,
     address: IpAddr,
-    ports: &EarlyPorts,
+    ports: &BTreeSet<u16>,
 ) -> io::Result<()> {
     let deadline = Instant::now() + RELAY_TIMEOUT;
     let (mut requests, mut buffer) = (VecDeque::new(), [0; FRAME_BYTES_MAX as usize]);
@@ -125,7 +127,7 @@ fn relay_requests(
             requests.truncate(REQUESTS_MAX);
         }
     };
-    requests.retain(|(port, _)| ports.0.get().is_some_and(|ports| ports.contains(port)));
+    requests.retain(|(port, _)| ports.contains(port));
     if owner == own || requests.is_empty() {
         return Ok(());
     }

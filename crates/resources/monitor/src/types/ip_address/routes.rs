@@ -1,4 +1,4 @@
-//! Adds and removes the routes that move with a virtual IP.
+//! Adds and removes the routes that move with a virtual IP, and waits for its local route.
 //!
 //! The routes carry a protocol number of their own, so that an equal route from another source is never removed. The
 //! routing table is not read, because it can be very large: adding an existing route fails with `EEXIST`.
@@ -9,11 +9,14 @@ use netlink::route::{Link, address_family};
 use netlink::{Message, NLM_F_CREATE};
 use rustix::io::Errno;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::{Duration, Instant};
 
 const RTM_NEWROUTE: u16 = 24;
 const RTM_DELROUTE: u16 = 25;
+const RTM_GETROUTE: u16 = 26;
 const RTA_DST: u16 = 1;
+const RTA_IIF: u16 = 3;
 const RTA_OIF: u16 = 4;
 const RTA_GATEWAY: u16 = 5;
 const RTA_PRIORITY: u16 = 6;
@@ -25,6 +28,13 @@ const RT_SCOPE_LINK: u8 = 253;
 /// In a removal, this scope matches any route.
 const RT_SCOPE_NOWHERE: u8 = 255;
 const RTNH_F_ONLINK: u32 = 4;
+const RTN_LOCAL: u8 = 2;
+/// The offset of `rtm_type` in `struct rtmsg`.
+const ROUTE_TYPE_OFFSET: usize = 7;
+
+/// A routing rule can hide the local route from the lookup, so the wait for it is limited.
+const LOCAL_ROUTE_TIMEOUT: Duration = Duration::from_millis(500);
+const LOCAL_ROUTE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The protocol number of these routes. It is not assigned in `linux/rtnetlink.h` or by iproute2.
 pub(super) const PROTOCOL: u8 = 83;
@@ -74,6 +84,24 @@ pub(super) fn remove_with_any_metric(
             }
             Err(error) => return Err(error),
         }
+    }
+}
+
+/// Waits until the node accepts packets for a new IPv6 address on the interface `index`. The kernel adds the local route
+/// from a work queue, after it has acknowledged the address, even without duplicate address detection.
+pub(super) async fn wait_for_local_route(socket: &mut RouteSocket, address: Ipv6Addr, index: u32) {
+    let header = [address_family(address.into()), 128, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    let lookup = Message::new(RTM_GETROUTE, 0, &header)
+        .with_bytes(RTA_DST, &address.octets())
+        .with_bytes(RTA_IIF, &index.to_ne_bytes());
+    let is_local = |route: &netlink::Reply| route.body.get(ROUTE_TYPE_OFFSET) == Some(&RTN_LOCAL);
+    let began = Instant::now();
+    while !socket.query(&lookup).is_ok_and(|routes| routes.iter().any(is_local)) {
+        if began.elapsed() > LOCAL_ROUTE_TIMEOUT {
+            tracing::warn!(%address, "the kernel has not yet added the local route of the address");
+            return;
+        }
+        tokio::time::sleep(LOCAL_ROUTE_POLL_INTERVAL).await;
     }
 }
 

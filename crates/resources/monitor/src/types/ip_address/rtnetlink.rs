@@ -39,6 +39,11 @@ impl RouteSocket {
         }
     }
 
+    /// Sends a request for one object, and returns the responses.
+    pub(super) fn query(&mut self, message: &netlink::Message) -> io::Result<Vec<netlink::Reply>> {
+        self.0.query(message)
+    }
+
     /// Adds an address. Succeeds if it already exists. For `has_route`, see [`message::add_address_request`].
     pub(super) fn add(&mut self, assigned: &InterfaceAddress, has_route: bool) -> io::Result<()> {
         self.request(&message::add_address_request(assigned, has_route), &[Errno::EXIST])
