@@ -117,7 +117,8 @@ pub fn status_with_groups(overview: &Arc<StatusSources>, known: groups::ClusterG
 /// A one-line summary of the tiebreaker. The CLI parses ` at ` and `: up` in it (`offline/snapshot.rs`).
 fn tiebreaker_summary(node: &LocalMember, state: &ClusterState) -> Option<String> {
     let (id, record) = state.witnesses.first_key_value()?;
-    let votes = node.raft_status().is_some_and(|raft_status| raft_status.voters.contains(id));
+    let raft_status = node.raft_status();
+    let votes = raft_status.as_ref().is_some_and(|raft_status| raft_status.voters.contains(id));
     if let Some(place) = &record.place {
         let health = if node.is_up(*id) { "up" } else { "not responding" };
         let role = if votes { "votes when needed" } else { "standby (its vote is not needed now)" };
@@ -127,7 +128,14 @@ fn tiebreaker_summary(node: &LocalMember, state: &ClusterState) -> Option<String
     let health = if node.is_up(*id) { "up" } else { "no heartbeat" };
     let role = if votes { "votes" } else { "standby (its vote is not needed now)" };
     let at = record.endpoints.first().map(|endpoint| format!(" at {endpoint}")).unwrap_or_default();
-    Some(format!("{}{at}: {health}, {role}", record.name))
+    // The only voter acknowledges changes without the witness, from which `quorum force` would recover them.
+    let only_voter = raft_status.filter(|raft_status| raft_status.voters.len() == 1);
+    let copy = match only_voter.and_then(|leader| Some(leader.peers.get(id)?.matched >= leader.last_log)) {
+        Some(true) => ", has all changes",
+        Some(false) => ", lacks the latest changes",
+        None => "",
+    };
+    Some(format!("{}{at}: {health}, {role}{copy}", record.name))
 }
 
 /// A one-line summary of the rollout in progress.

@@ -262,7 +262,10 @@ impl ClusterMembership {
                 "is considered down in {cluster} because it cannot write to its data directory: {problem}"
             );
         }
-        let is_reachable = |_: &NodeId| raft_status.leader_age.is_none_or(|age| age < LEADER_SILENCE_MAX);
+        // After a restart, the stored vote names a leader that may be long gone.
+        let is_reachable = |leader: &NodeId| {
+            *leader == self.id() || raft_status.leader_age.is_some_and(|age| age < LEADER_SILENCE_MAX)
+        };
         let leader = raft_status.leader.filter(is_reachable).map_or_else(
             || "no leader".to_owned(),
             |leader| format!("leader: {}", self.member_directory.name(leader)),

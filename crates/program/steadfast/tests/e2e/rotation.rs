@@ -6,7 +6,7 @@ use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::components::shelf::{Shelf, not_ready, set_up_validated, sh};
 use crate::e2e::credentials::{certificate_options, issue_credential, token_options};
 use crate::e2e::failover::{online_on, wait_until_group_on};
-use crate::e2e::witness::{FILE, add_witness, wait_online_on};
+use crate::e2e::witness::{FILE, add_witness, wait_online_on, wait_until_witness_has_all_changes};
 use api::KeyRotationStatus;
 use model::stored::{Heartbeat, Identity};
 use peer_network::tls::{authority, parse_chain, succession};
@@ -167,12 +167,12 @@ fn witness_catches_up_with_a_rotation_and_its_log_stays_readable_for_a_node_that
     n2.power_off();
     n1.until("one vote", |status| status.quorum.votes == 1 && status.quorum.has);
     assert_eq!(rotate_keys(n1).pending, ["n2"]);
-    n1.apply(FILE).ok();
-    // The witness is a learner, so only a later exchange shows that it has stored the change.
     witness.power_off();
+    n1.apply(FILE).ok();
+    assert!(n1.ok("status").contains("lacks the latest changes"));
     witness.power_on();
     witness.start_witness();
-    witness.until("the witness follows n1", |status| status.membership.text.contains("leader: n1"));
+    wait_until_witness_has_all_changes(n1);
     n1.power_off();
     n2.power_on();
     n2.start();

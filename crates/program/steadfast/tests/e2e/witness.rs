@@ -32,6 +32,13 @@ pub(super) fn wait_online_on(node: Node<'_>, owner: Node<'_>) {
     });
 }
 
+/// The only voter acknowledges a change without waiting for the witness.
+pub(super) fn wait_until_witness_has_all_changes(only_voter: Node<'_>) {
+    only_voter.until("the witness has all changes", |status| {
+        status.quorum.witness.as_ref().is_some_and(|witness| witness.ends_with("has all changes"))
+    });
+}
+
 #[test]
 #[ignore = "cargo xtask test"]
 fn survivor_outlasts_the_loss_of_its_peer_and_the_witness_and_a_restart() {
@@ -109,6 +116,24 @@ fn outdated_node_gets_no_quorum_from_the_witness() {
     n1.until("three votes again", |status| status.quorum.has && status.quorum.votes == 3);
     eventually("n1 has caught up", || n1.ok("export") == FILE);
     assert!(n3.daemon().is_running());
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn restarted_witness_names_no_leader_that_it_has_not_heard_from() {
+    let cluster = in_process!(2 of 3);
+    let [n1, n2, n3] = add_witness(&cluster);
+    n2.stop();
+    n1.until("one vote", |status| status.quorum.votes == 1);
+    wait_until_witness_has_all_changes(n1);
+    n3.until("the witness follows n1", |status| status.membership.text.contains("(leader: n1)"));
+    n3.power_off();
+    n1.power_off();
+    n2.start();
+    n3.power_on();
+    n3.start_witness();
+    let status = n3.until("the database is open", |status| status.membership.text.contains("leader"));
+    assert!(status.membership.text.contains("(no leader)"), "{}", status.membership.text);
 }
 
 #[test]
@@ -256,7 +281,8 @@ fn forced_quorum_recovers_changes_from_the_witness_and_evicts_the_lost_node() {
     n2.host().kill().unwrap();
     n1.until("one vote", |status| status.quorum.votes == 1);
     n1.apply(FILE).ok();
-    n3.until("the witness has the change", |status| status.membership.text.contains("is on standby"));
+    wait_until_witness_has_all_changes(n1);
+    n3.until("the witness is on standby", |status| status.membership.text.contains("is on standby"));
     n1.host().kill().unwrap();
 
     boot(n2);
