@@ -105,6 +105,23 @@ fn read_pids(file: &Path) -> Vec<i32> {
     text.lines().filter_map(|line| line.parse().ok()).collect()
 }
 
+/// Starts a script that exits by itself, and returns the outcome of `online`.
+///
+/// The monitor waits only 50 ms for an early exit, which a busy machine can exceed. It runs on this thread, so blocking
+/// the thread until the script has exited makes it observe the exit before that timeout.
+async fn start_exiting_script(fixture: &Fixture, daemon: &mut Client, text: &str) -> Outcome {
+    let (name, file) = (fixture.name.as_str(), fixture.dir.path().join("main"));
+    let text = format!("echo $$ > {}; {text}", file.display());
+    daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
+    let call = daemon.start_call(name, Verb::Online, TEST_TIMEOUT).await;
+    // Another thread creates the log, and then starts the script.
+    wait_until("the log exists", || fixture.log_path().exists()).await;
+    lab::eventually("the exit of the script", TEST_TIMEOUT, || {
+        read_pids(&file).first().is_some_and(|pid| ProcessIdentity::from_pid(*pid).is_none())
+    });
+    daemon.wait_for_outcome(call).await
+}
+
 #[test]
 fn process_completes_lifecycle() {
     check_lifecycle(&Fixture::new("life"));
@@ -133,7 +150,7 @@ fn check_lifecycle(fixture: &Fixture) {
         for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
             assert_eq!(daemon.call(name, verb).await, Outcome::running());
         }
-        assert_eq!(std::fs::read_to_string(fixture.log_path()).unwrap(), "hello\n");
+        wait_until("it prints", || std::fs::read_to_string(fixture.log_path()).unwrap() == "hello\n").await;
         assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
         assert_eq!(ProcessIdentity::from_pid(pid), None);
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
@@ -264,8 +281,7 @@ fn immediate_exit_fails_start_with_output() {
     let fixture = Fixture::new("at-once");
     fixture.with_monitor(async |mut daemon| {
         let name = fixture.name.as_str();
-        daemon.open_with(name, "process", [script("echo no configuration >&2; exit 3")], NO_CHECKS).await;
-        let outcome = daemon.call(name, Verb::Online).await;
+        let outcome = start_exiting_script(&fixture, &mut daemon, "echo no configuration >&2; exit 3").await;
         assert!(outcome.text.ends_with("exited with code 3"), "{outcome}");
         assert_eq!(
             (failure(&outcome), outcome.output.as_str()),
@@ -296,8 +312,7 @@ fn check_daemonizing_program(fixture: &Fixture) {
             "setsid sh -c 'echo $$ > {0}; exec sleep 1000' & while [ ! -s {0} ]; do :; done",
             file.display()
         );
-        daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
-        let outcome = daemon.call(name, Verb::Online).await;
+        let outcome = start_exiting_script(fixture, &mut daemon, &text).await;
         assert!(outcome.text.contains("stay in the foreground"), "{outcome}");
         let child = read_pids(&file)[0];
         wait_until("its child is gone", || ProcessIdentity::from_pid(child).is_none()).await;
@@ -376,6 +391,7 @@ fn exit_is_detected_immediately_with_signal_and_output() {
         let name = fixture.name.as_str();
         daemon.open_with(name, "process", [script("echo last; exec sleep 1000")], NO_CHECKS).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+        wait_until("it prints", || std::fs::read_to_string(fixture.log_path()).unwrap() == "last\n").await;
         daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
         kill(fixture.pid(), Signal::KILL);
         let (outcome, noticed_by) = daemon

@@ -240,6 +240,11 @@ fn cancelled_start_is_cleaned_up() {
                 false => daemon.send(&ToMonitor::Cancel { call }).await,
             }
             assert_eq!(failure(&daemon.wait_for_outcome(call).await), Some(Failure::Cancelled));
+            if !superseded {
+                // A cancellation only sends SIGKILL, and a process closes its port before it has exited.
+                wait_until(async || daemon.call(name, Verb::Probe).await.verdict == CallVerdict::NotRunning)
+                    .await;
+            }
             wait_until(async || tokio::net::TcpStream::connect(fixture.listen).await.is_err()).await;
             let outcome = daemon.call(name, Verb::Probe).await;
             assert_eq!(outcome.verdict, CallVerdict::NotRunning, "{outcome}");
@@ -247,7 +252,7 @@ fn cancelled_start_is_cleaned_up() {
     });
 }
 
-async fn wait_until(condition: impl AsyncFn() -> bool) {
+async fn wait_until(mut condition: impl AsyncFnMut() -> bool) {
     let waited = async {
         while !condition().await {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;

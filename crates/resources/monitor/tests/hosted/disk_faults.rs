@@ -171,6 +171,9 @@ fn hung_disk_does_not_affect_other_resources() {
     // Rebind it last, so that it is dropped first and resumes `bindfs` before any other destructor waits.
     let hanging = hanging;
     hanging.signal("-STOP");
+    // The other threads serve requests until the main thread has been scheduled and has handled the signal.
+    let stat = format!("/proc/{}/stat", hanging.1);
+    lab::eventually("the stop of bindfs", TEST_TIMEOUT, || run_on(n1, "cat", &[&stat]).contains(") T "));
     let outcome = client.call_within(Verb::IsAlive, Duration::from_millis(500));
     check_failed(&outcome, Failure::TimedOut, &["is-alive"]);
     // Later checks fail immediately instead of hanging too.
