@@ -51,9 +51,11 @@ fn versions_are_listed_compared_and_restored_and_survive_a_crash() {
     let [_, _, _, last] = &before[..] else { panic!("{before:?}") };
     assert_eq!((last.version, last.restores, last.author.as_deref()), (3, Some(1), Some("root on n1")));
     assert!(last.current && last.time.is_some());
+    let revision = n1.status().revision;
     n1.kill();
     n1.start();
     cluster.wait_until_settled(&[n1]);
+    n1.until("the log is applied", |status| status.revision >= revision);
     assert_eq!(
         (history(n1), n1.ok("config show 0"), n1.ok("config show 2")),
         (before, initial, texts[1].clone())

@@ -105,7 +105,10 @@ fn damaged_last_transaction_after_crash_is_replicated_again() {
     let path = follower.data_path("cluster.redb");
     follower.write_file(&path, flip_bits_in(follower.read_file(&path), MARK));
     follower.start();
-    if follower.status().membership.phase == Phase::DatabaseUnusable {
+    let status = follower.until("the database is open or rejected", |status| {
+        matches!(status.database.state.as_str(), "ok" | "unusable")
+    });
+    if status.membership.phase == Phase::DatabaseUnusable {
         run_suggested_repair(follower, cluster.others(follower)[0]);
     }
     cluster.wait_until_settled(&nodes);
@@ -131,6 +134,7 @@ fn single_node_recovers_when_database_is_restored() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     n1.apply(FILE).ok();
+    let revision = n1.status().revision;
     n1.kill();
     let path = n1.data_path("cluster.redb");
     let whole = n1.read_file(&path);
@@ -138,7 +142,9 @@ fn single_node_recovers_when_database_is_restored() {
     n1.start();
     n1.wait_for_event(DatabaseUnreadable::ENTRY);
     n1.write_file(&path, &whole);
-    n1.until("a member again, without a restart", |status| status.membership.phase == Phase::Member);
+    n1.until("a member again, without a restart", |status| {
+        status.membership.phase == Phase::Member && status.revision >= revision
+    });
     assert_eq!(n1.ok("export"), FILE);
 }
 

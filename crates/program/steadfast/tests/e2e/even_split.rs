@@ -1,5 +1,6 @@
 //! Four nodes in two failure domains with a witness or a file share witness, and `quorum force` with several survivors.
 
+use super::third_vote::wait_until_tiebreaker_is_promoted;
 use super::witness::{FILE, boot, wait_online_on};
 use crate::e2e::cluster::{Node, eventually};
 use api::Phase;
@@ -91,6 +92,7 @@ fn file_share_witness_lets_one_half_survive_loss_or_partition() {
     n1.ok("quorum set dir:/srv/shared");
     n1.apply(FILE).ok();
     n1.ok("group move web --to n1");
+    wait_until_tiebreaker_is_promoted(n1);
     for node in [n3, n4] {
         wait_for_votes(node, 5);
     }

@@ -23,6 +23,7 @@ fn assert_evicted(evicted: Node<'_>) {
 fn assert_removed_from(cluster: &Cluster, members: &[Node<'_>], evicted: Node<'_>) {
     cluster.wait_until_settled(members);
     for member in members {
+        member.wait_for_event(NodeEvicted::ENTRY);
         let evictions = member.events_with_id(NodeEvicted::ENTRY.id);
         assert_eq!(evictions.len(), 1, "{}: {evictions:?}", member.name());
         assert_eq!(evictions[0].fields["node"], evicted.name());

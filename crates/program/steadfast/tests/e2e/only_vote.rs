@@ -49,6 +49,7 @@ fn non_voter_waits_for_the_voter_after_a_power_cut() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     n1.apply(FILE).ok();
+    let revision = n1.status().revision;
     for node in [n1, n2] {
         node.host().kill().unwrap();
     }
@@ -59,6 +60,7 @@ fn non_voter_waits_for_the_voter_after_a_power_cut() {
     assert!(status.membership.next.unwrap().contains("quorum force --lost n1"));
     boot(n1);
     cluster.wait_until_settled(&[n1, n2]);
+    n2.until("the log is applied", |status| status.revision >= revision);
     assert_eq!(n2.ok("export"), FILE);
 
     // Both shut down at once. Neither may wait for the other indefinitely.

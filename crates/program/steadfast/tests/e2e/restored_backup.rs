@@ -48,6 +48,9 @@ fn restored_node_does_not_elect_a_leader_that_lacks_its_acknowledged_changes() {
     n1.host().start().unwrap();
     n1.start();
     cluster.wait_until_settled(&[n1, n2, n3]);
+    for node in [n2, n3] {
+        node.until("the change is applied", |status| status.revision >= revision);
+    }
     assert_eq!(n3.ok("export"), FILE);
     assert!(!n2.ok("status").contains("lacks changes"));
 }

@@ -135,6 +135,7 @@ fn node_that_missed_a_rotation_forms_a_quorum_and_a_new_node_replays_several() {
         .refused(&["the previous rotation has not reached n3", "steadfast node evict"]);
     n1.kill();
     n3.start();
+    n3.until("it is a member again", |status| status.membership.phase == api::Phase::Member);
     wait_until_rotated(n3);
     n1.start();
     cluster.wait_until_settled(&[n1, n2, n3]);

@@ -12,9 +12,19 @@ const WITNESS_LOCATION: &str = "dir:/srv/shared";
 fn set_tiebreaker(cluster: &Cluster) -> [Node<'_>; 2] {
     let [n1, n2] = cluster.all();
     n1.run(&format!("quorum set {WITNESS_LOCATION}")).exited(0);
+    wait_until_tiebreaker_is_promoted(n1);
     n1.until("three votes", has_three_votes);
     n2.until("three votes", has_three_votes);
     [n1, n2]
+}
+
+/// Waits until the first promotion of a storage tiebreaker is committed. `status` already counts its vote during joint
+/// consensus, in which a majority of the previous voters is still required.
+pub(super) fn wait_until_tiebreaker_is_promoted(node: Node<'_>) {
+    eventually("the tiebreaker to be promoted", || {
+        let promotions = node.events(&format!("--id {}", events::VoterPromoted::ENTRY.id));
+        promotions.iter().any(|event| event.fields["node"] == "third-vote")
+    });
 }
 
 pub(super) fn has_three_votes(status: &Status) -> bool {

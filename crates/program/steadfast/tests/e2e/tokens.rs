@@ -1,7 +1,7 @@
 //! Join tokens are valid once, for a limited time, for one cluster and optionally one node. Every rejection names its
 //! reason, has its own event, and leaves the token valid.
 
-use crate::e2e::cluster::{Node, wait_for};
+use crate::e2e::cluster::{Node, eventually, wait_for};
 use api::TokenInfo;
 use events::{
     JoinAddressTaken, JoinFailed, JoinNameTaken, JoinTokenAltered, JoinTokenBound, JoinTokenDamaged,
@@ -73,7 +73,9 @@ fn mistyped_token_is_detected_before_a_request_is_sent() {
     let mistyped = format!("{head}{}", if last == "A" { "B" } else { "A" });
     n2.join_with(n1, &mistyped).refused(&["this join token is damaged"]);
     n2.join_with(n1, "hello").refused(&["this is not a join token"]);
-    assert_eq!(n2.events_with_id(JoinTokenDamaged::ENTRY.id).len(), 2);
+    let rejections = || n2.events_with_id(JoinTokenDamaged::ENTRY.id).len();
+    eventually("both rejections to be logged", || rejections() >= 2);
+    assert_eq!(rejections(), 2);
     assert!(!n1.events("").iter().any(|event| event.text.contains("n2")), "no request may be sent to n1");
     n2.join_with(n1, &format!("  {token}\n")).ok();
 }

@@ -17,6 +17,12 @@ pub(super) fn add_witness(cluster: &Cluster) -> [Node<'_>; 3] {
     let stderr = n3.join_with(n1, &token).exited(0).stderr;
     assert!(stderr.contains("n3") && stderr.contains("as a voter"), "{stderr}");
     for node in [n1, n2] {
+        // During joint consensus, `status` shows three votes although n1 cannot be lost yet. The leader confirms the
+        // join only after the membership change is committed.
+        eventually("the join of the witness to be confirmed", || {
+            let joins = node.events_with_id(events::NodeJoined::ENTRY.id);
+            joins.iter().any(|event| event.fields["node"] == n3.name())
+        });
         node.until("three votes", |status| status.quorum.votes == 3 && status.quorum.present == 3);
     }
     [n1, n2, n3]
@@ -229,6 +235,8 @@ fn third_node_joins_and_leaves_while_the_group_runs() {
     n2.power_on();
     n2.start();
     votes(n1, true);
+    // A node sends heartbeats before its database is open, and the eviction needs the vote of n2.
+    n2.until("quorum", |status| status.quorum.has);
 
     n1.ok("node evict n4");
     votes(n2, false);

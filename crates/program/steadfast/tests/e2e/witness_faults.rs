@@ -3,8 +3,10 @@
 use super::witness::{FILE, add_witness, boot, wait_online_on};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use crate::e2e::third_vote::has_three_votes;
-use api::Status;
+use api::{Status, backup_file};
 use lab::Traffic;
+use model::Incarnation;
+use model::stored::Versioned;
 
 /// The nodes that have a quorum.
 fn with_quorum<'c>(nodes: &[Node<'c>]) -> Vec<Node<'c>> {
@@ -73,7 +75,18 @@ fn power_cycle_all(cluster: &Cluster, first: [usize; 2]) {
     first.into_iter().for_each(start);
     let node = all[*first.iter().min().unwrap()];
     node.until("two of three suffice", |status| status.quorum.has);
-    start(3 - first[0] - first[1]);
+    let last = 3 - first[0] - first[1];
+    if last == 2 {
+        start(last);
+    } else {
+        // The absent node loses its vote and regains it. `status` shows three votes during the joint consensus of both
+        // changes, in which the cluster depends on `node`.
+        node.until("one vote", |status| status.quorum.votes == 1);
+        let promotions = || node.events_with_id(events::VoterPromoted::ENTRY.id).len();
+        let before = promotions();
+        start(last);
+        eventually("the promotion to be committed", || promotions() > before);
+    }
     for node in &all[..2] {
         node.until("three votes again", has_three_votes);
     }
@@ -101,12 +114,15 @@ fn witness_restored_from_a_backup_has_no_vote() {
     };
     // The nodes record each incarnation of the witness.
     let restart = || {
-        let before = n1.status().revision;
         n3.stop();
         n3.start_witness();
-        n1.until("the new incarnation is recorded", |status| {
-            status.revision > before && has_three_votes(status)
+        let file = n3.sh("cat /steadfast/data/*/incarnations.json");
+        let current = Versioned::<Vec<Incarnation>>::decode(file.as_bytes()).unwrap().pop().unwrap();
+        eventually("the new incarnation to be recorded", || {
+            let backup = backup_file::decode(n1.ok("backup - --allow-stale").as_bytes()).unwrap();
+            backup.state.witnesses.values().any(|witness| witness.incarnation == Some(current))
         });
+        n1.until("the witness is up", has_three_votes);
     };
     restart();
     n3.stop();
