@@ -78,6 +78,7 @@ fn group_placement_follows_agent_attribute() {
 
     // A restarted daemon restores the attributes, so the group does not move.
     let moves = || n3.ok("events --json").matches("Group vip is ").count();
+    eventually("the move to be logged", || n3.ok("events --json").contains("Group vip is now owned by n2"));
     let before = moves();
     for node in [n2, n3] {
         node.kill();

@@ -36,6 +36,7 @@ fn export_is_byte_identical_and_reapplying_changes_nothing() {
     assert!(again.stdout.contains("no changes"), "{again:?}");
     // Count events instead of comparing revisions, because starting the groups also advances the revision.
     cluster.wait_until_settled(&[n1, n2]);
+    n1.wait_for_event(ConfigurationApplied::ENTRY);
     assert_eq!(n1.events_with_id(ConfigurationApplied::ENTRY.id).len(), 1);
 
     // The configuration survives a crash of all daemons.
@@ -44,6 +45,10 @@ fn export_is_byte_identical_and_reapplying_changes_nothing() {
     }
     for node in [n1, n2] {
         node.start();
+    }
+    for node in [n1, n2] {
+        // A daemon responds before it has opened its database, and `export` fails until then.
+        node.until("the members in its database", |status| !status.nodes.is_empty());
     }
     eventually("the same export after the restart", || n1.ok("export") == FILE && n2.ok("export") == FILE);
 }

@@ -27,7 +27,7 @@ fn configuration(keys: &str) -> String {
     )
 }
 
-/// Runs the program on n1.
+/// Runs the program on n1, and waits until every node has recorded that owner.
 fn start_app(cluster: &Cluster) {
     for node in cluster.nodes() {
         node.write_file(PROGRAM, SCRIPT);
@@ -36,6 +36,10 @@ fn start_app(cluster: &Cluster) {
     }
     cluster.node(1).apply(&configuration("")).ok();
     wait_until_group_on(cluster.node(1), "web", "n1");
+    let Status { revision, nodes, .. } = cluster.node(1).status();
+    for node in cluster.nodes().filter(|node| nodes.iter().any(|member| member.name == node.name())) {
+        node.until("the revision of n1", |status| status.revision >= revision);
+    }
 }
 
 fn protection(status: &Status) -> Option<&Protection> {
@@ -280,7 +284,9 @@ fn voter_that_cannot_write_removes_the_protection() {
         n1.until("protection", is_in(ProtectionState::Protected));
         let dir = voter.data_path("");
         voter.sh(&format!("mount --bind {dir} {dir}; mount -o remount,bind,ro {dir}"));
-        let status = n1.until("no protection", is_in(ProtectionState::Unprotected));
+        n1.until("no protection", is_in(ProtectionState::Unprotected));
+        // The alarms of a status are collected before its forecast, so that response may not have had the alarm yet.
+        let status = n1.status();
         let expected = [DataDirectoryUnwritable::ENTRY.id, GroupUnprotected::ENTRY.id];
         assert!(voter.name() == "n3" || status.alarms.iter().any(|alarm| expected.contains(&alarm.event)));
         voter.sh(&format!("umount -l {dir}"));

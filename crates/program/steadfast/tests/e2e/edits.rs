@@ -2,10 +2,10 @@
 
 // needs-packages: bindfs, redis-server
 
-use crate::e2e::cluster::{Node, eventually};
+use crate::e2e::cluster::{Cluster, Node, eventually};
 use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::reconfiguration::{systemctl, wait_until_gated, with_systemd};
-use events::{ResourceFailed, StorageShared};
+use events::{LeaderChanged, ResourceFailed, StorageShared};
 use lab::Init;
 
 const HEAD: &str = "[cluster]\nname = \"shop\"\n";
@@ -66,6 +66,8 @@ fn local_data_stays_on_its_node_through_renames_moves_and_rollbacks() {
         assert!(applied.contains(line) && !applied.contains('!'), "{applied}");
     }
     wait_until_group_on(n2, "sessions", "n1");
+    // The status of a group comes from the leader, but `logs` resolves names in the local database.
+    cluster.wait_until_settled(&[n1, n2, n3]);
     assert!(n2.ok("logs sessions/store").contains("Ready to accept connections"));
     assert!(n2.ok("history sessions").contains("sessions"));
     assert_eq!(server(), before, "the rename has restarted the server");
@@ -132,6 +134,19 @@ fn assert_handover(from: Node<'_>, action: &str, to: Node<'_>, group: &str) {
     });
 }
 
+/// Applies a configuration with another profile. Each node then restarts its database engine after a delay, and rejects
+/// changes meanwhile, so this waits for the election that follows.
+fn change_profile(cluster: &Cluster, configuration: &str) {
+    let nodes @ [n1, ..] = cluster.all::<3>();
+    let count_elections =
+        || nodes.iter().map(|node| node.events_with_id(LeaderChanged::ENTRY.id).len()).sum::<usize>();
+    n1.wait_for_event(LeaderChanged::ENTRY);
+    let before = count_elections();
+    n1.apply(configuration).ok();
+    eventually("the election after the change of profile", || count_elections() > before);
+    cluster.wait_until_settled(&nodes);
+}
+
 #[test]
 #[ignore = "cargo xtask test"]
 fn volume_is_not_given_to_another_group_during_a_slow_start_or_a_stop_without_daemon() {
@@ -139,6 +154,7 @@ fn volume_is_not_given_to_another_group_during_a_slow_start_or_a_stop_without_da
     let [n1, n2, n3] = cluster.all();
     cluster.nodes().for_each(install_volume_agent);
     let head = format!("{HEAD}profile = \"patient\"\n");
+    change_profile(&cluster, &head);
     n2.sh("touch /run/hold-start");
     n1.apply(&[head.as_str(), &volume_group("a", "n2", "X")].concat()).ok();
     eventually("the start to begin", || has_file(n2, "/run/holding-start"));

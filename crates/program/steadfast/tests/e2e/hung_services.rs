@@ -134,7 +134,8 @@ fn failed_check_restarts_its_service_and_apply_mentions_a_service_without_one() 
     node.sh(&format!("rm {flag}"));
     eventually("the service to be restarted", || node.try_sh(&format!("test -e {flag}")).code == Some(0));
     wait_until_group_on(node, "web", "n1");
-    assert!(node.ok("status").contains("web/check failed on n1 at "));
+    // The restart does not wait for the failure to be committed.
+    eventually("the status to show the failure", || node.ok("status").contains("web/check failed on n1 at "));
 }
 
 #[test]

@@ -45,6 +45,9 @@ fn drain_asks_before_an_outage_and_dry_runs_predict_the_command() {
             .iter()
             .any(|group| group.name == "a" && group.state == api::GroupState::Failed && group.owner.is_none())
     });
+    // That status is the leader's. `group online` clears only the failures in the database of n2.
+    let revision = cluster.nodes().map(|node| node.status().revision).max().unwrap();
+    n2.until("the latest revision", |status| status.revision >= revision);
     n2.run("group online a --dry-run").exited(3);
     n2.ok("group online a");
 
