@@ -10,40 +10,54 @@
 //! This is not a containment mechanism: a program that deliberately clears its environment is not found. Only a cgroup
 //! can track such a program.
 
+use crate::ProcessStat;
 use crate::watched::ProcessIdentity;
+use nonpoison::Mutex;
 use rustix::process::Signal;
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a scan waits for a process to complete `execve`.
+const EXEC_TIMEOUT: Duration = Duration::from_millis(100);
+const EXEC_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A set of environment variables that together identify the processes started for one purpose.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EnvironmentMarker(Vec<(OsString, OsString)>);
+#[derive(Debug, Clone)]
+pub struct EnvironmentMarker {
+    variables: Vec<(OsString, OsString)>,
+    /// The result of the previous scan. An exiting process loses its environment before it closes its files and ports.
+    known: Arc<Mutex<Vec<ProcessIdentity>>>,
+}
 
 impl EnvironmentMarker {
     /// Creates a marker from `variables`. An empty marker matches no process.
     pub fn new(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Self {
-        Self(variables.into_iter().collect())
+        Self { variables: variables.into_iter().collect(), known: Arc::default() }
     }
 
     /// The variables to add to the environment of started programs.
     pub fn variables(&self) -> &[(OsString, OsString)] {
-        &self.0
+        &self.variables
     }
 
-    /// Returns all running processes that have the marker. Reads one file for every process on the machine, which takes
-    /// several milliseconds, so it is unsuitable for frequent checks.
+    /// Returns all running processes that have the marker, or had it in an earlier call. Reads one file for every process
+    /// on the machine, which takes several milliseconds, so it is unsuitable for frequent checks.
     pub fn find(&self) -> Vec<ProcessIdentity> {
         let own_namespace = fs::read_link("/proc/self/ns/pid").ok();
         let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
-        pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-            // The environment of an exiting process reads as empty.
-            .filter(|pid: &i32| {
-                fs::read(format!("/proc/{pid}/environ")).is_ok_and(|found| self.matches_environment(&found))
-            })
+        let mut found: Vec<ProcessIdentity> = pids
+            .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+            .filter(|pid| read_environment(*pid).is_some_and(|found| self.matches_environment(&found)))
             .filter(|pid| fs::read_link(format!("/proc/{pid}/ns/pid")).ok() == own_namespace)
             .filter_map(ProcessIdentity::from_pid)
-            .collect()
+            .collect();
+        let mut known = self.known.lock();
+        known.retain(|it| !found.contains(it) && ProcessIdentity::from_pid(it.pid) == Some(*it));
+        known.append(&mut found);
+        known.clone()
     }
 
     /// Signals all processes that have the marker, and returns their number. Safe against PID reuse.
@@ -61,8 +75,22 @@ impl EnvironmentMarker {
             let variable = [name.as_bytes(), b"=", value.as_bytes()].concat();
             environment.split(|byte| *byte == 0).any(|found| found == variable)
         };
-        !self.0.is_empty() && self.0.iter().all(|(name, value)| has(name, value))
+        !self.variables.is_empty() && self.variables.iter().all(|(name, value)| has(name, value))
     }
+}
+
+/// The environment of a process reads as empty during `execve`, so that is waited for.
+fn read_environment(pid: i32) -> Option<Vec<u8>> {
+    let read = || fs::read(format!("/proc/{pid}/environ")).ok();
+    let environment = read()?;
+    if !environment.is_empty() {
+        return Some(environment);
+    }
+    let began = Instant::now();
+    while ProcessStat::read(pid)?.is_loading() && began.elapsed() < EXEC_TIMEOUT {
+        std::thread::sleep(EXEC_POLL_INTERVAL);
+    }
+    read()
 }
 
 #[cfg(test)]
@@ -77,5 +105,29 @@ mod tests {
             assert!(!mark.matches_environment(other), "{other:?}");
         }
         assert!(!EnvironmentMarker::new([]).matches_environment(b"A=1\0"));
+    }
+
+    #[test]
+    fn process_stays_known_without_its_environment_until_it_has_exited() {
+        use std::io::{Read as _, Write as _};
+        use std::process::{Command, Stdio};
+        let mark = EnvironmentMarker::new([("MARKER_TEST".into(), std::process::id().to_string().into())]);
+        let mut child = Command::new("sh")
+            .args(["-c", "printf a; read -r line; exec env -i /bin/cat"])
+            .envs(mark.variables().iter().cloned())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (mut input, mut output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        output.read_exact(&mut [0]).unwrap();
+        let found = mark.find();
+        assert_eq!(found.len(), 1);
+        input.write_all(b"\nb").unwrap();
+        output.read_exact(&mut [0]).unwrap();
+        assert_eq!(mark.find(), found);
+        drop(input);
+        child.wait().unwrap();
+        assert_eq!(mark.find(), []);
     }
 }

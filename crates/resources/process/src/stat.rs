@@ -18,6 +18,10 @@ pub struct ProcessStat {
     /// The start time, in clock ticks since boot.
     pub start_ticks: u64,
     threads: u32,
+    /// The size of the address space; 0 for a kernel thread and an exiting process.
+    virtual_bytes: u64,
+    /// The address of the program's code; 0 until `execve` has loaded it.
+    code_start: u64,
 }
 
 impl ProcessStat {
@@ -47,6 +51,8 @@ impl ProcessStat {
             group: field(5)?.parse().ok()?,
             threads: field(20)?.parse().ok()?,
             start_ticks: field(22)?.parse().ok()?,
+            virtual_bytes: field(23)?.parse().ok()?,
+            code_start: field(26)?.parse().ok()?,
         })
     }
 
@@ -55,6 +61,11 @@ impl ProcessStat {
     pub fn has_exited(&self) -> bool {
         matches!((self.state, self.threads), ('Z', ..=1) | ('X', _))
     }
+
+    /// Whether the process is in `execve`, which has not yet set up the arguments and the environment.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.virtual_bytes > 0 && self.code_start == 0
+    }
 }
 
 #[cfg(test)]
@@ -62,7 +73,7 @@ mod tests {
     use super::*;
 
     fn parse(name: &[u8], state: char, threads: u32) -> ProcessStat {
-        let rest = format!(") {state} 5 6 6 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 {threads} 0 777 5636096\n");
+        let rest = format!(") {state} 5 6 6 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 {threads} 0 777 5636096 9 9 4096\n");
         ProcessStat::parse(7, &[b"7 (", name, rest.as_bytes()].concat()).unwrap()
     }
 
