@@ -38,7 +38,10 @@ fn find_leftovers(id: &str, namespaces: &BTreeSet<PathBuf>) -> Vec<String> {
         // A zombie has no executable; it is only waiting to be reaped by its parent.
         let is_alive = fs::read_link(process.join("exe")).is_ok();
         let group = fs::read_to_string(process.join("cgroup")).unwrap_or_default();
-        if is_alive && (group.contains(&mark) || !namespaces_of(&process).is_disjoint(namespaces)) {
+        // The kernel reuses the number of a destroyed namespace, for example for another lab.
+        let has_escaped =
+            !group.contains("steadfast-lab-") && !namespaces_of(&process).is_disjoint(namespaces);
+        if is_alive && (group.contains(&mark) || has_escaped) {
             found.push(format!("process {}", process.display()));
         }
     }

@@ -106,13 +106,12 @@ fn leader_continues_when_the_link_between_the_nodes_is_cut() {
     leader.apply(FILE).ok();
     leader.run(&format!("group move web --to {}", other.name())).exited(0);
 
+    let is_running = || other.try_sh("pgrep -fx 'sleep 1000'").code == Some(0);
+    eventually("the program runs on the other node", is_running);
     cluster.lab().cut(Traffic::between(n1.host(), n2.host())).unwrap();
     wait_online_on(leader, leader);
     other.until("the other node has lost quorum", |status| !status.quorum.has);
-    eventually("the program has stopped on the other node", || {
-        let found = other.host().command("pgrep").args(["-f", "exec sleep 1000"]).output().unwrap();
-        found.stdout.is_empty()
-    });
+    eventually("the program has stopped on the other node", || !is_running());
     assert_eq!(leader.status().leader.as_deref(), Some(leader.name()), "the leader must not change");
     cluster.lab().heal().unwrap();
     leader.until("three votes again", has_three_votes);

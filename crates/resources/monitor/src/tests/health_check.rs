@@ -320,9 +320,10 @@ fn failing_target_stays_offline_with_reason() {
             (command(&["/bin/sleep", "1000"]), "no response within"),
             (command(&["/no/such"]), "cannot run /no/such"),
         ] {
-            let quick = ("timeout", text("100ms"));
-            daemon.open_with("a", "health-check", [target, quick], NO_CHECKS).await;
-            let outcome = online(&mut daemon, Duration::from_millis(600)).await;
+            // Only a target that hangs may reach the timeout.
+            let limit = if expected == "no response within" { "100ms" } else { "5s" };
+            daemon.open_with("a", "health-check", [target, ("timeout", text(limit))], NO_CHECKS).await;
+            let outcome = online(&mut daemon, Duration::from_millis(1_500)).await;
             assert!(outcome.text.contains(expected), "{expected}: {outcome}");
             assert_eq!(daemon.call("a", Verb::Probe).await, Outcome::not_running());
         }

@@ -249,7 +249,8 @@ impl HealthCheckResource {
             self.record_result(checked.clone());
             let Err(why) = checked else { return Ok(()) };
             let pause = self.interval.min(ONLINE_INTERVAL_MAX);
-            if Instant::now() + pause >= until {
+            // An attempt with hardly any time left would replace the reason with a timeout.
+            if Instant::now() + pause + self.timeout.min(pause) >= until {
                 return Err(why);
             }
             sleep(pause).await;
