@@ -10,7 +10,7 @@ use crate::supervisor::limits::{cpu_time, read_counter};
 use journal::Journal;
 use model::catalogue::Feature;
 use monitor_client::{EventReceiver, Monitor, MonitorEvent, Program};
-use process::{Cgroup, Job, SEARCH_PATH, Termination};
+use process::{Cgroup, Job, ProcessStat, SEARCH_PATH, Termination};
 use resource_api::drill::{DrillFailure, DrillStep};
 use resource_api::message::MonitorEnvironment;
 use resource_api::{CallVerdict, Cluster, Failure, Instance, Outcome, Verb};
@@ -174,10 +174,16 @@ async fn observe_initialization() {
         let before = cpu_time(Path::new(CGROUP_ROOT));
         sleep(IDLE_INTERVAL).await;
         let is_idle = cpu_time(Path::new(CGROUP_ROOT)).saturating_sub(before) < IDLE_INTERVAL / 20;
-        if is_idle && began.elapsed() >= OBSERVATION_BOUNDS.0 {
+        if is_idle && began.elapsed() >= OBSERVATION_BOUNDS.0 && !is_any_process_delayed() {
             return;
         }
     }
+}
+
+/// Whether another process of the copy waits for a CPU or a disk. On a busy node, it uses little CPU time meanwhile.
+fn is_any_process_delayed() -> bool {
+    let own = rustix::process::getpid().as_raw_nonzero().get();
+    ProcessStat::list_running().any(|process| process.pid != own && matches!(process.state, 'R' | 'D'))
 }
 
 async fn run_command(command: &[String]) -> Outcome {

@@ -260,10 +260,14 @@ impl Drill<'_> {
 
     async fn record(self, judged: Judged) -> Examination {
         let Self { drills, group, plan, .. } = self;
-        // An update that began during the drill may have caused its failure.
+        // An update that began during the drill may have caused its failure. So may a move of the group to this node,
+        // after which the real service has the ports.
+        let is_owner_now = |me| is_owner(&drills.node.runtime_state(), &group.name, me);
+        let has_moved_here = !plan.is_owner && drills.node.id().is_some_and(is_owner_now);
         let has_failed = judged.as_ref().is_some_and(|(it, _)| it.finding.verdict == StandbyVerdict::Failed);
-        let is_void =
-            has_failed && self.urgency == Urgency::Background && super::is_being_changed(drills).await;
+        let is_void = has_failed
+            && (has_moved_here
+                || self.urgency == Urgency::Background && super::is_being_changed(drills).await);
         let mut books = open_books(drills).await;
         let Some((examination, completed)) = judged.filter(|_| !is_void) else {
             books.ledger.postpone(clock::moment(), &group.name);

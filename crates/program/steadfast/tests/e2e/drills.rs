@@ -6,6 +6,7 @@ mod changes;
 mod checks;
 mod isolation;
 mod matrix;
+mod moves;
 
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use crate::e2e::failover::{online_on, wait_until_group_on};
