@@ -115,8 +115,9 @@ async fn wait_for_log(membership: &ClusterMembership) -> Result<bool, Problem> {
             return Err(Problem::new(ProblemKind::Conflict, why));
         }
         let raft_status = membership.engine().map(|engine| engine.raft_status());
-        if let Some(raft_status) =
-            raft_status.filter(|status| status.leader.is_some() && status.applied.is_some())
+        // During joint consensus, the cluster still depends on the previous voters.
+        if let Some(raft_status) = raft_status
+            .filter(|status| status.leader.is_some() && status.applied.is_some() && !status.changing)
         {
             let votes = raft_status.voters.contains(&membership.id());
             // Promotion to voter follows shortly after the log has arrived.

@@ -14,7 +14,7 @@ use model::stored::{
     Actor, ClusterRecord, ClusterState, Command, JoinAnswer, JoinRequest, NewNode, Outcome, Proposal,
     Rejection,
 };
-use model::{Endpoint, RequestId, Timestamp};
+use model::{Endpoint, NodeName, RequestId, Timestamp, TokenId};
 use node_data::clock;
 use peer_network::links::source_address_for;
 use peer_network::member_directory::members_of;
@@ -52,14 +52,15 @@ pub async fn admit(
         return Err(reject_malformed(bootstrap, from, "the address list is empty or too long"));
     }
     let mut warnings = check_reachability(bootstrap, from, &request, &csr).await?;
+    if request.witness {
+        // Another node may just have admitted or evicted a witness.
+        node.read_barrier().await?;
+        require_room_for_witness(&node.state(), &request.node, request.token)?;
+    }
     let state = node.state();
     let Some(cluster) = &state.cluster else {
         return Err(Problem::new(ProblemKind::NoCluster, node.unavailable_reason().0));
     };
-    if request.witness && !state.supports_protocol(2) {
-        let text = "a witness cannot join until all nodes of the cluster are upgraded";
-        return Err(Problem::new(ProblemKind::Conflict, text).next("on a member: steadfast cluster upgrade"));
-    }
     warnings.extend(virtual_ip_warnings(&state, &request).into_iter().chain(size_warning(&state, &request)));
     let (certificate, fingerprint) = issue_certificate(cluster, &request, &csr)
         .map_err(|error| internal("cannot issue a certificate", &error))?;
@@ -84,6 +85,19 @@ pub async fn admit(
         }),
         Outcome::Refused(rejection) => Err(reject_join(bootstrap, from, &request, &rejection)),
         other => Err(internal("the admission had an unexpected outcome", &other)),
+    }
+}
+
+/// The database rejects a second witness only once the first is confirmed. A repeated join replaces its unfinished one.
+fn require_room_for_witness(state: &ClusterState, name: &NodeName, token: TokenId) -> Result<(), Problem> {
+    if !state.supports_protocol(2) {
+        let text = "a witness cannot join until all nodes of the cluster are upgraded";
+        return Err(Problem::new(ProblemKind::Conflict, text).next("on a member: steadfast cluster upgrade"));
+    }
+    let mut witnesses = state.witnesses.values();
+    match witnesses.find(|other| other.name != *name && other.token != Some(token)) {
+        Some(other) => Err(crate::problems::rejected(&Rejection::WitnessExists { name: other.name.clone() })),
+        None => Ok(()),
     }
 }
 
@@ -276,4 +290,30 @@ fn raise_rate_limited(bootstrap: &Bootstrap, from: SocketAddr, event: impl Into<
 fn size_warning(state: &ClusterState, request: &JoinRequest) -> Option<String> {
     let (nodes, tested) = (state.nodes.len() + usize::from(!request.witness), declaration::TESTED_NODES_MAX);
     (nodes > tested).then(|| format!("the cluster now has {nodes} nodes; more than {tested} are untested"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::NodeId;
+    use model::stored::NodeRecord;
+
+    fn member(name: &str) -> NodeRecord {
+        let record = serde_json::json!({
+            "name": name, "endpoints": [], "certificate": name, "protocol": { "min": 2, "max": 2 },
+            "software": "1", "joined": Timestamp::default(), "confirmed": true,
+        });
+        serde_json::from_value(record).unwrap()
+    }
+
+    #[test]
+    fn witness_that_is_still_joining_excludes_another_but_can_repeat_its_join() {
+        let (first, second) = (TokenId(clock::random()), TokenId(clock::random()));
+        let joining = NodeRecord { confirmed: false, token: Some(first), ..member("w1") };
+        let (nodes, witnesses) = ([(NodeId(1), member("n1"))].into(), [(NodeId(2), joining)].into());
+        let state = ClusterState { nodes, witnesses, ..ClusterState::default() };
+        let check = |name: &str, token| require_room_for_witness(&state, &name.parse().unwrap(), token);
+        assert!(check("w2", second).unwrap_err().message.contains("already has the witness `w1`"));
+        assert!(check("w1", second).is_ok() && check("w2", first).is_ok());
+    }
 }
