@@ -80,13 +80,13 @@ pub(super) async fn apply_text(
     scrutiny: Scrutiny,
 ) -> ApiResult<ApplyResponse> {
     let node = &api.node;
-    let state = node.state();
-    let cluster = state.cluster.as_ref().ok_or_else(|| no_cluster(node))?;
+    node.state().cluster.as_ref().ok_or_else(|| no_cluster(node))?;
     let parsed = parse_configuration(&request.text)
         .await?
         .map_err(|found| reject_invalid(node, &actor, &request, &found))?;
     let agents = types::collect_descriptions(&api.type_directory, parsed.types_to_describe()).await;
-    let view = super::plan::leader_inputs(&api).await.view;
+    let (state, view) = current_state(&api).await;
+    let cluster = state.cluster.as_ref().ok_or_else(|| no_cluster(node))?;
     let compared = {
         let (state, here, text) = (state.clone(), cluster.name.clone(), request.text.clone());
         run_off_thread(move || Comparison::new(&state, &here, &agents, parsed, &text, view)).await?
@@ -116,10 +116,19 @@ pub(super) async fn apply_text(
         // later revision, unless the caller has set `if_revision`.
         let command = Command::Configure { cluster, spec, text: request.text, if_revision: expected };
         revision = node.write(actor, command).await?.revision;
+        node.catch_up(revision).await;
     }
     let (revision, diff, interrupts) = (revision.0, compared.diff, compared.interrupts);
     let (takeovers, protection) = summarize_forecast(corrected.unwrap_or(forecast)).await?;
     Ok(Json(ApplyResponse { revision, changed, diff, interrupts, takeovers, protection, warnings }))
+}
+
+/// The leader's view, and the database as of at least that view. A comparison with an older configuration could find
+/// no change, and leave a later one in force.
+async fn current_state(api: &ConfigState) -> (Arc<ClusterState>, planner::View) {
+    let inputs = super::plan::leader_inputs(api).await;
+    api.node.catch_up(Revision(inputs.revision)).await;
+    (api.node.state(), inputs.view)
 }
 
 fn has_errors(diagnostics: &[declaration::Diagnostic]) -> bool {

@@ -107,9 +107,11 @@ pub async fn roll_back(
     administrator: Administrator,
     Body(request): Body<RollbackRequest>,
 ) -> ApiResult<ApplyResponse> {
+    // Without quorum, a dry run uses the local state, and the write fails.
+    drop(api.node.read_barrier().await);
     let state = state_with_history(&api.node)?;
     let RollbackRequest { version, dry_run, skip_validation } = request;
-    // The previous version is the wrong one if this node has not received the latest change yet.
+    // The previous version is the wrong one after a concurrent change.
     let if_revision = version.is_none().then_some(state.revision.0);
     let version = version.map_or_else(|| previous_version(current_version(&state)), Ok)?;
     let request =

@@ -31,6 +31,8 @@ pub async fn drill_group(
     Body(request): Body<DrillRequest>,
 ) -> ApiResult<Vec<DrillOutcome>> {
     let node = &api.node;
+    // A drill that follows `apply` must use the new definition. Without quorum, it uses the local one.
+    drop(node.read_barrier().await);
     let state = node.state();
     state.cluster.as_ref().ok_or_else(|| super::apply::no_cluster(node))?;
     if !state.supports_protocol(DRILL_PROTOCOL) {
@@ -114,11 +116,12 @@ pub(super) async fn handle_user_id(_: Peer, Body(name): Body<String>) -> Json<Op
 
 /// Drills a group for another node.
 pub(super) async fn handle_drill(
-    State(drills): State<Arc<Drills>>,
+    State(api): State<ApiState>,
     _: Peer,
     Body(request): Body<ExaminationRequest>,
 ) -> Json<Option<Examination>> {
-    Json(examination::examine_now(&drills, request).await)
+    drop(api.node.read_barrier().await);
+    Json(examination::examine_now(&api.drills, request).await)
 }
 
 /// Repeats a drill that has failed on another node.

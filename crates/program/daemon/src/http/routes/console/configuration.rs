@@ -324,7 +324,6 @@ pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page 
         }
         Err(ApiError(problem)) => return Ok(rejected_text_page(&visitor, &draft, &problem)),
     };
-    visitor.api.node.catch_up(Revision(response.revision)).await;
     if sent.then == AfterApply::Return || !response.changed {
         return Ok(redirect("/console/configuration"));
     }
