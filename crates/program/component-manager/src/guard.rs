@@ -28,8 +28,13 @@ pub async fn sync_guard(node: Node) {
     let mut notes = NoteForwarder::new(dir.clone());
     let (mut written, mut write_failed): (Option<Option<GuardPolicy>>, bool) = (None, false);
     loop {
-        let desired = current_policy(&node, &node.state());
-        if written.as_ref().is_none_or(|written| !is_same_policy(written.as_ref(), desired.as_ref())) {
+        let state = node.state();
+        let desired = current_policy(&node, &state);
+        // The policy stays in force while the database is not open, as at a start or after a disk failure.
+        let is_known = state.cluster.is_some() || !node.is_member();
+        if is_known
+            && written.as_ref().is_none_or(|written| !is_same_policy(written.as_ref(), desired.as_ref()))
+        {
             let (into, what) = (dir.clone(), desired.clone());
             let done = scheduling::run_at_normal_priority(move || into.set_policy(what.as_ref())).await;
             let problem = match done {

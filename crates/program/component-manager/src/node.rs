@@ -23,7 +23,9 @@ pub trait Cluster {
     fn name(&self) -> &NodeName;
     /// This node's ID, once it has been assigned.
     fn id(&self) -> Option<NodeId>;
-    /// The local copy of the cluster database; empty if the node has none yet.
+    /// Whether this node has joined a cluster and has not been evicted.
+    fn is_member(&self) -> bool;
+    /// The local copy of the cluster database; empty if the node has none, or while it is not open.
     fn state(&self) -> Arc<ClusterState>;
     fn others(&self) -> Vec<MemberHint>;
     /// Whether a member's heartbeats are arriving. Always true for this node.

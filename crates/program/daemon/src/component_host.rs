@@ -54,6 +54,11 @@ impl Cluster for ComponentHost {
         self.node.id()
     }
 
+    fn is_member(&self) -> bool {
+        self.node.id().is_some()
+            && !matches!(*self.node.obstacle.borrow(), MembershipObstacle::Evicted { .. })
+    }
+
     fn state(&self) -> Arc<ClusterState> {
         self.node.state()
     }

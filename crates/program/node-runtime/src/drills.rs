@@ -111,7 +111,7 @@ impl Books {
             let history = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok());
             self.ledger = Ledger::new(self.saved.insert(history.unwrap_or_default()).clone());
         }
-        let (now, state) = (clock::moment(), node.runtime_state());
+        let (now, state) = (clock::moment(), node.last_known_runtime_state());
         let is_online = |group: &GroupSpec| online.contains(&group.name);
         self.ledger.follow(now, &state, me, is_online);
         let is_changed =

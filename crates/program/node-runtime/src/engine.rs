@@ -123,9 +123,9 @@ pub async fn run(supervisor: Arc<EngineSupervisor>) {
         // An unusable database is retried; all other obstacles that block the engine keep it stopped.
         let is_blocked = obstacle.blocks_engine() && !matches!(obstacle, MembershipObstacle::Unusable { .. });
         match (identity, node.engine()) {
-            (None, Some(_)) => stop(node).await,
-            (Some(_), Some(_)) if is_blocked => stop(node).await,
-            (Some(identity), None) if !is_blocked => match start(&supervisor, &identity).await {
+            (None, _) => stop(node).await,
+            (Some(_), _) if is_blocked => stop(node).await,
+            (Some(identity), None) => match start(&supervisor, &identity).await {
                 Ok(engine) => {
                     last_error.clear();
                     if let Some(timers) = changed_timers(node, &engine) {
@@ -137,6 +137,7 @@ pub async fn run(supervisor: Arc<EngineSupervisor>) {
                     on_started(&supervisor, &engine, &identity).await;
                 }
                 Err(problem) => {
+                    stop(node).await;
                     let text = problem.to_string();
                     if last_error != text {
                         report_start_error(node, &problem);
@@ -150,7 +151,6 @@ pub async fn run(supervisor: Arc<EngineSupervisor>) {
                 report_lost_entries(node, &engine, &mut reported_losses);
                 check_engine(&supervisor, &engine).await;
             }
-            (None, None) | (Some(_), None) => {}
         }
         tokio::select! { () = node.idle.next_poll(POLL_INTERVAL) => {}, () = node.engine_wakeup.notified() => {} }
     }
@@ -328,7 +328,8 @@ async fn check_engine(supervisor: &Arc<EngineSupervisor>, engine: &NodeEngine) {
     if let Some(timers) = changed_timers(node, engine) {
         tracing::info!(profile = %engine.state().spec.profile, "the profile changed; restarting the database engine");
         tokio::time::sleep(node.timers().switch_delay(&timers)).await;
-        stop(node).await;
+        node.begin_engine_restart();
+        engine.shutdown().await;
         // Existing grants remain valid.
         switch_timers(supervisor, timers, true);
         node.engine_wakeup.notify_one();

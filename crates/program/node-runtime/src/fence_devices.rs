@@ -160,7 +160,7 @@ pub async fn run_device_checks(fences: Arc<FenceDevices>) {
         tokio::time::sleep(FIRST_CHECK_DELAY).await;
         let (checked, mut down) = (fences.node.state(), fences.lock().down.clone());
         // Some devices accept only one session, which the old cluster of a restore may need.
-        if checked.awaits_old_nodes() {
+        if checked.cluster.is_none() || checked.awaits_old_nodes() {
             continue;
         }
         let interval =

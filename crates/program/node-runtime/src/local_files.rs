@@ -91,7 +91,7 @@ impl LocalFiles {
         id: &ResourceId,
         is_in_use: impl Fn(&GroupSpec) -> bool,
     ) -> Result<Option<OwnedRwLockReadGuard<()>>, String> {
-        let state = self.node.runtime_state();
+        let state = self.node.last_known_runtime_state();
         let reads_files = |spec: &&GroupSpec| {
             !spec.policy.files.is_empty()
                 && spec.resources.iter().any(|it| it.name == id.resource && it.may_read_files())
@@ -144,7 +144,7 @@ impl OpenGroup<'_> {
     /// Ends a trial that can no longer be committed. Returns whether one remains.
     pub(crate) fn has_open_trial(&mut self) -> bool {
         let node = &self.files.node;
-        let version = current_version(&node.runtime_state(), &self.spec.name);
+        let version = current_version(&node.last_known_runtime_state(), &self.spec.name);
         self.state
             .trial
             .take_if(|trial| !trial.is_open(clock::moment(), version, node.is_up(trial.coordinator)));
@@ -157,7 +157,7 @@ impl OpenGroup<'_> {
             return Ok(self.state.trial.as_ref().map(|trial| trial.files.clone()));
         }
         let (published, scope) =
-            (published_files(&self.files.node.runtime_state(), self.spec), self.spec.file_scope());
+            (published_files(&self.files.node.last_known_runtime_state(), self.spec), self.spec.file_scope());
         if published.as_ref().is_some_and(|published| published.scope == scope) {
             return Ok(published);
         }
@@ -198,10 +198,11 @@ impl OpenGroup<'_> {
         self.files.check_scope(&files.scope)?;
         let _no_starts = self.local.starts.write().await;
         let (node, files) = (&self.files.node, files.clone());
-        let (state, name) = (node.runtime_state(), &self.spec.name);
+        let (state, name) = (node.last_known_runtime_state(), &self.spec.name);
         let versions = state.files.get(name).into_iter().flat_map(|record| &record.versions);
         let published: Vec<_> = versions.map(|version| version.contents.files.archive).collect();
-        let (group, log) = (node.state().runtime_names.configured_group(name).clone(), node.log.clone());
+        let (group, log) =
+            (node.last_known_state().runtime_names.configured_group(name).clone(), node.log.clone());
         let date = clock::wall().to_string().chars().take_while(|c| *c != 'T').collect::<String>();
         let copies = node.dir.group_files().join("edits").join(format!("{group}-{date}"));
         (self.state.installations, self.state.drift_since) = (self.state.installations + 1, None);

@@ -4,6 +4,7 @@
 //! Synchronous locks are never held across an `await`. The `tokio` mutexes are, because they serialize whole
 //! operations.
 
+mod engine_slot;
 mod hand_over;
 pub mod obstacle;
 mod peer_calls;
@@ -17,6 +18,7 @@ use crate::config::Config;
 use crate::leader_state::LeaderState;
 use crate::recipient_failures::RecipientFailures;
 use crate::vote_state::TiebreakerState;
+use engine_slot::EngineSlot;
 use membership::incarnation::Incarnations;
 use membership::peers::PeerTable;
 use membership::profile::TimerTransition;
@@ -79,7 +81,7 @@ pub struct LocalMember {
     leading: Arc<LeaderState>,
     /// The end of this node's lease. It only selects the route of a write, and protects nothing.
     lease_expiry: Mutex<Moment>,
-    engine: RwLock<Option<NodeEngine>>,
+    engine: RwLock<EngineSlot>,
     peers: Mutex<PeerTable>,
     incarnations: Mutex<Incarnations>,
     timers: RwLock<Timers>,
@@ -131,7 +133,7 @@ impl LocalMember {
             engine_wakeup: Notify::new(),
             vote: TiebreakerState::default(),
             confirmation: SoleVoterConfirmation::default(),
-            engine: RwLock::new(None),
+            engine: RwLock::new(EngineSlot::Stopped(Arc::default())),
             peers: Mutex::new(PeerTable::new(timers.silence)),
             incarnations: Mutex::new(Incarnations::new(timers.contest, timers.heartbeat)),
             timers: RwLock::new(timers),
@@ -230,21 +232,6 @@ impl LocalMember {
             }
             is_new
         })
-    }
-
-    /// The engine, while it runs.
-    pub fn engine(&self) -> Option<NodeEngine> {
-        self.engine.read().clone()
-    }
-
-    /// Installs or removes the engine, and returns the previous one.
-    pub fn set_engine(&self, engine: Option<NodeEngine>) -> Option<NodeEngine> {
-        std::mem::replace(&mut *self.engine.write(), engine)
-    }
-
-    /// The locally applied state of the cluster database; empty while the engine is not running.
-    pub fn state(&self) -> Arc<ClusterState> {
-        self.engine().map(|engine| engine.state()).unwrap_or_default()
     }
 
     /// The database with runtime names, by which the runner, the monitors and the outage history know the groups.

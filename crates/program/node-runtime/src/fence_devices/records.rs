@@ -24,7 +24,8 @@ pub(crate) async fn record_change(
 ) -> Result<(), WriteError> {
     let node = &fences.node;
     let state = node.state();
-    if state.supports_protocol(3) {
+    // Without the database, the write fails.
+    if state.cluster.is_none() || state.supports_protocol(3) {
         let written =
             node.write(Actor::Node(node.name().clone()), Command::UpdateFencing { node: id, change }).await?;
         node.catch_up(written.revision).await;

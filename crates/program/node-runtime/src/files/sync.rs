@@ -149,6 +149,9 @@ pub(super) async fn synchronize(
     drift: Drift,
 ) -> Result<Vec<String>, String> {
     let (node, state) = (&files.node, files.node.runtime_state());
+    if state.cluster.is_none() {
+        return Err(node.unavailable_reason().0);
+    }
     let is_owner = own_generation(node, &state, &spec.name).is_some();
     if !is_owner && !node.id().is_some_and(|me| is_possible_owner(&state, spec, me)) {
         return Ok(Vec::new());

@@ -73,7 +73,7 @@ pub(crate) async fn run(group_hooks: Arc<GroupHooks>) {
     let mut active: BTreeMap<GroupName, GroupSpec> = BTreeMap::new();
     loop {
         let (state, is_leaving) =
-            (node.runtime_state(), group_hooks.shutdown.is_leaving.load(Ordering::Relaxed));
+            (node.last_known_runtime_state(), group_hooks.shutdown.is_leaving.load(Ordering::Relaxed));
         let groups: Vec<_> =
             state.spec.groups.iter().filter(|group| !group.policy.hooks.is_empty()).collect();
         let before = entered.clone();
@@ -116,7 +116,7 @@ pub(crate) async fn run(group_hooks: Arc<GroupHooks>) {
 
 /// Waits for the hooks of a shutdown. Call it after the groups have stopped.
 pub(crate) async fn finish(group_hooks: &GroupHooks) {
-    if group_hooks.node.state().spec.groups.iter().all(|group| group.policy.hooks.is_empty()) {
+    if group_hooks.node.last_known_state().spec.groups.iter().all(|group| group.policy.hooks.is_empty()) {
         return;
     }
     let signals = &group_hooks;
@@ -147,11 +147,11 @@ fn current_state(group_hooks: &Arc<GroupHooks>, group: &GroupSpec, is_leaving: b
         _ => None,
     };
     let attributes = group_hooks.monitors.notes().into_iter().filter_map(own).collect();
-    execution::runner::inactive_state(&node.runtime_state().spec, group, node.name(), &attributes)
+    execution::runner::inactive_state(&node.last_known_runtime_state().spec, group, node.name(), &attributes)
 }
 
 async fn run_hooks(node: Arc<LocalMember>, group: GroupSpec, state: HookState) {
-    let name = node.state().runtime_names.configured_group(&group.name).clone();
+    let name = node.last_known_state().runtime_names.configured_group(&group.name).clone();
     for hook in &group.policy.hooks {
         if hook.applies(node.name(), state)
             && let Err(error) = run_hook(&node, &name, hook, state).await

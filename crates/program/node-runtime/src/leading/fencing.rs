@@ -92,7 +92,7 @@ struct FencingDriver {
 impl FencingDriver {
     fn poll(&mut self) {
         let Some(me) = self.node_fencing.node.id() else { return };
-        let targets = fence_targets(&self.node_fencing, &self.node_fencing.node.state());
+        let targets = fence_targets(&self.node_fencing, &self.node_fencing.node.last_known_state());
         self.has_cause = targets.values().any(|target| target.cause.is_some());
         for (id, effect) in self.fencer.poll(clock::moment(), me, &targets) {
             self.apply_effect(id, effect);
@@ -170,7 +170,7 @@ async fn run_operation(
     powered_off: Option<PoweredOff>,
 ) -> (Outcome, Option<PoweredOff>) {
     let node = &node_fencing.node;
-    let Some(name) = execution::overview::node_name(&node.state(), id) else {
+    let Some(name) = execution::overview::node_name(&node.last_known_state(), id) else {
         return (Outcome::Failed, None);
     };
     let succeeded = match operation {

@@ -56,6 +56,7 @@ impl LocalMember {
     /// Waits until this node has applied `revision`, which a follower does shortly after the leader. The wait has a
     /// timeout, because a partitioned node never receives the revision.
     pub async fn catch_up(&self, revision: Revision) {
+        self.wait_for_engine_restart().await;
         let Some(engine) = self.engine() else { return };
         let mut changes = engine.changes();
         let arrived = async { while engine.state().revision < revision && changes.next().await.is_some() {} };
@@ -65,6 +66,7 @@ impl LocalMember {
 
     /// Waits until this node has applied every change that was acknowledged before the call.
     pub async fn read_barrier(&self) -> Result<(), Problem> {
+        self.wait_for_engine_restart().await;
         // A command without effect serves as the barrier. Every protocol version has this one.
         let barrier = Command::Release { node: self.member_id()?, ownerships: Vec::new() };
         let revision = self.write(Actor::Node(self.name().clone()), barrier).await?.revision;
@@ -80,6 +82,7 @@ impl LocalMember {
     ///
     /// Fails if no outcome is obtained. A rejection by the state machine is an outcome, not an error.
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, WriteError> {
+        self.wait_for_engine_restart().await;
         if !self.require_engine()?.state().supports_protocol(proposal.command.since_version()) {
             return Err(WriteError::NeedsUpgrade { verb: proposal.command.verb() });
         }
@@ -87,6 +90,7 @@ impl LocalMember {
         // Set once an attempt may have been written somewhere.
         let mut undecided = false;
         loop {
+            self.wait_for_engine_restart().await;
             let engine = self.require_engine()?;
             match self.find_leader(&proposal.actor, undecided)? {
                 Some(leader) if Some(leader) == self.id() => {

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Sends the current view to the monitors. Called when the database changes, or a node comes up or goes down.
 pub fn update_monitors(running: &LocalResources) {
     let node = &running.node;
-    let (names, state) = (node.state().runtime_names.clone(), node.runtime_state());
+    let (names, state) = (node.last_known_state().runtime_names.clone(), node.last_known_runtime_state());
     let mut nodes: Vec<ClusterNode> = state
         .nodes
         .iter()

@@ -89,7 +89,7 @@ pub(super) async fn call_with_notifications(
     let recovery = arguments.remove(RECOVERY_ARGUMENT).is_some();
     // To the other instances, a forced stop is a stop.
     let announced = if verb == Verb::Terminate { Verb::Offline } else { verb };
-    if clone_agent_type(&node.runtime_state(), id).is_none() || ocf_action(announced).is_none() {
+    if clone_agent_type(&node.last_known_runtime_state(), id).is_none() || ocf_action(announced).is_none() {
         let outcome = running.monitors.call(id, verb, within, arguments).await;
         super::disks::log_unreserved_start(node, id, verb, &outcome);
         if verb == Verb::Validate {
@@ -97,9 +97,8 @@ pub(super) async fn call_with_notifications(
         }
         return outcome;
     }
-    let began = Instant::now();
-    let mut notice =
-        CloneNotification::new(id.clone(), node.name().clone(), announced, node.runtime_state().revision);
+    let (began, revision) = (Instant::now(), node.last_known_state().revision);
+    let mut notice = CloneNotification::new(id.clone(), node.name().clone(), announced, revision);
     notice.recovery = recovery;
     match verb {
         Verb::Online => notes::fetch_missing_notes(running).await,
@@ -118,7 +117,7 @@ pub(super) async fn call_with_notifications(
     if !recovery {
         within = within.saturating_sub(began.elapsed());
     }
-    arguments.extend(notify_arguments(node, &node.runtime_state(), &notice));
+    arguments.extend(notify_arguments(node, &node.last_known_runtime_state(), &notice));
     let outcome = running.monitors.call(id, verb, within, arguments).await;
     if verb == Verb::Demote && outcome.verdict == (CallVerdict::Running { role: Role::Primary }) {
         super::replication::handle_refused_demotion(node, id);
@@ -130,7 +129,11 @@ pub(super) async fn call_with_notifications(
 
 /// Sends the notification that follows a successful action, in the background.
 fn announce_completion(running: Arc<LocalResources>, notice: CloneNotification) {
-    let notice = CloneNotification { done: true, revision: running.node.runtime_state().revision, ..notice };
+    let notice = CloneNotification {
+        done: true,
+        revision: running.node.last_known_runtime_state().revision,
+        ..notice
+    };
     scheduling::spawn(async move { notify_all(&running, &notice, NOTIFY_TIMEOUT).await });
 }
 
@@ -147,10 +150,10 @@ async fn notify_before_promotion(
     timeout: Duration,
 ) {
     let node = &running.node;
-    let listed = nodes_by_role(node, &node.runtime_state(), notice);
+    let listed = nodes_by_role(node, &node.last_known_runtime_state(), notice);
     (notice.inactive, _) =
         tokio::join!(notify_others(running, notice, timeout), notify_here(running, notice, timeout));
-    if nodes_by_role(node, &node.runtime_state(), notice) != listed {
+    if nodes_by_role(node, &node.last_known_runtime_state(), notice) != listed {
         notify_here(running, notice, timeout).await;
     }
 }
@@ -161,7 +164,9 @@ async fn notify_others(
     notice: &CloneNotification,
     timeout: Duration,
 ) -> Vec<NodeName> {
-    let Some(kind) = clone_agent_type(&running.node.runtime_state(), &notice.id) else { return Vec::new() };
+    let Some(kind) = clone_agent_type(&running.node.last_known_runtime_state(), &notice.id) else {
+        return Vec::new();
+    };
     let description = running.monitors.describe(&kind).await;
     if !description.is_ok_and(|description| description.verbs.contains_key(&Verb::Notify)) {
         return Vec::new();
@@ -205,7 +210,7 @@ pub async fn notify_here(
 ) -> bool {
     let node = &running.node;
     let id = &notice.id;
-    let state = node.runtime_state();
+    let state = node.last_known_runtime_state();
     let Some(kind) = clone_agent_type(&state, id) else { return false };
     lost_instances::lock_known(running).record(notice);
     // A starting instance is notified of a promotion once it runs, because agents wait for all instances' attributes.

@@ -57,7 +57,7 @@ pub(crate) async fn maintain_unfenced(running: Arc<LocalResources>) {
     let (mut checked, mut due, mut failing_since) = (Vec::new(), Instant::now(), None);
     loop {
         clock::next_tick(POLL_INTERVAL).await;
-        let paths = node.state().spec.fence_devices(node.name()).to_vec();
+        let paths = node.last_known_state().spec.fence_devices(node.name()).to_vec();
         let runs_sbd = !paths.is_empty() && runs_sbd().await;
         running.fence_target.runs_sbd.store(runs_sbd, Ordering::Relaxed);
         // After a restore, `on` could reconnect an old node that the old cluster has fenced.
@@ -157,8 +157,8 @@ async fn register(running: &Arc<LocalResources>, me: NodeId, device: &Device) ->
     }
     announce(true).await?;
     let (state, deadline) = (running.node.state(), Instant::now() + CLEAN_UP_TIMEOUT);
-    let is_visible =
-        !state.supports_protocol(3) || state.fencing.get(&me).is_some_and(|record| record.unfencing);
+    let is_visible = state.cluster.is_some()
+        && (!state.supports_protocol(3) || state.fencing.get(&me).is_some_and(|record| record.unfencing));
     while !running.has_applied(state.revision) && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

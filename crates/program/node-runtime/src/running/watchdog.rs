@@ -20,7 +20,7 @@ use crate::config;
 use crate::member::LocalMember;
 use execution::WatchdogDeadline;
 use membership::timers::Timers;
-use model::stored::WatchdogRecord;
+use model::stored::{ClusterState, WatchdogRecord};
 use node_data::clock;
 use nonpoison::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -189,7 +189,9 @@ pub async fn maintain_watchdog(running: Arc<LocalResources>) {
         let desired = desired_record(&running, &config);
         let delay = match (armed, desired) {
             // Other nodes rely on the recorded timeout, so wait until a different recorded timeout has been withdrawn.
-            (None, Ok(record)) if !matches_promise(record, recorded_timeout(node)) => POLL_INTERVAL,
+            (None, Ok(record)) if !matches_promise(record, recorded_timeout(node, &node.state())) => {
+                POLL_INTERVAL
+            }
             (None, Ok(record)) if running.watchdog.may_be_fed() => arm(&running, &config, record).await,
             (None, Ok(_)) => {
                 if clock::moment().since(started) > UNARMED_REPORT_DELAY {
@@ -288,15 +290,16 @@ fn check_feeding(running: &LocalResources, config: &config::Watchdog) {
 /// can be re-armed.
 async fn withdraw_outdated(running: &Arc<LocalResources>, config: &config::Watchdog) {
     stop_advertising(running);
-    if recorded_timeout(&running.node).is_none() {
+    let state = running.node.state();
+    if state.cluster.is_some() && recorded_timeout(&running.node, &state).is_none() {
         disarm(running, config).await;
         running.watchdog.state().withdrawn = false;
     }
 }
 
 /// The timeout that the database promises to other nodes.
-fn recorded_timeout(node: &LocalMember) -> Option<WatchdogRecord> {
-    node.state().nodes.get(&node.id()?)?.capabilities.watchdog
+fn recorded_timeout(node: &LocalMember, state: &ClusterState) -> Option<WatchdogRecord> {
+    state.nodes.get(&node.id()?)?.capabilities.watchdog
 }
 
 /// Stops advertising the watchdog. No group is opened on this node while the database still records it.

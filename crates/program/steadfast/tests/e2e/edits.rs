@@ -2,10 +2,10 @@
 
 // needs-packages: bindfs, redis-server
 
-use crate::e2e::cluster::{Cluster, Node, eventually};
+use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::reconfiguration::{systemctl, wait_until_gated, with_systemd};
-use events::{LeaderChanged, ResourceFailed, StorageShared};
+use events::{ResourceFailed, StorageShared};
 use lab::Init;
 
 const HEAD: &str = "[cluster]\nname = \"shop\"\n";
@@ -134,19 +134,6 @@ fn assert_handover(from: Node<'_>, action: &str, to: Node<'_>, group: &str) {
     });
 }
 
-/// Applies a configuration with another profile. Each node then restarts its database engine after a delay, and rejects
-/// changes meanwhile, so this waits for the election that follows.
-fn change_profile(cluster: &Cluster, configuration: &str) {
-    let nodes @ [n1, ..] = cluster.all::<3>();
-    let count_elections =
-        || nodes.iter().map(|node| node.events_with_id(LeaderChanged::ENTRY.id).len()).sum::<usize>();
-    n1.wait_for_event(LeaderChanged::ENTRY);
-    let before = count_elections();
-    n1.apply(configuration).ok();
-    eventually("the election after the change of profile", || count_elections() > before);
-    cluster.wait_until_settled(&nodes);
-}
-
 #[test]
 #[ignore = "cargo xtask test"]
 fn volume_is_not_given_to_another_group_during_a_slow_start_or_a_stop_without_daemon() {
@@ -154,7 +141,6 @@ fn volume_is_not_given_to_another_group_during_a_slow_start_or_a_stop_without_da
     let [n1, n2, n3] = cluster.all();
     cluster.nodes().for_each(install_volume_agent);
     let head = format!("{HEAD}profile = \"patient\"\n");
-    change_profile(&cluster, &head);
     n2.sh("touch /run/hold-start");
     n1.apply(&[head.as_str(), &volume_group("a", "n2", "X")].concat()).ok();
     eventually("the start to begin", || has_file(n2, "/run/holding-start"));

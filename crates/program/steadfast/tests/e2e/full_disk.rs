@@ -2,6 +2,7 @@
 //! space is freed.
 
 use crate::e2e::cluster::{Cluster, Node, eventually};
+use crate::e2e::hooks::read_or_empty;
 use api::Phase;
 use events::{DatabaseResumed, DatabaseStopped, DiskNearlyFull, DiskSpaceBack};
 use lab::SmallDisk;
@@ -131,6 +132,27 @@ fn read_only_database_is_not_reported_as_damaged_and_resumes() {
     n1.until("quorum", |status| status.quorum.has);
     assert_eq!(credential_names(n1), ["before".to_owned()].into());
     assert_eq!(n1.events_with_id(events::DatabaseUnreadable::ENTRY.id), []);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn owner_whose_database_has_stopped_runs_its_standby_hook() {
+    let cluster = hosts!(3);
+    let [n1, _, n3] = cluster.all();
+    let disk = mount_small_disk(n3);
+    cluster.form([1, 2, 3]);
+    let file = "[cluster]\nname = 'shop'\n[[group]]\nname = 'web'\npossible_owners = ['n3']\n\
+                [[group.hook]]\non = ['active', 'standby']\n\
+                command = ['/bin/sh', '-c', 'echo $STEADFAST_STATE >/run/state']\n\
+                [[group.resource]]\nname = 'd'\ntype = 'dummy'\n";
+    n1.apply(file).ok();
+    let wait_for_hook = |state| eventually(state, || read_or_empty(n3, "/run/state").trim() == state);
+    wait_for_hook("active");
+    disk.fill().unwrap();
+    stop_by_writing(&cluster, n1, n3);
+    wait_for_hook("standby");
+    disk.free().unwrap();
+    wait_for_hook("active");
 }
 
 /// Writes through `at` until the full disk of `full` stops that node's database.

@@ -93,6 +93,27 @@ fn create_repository(shelf: &Shelf, node: Node<'_>) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
+fn policy_outlasts_an_unusable_database_and_ends_with_an_eviction() {
+    let Some((cluster, _shelf)) = set_up_guarded(test_name!()) else { return };
+    let [n1, n2, n3] = cluster.all();
+    n2.stop();
+    let file = n2.data_path("cluster.redb");
+    n2.sh(&format!("mount --bind -o ro {file} {file}"));
+    n2.start();
+    n2.wait_for_event(events::DatabaseStopped::ENTRY);
+    assert_refused(n2, "dpkg -i helped-3.0-1.deb");
+    // The task that logs the refusal also writes the policy.
+    n2.wait_for_event(events::InstallationRefused::ENTRY);
+    assert_refused(n2, "dpkg -i helped-3.0-1.deb");
+
+    n2.sh(&format!("umount --lazy {file}"));
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    n1.ok("node evict n2");
+    eventually("the policy to be removed", || !n2.run("guard status").stdout.contains("baseline 1"));
+}
+
+#[test]
 #[ignore = "cargo xtask test"]
 fn dpkg_downgrade_is_refused_with_details() {
     let Some((cluster, _shelf)) = set_up_guarded(test_name!()) else { return };

@@ -1,5 +1,6 @@
 //! Without quorum, reads succeed, and writes fail immediately and name the missing nodes.
 
+use crate::e2e::cluster::eventually;
 use api::{NodeState, ProblemKind};
 use events::{QuorumLost, QuorumRegained};
 
@@ -76,4 +77,25 @@ fn nodes_without_groups_stay_reachable_after_a_change_to_a_faster_profile() {
         let raised = nodes[0].events(&format!("--id {id}"));
         assert!(raised.is_empty(), "{raised:?}");
     }
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn each_apply_sees_the_previous_one_on_any_node_and_during_a_change_of_profile() {
+    let cluster = in_process!(3);
+    let nodes = cluster.all::<3>();
+    let files =
+        ["a", "b"].map(|comment| format!("# {comment}\n[cluster]\nname = \"shop\"\nprofile = \"patient\"\n"));
+    let mut turns = nodes.iter().cycle().zip(files.iter().cycle());
+    let mut restarted = std::collections::BTreeSet::new();
+    // Every node restarts its database engine before it has a lease of the new profile.
+    eventually("leases of the new profile", || {
+        let (node, file) = turns.next().unwrap();
+        node.apply(file).ok();
+        assert_eq!(node.ok("export"), *file);
+        if node.status().nodes.iter().any(|shown| shown.lease_remaining_ms.is_some_and(|ms| ms > 8_000)) {
+            restarted.insert(node.name());
+        }
+        restarted.len() == nodes.len()
+    });
 }

@@ -34,7 +34,12 @@ pub(super) async fn fence_storage(
 ) -> Result<(), StorageFenceError> {
     let node = &node_fencing.node;
     let ownerships = wait_for_expired_ownerships(node_fencing, id).await?;
-    if node.state().fencing.get(&id).is_some_and(|record| record.unfencing) {
+    let state = node.state();
+    // Without the database, nothing shows that the leases have expired or that the node is not registering.
+    if state.cluster.is_none() {
+        return Err(StorageFenceError::StillOwner);
+    }
+    if state.fencing.get(&id).is_some_and(|record| record.unfencing) {
         return Err(StorageFenceError::Registering);
     }
     if device.query_power().await? == Power::Off {
@@ -57,7 +62,7 @@ async fn wait_for_expired_ownerships(
         && Instant::now() < deadline
     {
         let state = node.state();
-        let (mut ownerships, mut have_expired) = (Vec::new(), true);
+        let (mut ownerships, mut have_expired) = (Vec::new(), state.cluster.is_some());
         for (group, record) in &state.groups {
             let Some(copy) = record.ownerships.get(&id) else { continue };
             let wait = gate_wait(&state, group, id, copy)?;

@@ -1,0 +1,85 @@
+//! Access to the database engine, which stops after a disk failure and restarts after a change of profile.
+
+use super::{LocalMember, NodeEngine};
+use model::stored::ClusterState;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a request waits for the restart of the engine, which reads and verifies the database.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
+
+const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+pub(super) enum EngineSlot {
+    /// With the last state, which is empty if the engine has never run.
+    Stopped(Arc<ClusterState>),
+    /// The engine restarts with other timers. Its last state stays readable.
+    Restarting(Arc<ClusterState>),
+    Running(NodeEngine),
+}
+
+impl EngineSlot {
+    fn engine(&self) -> Option<NodeEngine> {
+        match self {
+            Self::Running(engine) => Some(engine.clone()),
+            Self::Stopped(_) | Self::Restarting(_) => None,
+        }
+    }
+
+    fn last_state(&self) -> Arc<ClusterState> {
+        match self {
+            Self::Running(engine) => engine.state(),
+            Self::Stopped(state) | Self::Restarting(state) => state.clone(),
+        }
+    }
+}
+
+impl LocalMember {
+    /// The engine, while it runs.
+    pub fn engine(&self) -> Option<NodeEngine> {
+        self.engine.read().engine()
+    }
+
+    /// Installs or removes the engine, and returns the previous one.
+    pub fn set_engine(&self, engine: Option<NodeEngine>) -> Option<NodeEngine> {
+        let mut slot = self.engine.write();
+        let next = engine.map_or_else(|| EngineSlot::Stopped(slot.last_state()), EngineSlot::Running);
+        std::mem::replace(&mut *slot, next).engine()
+    }
+
+    /// Removes the engine until the next call of [`Self::set_engine`], for which writes wait.
+    pub(crate) fn begin_engine_restart(&self) {
+        let mut slot = self.engine.write();
+        if let Some(engine) = slot.engine() {
+            *slot = EngineSlot::Restarting(engine.state());
+        }
+    }
+
+    pub(super) async fn wait_for_engine_restart(&self) {
+        let deadline = Instant::now() + RESTART_TIMEOUT;
+        while matches!(*self.engine.read(), EngineSlot::Restarting(_)) && Instant::now() < deadline {
+            tokio::time::sleep(RESTART_POLL_INTERVAL).await;
+        }
+    }
+
+    /// The locally applied state of the cluster database. It is empty until the database is open, and after a disk
+    /// failure, so the absence of a record proves nothing unless `cluster` is set.
+    pub fn state(&self) -> Arc<ClusterState> {
+        match &*self.engine.read() {
+            EngineSlot::Stopped(_) => Arc::default(),
+            slot => slot.last_state(),
+        }
+    }
+
+    /// As [`Self::state`], but after a disk failure it stays at the last state, as on a partitioned node. It is for the
+    /// tasks that still have to stop, fence or report something. Requests must not be authorized with it.
+    pub(crate) fn last_known_state(&self) -> Arc<ClusterState> {
+        self.engine.read().last_state()
+    }
+
+    /// [`Self::last_known_state`] with runtime names.
+    pub(crate) fn last_known_runtime_state(&self) -> Arc<ClusterState> {
+        self.runtime_states.translate(self.last_known_state())
+    }
+}
