@@ -93,6 +93,8 @@ fn link_sign_in_moves_group_and_session_works_on_other_node() {
     assert!(n1.ok("session list").contains("root on n1"));
     n1.ok("session end-all");
     eventually("the session to end", || browser.send("GET", "/console/", "").status == 401);
+    // The list is derived from events, which are written asynchronously.
+    n1.wait_for_event(events::SessionsEnded::ENTRY);
     assert!(!n1.ok("session list").contains("root on n1"));
 }
 

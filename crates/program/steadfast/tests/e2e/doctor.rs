@@ -1,7 +1,7 @@
 //! `steadfast doctor` on real clusters: its diagnosis of healthy and damaged clusters, and `--fix`.
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
-use crate::e2e::components::shelf::{LIBRARY, LIBRARY_DIR, Shelf, set_up_validated, sh};
+use crate::e2e::components::shelf::{LIBRARY, LIBRARY_DIR, Shelf, not_ready, set_up_validated, sh};
 use crate::e2e::failover::online_on;
 use serde_json::Value;
 
@@ -35,6 +35,11 @@ fn healthy_cluster_has_no_match_and_downgraded_library_is_fixed() {
         "mkdir -p x{LIBRARY_DIR}; cp libhelper.so.3.0 x{LIBRARY}; tar -C x -cf old.tar .; tar -C / -xf old.tar"
     );
     sh(n2, &unpacked);
+    // tar removes the file before it writes the new one, and the article also matches that first report.
+    // `repair` selects its nodes from the database of n3.
+    eventually("n2 to be reported with an older library", || {
+        not_ready(n3, "n2").iter().any(|entry| entry.reason.contains("older"))
+    });
     let report = wait_for("the article to match", || {
         let (code, report) = run_doctor(n1, "");
         find_match(&report, "SF-0001").is_some().then(|| {
@@ -83,7 +88,11 @@ fn fix_clears_failed_resource_and_waits_for_recovery() {
     };
     install("#!/bin/sh\nexit 1\n");
     n1.apply(FILE);
-    eventually("automatic recovery to stop", || find_match(&run_doctor(n2, "").1, "SF-0027").is_some());
+    // The article can also match briefly during recovery, between a failure and the leader's next plan.
+    eventually("automatic recovery to stop", || {
+        !n1.events(&format!("--id {}", events::GroupFailed::ENTRY.id)).is_empty()
+    });
+    eventually("the article to match", || find_match(&run_doctor(n2, "").1, "SF-0027").is_some());
     let dry = n1.run("doctor --fix --dry-run").exited(3).stderr;
     assert!(dry.contains("would run: steadfast resource clear db/data"), "{dry}");
     // Remove the cause of the failure without clearing the failure in the cluster.

@@ -1,8 +1,8 @@
 //! Events are numbered and durable, are collected from all nodes, and are shown once.
 
-use crate::e2e::cluster::{Node, eventually};
+use crate::e2e::cluster::{Node, eventually, wait_for};
 use api::Phase;
-use events::{DaemonStarted, DaemonStopped, NodeJoined, TokenCreated, UncleanStop};
+use events::{DaemonStarted, DaemonStopped, LeaderChanged, NodeJoined, NodeUp, TokenCreated, UncleanStop};
 use model::stored::EventRecord;
 use std::io::{BufRead, BufReader};
 use std::os::unix::net::UnixDatagram;
@@ -11,6 +11,14 @@ use std::sync::mpsc;
 /// Returns all of a node's own events.
 fn own_events(node: Node<'_>) -> Vec<EventRecord> {
     node.events(&format!("--node {} --limit 10000", node.name()))
+}
+
+/// Waits until `node` has logged the event about the node `about`. Events are written asynchronously.
+#[track_caller]
+fn wait_for_event_about(node: Node<'_>, entry: &events::Entry, about: &str) {
+    eventually(&format!("{} to log {} for {about}", node.name(), entry.name), || {
+        node.events_with_id(entry.id).iter().any(|event| event.fields["node"] == about)
+    });
 }
 
 #[test]
@@ -33,11 +41,7 @@ fn events_of_all_nodes_are_merged_and_cluster_changes_shown_once() {
         assert!(all.is_sorted_by_key(|event| event.time), "oldest first");
     }
     for node in nodes {
-        let joins = node.events_with_id(NodeJoined::ENTRY.id);
-        assert!(
-            joins.iter().any(|event| event.fields["node"] == "n3"),
-            "every node logs the join: {joins:?}"
-        );
+        wait_for_event_about(node, NodeJoined::ENTRY, "n3");
     }
 }
 
@@ -46,6 +50,12 @@ fn events_of_all_nodes_are_merged_and_cluster_changes_shown_once() {
 fn events_are_filtered_by_id_name_node_level_time_and_count() {
     let cluster = in_process!(2);
     let [n1, n2] = cluster.all();
+    // The comparisons below require that all events of the cluster's formation have been written.
+    n1.wait_for_event(LeaderChanged::ENTRY);
+    for (node, peer) in [(n1, "n2"), (n2, "n1")] {
+        wait_for_event_about(node, NodeUp::ENTRY, peer);
+        wait_for_event_about(node, NodeJoined::ENTRY, "n2");
+    }
     let all = n1.events("");
     let same = |options: &str, keep: &dyn Fn(&EventRecord) -> bool| {
         let kept: Vec<_> = all.iter().filter(|event| keep(event)).map(|event| &event.text).collect();
@@ -66,6 +76,8 @@ fn events_are_filtered_by_id_name_node_level_time_and_count() {
     n2.kill();
     n2.start();
     n2.wait_for_event(UncleanStop::ENTRY);
+    // The events of n2 are missing on n1 until n2 serves its peers again.
+    cluster.wait_until_settled(&[n1, n2]);
     let warnings = n1.events("--level warning");
     assert!(warnings.iter().any(|event| event.id == UncleanStop::ENTRY.id), "{warnings:?}");
     assert!(warnings.iter().all(|event| event.level != "information"), "{warnings:?}");
@@ -142,6 +154,11 @@ fn events_survive_sigkill_without_sequence_gaps() {
             last = seen;
         });
         n1.start();
+        // The daemon responds before it has written its first events, and before it accepts the next round's writes.
+        cluster.wait_until_settled(&[n1]);
+        eventually("the unclean stop to be logged", || {
+            n1.events_with_id(UncleanStop::ENTRY.id).len() >= round
+        });
         let now = own_events(n1);
         let numbers: Vec<u64> = now.iter().map(|event| event.seq).collect();
         assert_eq!(numbers, (1..=now.len() as u64).collect::<Vec<_>>(), "round {round}");
@@ -156,7 +173,10 @@ fn events_survive_sigkill_without_sequence_gaps() {
     }
     n1.stop();
     n1.start();
-    let ids: Vec<u32> = own_events(n1).iter().map(|event| event.id).collect();
+    let ids = wait_for("the first event after the restart", || {
+        let ids: Vec<u32> = own_events(n1).iter().map(|event| event.id).collect();
+        (ids.last() != Some(&DaemonStopped::ENTRY.id)).then_some(ids)
+    });
     let stopped = ids.iter().rposition(|id| *id == DaemonStopped::ENTRY.id).expect("a stop event");
     assert_eq!(ids[stopped + 1], DaemonStarted::ENTRY.id, "no unclean stop is logged: {ids:?}");
 }

@@ -134,6 +134,8 @@ fn logs_and_report_come_from_all_nodes_without_secrets_and_without_quorum() {
     n1.run_with("secret set db", "hunter2-stored").ok();
     n1.apply(FILE).ok();
     wait_online_on(n1, n2);
+    // `logs` resolves names in the local database, and n3 may not have applied the configuration yet.
+    cluster.wait_until_settled(&[n1, n2, n3]);
     let follower = Follower::start(n1, "web/app");
     assert_eq!(follower.next_line(), "n2 web/app: started on n2 \\u{1b}[2J<b>");
     let agent = n3.ok("logs web/agent");

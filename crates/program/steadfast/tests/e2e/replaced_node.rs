@@ -59,6 +59,8 @@ fn confirm_down_releases_the_groups_of_the_former_member_but_not_of_the_new_one(
     wait_until_group_on(n1, "db", "n3");
     assert_eq!(n2.wait_for_event(NodeConfirmedDown::ENTRY).fields["groups"], "db");
     assert_eq!((online_on(n1, "batch").as_deref(), generation()), (Some("n3"), before));
+    // Until n2 has applied the release, it resolves the name to the former member.
+    cluster.wait_until_settled(&[n1, n2, n3]);
     n2.run("node confirm-down n3").refused(&["it is sending heartbeats"]);
     n2.ok("node confirm-down n3-former-3");
 }

@@ -1,7 +1,7 @@
 //! Baseline signers, rejected baselines, and waivers.
 
 use super::shelf::{LIBRARY, PROGRAM, SHELF, Shelf, findings_on, not_ready, set_up_validated, sh};
-use crate::e2e::cluster::{Node, eventually};
+use crate::e2e::cluster::{Node, eventually, wait_for};
 
 /// Generates a signer key on a host, and returns the public key.
 fn generate_signer_key(node: Node<'_>, name: &str) -> String {
@@ -113,8 +113,12 @@ fn finding_returns_when_waiver_expires() {
         !findings_on(n1, "n2").contains(&program) && findings_on(n1, "n3").contains(&program)
     });
     n1.ok(&format!("baseline waive {LIBRARY} --reason until-tonight --for 1s"));
-    let event = n2.wait_for_event(events::LoweringExpired::ENTRY);
-    assert!(event.text.contains(LIBRARY) && event.text.contains("until-tonight"), "{}", event.text);
+    // The lowering of the baseline expires together with the waiver, and its event comes first.
+    let event = wait_for("the event about the waiver", || {
+        let logged = n2.events_with_id(events::LoweringExpired::ENTRY.id);
+        logged.into_iter().find(|event| event.text.contains(LIBRARY))
+    });
+    assert!(event.text.contains("until-tonight"), "{}", event.text);
     eventually("the finding to return", || {
         findings_on(n3, "n2").contains(&library) && !not_ready(n3, "n2").is_empty()
     });

@@ -70,7 +70,9 @@ fn module_loaded_at_run_time_is_monitored_on_standby() {
     sh(n2, "rm /usr/lib/helped/module.so");
     let missing = ("missing".to_owned(), module.0);
     eventually("the module to be reported as missing", || findings_on(n3, "n2").contains(&missing));
-    assert_eq!(not_ready(n3, "n2").remove(0).degree, ReadinessLevel::NotReady);
+    // The findings come from n2, and n3 may not have applied its report yet.
+    let known = wait_for("n2 to be not ready", || not_ready(n3, "n2").into_iter().next());
+    assert_eq!(known.degree, ReadinessLevel::NotReady);
 }
 
 #[test]
@@ -119,11 +121,12 @@ fn process_using_replaced_library_is_reported() {
     let [n1, _, _] = cluster.all();
     set_up_validated(&cluster, &shelf);
     sh(n1, "dpkg -i helped-5.0-1.deb");
-    let event = n1.wait_for_event(events::ProcessStale::ENTRY);
-    assert_eq!(
-        (event.fields["path"].as_str(), event.fields["resources"].as_str()),
-        (Some(LIBRARY), Some("db/data"))
-    );
+    // dpkg also replaces the program, whose event comes first.
+    let event = wait_for("the event about the library", || {
+        let logged = n1.events_with_id(events::ProcessStale::ENTRY.id);
+        logged.into_iter().find(|event| event.fields["path"] == LIBRARY)
+    });
+    assert_eq!(event.fields["resources"], "db/data");
 }
 
 #[test]

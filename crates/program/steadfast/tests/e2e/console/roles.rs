@@ -145,6 +145,8 @@ fn previews_and_assessments_match_cli_and_outcome() {
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
     wait_online_on(n2, n1);
+    // The status of a group comes from the leader, but the takeover delay is computed from the database of n2.
+    cluster.wait_until_settled(&[n1, n2, n3]);
     let get = |path: &str| serde_json::from_str::<Value>(&n2.try_get(path).expect(path)).unwrap();
     let printed = |command: &str| serde_json::from_str::<Value>(&n2.run(command).stdout).unwrap();
     let outlook = get("/v1/verdicts");
