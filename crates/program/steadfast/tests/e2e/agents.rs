@@ -62,12 +62,14 @@ fn count_failures(nodes: [Node<'_>; 2]) -> usize {
 /// Records the processes that exist before the agent starts, such as the xinetd that an earlier case prepared.
 const LIST_PROCESSES: &str = "ls -d /proc/[0-9]* > /run/processes-before";
 
-/// Fails if a new process runs outside the agent's cgroup, and prints its program. The host's own programs are ignored.
+/// Fails if a new process runs outside the agent's cgroup, and prints its program. The host's own programs are ignored,
+/// and so are processes that exit during the check, such as those of a health check.
 const CGROUP_CHECK: &str = r#"for p in /proc/[0-9]*; do
     grep -qx $p /run/processes-before && continue
     exe=$(readlink $p/exe) || continue
     case $exe in */steadfast*|*/sleep|*/env|*/dash|*/readlink) continue;; esac
-    grep -q 'life+it' $p/cgroup || { echo "$exe runs outside its cgroup" >&2; exit 1; }
+    cgroup=$(cat $p/cgroup) || continue
+    case $cgroup in *life+it*) ;; *) echo "$exe runs outside its cgroup" >&2; exit 1;; esac
 done"#;
 
 fn run_lifecycle(row: &AgentCase, nodes: [Node<'_>; 2]) -> Result<(), String> {

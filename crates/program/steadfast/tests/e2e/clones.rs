@@ -1,6 +1,6 @@
 //! Two daemons with the same node identity: the cluster keeps the original and rejects the clone.
 
-use crate::e2e::cluster::{Node, eventually};
+use crate::e2e::cluster::{Node, eventually, wait_for};
 use api::{NodeState, Phase};
 use events::{
     DaemonStarted, DataDirectoryOutdated, DuplicateIdentity, DuplicateIdentityHere, Entry,
@@ -24,7 +24,9 @@ fn assert_clone_rejected(copy: Node<'_>, members: &[Node<'_>], [own_event, membe
     let status = copy.until("a duplicate", |status| status.membership.phase == Phase::Duplicate);
     assert!(!status.quorum.has, "{status:?}");
     // The clone logs its events under the name of the original node.
-    assert!(!copy.events(&format!("--id {}", own_event.id)).is_empty());
+    eventually("the clone to log its rejection", || {
+        !copy.events(&format!("--id {}", own_event.id)).is_empty()
+    });
     copy.run("token create").refused(&["this daemon was rejected by"]);
     let has_reported = |member: &Node<'_>| !member.events_with_id(member_event.id).is_empty();
     eventually("a member to report the duplicate", || members.iter().any(has_reported));
@@ -59,13 +61,14 @@ fn clone_of_running_node_is_rejected_without_disruption() {
 fn outdated_clone_is_rejected_while_original_is_down() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, copy] = cluster.all();
+    let previous = n2.wait_for_event(DaemonStarted::ENTRY).seq;
     n2.stop();
     clone_data_dir(n2, copy);
     n2.start();
-    let incarnation =
-        n2.events_with_id(DaemonStarted::ENTRY.id).pop().expect("a start event").fields["incarnation"]
-            .clone();
-    let incarnation = incarnation.as_str().expect("a string").as_bytes();
+    let started = wait_for("n2 to log its new start", || {
+        n2.events_with_id(DaemonStarted::ENTRY.id).pop().filter(|event| event.seq > previous)
+    });
+    let incarnation = started.fields["incarnation"].as_str().expect("a string").as_bytes();
     eventually("the other nodes to store the new incarnation", || {
         [n1, n3].iter().all(|node| {
             let database = node.read_file(&node.data_path("cluster.redb"));

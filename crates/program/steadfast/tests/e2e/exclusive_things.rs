@@ -58,6 +58,7 @@ fn stray_virtual_ip_is_removed_without_affecting_group() {
     let other = [n1, n2, n3].into_iter().find(|node| node.name() != owner).unwrap();
     ip(other, &format!("address add {ADDRESS}/24 dev eth0"));
     eventually("the stray address to be removed", || !has_address(other));
+    other.wait_for_event(events::StrayAddress::ENTRY);
     let reports = other.events_with_id(events::StrayAddress::ENTRY.id);
     assert_eq!(reports.len(), 1, "{reports:?}");
     assert!(

@@ -115,6 +115,8 @@ fn repeatedly_moved_group_never_has_two_owners() {
     let mut owners = vec![3];
     for number in (1..=3).cycle().take(45) {
         n1.run(&format!("group move web --to n{number}")).ok();
+        // The command can return before the next probe, which the following move must not overtake.
+        eventually("the new owner to respond", || referee.latest() == Some(number));
         owners.push(number);
     }
     assert_owners(referee, &owners);
@@ -267,8 +269,12 @@ fn failed_resource_restarts_locally_until_limit_then_fails_over() {
     let [n1, n2, n3, _] = cluster.all();
     let file = FILE.replace("name = \"app\"", "name = \"app\"\nrestarts = \"2 in 60m\"");
     let referee = start_serving(&cluster, &file);
-    for _ in 0..2 {
+    for restarts in 1..=2 {
         n2.run("resource fail web/app").ok();
+        // Until the owner's report arrives, the leader still shows the resource as online.
+        eventually("the restart to begin", || {
+            n3.events_with_id(events::ResourceRestarting::ENTRY.id).len() >= restarts
+        });
         wait_until_group_on(n1, "web", "n3");
         eventually("the restart", || {
             group_status(n1, "web").resources.iter().all(|resource| resource.state.as_str() == "online")

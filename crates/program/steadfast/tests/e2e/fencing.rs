@@ -233,7 +233,12 @@ fn confirm_down_works_while_fence_device_hangs() {
     eventually("the power-off request", || has_file(leader, "/root/wanted"));
     leader.ok(&format!("node confirm-down {}", other.name()));
     wait_for("web on the leader", || online_on(leader, "web").filter(|owner| owner == leader.name()));
+    leader.until("one vote", |status| status.quorum.votes == 1);
+    let promotions = || leader.events_with_id(events::VoterPromoted::ENTRY.id).len();
+    let before = promotions();
     boot(other);
+    // `status` already shows three votes during joint consensus, in which the leader cannot be lost.
+    eventually("the promotion to be committed", || promotions() > before);
     leader.until("three votes again", has_three_votes);
     other.until("three votes again", has_three_votes);
     eventually("the new incarnation to be recorded", || {

@@ -36,7 +36,10 @@ fn start_serving(cluster: &Cluster) -> Referee {
     n1.apply(FILE).ok();
     wait_for("web to be online", || online_on(n2, "web"));
     n1.run("group move web --to n3").ok();
-    eventually("n3 to report its nftables gate", || n1.ok("explain web").contains("nftables"));
+    // The remedy for a missing gate also mentions nftables.
+    eventually("n3 to report its nftables gate", || {
+        n1.ok("explain web").contains("its nftables gate closes")
+    });
     let explained = n1.ok("explain web");
     assert!(explained.contains("2 × 1.4 s lease"), "{explained}");
     assert!(!explained.contains("no automatic takeover"), "{explained}");

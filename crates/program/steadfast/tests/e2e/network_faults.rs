@@ -46,8 +46,10 @@ fn loss_of_either_network_is_reported_and_causes_no_failover() {
         }
     }
     for node in nodes {
+        let recoveries = || node.events_with_id(PeerNetworkBack::ENTRY.id).len();
+        eventually("all recoveries to be logged", || recoveries() >= 4);
         assert_eq!(node.events_with_id(PeerNetworkLost::ENTRY.id).len(), 4, "two peers, two networks");
-        assert_eq!(node.events_with_id(PeerNetworkBack::ENTRY.id).len(), 4);
+        assert_eq!(recoveries(), 4);
     }
     calm.assert_undisturbed();
 }
