@@ -134,9 +134,15 @@ impl FenceDevices {
         id: NodeId,
         path: &AbsolutePath,
     ) -> Option<String> {
-        let is_misplaced = self.lock().wrong_outlet.contains(&(id, path.clone()));
+        let (device, known) = (self.device_record(state, id, path), self.lock());
+        // Another node may have found it before this one has run its own check.
+        let is_recorded = device.checks.iter().any(|(by, check)| {
+            !known.down.contains(by)
+                && check.problem.as_ref().is_some_and(|problem| problem.contains(WRONG_OUTLET))
+        });
+        let is_misplaced = is_recorded || known.wrong_outlet.contains(&(id, path.clone()));
         let misplaced = is_misplaced.then(|| "it reported \"off\" while the node was up".to_owned());
-        self.device_record(state, id, path).distrusted.or(misplaced)
+        device.distrusted.or(misplaced)
     }
 
     pub(crate) fn has_failed_check(&self, id: NodeId, path: &AbsolutePath) -> bool {

@@ -38,7 +38,7 @@ pub(crate) fn require_trust(
     id: NodeId,
     path: &AbsolutePath,
 ) -> Result<(), FencingError> {
-    match fences.distrust_reason(&fences.node.state(), id, path) {
+    match fences.distrust_reason(&fences.node.last_known_state(), id, path) {
         Some(reason) => Err(FencingError::Distrusted { path: path.clone(), reason }),
         None => Ok(()),
     }

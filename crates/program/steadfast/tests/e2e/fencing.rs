@@ -108,18 +108,31 @@ fn missing_device_file_raises_alarm_and_takeover_needs_confirmation() {
 #[ignore = "cargo xtask test"]
 fn device_that_reported_running_node_as_off_is_not_used() {
     let cluster = formed!(3);
-    install_fence_devices(&cluster, true);
-    for node in cluster.nodes() {
+    assert_wrong_outlet_is_not_used(&cluster, &cluster.all::<3>());
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn device_that_only_a_follower_found_on_the_wrong_outlet_is_not_used() {
+    let cluster = formed!(3);
+    assert_wrong_outlet_is_not_used(&cluster, &[cluster.node(2)]);
+}
+
+/// The devices report "off" to the nodes in `finders`.
+fn assert_wrong_outlet_is_not_used(cluster: &Cluster, finders: &[Node<'_>]) {
+    install_fence_devices(cluster, true);
+    for node in finders {
         node.write_file("/root/pulled", "");
     }
     let [n1, n2, _] = cluster.all();
     n1.apply(FILE).ok();
     for node in [n1, n2] {
         node.until("an alarm", |status| {
-            status.alarms.iter().any(|alarm| alarm.text.contains("may be configured for the wrong outlet"))
+            let mut alarms = status.alarms.iter().filter(|alarm| alarm.node == "n3");
+            alarms.any(|alarm| alarm.text.contains("may be configured for the wrong outlet"))
         });
     }
-    start_and_stall_owner(&cluster, FILE);
+    start_and_stall_owner(cluster, FILE);
     eventually("the takeover to be reported as unsafe", || {
         [n1, n2].iter().any(|node| !node.events_with_id(events::TakeoverNotSafe::ENTRY.id).is_empty())
     });
