@@ -18,10 +18,10 @@ use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// How long a scan waits for a process to complete `execve`.
-const EXEC_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long a scan waits, in total, for processes to complete `execve`. It blocks the thread that enforces the leases.
+const EXEC_TIMEOUT: Duration = Duration::from_millis(20);
 const EXEC_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A set of environment variables that together identify the processes started for one purpose.
@@ -48,9 +48,12 @@ impl EnvironmentMarker {
     pub fn find(&self) -> Vec<ProcessIdentity> {
         let own_namespace = fs::read_link("/proc/self/ns/pid").ok();
         let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let mut wait_left = EXEC_TIMEOUT;
         let mut found: Vec<ProcessIdentity> = pids
             .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-            .filter(|pid| read_environment(*pid).is_some_and(|found| self.matches_environment(&found)))
+            .filter(|pid| {
+                read_environment(*pid, &mut wait_left).is_some_and(|found| self.matches_environment(&found))
+            })
             .filter(|pid| fs::read_link(format!("/proc/{pid}/ns/pid")).ok() == own_namespace)
             .filter_map(ProcessIdentity::from_pid)
             .collect();
@@ -80,15 +83,15 @@ impl EnvironmentMarker {
 }
 
 /// The environment of a process reads as empty during `execve`, so that is waited for.
-fn read_environment(pid: i32) -> Option<Vec<u8>> {
+fn read_environment(pid: i32, wait_left: &mut Duration) -> Option<Vec<u8>> {
     let read = || fs::read(format!("/proc/{pid}/environ")).ok();
     let environment = read()?;
     if !environment.is_empty() {
         return Some(environment);
     }
-    let began = Instant::now();
-    while ProcessStat::read(pid)?.is_loading() && began.elapsed() < EXEC_TIMEOUT {
+    while !wait_left.is_zero() && ProcessStat::read(pid)?.is_loading() {
         std::thread::sleep(EXEC_POLL_INTERVAL);
+        *wait_left = wait_left.saturating_sub(EXEC_POLL_INTERVAL);
     }
     read()
 }

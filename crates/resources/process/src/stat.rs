@@ -73,7 +73,8 @@ mod tests {
     use super::*;
 
     fn parse(name: &[u8], state: char, threads: u32) -> ProcessStat {
-        let rest = format!(") {state} 5 6 6 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 {threads} 0 777 5636096 9 9 4096\n");
+        let rest =
+            format!(") {state} 5 6 6 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 {threads} 0 777 5636096 9 9 4096\n");
         ProcessStat::parse(7, &[b"7 (", name, rest.as_bytes()].concat()).unwrap()
     }
 
