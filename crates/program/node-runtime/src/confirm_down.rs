@@ -105,6 +105,7 @@ pub async fn confirm_down(node: &LocalMember, actor: Actor, name: &NodeName) -> 
         node.write(actor.clone(), Command::ConfirmStopped { node: id, ownerships: lost }).await?;
     }
     let written = node.write(actor, Command::Release { node: id, ownerships }).await?;
+    node.catch_up(written.revision).await;
     let text = format!("evicted node {display_name} is confirmed down; released groups: {groups}");
     node.log.raise(events::NodeConfirmedDown { node: display_name, groups, by });
     Ok(Changed { revision: written.revision.0, text })

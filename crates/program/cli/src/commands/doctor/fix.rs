@@ -86,7 +86,7 @@ async fn wait_until_settled(
     ran: &[ExecutedCommand],
     context: &Context<'_>,
 ) -> Result<Examination, CliError> {
-    let mut started = Instant::now();
+    let (mut started, mut was_settled) = (Instant::now(), false);
     loop {
         if context
             .client()?
@@ -103,7 +103,10 @@ async fn wait_until_settled(
         let is_moving = groups.into_iter().any(|group| group.state == GroupState::Pending);
         let treated = |id: &str| ran.iter().any(|done| done.exit == Exit::Done.code() && done.article == id);
         let still_matches = found.matches.iter().any(|diagnosis| treated(&diagnosis.article.id));
-        if !(is_moving || still_matches) || started.elapsed() > SETTLE_TIMEOUT {
+        // Between a fix and the leader's next plan, a group is offline but not pending yet, so one poll proves nothing.
+        let is_settled = !(is_moving || still_matches);
+        if std::mem::replace(&mut was_settled, is_settled) && is_settled || started.elapsed() > SETTLE_TIMEOUT
+        {
             return Ok(found);
         }
         sleep(POLL_INTERVAL).await;

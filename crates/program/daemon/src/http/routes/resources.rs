@@ -32,6 +32,8 @@ pub async fn act(
     Path((group, resource, verb)): Path<(String, String, ResourceVerb)>,
 ) -> ApiResult<Changed> {
     let node = &api.node;
+    // The group may just have moved. Without quorum, the local state is the best available.
+    drop(node.read_barrier().await);
     let group = super::groups::existing_group(node, &group)?;
     let state = node.state();
     let spec = state.spec.group(&group);

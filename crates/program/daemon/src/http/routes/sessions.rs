@@ -48,5 +48,8 @@ pub async fn end_sessions(
     Administrator(actor): Administrator,
 ) -> ApiResult<Changed> {
     let written = node.write(actor, Command::EndSessions {}).await?;
+    // The list of sessions is derived from the event log.
+    node.catch_up(written.revision).await;
+    node.log.flush().await;
     Ok(Json(Changed { revision: written.revision.0, text: "all sessions were terminated".to_owned() }))
 }
