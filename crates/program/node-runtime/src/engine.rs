@@ -123,8 +123,8 @@ pub async fn run(supervisor: Arc<EngineSupervisor>) {
         // An unusable database is retried; all other obstacles that block the engine keep it stopped.
         let is_blocked = obstacle.blocks_engine() && !matches!(obstacle, MembershipObstacle::Unusable { .. });
         match (identity, node.engine()) {
-            (None, _) => stop(node).await,
-            (Some(_), _) if is_blocked => stop(node).await,
+            (None, _) => stop_and_forget(node).await,
+            (Some(_), _) if is_blocked => stop_and_forget(node).await,
             (Some(identity), None) => match start(&supervisor, &identity).await {
                 Ok(engine) => {
                     last_error.clear();
@@ -163,6 +163,11 @@ pub async fn stop(node: &LocalMember) {
     if let Some(engine) = node.set_engine(None) {
         engine.shutdown().await;
     }
+}
+
+async fn stop_and_forget(node: &LocalMember) {
+    stop(node).await;
+    node.forget_state();
 }
 
 async fn start(

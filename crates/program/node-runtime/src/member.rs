@@ -26,7 +26,7 @@ use membership::timers::Timers;
 use membership::topology::{DISTANT_PEERS_PROTOCOL, FULL_MESH_MEMBERS_MAX};
 use model::desired::Profile;
 use model::stored::{ClusterState, HeartbeatKeys, Identity, MemberHint};
-use model::{Incarnation, Moment, NodeId, NodeName};
+use model::{ClusterId, Incarnation, Moment, NodeId, NodeName};
 use node_data::idle::Idle;
 use node_data::{DataDir, EventLog};
 use nonpoison::{Mutex, RwLock};
@@ -232,6 +232,11 @@ impl LocalMember {
             }
             is_new
         })
+    }
+
+    /// The cluster and this node's ID in it. A write that is retried must end when this changes, as after a new join.
+    pub(crate) fn membership(&self) -> Option<(ClusterId, NodeId)> {
+        self.identity.borrow().as_ref().map(|identity| (identity.cluster, identity.node))
     }
 
     /// The database with runtime names, by which the runner, the monitors and the outage history know the groups.

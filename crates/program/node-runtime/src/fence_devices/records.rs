@@ -39,12 +39,14 @@ pub(crate) async fn record_change(
     Ok(())
 }
 
-/// As [`record`], in the background and with retries.
+/// As [`record_change`], in the background and with retries.
 pub(crate) fn record_eventually(fences: &Arc<FenceDevices>, id: NodeId, change: FencingChange) {
-    let fences = fences.clone();
+    let (fences, membership) = (fences.clone(), fences.node.membership());
     scheduling::spawn(async move {
         for _ in 0..WRITE_ATTEMPTS {
-            if record_change(&fences, id, change.clone()).await.is_ok() {
+            if fences.node.membership() != membership
+                || record_change(&fences, id, change.clone()).await.is_ok()
+            {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -48,6 +48,15 @@ impl LocalMember {
         std::mem::replace(&mut *slot, next).engine()
     }
 
+    /// Discards the state of the stopped engine. A node that the cluster rejects must not act on it.
+    pub(crate) fn forget_state(&self) {
+        if let EngineSlot::Stopped(state) = &mut *self.engine.write()
+            && state.cluster.is_some()
+        {
+            *state = Arc::default();
+        }
+    }
+
     /// Removes the engine until the next call of [`Self::set_engine`], for which writes wait.
     pub(crate) fn begin_engine_restart(&self) {
         let mut slot = self.engine.write();

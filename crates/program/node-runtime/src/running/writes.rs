@@ -54,8 +54,11 @@ pub(super) fn write_with_retry(
     let running = running.clone();
     let (request, actor) = (RequestId(clock::random()), Actor::Node(running.node.name().clone()));
     let proposal = Proposal { request, at, actor, command };
+    let membership = running.node.membership();
     scheduling::spawn(async move {
-        while running.propose_with_permit(proposal.clone()).await.is_err() {
+        while running.node.membership() == membership
+            && running.propose_with_permit(proposal.clone()).await.is_err()
+        {
             tokio::time::sleep(WRITE_RETRY_DELAY).await;
         }
         then(&running);
