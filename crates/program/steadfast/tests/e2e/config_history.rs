@@ -136,7 +136,7 @@ fn apply_waits_for_the_change_and_rolls_back_a_failure() {
     apply(n2, "--wait", &second).ok();
     assert_eq!(starts(n3), 2, "the wait ends after the restart");
 
-    let failed = apply(n2, "--rollback-on-failure --json", &crashing()).exited(1);
+    let failed = apply(n2, "--rollback-on-failure --skip-validation --json", &crashing()).exited(1);
     assert!(
         failed.stderr.contains("version 3 failed; version 2 was restored and is in effect"),
         "{failed:?}"

@@ -135,3 +135,19 @@ fn largest_version_is_restored_from_a_backup() {
     wait_until_group_on(n3, "web", "n3");
     assert_eq!((checksum(n3), file_status(n3).version), (expected, Some(2)));
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn program_that_has_just_started_is_signalled_once_it_has_its_handler() {
+    let cluster = formed!(2);
+    let n1 = cluster.node(1);
+    for node in cluster.nodes() {
+        node.write_script("/opt/app/run", &SCRIPT.replace("trap load", "sleep 3\ntrap load"));
+    }
+    n1.write_file(SETTINGS, "version=1\n");
+    n1.apply(&configuration("on_publish = 'SIGHUP'")).ok();
+    wait_until_group_on(n1, "web", "n1");
+    let pid = service_pid(n1);
+    n1.ok(&format!("{PUBLISH} --skip-drill"));
+    assert_eq!(service_pid(n1), pid);
+}
