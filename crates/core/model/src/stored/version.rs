@@ -67,8 +67,9 @@ impl<T: DeserializeOwned> Versioned<T> {
 /// * 1: commit `8ddd5df4a6c5`.
 /// * 2: commit `00fff8506c49`.
 /// * 3: commit `77c55b50b92b`.
-/// * 4: this release.
-pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 1, max: 4 };
+/// * 4: commit `6efc6950f0d2`.
+/// * 5: this release.
+pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 1, max: 5 };
 
 /// An inclusive range of protocol versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
