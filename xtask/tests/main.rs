@@ -1,6 +1,7 @@
 //! All integration tests of `xtask` in one binary, to avoid linking several.
 
 mod common;
+mod confined_paths;
 mod edges;
 mod error_types;
 mod golden_files;

@@ -15,7 +15,7 @@ mod private_key;
 mod store;
 
 pub use atomic_write::{TEMP_SUFFIX, sync_dir, write_atomic, write_unsynced};
-pub use path_state::{Access, EntryContent, PathState, read_path_state};
+pub use path_state::{Access, EntryContent, PathState, open_content, read_path_state};
 pub use place::{PlaceError, apply_path_state, remove_temp_files};
 pub use private_key::{has_pem_private_key, may_have_private_key};
 pub use store::{Store, StoreError};

@@ -3,15 +3,17 @@
 //! The steps are, in order: write a temporary file in the same directory; set its owner, permissions and attributes;
 //! sync it; rename it over the target; sync the directory. A power failure at any point leaves the old or the new
 //! file, and at most one temporary file, which [`remove_temp_files`] removes.
+//!
+//! The directory may belong to a service's user, so it is opened once, and owners and modes are set through descriptors.
 
-use crate::atomic_write::sync_dir;
-use crate::path_state::{Access, EntryContent, PathState, read_attributes, read_path_state};
+use crate::path_state::{Access, EntryContent, PathState, read_attributes, read_file_state, split_path};
 use crate::store::{Store, StoreError};
-use rustix::fs::{AtFlags, CWD, Gid, Uid, XattrFlags, chownat, removexattr, setxattr};
+use confined::{Dir, if_found};
+use rustix::fs::{Gid, Mode, Uid, XattrFlags, fchmod, fchown, fremovexattr, fsetxattr};
 use rustix::io::Errno;
-use std::fs::{DirBuilder, File, OpenOptions, Permissions};
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 /// Name prefix of temporary files.
@@ -78,92 +80,120 @@ pub(crate) fn apply_with_hook(
     before: &mut dyn FnMut(Step) -> io::Result<()>,
 ) -> Result<(), PlaceError> {
     let failed = |doing| move |source| PlaceError::Io { path: path.to_owned(), doing, source };
-    if std::fs::symlink_metadata(path).is_ok_and(|found| found.is_dir()) {
-        let (what, next) =
-            ("the path is a directory", format!("move it away with `mv {0} {0}.away`", path.display()));
-        return Err(PlaceError::Obstructed { path: path.to_owned(), what, next });
-    }
-    if update_in_place(path, state).map_err(failed("set the permissions of"))? {
+    let (dir, name) = split_path(path).map_err(failed("change"))?;
+    let dir = match state.content {
+        EntryContent::Absent => if_found(Dir::open(dir)).map_err(failed("open the directory of"))?,
+        _ => Some(Dir::open_or_create(dir, 0o755).map_err(failed("create the directory of"))?),
+    };
+    let Some(dir) = dir else { return Ok(()) };
+    let existing = match if_found(dir.entry_or_mount(name)) {
+        Ok(Some(entry)) if entry.metadata().is_dir() => {
+            let (what, next) =
+                ("the path is a directory", format!("move it away with `mv {0} {0}.away`", path.display()));
+            return Err(PlaceError::Obstructed { path: path.to_owned(), what, next });
+        }
+        // A file that cannot be opened is replaced: that is how a damaged one is repaired.
+        entry => entry.ok().flatten().and_then(|entry| entry.open_file().ok()),
+    };
+    let target = Target { path, dir, name, existing };
+    if target.update_in_place(state).map_err(failed("set the permissions of"))? {
         return Ok(());
     }
-    let dir = path.parent().unwrap_or(Path::new("/"));
     if state.content == EntryContent::Absent {
         before(Step::Rename).map_err(failed("remove"))?;
-        return match std::fs::remove_file(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(explain_io_error(path, "remove", error)),
-            Ok(()) => {
-                before(Step::SyncDir).map_err(failed("sync the directory of"))?;
-                sync_dir(dir).map_err(failed("sync the directory of"))
-            }
-        };
-    }
-    create_dir_durably(dir).map_err(failed("create the directory of"))?;
-    let temp = temp_path(path);
-    let done = write_and_rename(path, &temp, state, store, before);
-    if done.is_err() {
+        let removed = if_found(target.dir.remove_file(name));
+        if removed.map_err(|error| explain_io_error(path, "remove", error))?.is_none() {
+            return Ok(());
+        }
+    } else {
         // Best effort: the original error matters more, and nothing uses the file under its temporary name.
-        let _ = std::fs::remove_file(&temp);
+        let discard = |_: &_| drop(target.dir.remove_temporary(temp_name(name)));
+        target.write_and_rename(state, store, before).inspect_err(discard)?;
     }
-    done?;
     before(Step::SyncDir).map_err(failed("sync the directory of"))?;
-    sync_dir(dir).map_err(failed("sync the directory of"))
+    target.dir.sync_entries().map_err(failed("sync the directory of"))
 }
 
-/// If the file already has the right content, corrects its metadata in place and returns `true`.
-fn update_in_place(path: &Path, state: &PathState) -> io::Result<bool> {
-    let EntryContent::File(_) = state.content else { return Ok(false) };
-    // An unreadable file is replaced.
-    let Some(there) = read_path_state(path).ok().filter(|there| there.content == state.content) else {
-        return Ok(false);
-    };
-    let (actual, desired) = (&there.access, &state.access);
-    let attributes_match = desired.attributes.is_empty() || actual.attributes == desired.attributes;
-    if (actual.mode, actual.uid, actual.gid) != (desired.mode, desired.uid, desired.gid) || !attributes_match
-    {
-        let file = File::open(path)?;
-        set_access(&file, path, path, desired)?;
-        file.sync_all()?;
-    }
-    Ok(true)
+/// The path to change, with its open directory.
+struct Target<'a> {
+    path: &'a Path,
+    dir: Dir,
+    name: &'a OsStr,
+    /// The regular file that is there now.
+    existing: Option<File>,
 }
 
-fn write_and_rename(
-    path: &Path,
-    temp: &Path,
-    state: &PathState,
-    store: &Store,
-    before: &mut dyn FnMut(Step) -> io::Result<()>,
-) -> Result<(), PlaceError> {
-    let failed = |doing| move |source| PlaceError::Io { path: path.to_owned(), doing, source };
-    before(Step::Write).map_err(failed("write"))?;
-    // Remove a temporary file left by an interrupted attempt.
-    let _ = std::fs::remove_file(temp);
-    match &state.content {
-        EntryContent::Absent => return Ok(()),
-        EntryContent::Link(target) => {
-            symlink(target, temp).map_err(failed("write"))?;
-            before(Step::Access).map_err(failed("set the owner of"))?;
-            set_owner(temp, &state.access).map_err(failed("set the owner of"))?;
+impl Target<'_> {
+    /// If the file already has the right content, corrects its metadata in place and returns `true`.
+    fn update_in_place(&self, state: &PathState) -> io::Result<bool> {
+        let (EntryContent::File(_), Some(file)) = (&state.content, &self.existing) else { return Ok(false) };
+        // An unreadable file is replaced.
+        let Some(there) = read_file_state(file).ok().filter(|there| there.content == state.content) else {
+            return Ok(false);
+        };
+        let (actual, desired) = (&there.access, &state.access);
+        let attributes_match = desired.attributes.is_empty() || actual.attributes == desired.attributes;
+        if (actual.mode, actual.uid, actual.gid) != (desired.mode, desired.uid, desired.gid)
+            || !attributes_match
+        {
+            set_access(file, &self.complete_access(desired)?)?;
+            file.sync_all()?;
         }
-        EntryContent::File(hash) => {
-            let mut file = OpenOptions::new()
-                .create_new(true)
-                .write(true)
-                .mode(0o600)
-                .open(temp)
-                .map_err(|error| explain_io_error(path, "write", error))?;
-            store
-                .read(hash, &mut file)
-                .map_err(|source| PlaceError::Content { path: path.to_owned(), source })?;
-            before(Step::Access).map_err(failed("set the permissions of"))?;
-            set_access(&file, temp, path, &state.access).map_err(failed("set the permissions of"))?;
-            before(Step::Sync).map_err(failed("sync"))?;
-            file.sync_all().map_err(failed("sync"))?;
+        Ok(true)
+    }
+
+    /// If no attributes were recorded, preserves those of the existing file.
+    fn complete_access(&self, access: &Access) -> io::Result<Access> {
+        match self.existing.as_ref().filter(|_| access.attributes.is_empty()) {
+            Some(file) => Ok(Access { attributes: read_attributes(file)?, ..access.clone() }),
+            None => Ok(access.clone()),
         }
     }
-    before(Step::Rename).map_err(failed("replace"))?;
-    std::fs::rename(temp, path).map_err(|error| explain_io_error(path, "replace", error))
+
+    fn write_and_rename(
+        &self,
+        state: &PathState,
+        store: &Store,
+        before: &mut dyn FnMut(Step) -> io::Result<()>,
+    ) -> Result<(), PlaceError> {
+        let (path, dir, temp) = (self.path, &self.dir, temp_name(self.name));
+        let failed = |doing| move |source| PlaceError::Io { path: path.to_owned(), doing, source };
+        let unwritable = |error| explain_io_error(path, "write", error);
+        before(Step::Write).map_err(failed("write"))?;
+        // Remove a temporary file left by an interrupted attempt.
+        dir.remove_temporary(&temp).map_err(unwritable)?;
+        match &state.content {
+            EntryContent::Absent => return Ok(()),
+            EntryContent::Link(target) => {
+                let (uid, gid) = (Uid::from_raw(state.access.uid), Gid::from_raw(state.access.gid));
+                dir.create_link(&temp, target.as_ref(), uid, gid).map_err(failed("write"))?;
+            }
+            EntryContent::File(hash) => {
+                let mut file = dir.create_file(&temp).map_err(unwritable)?;
+                store
+                    .read(hash, &mut file)
+                    .map_err(|source| PlaceError::Content { path: path.to_owned(), source })?;
+                before(Step::Access).map_err(failed("set the permissions of"))?;
+                self.set_new_access(&file, &state.access).map_err(failed("set the permissions of"))?;
+                before(Step::Sync).map_err(failed("sync"))?;
+                file.sync_all().map_err(failed("sync"))?;
+            }
+        }
+        before(Step::Rename).map_err(failed("replace"))?;
+        dir.rename_entry(&temp, dir, self.name).map_err(|error| explain_io_error(path, "replace", error))
+    }
+
+    fn set_new_access(&self, file: &File, access: &Access) -> io::Result<()> {
+        let access = self.complete_access(access)?;
+        if self.existing.is_some() && !access.attributes.contains_key(ACCESS_ACL) {
+            // The replacement must not inherit the default ACL of the directory.
+            match fremovexattr(file, ACCESS_ACL) {
+                Err(Errno::OPNOTSUPP | Errno::NODATA) | Ok(()) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        set_access(file, &access)
+    }
 }
 
 /// Converts an I/O error, and adds a remedy if the cause is a known obstacle.
@@ -185,51 +215,29 @@ fn explain_io_error(path: &Path, doing: &'static str, source: io::Error) -> Plac
 
 /// Sets the owner, attributes and mode. The owner comes first, because chown clears set-user-ID and capabilities. The
 /// mode comes last, because an ACL changes it.
-fn set_access(file: &File, temp: &Path, path: &Path, access: &Access) -> io::Result<()> {
-    // If no attributes were recorded, preserve those of the existing file.
-    let xattrs = if access.attributes.is_empty() { read_attributes(path) } else { access.attributes.clone() };
-    set_owner(temp, access)?;
-    if temp != path && path.is_file() && !xattrs.contains_key(ACCESS_ACL) {
-        // The replacement must not inherit the default ACL of the directory.
-        match removexattr(temp, ACCESS_ACL) {
-            Err(Errno::OPNOTSUPP | Errno::NODATA) | Ok(()) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    for (name, value) in xattrs {
-        match setxattr(temp, name.as_str(), &value, XattrFlags::empty()) {
+fn set_access(file: &File, access: &Access) -> io::Result<()> {
+    fchown(file, Some(Uid::from_raw(access.uid)), Some(Gid::from_raw(access.gid)))?;
+    for (name, value) in &access.attributes {
+        match fsetxattr(file, name.as_str(), value, XattrFlags::empty()) {
             // Not every file system supports extended attributes.
             Err(Errno::OPNOTSUPP) | Ok(()) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    file.set_permissions(Permissions::from_mode(access.mode))
+    Ok(fchmod(file, Mode::from_raw_mode(access.mode))?)
 }
 
-fn set_owner(path: &Path, access: &Access) -> io::Result<()> {
-    let (uid, gid) = (Uid::from_raw(access.uid), Gid::from_raw(access.gid));
-    Ok(chownat(CWD, path, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?)
-}
-
-fn create_dir_durably(dir: &Path) -> io::Result<()> {
-    if dir.is_dir() {
-        return Ok(());
-    }
-    DirBuilder::new().recursive(true).mode(0o755).create(dir)?;
-    dir.ancestors().skip(1).try_for_each(sync_dir)
-}
-
-fn temp_path(path: &Path) -> PathBuf {
-    let mut name = std::ffi::OsString::from(TEMP_PREFIX);
-    name.push(path.file_name().unwrap_or_default());
-    path.with_file_name(name)
+fn temp_name(name: &OsStr) -> OsString {
+    let mut temp = OsString::from(TEMP_PREFIX);
+    temp.push(name);
+    temp
 }
 
 /// Removes the temporary files that an interrupted replacement of these paths left behind.
 pub fn remove_temp_files<'p>(paths: impl IntoIterator<Item = &'p Path>) {
     for path in paths {
-        // Usually there is none.
-        let _ = std::fs::remove_file(temp_path(path));
+        // Usually there is none, and the next replacement reports one that cannot be removed.
+        drop(split_path(path).and_then(|(dir, name)| Dir::open(dir)?.remove_temporary(temp_name(name))));
     }
 }
 

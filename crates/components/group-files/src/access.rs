@@ -2,12 +2,24 @@
 
 use crate::accounts::Accounts;
 use crate::error::{Context as _, FilesError};
-use rustix::fs::{Mode, Stat, XattrFlags, fchmod, fchown, fgetxattr, fremovexattr, fsetxattr};
+use rustix::fs::{Mode, XattrFlags, fchmod, fchown, fgetxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::os::fd::AsFd;
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+
+/// The tags of the ACL entries that correspond to the mode (`linux/posix_acl.h`).
+const ACL_USER_OBJ: u16 = 0x01;
+const ACL_GROUP_OBJ: u16 = 0x04;
+const ACL_MASK: u16 = 0x10;
+const ACL_OTHER: u16 = 0x20;
+
+/// An ACL is a version number and its entries. Each has a tag, permissions and an ID, all little-endian.
+const ACL_HEADER_BYTES: usize = 4;
+const ACL_ENTRY_BYTES: usize = 8;
 
 /// The extended attributes that are published: those that decide who may use a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -33,6 +45,14 @@ impl Attribute {
             Self::Capabilities => "security.capability",
         }
     }
+
+    fn read_value(self, file: &File) -> io::Result<Option<Vec<u8>>> {
+        let mut buffer = [0; Self::BYTES_MAX];
+        match fgetxattr(file, self.name(), &mut buffer[..]) {
+            Err(Errno::NODATA | Errno::OPNOTSUPP) => Ok(None),
+            length => Ok(buffer.get(..length?).map(<[u8]>::to_vec)),
+        }
+    }
 }
 
 /// The owner and the permissions of a file. A link has only an owner.
@@ -51,21 +71,30 @@ impl Access {
         Self { mode, user: "root".to_owned(), group: "root".to_owned(), attributes: BTreeMap::new() }
     }
 
-    pub(crate) fn of_link(stat: &Stat, accounts: &Accounts) -> Self {
-        let (user, group) = (accounts.users.name(stat.st_uid), accounts.groups.name(stat.st_gid));
+    pub(crate) fn of_link(stat: &Metadata, accounts: &Accounts) -> Self {
+        let (user, group) = (accounts.users.name(stat.uid()), accounts.groups.name(stat.gid()));
         Self { mode: 0, user, group, attributes: BTreeMap::new() }
     }
 
-    pub(crate) fn read(file: &impl AsFd, stat: &Stat, accounts: &Accounts) -> Self {
-        let mut buffer = [0; Attribute::BYTES_MAX];
-        let attributes = Attribute::ALL.into_iter().filter_map(|attribute| {
-            let length = fgetxattr(file, attribute.name(), &mut buffer[..]).ok()?;
-            Some((attribute, buffer.get(..length)?.to_vec()))
-        });
-        Self {
-            mode: stat.st_mode & 0o7777,
-            attributes: attributes.collect(),
-            ..Self::of_link(stat, accounts)
+    pub(crate) fn read(file: &File, accounts: &Accounts) -> io::Result<Self> {
+        let (stat, mut attributes) = (file.metadata()?, BTreeMap::new());
+        for attribute in Attribute::ALL {
+            attributes.extend(attribute.read_value(file)?.map(|value| (attribute, value)));
+        }
+        Ok(Self { mode: stat.mode() & 0o7777, attributes, ..Self::of_link(&stat, accounts) })
+    }
+
+    /// Changes the ACL as chmod(2) does, so that a file with this access compares equal to it (acl(5)).
+    pub(crate) fn apply_mode_to_acl(&mut self) {
+        let acl = self.attributes.get_mut(&Attribute::Acl).and_then(|acl| acl.get_mut(ACL_HEADER_BYTES..));
+        let (entries, _) = acl.unwrap_or_default().as_chunks_mut::<ACL_ENTRY_BYTES>();
+        let tag_of = |entry: &[u8; ACL_ENTRY_BYTES]| u16::from_le_bytes([entry[0], entry[1]]);
+        let group_tag =
+            if entries.iter().any(|entry| tag_of(entry) == ACL_MASK) { ACL_MASK } else { ACL_GROUP_OBJ };
+        for (tag, shift) in [(ACL_USER_OBJ, 6), (group_tag, 3), (ACL_OTHER, 0)] {
+            for entry in entries.iter_mut().filter(|entry| tag_of(entry) == tag) {
+                entry[2] = ((self.mode >> shift) & 0o7) as u8;
+            }
         }
     }
 
@@ -85,7 +114,7 @@ impl Access {
     /// Applies the access to a file. Without a label of its own, the file gets that of the one that it replaces.
     pub(crate) fn apply(
         &self,
-        file: &impl AsFd,
+        file: &File,
         path: &Path,
         replaced: Option<&Self>,
         accounts: &Accounts,
@@ -104,7 +133,10 @@ impl Access {
                 },
                 None if is_label => {}
                 // A new file inherits the default ACL of its directory. Usually there is nothing to remove.
-                None => drop(fremovexattr(file, attribute.name())),
+                None if attribute.read_value(file).context("read", path)?.is_none() => {}
+                None => {
+                    fremovexattr(file, attribute.name()).context("remove an extended attribute of", path)?;
+                }
             }
         }
         fchmod(file, Mode::from_raw_mode(self.mode)).context("set the mode of", path)

@@ -4,9 +4,12 @@
 
 use crate::access::Access;
 use crate::archive::Archive;
-use crate::error::FilesError;
+use crate::error::{Context as _, FilesError};
 use rustix::fs::{Gid, Uid};
 use std::path::Path;
+
+/// Enough for half a million accounts.
+const FILE_BYTES_MAX: usize = 64 << 20;
 
 /// The local users and groups.
 #[derive(Debug, Default)]
@@ -46,11 +49,15 @@ impl NameTable {
 }
 
 impl Accounts {
-    /// Reads the accounts of this node. An unreadable file has none.
-    pub fn read() -> Self {
-        let table =
-            |path| NameTable::parse(&String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()));
-        Self { users: table("/etc/passwd"), groups: table("/etc/group") }
+    /// Reads the accounts of this node. A missing file has none.
+    pub fn read() -> Result<Self, FilesError> {
+        let table = |path: &str| -> Result<_, FilesError> {
+            let bytes = confined::if_found(confined::read_file(path.as_ref(), FILE_BYTES_MAX));
+            Ok(NameTable::parse(&String::from_utf8_lossy(
+                &bytes.context("read", path.as_ref())?.unwrap_or_default(),
+            )))
+        };
+        Ok(Self { users: table("/etc/passwd")?, groups: table("/etc/group")? })
     }
 
     pub(crate) fn resolve(&self, access: &Access, path: &Path) -> Result<(Uid, Gid), FilesError> {

@@ -33,7 +33,7 @@ pub(crate) enum Content {
     File(Vec<u8>),
     /// A symbolic link with this target.
     Link(String),
-    /// A local file beyond the size limit. No published archive has one.
+    /// A local file beyond the size limit, or a hard link that another user may have made. No published archive has one.
     Unread,
 }
 

@@ -43,8 +43,23 @@ pub enum FilesError {
         target: PathBuf,
     },
     /// A directory cannot be removed, because it has entries that are not published.
-    #[error("cannot replace the directory {}: it has `.git`, a swap file or a socket; remove that", .0.display())]
+    #[error("cannot replace the directory {}: it has `.git`, `.steadfast-kept`, a swap file, a socket or a mount point; remove that", .0.display())]
     IgnoredEntries(PathBuf),
+    /// A file system is mounted where the version has files.
+    #[error(
+        "{} is a mount point, so the published files there are not installed; unmount it, or publish a version \
+         without them from this node",
+        .0.display()
+    )]
+    CoveredByMount(PathBuf),
+    /// The record of what is installed cannot be decoded.
+    #[error("{} is damaged ({source}); remove it, and the node installs the current version again", path.display())]
+    DamagedJournal {
+        /// The journal.
+        path: PathBuf,
+        /// The cause.
+        source: serde_json::Error,
+    },
     /// An owner does not exist on this node.
     #[error("{} belongs to {kind} `{name}`, which does not exist; create it", path.display())]
     UnknownOwner {

@@ -80,7 +80,9 @@ impl Archive {
         let index: Index = serde_json::from_slice(parts.next().unwrap_or_default()).map_err(invalid)?;
         let mut contents = parts.next().ok_or_else(|| invalid("it is truncated"))?;
         let mut archive = Self { scope: index.scope, ..Self::default() };
-        for IndexEntry { path, kind, access } in index.entries {
+        for IndexEntry { path, kind, mut access } in index.entries {
+            // Version 0.4.0 has stored ACLs that contradict their modes.
+            access.apply_mode_to_acl();
             let content = match kind {
                 Kind::Directory => Content::Directory,
                 Kind::Link(target) => Content::Link(target),
@@ -141,7 +143,7 @@ pub fn load_archive(store: &Store, hash: &ContentHash) -> Result<Archive, FilesE
     let mut encoded = Vec::new();
     store.read(hash, &mut encoded)?;
     let mut archive = Archive::decode(&encoded)?;
-    Accounts::read().localize(&mut archive);
+    Accounts::read()?.localize(&mut archive);
     Ok(archive)
 }
 

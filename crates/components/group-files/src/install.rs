@@ -6,18 +6,16 @@
 
 use crate::accounts::Accounts;
 use crate::archive::{Archive, Content, Entry, to_absolute};
-use crate::directories::{open_dir, open_entry, open_parent};
+use crate::directories::{open_dir, open_parent};
 use crate::error::{Context as _, FilesError};
 use crate::scan::{Scan, TEMP_PREFIX};
+use confined::{Dir, if_found};
 use model::AbsolutePath;
 use model::desired::FileScope;
-use rustix::fs::{AtFlags, Mode, OFlags, chownat, fsync, mkdirat, openat, renameat, symlinkat, unlinkat};
-use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
+use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::fd::OwnedFd;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// Concurrent syncs share the commits of the file system's journal.
@@ -45,7 +43,7 @@ pub(crate) struct Installer<'a> {
 
 /// Installs an encoded archive in the disposable file system of a drill.
 pub fn install_in_copy(encoded: &[u8], scope: &FileScope) -> Result<(), FilesError> {
-    let (mut target, accounts) = (Archive::decode(encoded)?, Accounts::read());
+    let (mut target, accounts) = (Archive::decode(encoded)?, Accounts::read()?);
     accounts.localize(&mut target);
     let local = Scan::run(Path::new("/"), scope, &accounts)?;
     Installer { local: &local, target: &target, scope, accounts: &accounts, is_durable: false }
@@ -77,13 +75,13 @@ pub(crate) fn sync_all(
 
 impl Installer<'_> {
     pub(crate) fn run(&self, before_step: BeforeStep<'_>) -> Result<(), FilesError> {
-        let changed = self.local.archive.differences(self.target, self.scope);
+        let changed = self.local.find_differences(self.target, self.scope);
         let roots = self.scope.roots().iter();
-        self.local.leftovers.iter().for_each(|path| drop(self.unlink(path, false)));
-        roots.for_each(|root| self.discard_temp_file(root.as_path()));
+        self.local.leftovers.iter().for_each(|path| self.discard_leftover(path));
+        roots.for_each(|root| self.discard_leftover(&temp_path(root.as_path())));
         let result = self.apply(&changed, before_step);
         if result.is_err() {
-            changed.iter().for_each(|path| self.discard_temp_file(path.as_path()));
+            changed.iter().for_each(|path| self.discard_leftover(&temp_path(path.as_path())));
         }
         result
     }
@@ -98,7 +96,7 @@ impl Installer<'_> {
         let files = new().filter(|(_, entry)| matches!(entry.content, Content::File(_)) && self.is_durable);
         sync_all(&files.map(|(path, _)| path.as_path()).collect::<Vec<_>>(), |path| {
             let (dir, _) = open_parent(self.scope, path)?;
-            Ok(fsync(open_entry(&dir, temp_path(path).file_name().unwrap_or_default())?)?)
+            dir.entry(temp_path(path).file_name().unwrap_or_default())?.open_file()?.sync_all()
         })?;
         before_step(Step::Commit)?;
         // A link is switched only when its target exists.
@@ -125,18 +123,17 @@ impl Installer<'_> {
         let temp = temp_path(path);
         let temp = temp.file_name().unwrap_or_default();
         let file = match &entry.content {
-            Content::Directory if replaced.is_some_and(Entry::is_directory) => open_entry(&dir, name),
+            Content::Directory if replaced.is_some_and(Entry::is_directory) => {
+                open_dir(self.scope, path).and_then(|dir| dir.open_file())
+            }
             Content::Directory => {
                 self.remove(key)?;
-                mkdirat(&dir, name, Mode::RWXU).map_err(io::Error::from).and_then(|()| open_entry(&dir, name))
+                dir.create_dir(name, 0o700).and_then(|dir| dir.open_file())
             }
             Content::File(bytes) => write_new_file(&dir, temp, bytes),
             Content::Link(target) => {
                 let (uid, gid) = self.accounts.resolve(&entry.access, path)?;
-                let created = symlinkat(target.as_str(), &dir, temp);
-                return created
-                    .and_then(|()| chownat(&dir, temp, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW))
-                    .context("write", path);
+                return dir.create_link(temp, target.as_ref(), uid, gid).context("write", path);
             }
             Content::Unread => return Err(FilesError::TooLarge),
         };
@@ -145,17 +142,21 @@ impl Installer<'_> {
 
     /// Creates the missing directories above a listed path, as restrictive as they were where it was published.
     fn create_ancestors(&self, root: &Path) -> Result<(), FilesError> {
-        let missing: Vec<&Path> = root.ancestors().skip(1).take_while(|dir| !dir.exists()).collect();
-        for dir in missing.into_iter().rev() {
-            let known = to_absolute(dir).and_then(|dir| self.target.entries.get(&dir));
+        let mut parent = Dir::system_root().context("open the directory of", root)?;
+        for path in root.ancestors().skip(1).collect::<Vec<_>>().into_iter().rev().skip(1) {
+            if let Some(dir) = if_found(Dir::open(path)).context("open", path)? {
+                parent = dir;
+                continue;
+            }
+            let known = to_absolute(path).and_then(|path| self.target.entries.get(&path));
             let mode = if known.is_some() { 0o700 } else { 0o755 };
-            let created = std::fs::DirBuilder::new()
-                .mode(mode)
-                .create(dir)
-                .and_then(|()| open_dir(dir))
-                .context("create", dir)?;
-            known.map_or(Ok(()), |entry| entry.access.apply(&created, dir, None, self.accounts))?;
-            dir.parent().map_or(Ok(()), file_store::sync_dir).context("sync the directory of", dir)?;
+            let created =
+                parent.create_dir(path.file_name().unwrap_or_default(), mode).context("create", path)?;
+            if let Some(entry) = known {
+                entry.access.apply(&created.open_file().context("open", path)?, path, None, self.accounts)?;
+            }
+            parent.sync_entries().context("sync the directory of", path)?;
+            parent = created;
         }
         Ok(())
     }
@@ -168,8 +169,10 @@ impl Installer<'_> {
             below.into_iter().try_for_each(|other| self.remove(other))?;
         }
         let (dir, name) = open_parent(self.scope, path).context("open the directory of", path)?;
-        match renameat(&dir, temp_path(path).file_name().unwrap_or_default(), &dir, name) {
-            Err(Errno::ISDIR) => Err(FilesError::IgnoredEntries(path.to_owned())),
+        match dir.rename_entry(temp_path(path).file_name().unwrap_or_default(), &dir, name) {
+            Err(error) if error.kind() == io::ErrorKind::IsADirectory => {
+                Err(FilesError::IgnoredEntries(path.to_owned()))
+            }
             result => result.context("replace", path),
         }
     }
@@ -178,11 +181,11 @@ impl Installer<'_> {
     fn remove(&self, path: &AbsolutePath) -> Result<(), FilesError> {
         let Some(entry) = self.local.archive.entry(path) else { return Ok(()) };
         match self.unlink(path.as_path(), entry.is_directory()) {
-            // The last two mean that a file or link has replaced its directory.
+            // The last one means that a file or link has replaced its directory.
             Err(error)
                 if matches!(
-                    Errno::from_io_error(&error),
-                    Some(Errno::NOENT | Errno::NOTEMPTY | Errno::NOTDIR | Errno::LOOP)
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::NotADirectory
                 ) =>
             {
                 Ok(())
@@ -193,14 +196,12 @@ impl Installer<'_> {
 
     fn unlink(&self, path: &Path, is_directory: bool) -> io::Result<()> {
         let (dir, name) = open_parent(self.scope, path)?;
-        Ok(unlinkat(dir, name, if is_directory { AtFlags::REMOVEDIR } else { AtFlags::empty() })?)
+        if is_directory { dir.remove_dir(name) } else { dir.remove_file(name) }
     }
 
-    /// Usually there is none.
-    fn discard_temp_file(&self, path: &Path) {
-        if let Ok((dir, _)) = open_parent(self.scope, path) {
-            let _ = unlinkat(dir, temp_path(path).file_name().unwrap_or_default(), AtFlags::empty());
-        }
+    /// Usually there is none. One that remains is ignored, or fails the creation of the next with its name.
+    fn discard_leftover(&self, temp: &Path) {
+        drop(open_parent(self.scope, temp).and_then(|(dir, name)| dir.remove_temporary(name)));
     }
 
     /// Syncs the directories whose entries or access have changed.
@@ -211,12 +212,13 @@ impl Installer<'_> {
             !self.scope.contains(path)
                 || to_absolute(path).and_then(|key| self.target.entry(&key)).is_some_and(Entry::is_directory)
         };
-        sync_all(&dirs.into_iter().filter(is_directory).collect::<Vec<_>>(), file_store::sync_dir)
+        sync_all(&dirs.into_iter().filter(is_directory).collect::<Vec<_>>(), |path| {
+            open_dir(self.scope, path)?.sync_entries()
+        })
     }
 }
 
-fn write_new_file(dir: &OwnedFd, name: &OsStr, bytes: &[u8]) -> io::Result<OwnedFd> {
-    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-    let mut file = std::fs::File::from(openat(dir, name, flags, Mode::RUSR | Mode::WUSR)?);
-    file.write_all(bytes).map(|()| file.into())
+fn write_new_file(dir: &Dir, name: &OsStr, bytes: &[u8]) -> io::Result<File> {
+    let mut file = dir.create_file(name)?;
+    file.write_all(bytes).map(|()| file)
 }

@@ -9,7 +9,8 @@ use crate::format::{load_archive, store_archive};
 use crate::install::{BeforeStep, Installer, Step};
 use crate::saved_edits::{SavedEdits, save_edits};
 use crate::scan::{Scan, capture_node, read_stamp};
-use file_store::Store;
+use confined::if_found;
+use file_store::{Store, StoreError};
 use model::desired::FileScope;
 use model::stored::FileSet;
 use model::{AbsolutePath, ContentHash};
@@ -18,6 +19,9 @@ use std::path::{Path, PathBuf};
 
 /// The number of archives whose files the node may still have, after installations that were interrupted.
 const RECENT_MAX: usize = 3;
+
+/// A journal has two lists of at most 32 paths, and one error message.
+const JOURNAL_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -47,10 +51,29 @@ pub struct Installation {
 }
 
 impl Installation {
-    /// Reads the journal. Without a readable one, nothing counts as installed.
-    pub fn open(journal_path: PathBuf) -> Self {
-        let journal = std::fs::read(&journal_path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        Self { journal_path, journal: journal.unwrap_or_default(), drift: None }
+    /// Reads the journal. If there is none, nothing counts as installed.
+    pub fn open(journal_path: PathBuf) -> Result<Self, FilesError> {
+        let bytes =
+            if_found(confined::read_file(&journal_path, JOURNAL_BYTES_MAX)).context("read", &journal_path)?;
+        let journal = bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose();
+        let journal =
+            journal.map_err(|source| FilesError::DamagedJournal { path: journal_path.clone(), source })?;
+        Ok(Self { journal_path, journal: journal.unwrap_or_default(), drift: None })
+    }
+
+    /// The archives that the journals in `dir` need for their fallbacks. Fails if any journal cannot be read.
+    pub fn read_fallback_archives(dir: &Path) -> Result<Vec<ContentHash>, FilesError> {
+        let Some(open) = if_found(confined::Dir::open(dir)).context("open", dir)? else {
+            return Ok(Vec::new());
+        };
+        let mut archives = Vec::new();
+        for name in open.list_names().context("list", dir)? {
+            let path = dir.join(name.context("list", dir)?.0);
+            if path.extension().is_some_and(|extension| extension == "json") {
+                archives.extend(Self::open(path)?.fallback().map(|files| files.archive));
+            }
+        }
+        Ok(archives)
     }
 
     fn write_journal(&mut self, journal: Journal) -> Result<(), FilesError> {
@@ -83,7 +106,10 @@ impl Installation {
         if self.journal.fallback.is_some() {
             return Ok(());
         }
-        let mut previous = published.and_then(|hash| load_archive(store, &hash).ok()).unwrap_or_default();
+        let mut previous = match published.map(|hash| load_archive(store, &hash)) {
+            None | Some(Err(FilesError::Store(StoreError::Absent(_)))) => Default::default(),
+            Some(archive) => archive?,
+        };
         previous.extend_from(capture_node(scope)?);
         let fallback =
             Some(FileSet { archive: store_archive(store, &previous.encode()?)?, scope: scope.clone() });
@@ -115,7 +141,8 @@ impl Installation {
     }
 
     /// Installs `files`. Local contents that are not in one of the `published` archives are first copied to a directory
-    /// whose name begins with `copies`, and reported to `on_saved`.
+    /// whose name begins with `copies`, or linked into `.steadfast-kept` if they are too large. Each directory is
+    /// reported to `on_saved`.
     pub fn install(
         &mut self,
         store: &Store,
@@ -136,14 +163,14 @@ impl Installation {
         mut on_saved: impl FnMut(SavedEdits),
         before_step: BeforeStep<'_>,
     ) -> Result<(), FilesError> {
-        let (accounts, scope) = (Accounts::read(), &files.scope);
+        let (accounts, scope) = (Accounts::read()?, &files.scope);
         let mut recent = self.journal.recent.clone();
         recent.retain(|hash| *hash != files.archive && published.contains(hash));
         let mut known = vec![load_archive(store, &files.archive)?];
         // Without an earlier archive, its files are merely copied.
         known.extend(recent.iter().filter_map(|hash| load_archive(store, hash).ok()));
         let local = Scan::run(Path::new("/"), scope, &accounts)?;
-        save_edits(&local.archive, &known, copies)?.map(&mut on_saved);
+        save_edits(&local.archive, &known, copies, &mut on_saved)?;
         recent.insert(0, files.archive);
         recent.truncate(RECENT_MAX);
         self.write_journal(Journal {
@@ -160,7 +187,7 @@ impl Installation {
                 let latest = Scan::run(Path::new("/"), scope, &accounts)?.archive;
                 let is_file = |path| latest.entry(path).is_some_and(|entry| !entry.is_directory());
                 if latest.differences(&local.archive, scope).iter().any(is_file) {
-                    save_edits(&latest, &known, copies)?.map(&mut on_saved);
+                    save_edits(&latest, &known, copies, &mut on_saved)?;
                 }
             }
             Ok(())
@@ -178,14 +205,18 @@ impl Installation {
         {
             return Ok(paths.clone());
         }
-        let accounts = Accounts::read();
+        let accounts = Accounts::read()?;
         let local = Scan::run(Path::new("/"), &files.scope, &accounts)?;
         let published = load_archive(store, &files.archive)?;
-        let mut paths = local.archive.differences(&published, &files.scope);
+        let mut paths = local.find_differences(&published, &files.scope);
         // An installation cannot remove a directory that has such entries.
         paths.retain(|path| {
             published.has(path) || !local.ignored.iter().any(|it| it.starts_with(path.as_path()))
         });
+        // Edits come first, because an installation can end them.
+        if let Some(point) = local.find_covering_mount(&published).filter(|_| paths.is_empty()) {
+            return Err(FilesError::CoveredByMount(point.to_owned()));
+        }
         self.drift = stamp.map(|stamp| (files.clone(), stamp, paths.clone()));
         Ok(paths)
     }

@@ -3,7 +3,7 @@
 //! * `archive`: a version of the files as a value, and its limits. `format`: its encoding.
 //! * `scan`: reads the files of a node or of a source tree. `tree`: completes a source tree with owners and modes.
 //! * `accounts`: owners by name. `access`: the modes and attributes of open files.
-//! * `install`: makes the listed paths equal to an archive. `directories`: opens their directories without following links.
+//! * `install`: makes the listed paths equal to an archive. `directories`: opens them through `confined`.
 //! * `installation`: what a node has installed, which survives a power failure. `saved_edits`: copies of replaced files.
 //! * `diff`: differences for administrators, without private keys. `certificates`: their validity periods.
 //!

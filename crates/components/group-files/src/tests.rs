@@ -1,5 +1,7 @@
 //! Tests on real directories: installations, their interruption, and what an archive may contain.
 
+mod confinement;
+
 use crate::archive::{Content, to_absolute};
 use crate::error::FilesError;
 use crate::*;
@@ -50,7 +52,7 @@ impl Node {
     }
 
     fn open(&self) -> Installation {
-        Installation::open(self.path("journal.json"))
+        Installation::open(self.path("journal.json")).unwrap()
     }
 
     /// Installs and verifies `files`, and returns the copies.
@@ -147,7 +149,7 @@ fn edits_are_drift_and_are_copied_before_they_are_replaced() {
     assert_eq!(node.install(&files, &[]), None);
     node.write("etc/app/main.cfg", "edited", 0o644);
     node.write("etc/app/mode", "published", 0o666);
-    node.write("etc/app/new/large", &"x".repeat(CONTENT_BYTES_MAX + 1), 0o644);
+    node.write("etc/app/new/added", "x", 0o644);
     fs::remove_file(node.path("etc/app/deleted")).unwrap();
     let ignored =
         ["etc/app/.main.cfg.swp", "etc/app/vendor/.git/HEAD", "etc/app/.certbot.lock", "etc/application"];
@@ -157,7 +159,7 @@ fn edits_are_drift_and_are_copied_before_they_are_replaced() {
     };
     assert_eq!(
         names(node.open().find_drift(&node.store, &files).unwrap()),
-        ["deleted", "main.cfg", "mode", "new", "large"]
+        ["deleted", "main.cfg", "mode", "new", "added"]
     );
 
     let saved = node.install(&files, &[&files]).unwrap();
@@ -166,8 +168,8 @@ fn edits_are_drift_and_are_copied_before_they_are_replaced() {
         (fs::read(copy("etc/app/main.cfg")).unwrap(), mode_of(&saved.directory)),
         (b"edited".to_vec(), 0o700)
     );
-    assert_eq!(copy("etc/app/new/large").metadata().unwrap().len(), CONTENT_BYTES_MAX as u64 + 1);
-    assert_eq!(names(saved.paths), ["main.cfg", "large"]);
+    assert_eq!(fs::read(copy("etc/app/new/added")).unwrap(), b"x");
+    assert_eq!(names(saved.paths), ["main.cfg", "added"]);
     assert!(ignored.iter().all(|path| node.path(path).exists()));
 }
 

@@ -55,5 +55,6 @@ fn select_access(path: &AbsolutePath, entry: &Entry, current: &Archive) -> Acces
         (false, true) => access.mode &= !0o111,
         _ => {}
     }
+    access.apply_mode_to_acl();
     access
 }

@@ -136,8 +136,10 @@ impl OpenGroup<'_> {
     ) -> Result<T, String> {
         let (store, installation) = (self.files.store().await?, self.local.installation.clone());
         let journal = self.files.node.dir.group_files().join(format!("{}.json", self.spec.name));
-        let run =
-            move || work(installation.lock().get_or_insert_with(|| Installation::open(journal)), &store);
+        let run = move || match &mut *installation.lock() {
+            Some(open) => work(open, &store),
+            closed => work(closed.insert(Installation::open(journal)?), &store),
+        };
         off_thread(run).await.map_err(|error| error.to_string())
     }
 

@@ -5,7 +5,11 @@
 //! scheduling (rules D2 to D5).
 
 mod containers;
+mod files;
+mod kernel_files;
+mod mounts;
 mod root;
+mod run_dir;
 mod systemd;
 
 use crate::error::{Context as _, DrillError};
@@ -14,7 +18,7 @@ use nix::sched::{CloneFlags, unshare};
 use rustix::mount::{MountFlags, mount};
 use rustix::process::{Resource, Rlimit, Signal, WaitOptions, setrlimit};
 use std::fs;
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 
 pub(crate) use systemd::is_needed as needs_systemd;
 
@@ -41,7 +45,7 @@ pub(crate) fn run() -> Result<(), DrillError> {
         | CloneFlags::CLONE_NEWCGROUP;
     unshare(namespaces).context("create a user namespace")?;
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).context("follow the supervisor")?;
-    messages::send(&mut std::io::stdout(), &FromCopy::Isolated { scratch_fd: scratch.as_raw_fd() })?;
+    messages::send(&mut std::io::stdout(), &FromCopy::Isolated { scratch_fd: scratch.as_fd().as_raw_fd() })?;
     messages::receive::<()>()?;
     drop(scratch);
 

@@ -18,7 +18,6 @@ const EXCLUDED_DIRS: [&str; 7] =
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LocalMount {
     pub(crate) point: PathBuf,
-    pub(crate) is_noexec: bool,
 }
 
 /// The mounts of the node.
@@ -33,19 +32,18 @@ impl MountTable {
     /// Parses `/proc/self/mounts`.
     pub(crate) fn parse(table: &str, cluster_mounts: &BTreeSet<PathBuf>) -> Self {
         // A later mount hides an earlier one at the same point.
-        let visible: BTreeMap<PathBuf, (&str, &str)> = table
+        let visible: BTreeMap<PathBuf, &str> = table
             .lines()
             .filter_map(|line| {
                 let mut fields = line.split(' ').skip(1);
-                Some((unescape(fields.next()?), (fields.next()?, fields.next()?)))
+                Some((unescape(fields.next()?), fields.next()?))
             })
             .collect();
         let absent = EXCLUDED_DIRS.iter().map(PathBuf::from).chain(cluster_mounts.iter().cloned());
         let mut mounts = Self { local: Vec::new(), absent: absent.collect() };
-        for (point, (kind, options)) in visible {
-            let has = |option: &str| options.split(',').any(|given| given == option);
+        for (point, kind) in visible {
             if LOCAL_TYPES.contains(&kind) && mounts.is_copied(&point) {
-                mounts.local.push(LocalMount { point, is_noexec: has("noexec") });
+                mounts.local.push(LocalMount { point });
             } else if mounts.is_copied(&point) {
                 mounts.absent.push(point);
             }
@@ -85,8 +83,8 @@ mod tests {
                      nas:/x /mnt/nas nfs4 rw 0 0\ntmpfs /mnt/nas/cache tmpfs rw 0 0\n/dev/sdc /srv/db ext4 rw 0 0\n\
                      /dev/vdc /home ext4 rw 0 0\nsystemd-1 /home autofs rw 0 0\n/dev/vdd /boot/efi vfat rw 0 0\n";
         let mounts = MountTable::parse(table, &BTreeSet::from(["/srv/db".into()]));
-        let data = LocalMount { point: "/srv/my data".into(), is_noexec: true };
-        assert_eq!(mounts.local, [LocalMount { point: "/".into(), is_noexec: false }, data]);
+        let data = LocalMount { point: "/srv/my data".into() };
+        assert_eq!(mounts.local, [LocalMount { point: "/".into() }, data]);
         assert!(mounts.is_copied(Path::new("/srv/dbx")) && !mounts.is_copied(Path::new("/mnt/nas/file")));
         assert_eq!(mounts.upper_path(Path::new("/srv/my data/a")), Some("1/upper/a".into()));
         assert_eq!(mounts.upper_path(Path::new("/srv/b")), Some("0/upper/srv/b".into()));

@@ -43,7 +43,9 @@ impl Overlap {
     /// Whether a drill may have falsified the check of a resource of this type. Any drill can cause a failure, but only
     /// one of the same type a success. If the drill still runs, it is killed, so that the check can be repeated.
     pub async fn must_repeat(self, kind: &TypeName, is_success: bool) -> bool {
-        let announced = fs::read_to_string(&self.path).unwrap_or_default();
+        // An unreadable announcement may name any type.
+        let Ok(announced) = confined::if_found(fs::read_to_string(&self.path)) else { return true };
+        let announced = announced.unwrap_or_default();
         if is_success && !announced.lines().any(|line| line == kind.as_str()) {
             return false;
         }
@@ -57,4 +59,17 @@ impl Overlap {
 
 fn modified(path: &Path) -> Option<SystemTime> {
     path.metadata().ok()?.modified().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_missing_announcement_means_that_no_drill_ran() {
+        let (dir, kind) = (tempfile::tempdir().unwrap(), "process".parse().unwrap());
+        assert!(!Overlap::begin(dir.path()).must_repeat(&kind, true).await);
+        fs::create_dir(announcement_path(dir.path())).unwrap();
+        assert!(Overlap::begin(dir.path()).must_repeat(&kind, true).await);
+    }
 }

@@ -23,8 +23,11 @@ pub struct Inspection {
 impl Inspection {
     /// Paths below `cluster_mounts`, below `/run` and on network file systems are never accessed.
     pub fn new(cluster_mounts: &BTreeSet<PathBuf>) -> Self {
-        let table = std::fs::read("/proc/self/mounts").unwrap_or_default();
-        let mounts = MountTable::parse(&String::from_utf8_lossy(&table), cluster_mounts);
+        let mounts = match std::fs::read("/proc/self/mounts") {
+            Ok(table) => MountTable::parse(&String::from_utf8_lossy(&table), cluster_mounts),
+            // Any path may be on a network file system.
+            Err(_) => MountTable::parse("", &BTreeSet::from(["/".into()])),
+        };
         let network = || -> std::io::Result<_> {
             let mut socket = Socket::open(Protocol::Route)?;
             let addresses = route::dump_addresses(&mut socket, None)?;

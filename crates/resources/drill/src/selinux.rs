@@ -3,7 +3,7 @@
 //! Failures are ignored: most nodes have no SELinux, and a service that is denied something fails on every node, which
 //! is no verdict.
 
-use rustix::fs::{XattrFlags, getxattr, lgetxattr, lsetxattr};
+use rustix::fs::{XattrFlags, getxattr, setxattr};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::Path;
@@ -17,9 +17,9 @@ const SOCKET_CONTEXT: &str = "/proc/thread-self/attr/sockcreate";
 /// The daemon's domain in the reference policy, for which `packaging/steadfast.cil` has the rules of a drill.
 const DAEMON_TYPE: &str = "initrc_t";
 
-/// Labels `copy` like `original`. If `copy` is a symbolic link, neither is followed.
+/// Labels `copy` like `original`. For a symbolic link, pass the path of a descriptor.
 pub(crate) fn copy_label(original: &Path, copy: &Path) {
-    if let Some(label) = read_label(original, !copy.is_symlink()) {
+    if let Some(label) = read_label(original) {
         write_label(copy, &label);
     }
 }
@@ -41,7 +41,7 @@ pub(crate) fn bind_as_journal<T>(paths: &[&str], bind: impl FnOnce() -> T) -> T 
     // An empty line restores the default.
     write_context(SOCKET_CONTEXT, "\n");
     for path in paths.iter().map(Path::new) {
-        if let Some(label) = read_label(path, false) {
+        if let Some(label) = read_label(path) {
             write_label(path, &with_type(&label, "devlog_t"));
         }
     }
@@ -65,18 +65,14 @@ fn with_type(context: &str, new_type: &str) -> String {
     fields.map(|(index, field)| if index == 2 { new_type } else { field }).collect::<Vec<_>>().join(":")
 }
 
-fn read_label(path: &Path, follows_link: bool) -> Option<String> {
+fn read_label(path: &Path) -> Option<String> {
     let mut label = [0; LABEL_BYTES_MAX];
-    let length = if follows_link {
-        getxattr(path, ATTRIBUTE, &mut label[..])
-    } else {
-        lgetxattr(path, ATTRIBUTE, &mut label[..])
-    };
+    let length = getxattr(path, ATTRIBUTE, &mut label[..]);
     String::from_utf8(label.get(..length.ok()?)?.to_vec()).ok()
 }
 
 fn write_label(path: &Path, label: &str) {
-    let _ = lsetxattr(path, ATTRIBUTE, label.as_bytes(), XattrFlags::empty());
+    let _ = setxattr(path, ATTRIBUTE, label.as_bytes(), XattrFlags::empty());
 }
 
 #[cfg(test)]

@@ -9,13 +9,13 @@ use crate::error::{Context as _, DrillError};
 use crate::footprint::{Scan, tcp_listeners};
 use crate::messages::{self, CopyRequest, FromCopy, Request, Role};
 use crate::mount_table::MountTable;
+use confined::Dir;
 use limits::Limits;
 use nix::sched::{CloneFlags, unshare};
 use resource_api::drill::{DrillFailure, DrillResult};
 use rustix::time::{ClockId, clock_gettime};
-use std::fs::{self, File};
+use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -50,9 +50,9 @@ pub(crate) fn run() -> Result<DrillResult, DrillError> {
     let FromCopy::Isolated { scratch_fd } = copy.receive(|| is_orphaned().map_or(Ok(()), Err))? else {
         return Err("it has exited").context("isolate the copy");
     };
-    let scratch =
-        File::open(copy.proc_dir.join(format!("fd/{scratch_fd}"))).context("open the upper layers")?;
-    let scratch_dir = PathBuf::from(format!("/proc/self/fd/{}", scratch.as_raw_fd()));
+    let scratch = Dir::open_unconfined(&copy.proc_dir.join(format!("fd/{scratch_fd}")))
+        .context("open the upper layers")?;
+    let scratch_dir = confined::descriptor_path(&scratch);
     let ids = if request.plan.image_store.is_some() { CONTAINER_IDENTITY_MAP } else { IDENTITY_MAP };
     for map in ["uid_map", "gid_map"] {
         fs::write(copy.proc_dir.join(map), ids).context("map the users of the copy")?;
@@ -70,7 +70,7 @@ pub(crate) fn run() -> Result<DrillResult, DrillError> {
     let FromCopy::Finished { failure, has_refusals, output } = finished else {
         return Err("unexpected message").context("run the steps");
     };
-    let used = trace.finish(&scratch_dir);
+    let used = trace.finish(&scratch);
     let mut result =
         DrillResult { output: used.new_log_lines() + &output, has_refusals, ..Default::default() };
     result.footprint = used.footprint();

@@ -3,7 +3,9 @@
 use super::*;
 use crate::path_state::read_path_state;
 use model::ContentHash;
+use rustix::fs::setxattr;
 use std::collections::BTreeMap;
+use std::os::unix::fs::{MetadataExt as _, lchown, symlink};
 
 struct Fixture {
     dir: tempfile::TempDir,
@@ -97,10 +99,10 @@ fn interrupted_replacement_leaves_old_or_new_file() {
 fn leftover_temp_file_is_replaced_or_removed() {
     let fixture = Fixture::new();
     let path = fixture.path("x");
-    std::fs::write(temp_path(&path), b"half").unwrap();
+    std::fs::write(fixture.path(".steadfast-new.x"), b"half").unwrap();
     apply_path_state(&path, &fixture.file(b"four", 0o644), &fixture.store).unwrap();
     assert_eq!(fixture.names(), ["x"]);
-    std::fs::write(temp_path(&path), b"half").unwrap();
+    std::fs::write(fixture.path(".steadfast-new.x"), b"half").unwrap();
     remove_temp_files([path.as_path()]);
     assert_eq!(fixture.names(), ["x"]);
 }
@@ -203,5 +205,39 @@ fn change_of_mode_keeps_capabilities() {
         result => result.unwrap(),
     }
     apply_path_state(&path, &fixture.file(b"same", 0o750), &fixture.store).unwrap();
-    assert!(read_attributes(&path).contains_key("security.capability"));
+    assert!(read_attributes(&File::open(&path).unwrap()).unwrap().contains_key("security.capability"));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn link_of_another_user_above_a_path_is_not_followed() {
+    let fixture = Fixture::new();
+    let (file, path) = (fixture.file(b"old", 0o600), fixture.path("link/x"));
+    std::fs::create_dir(fixture.path("real")).unwrap();
+    symlink("real", fixture.path("link")).unwrap();
+    apply_path_state(&path, &file, &fixture.store).unwrap();
+    lchown(fixture.path("link"), Some(65_534), None).unwrap();
+    for state in [fixture.file(b"new", 0o644), fixture.file(b"old", 0o666), nothing()] {
+        let error = apply_path_state(&path, &state, &fixture.store).unwrap_err().to_string();
+        assert!(error.contains("link is a symbolic link that user 65534 controls"), "{error}");
+    }
+    assert!(read_path_state(&path).is_err() && crate::open_content(&path).is_err());
+    let after = read_path_state(&fixture.path("real/x")).unwrap();
+    assert_eq!((after.content, after.access.mode), (file.content, 0o600));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn file_that_takes_the_place_of_the_temporary_one_keeps_its_owner() {
+    let fixture = Fixture::new();
+    let (other, temp) = (fixture.path("other"), fixture.path(".steadfast-new.x"));
+    std::fs::write(&other, "").unwrap();
+    let mut state = fixture.file(b"new", 0o644);
+    state.access.uid = 65_534;
+    let mut replace = |step| match step {
+        Step::Access => std::fs::remove_file(&temp).and_then(|()| std::fs::hard_link(&other, &temp)),
+        _ => Ok(()),
+    };
+    apply_with_hook(&fixture.path("x"), &state, &fixture.store, &mut replace).unwrap();
+    assert_eq!(other.metadata().unwrap().uid(), 0);
 }

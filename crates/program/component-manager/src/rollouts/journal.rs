@@ -9,7 +9,6 @@ use file_store::{Access, EntryContent, PathState, Store};
 use model::stored::{Content, FileBefore, RolloutJournal, Versioned};
 use model::{AbsolutePath, ContentHash, RolloutId};
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -67,7 +66,7 @@ pub(super) fn record_files<'p>(
         if let EntryContent::File(hash) = &piece.content
             && !store.has(hash)
         {
-            let mut file = File::open(path.as_path()).map_err(|error| failed(&error))?;
+            let mut file = file_store::open_content(path.as_path()).map_err(|error| failed(&error))?;
             store.put(hash, &mut file).map_err(|error| failed(&error))?;
         }
         journal.files.insert(path.clone(), to_entry(piece));

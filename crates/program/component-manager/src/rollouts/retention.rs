@@ -11,7 +11,6 @@ use model::stored::{Baseline, ClusterState, Content, SignedBaseline};
 use model::{AbsolutePath, ContentHash};
 use node_data::disk_space;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -157,7 +156,7 @@ fn copy_local_files(node: &Node, required: &PathsByHash) -> Result<Vec<(ContentH
 fn copy_from(store: &Store, hash: &ContentHash, paths: &BTreeSet<AbsolutePath>) -> bool {
     let is_here = |path: &AbsolutePath| {
         // The file may have changed since. In that case the next path is tried.
-        File::open(path.as_path()).is_ok_and(|mut file| store.put(hash, &mut file).is_ok())
+        file_store::open_content(path.as_path()).is_ok_and(|mut file| store.put(hash, &mut file).is_ok())
     };
     paths.iter().any(is_here)
 }

@@ -10,6 +10,9 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// The size limit of a configured file with a key and a certificate chain.
+const PEM_BYTES_MAX: usize = 1 << 20;
+
 /// The time after which a replaced certificate file takes effect.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -57,7 +60,9 @@ fn load(node: &LocalMember) -> Result<ConsoleCertificate, String> {
         let failed = |error: &dyn std::fmt::Display| {
             format!("could not load a PEM certificate and key from {}: {error}", path.display())
         };
-        return parse(&std::fs::read_to_string(path).map_err(|error| failed(&error))?)
+        // The user of an ACME client may own the file and its links. A FIFO there must not block the daemon.
+        let pem = path.canonicalize().and_then(|path| confined::read_file(&path, PEM_BYTES_MAX));
+        return parse(&String::from_utf8_lossy(&pem.map_err(|error| failed(&error))?))
             .map_err(|error| failed(&error));
     }
     let mut names = vec![node.name().to_string()];

@@ -189,7 +189,7 @@ async fn prepare_archive(
     }
     files.local.check_scope(archive.scope())?;
     let check = move |_: &_| {
-        Accounts::read().check_owners(&archive)?;
+        Accounts::read()?.check_owners(&archive)?;
         let dangling = archive.outside_links().filter(|(_, target)| !target.exists());
         Ok(dangling.map(|(link, target)| (link.to_string(), target.display().to_string())).collect())
     };

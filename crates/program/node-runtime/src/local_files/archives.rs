@@ -149,9 +149,7 @@ pub(crate) async fn maintain_archives(files: Arc<LocalFiles>) {
         }
         let dir = node.dir.group_files();
         let removed = files.with_store(move |store| {
-            let journals =
-                dir.read_dir().into_iter().flatten().flatten().map(|entry| Installation::open(entry.path()));
-            used.extend(journals.filter_map(|journal| Some(journal.fallback()?.archive)));
+            used.extend(Installation::read_fallback_archives(&dir)?);
             Ok(store.retain_only(&used, UNUSED_AGE_MAX)?)
         });
         if let Err(error) = removed.await {

@@ -1,11 +1,11 @@
 //! Lets Podman run in the copy: scratch storage, with the node's images read-only.
 
-use super::root::{in_copy, mount_new};
+use super::mounts::{mount_new, read_restrictions};
 use crate::error::{Context as _, DrillError};
+use confined::{Dir, descriptor_path, if_found};
 use resource_api::drill::ImageStore;
 use rustix::mount::{MountFlags, mount_bind, mount_remount};
-use std::fs;
-use std::io;
+use std::io::{self, Write as _};
 use std::path::Path;
 
 const DIR: &str = "/run/steadfast-drill/containers";
@@ -16,43 +16,48 @@ const STORAGE_CONFIGURATION: &str = "/etc/containers/storage.conf";
 /// The file in the graph root that selects CNI or netavark.
 const NETWORK_BACKEND_FILE: &str = "defaultNetworkBackend";
 
+const NETWORK_BACKEND_BYTES_MAX: usize = 4 << 10;
+
 /// Runs before the copy becomes the root.
-pub(super) fn prepare(store: &ImageStore) -> Result<(), DrillError> {
-    let dir = in_copy(Path::new(DIR));
-    prepare_storage(store, &dir).context("share the container images")?;
+pub(super) fn prepare(copy: &Dir, store: &ImageStore) -> Result<(), DrillError> {
+    let dir = copy.resolve_or_create(Path::new(DIR), 0o755).context(format_args!("create {DIR}"))?;
+    prepare_storage(store, copy, &dir).context("share the container images")?;
     // The kernel lets a container mount `/proc` and `/sys` only if one mount of each has no read-only parts.
-    let hidden = dir.join("hidden");
+    let hidden = descriptor_path(&dir).join("hidden");
     mount_new("proc", &hidden.join("proc"), MountFlags::empty(), "")?;
     mount_new("sysfs", &hidden.join("sys"), MountFlags::empty(), "")?;
     // Podman enables forwarding. These settings belong to the network namespace of the process that writes them.
-    mount_bind(hidden.join("proc/sys/net"), in_copy(Path::new("/proc/sys/net")))
-        .context("make /proc/sys/net writable")?;
+    mount_bind(hidden.join("proc/sys/net"), "root/proc/sys/net").context("make /proc/sys/net writable")?;
     mount_new("tmpfs", &hidden, MountFlags::RDONLY, "")
 }
 
-fn prepare_storage(ImageStore { driver, root }: &ImageStore, dir: &Path) -> io::Result<()> {
-    ["hidden/proc", "hidden/sys", "storage"]
-        .iter()
-        .try_for_each(|name| fs::create_dir_all(dir.join(name)))?;
+fn prepare_storage(ImageStore { driver, root }: &ImageStore, copy: &Dir, dir: &Dir) -> io::Result<()> {
+    let create = |path: &str| dir.resolve_or_create(Path::new(path), 0o755);
+    let bind = |source: &Dir, path: &str, flags| -> io::Result<()> {
+        mount_bind(descriptor_path(source), descriptor_path(&create(path)?))?;
+        Ok(mount_remount(descriptor_path(&create(path)?), MountFlags::BIND | MountFlags::NODEV | flags, "")?)
+    };
+    create("hidden/proc").and_then(|_| create("hidden/sys"))?;
+    // The storage does not have the restrictions of `/run`.
+    bind(&create("storage")?, "storage", MountFlags::empty())?;
     // An overlay would interpret the whiteouts in the layers. The volumes and containers of the node stay absent.
     for name in [driver.clone(), format!("{driver}-images"), format!("{driver}-layers")] {
-        let target = dir.join("images").join(&name);
-        fs::create_dir_all(&target)?;
-        if root.join(&name).is_dir() {
-            mount_bind(root.join(&name), &target)?;
-            mount_remount(&target, MountFlags::BIND | MountFlags::RDONLY | MountFlags::NODEV, "")?;
+        let path = format!("images/{name}");
+        create(&path)?;
+        if let Some(source) = if_found(Dir::open(&root.join(&name)))? {
+            bind(&source, &path, MountFlags::RDONLY | read_restrictions(&descriptor_path(&source))?)?;
         }
     }
-    let _ = fs::copy(root.join(NETWORK_BACKEND_FILE), dir.join("storage").join(NETWORK_BACKEND_FILE));
+    let backend = confined::read_file(&root.join(NETWORK_BACKEND_FILE), NETWORK_BACKEND_BYTES_MAX);
+    if let Some(backend) = if_found(backend)? {
+        create("storage")?.create_file(NETWORK_BACKEND_FILE)?.write_all(&backend)?;
+    }
     let configuration = format!(
         "[storage]\ndriver = \"{driver}\"\ngraphroot = \"{DIR}/storage\"\nrunroot = \"{DIR}/run\"\n\
          [storage.options]\nadditionalimagestores = [\"{DIR}/images\"]\n"
     );
-    let (source, target) = (dir.join("storage.conf"), in_copy(Path::new(STORAGE_CONFIGURATION)));
-    fs::write(&source, configuration)?;
-    target.parent().map(fs::create_dir_all).transpose()?;
-    if !target.exists() {
-        fs::write(&target, "")?;
-    }
-    Ok(mount_bind(source, target)?)
+    let (mut source, target) = (dir.create_file("storage.conf")?, Path::new(STORAGE_CONFIGURATION));
+    source.write_all(configuration.as_bytes())?;
+    target.parent().map(|parent| copy.resolve_or_create(parent, 0o755)).transpose()?;
+    Ok(mount_bind(descriptor_path(&source), descriptor_path(&copy.resolve_or_create_file(target)?))?)
 }

@@ -18,6 +18,7 @@ use super::params;
 use super::process::{Children, Program};
 use super::server::Server;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
+use confined::descriptor_path;
 use process::{Job, SEARCH_PATH, Termination};
 use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb};
 use share::{Protocol, Share, create_private_dir, create_state_dir};
@@ -154,7 +155,8 @@ impl ShareResource {
         Ok(match self.share.protocol {
             Protocol::Nfs => {
                 let epoch = run_blocking(move || {
-                    recovery::prepare_start(&state, SystemTime::now()).map_err(|error| {
+                    let prepare = |dir| recovery::prepare_start(&descriptor_path(&dir), SystemTime::now());
+                    create_state_dir(&state).and_then(prepare).map_err(|error| {
                         failed(format!(
                             "cannot update the NFS recovery state in {}: {error}",
                             state.display()
@@ -196,16 +198,17 @@ fn write_config(share: &Share, state: &Path, run: &Path) -> Result<PathBuf, Outc
         }
     };
     let cannot = |path: &Path, error| failed(format!("cannot create {}: {error}", path.display()));
-    create_state_dir(state).map_err(|error| cannot(state, error))?;
-    create_private_dir(run).map_err(|error| cannot(run, error))?;
-    for (dir, subdirs) in [(state, state_dirs), (run, run_dirs)] {
+    // The owner of the state directory's parent could replace it, so it is used through its descriptor.
+    let open_state = create_state_dir(state).map_err(|error| cannot(state, error))?;
+    let open_run = create_private_dir(run).map_err(|error| cannot(run, error))?;
+    for (dir, subdirs) in [(&open_state, state_dirs), (&open_run, run_dirs)] {
         for name in subdirs {
-            let dir = dir.join(name);
-            fs::create_dir_all(&dir).map_err(|error| cannot(&dir, error))?;
+            fs::create_dir_all(descriptor_path(dir).join(name))
+                .map_err(|error| cannot(&dir.display_path().join(name), error))?;
         }
     }
     let file = state.join(name);
-    fs::write(&file, config).map_err(|error| cannot(&file, error))?;
+    fs::write(descriptor_path(&open_state).join(name), config).map_err(|error| cannot(&file, error))?;
     Ok(file)
 }
 

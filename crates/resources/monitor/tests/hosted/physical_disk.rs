@@ -469,3 +469,21 @@ impl Drop for SharedLoopDevice {
         let _ = std::process::Command::new("losetup").args(["--detach", &self.0]).status();
     }
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn disk_is_mounted_through_a_link_only_if_it_is_roots() {
+    let Some(lab) = lab("disk_is_mounted_through_a_link_only_if_it_is_roots", 1, &["mkfs.ext4"]) else {
+        return;
+    };
+    let n1 = &lab.hosts()[0];
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
+    run_on(n1, "sh", &["-c", "mkdir /srv/other && ln -s other /srv/data && chown -h nobody /srv/data"]);
+    let mut client = start_monitor(n1);
+    check_failed(&client.call(Verb::Online), Failure::Generic, &["/srv/data is a symbolic link that user"]);
+    assert_eq!(run_on(n1, "ls", &["/srv/other"]), "");
+    run_on(n1, "chown", &["-h", "root", MOUNT_POINT]);
+    check_done(&client.call(Verb::Online));
+    assert_eq!(run_on(n1, "ls", &["/srv/other"]), "lost+found");
+    assert_eq!(client.call(Verb::Offline), Outcome::done());
+}

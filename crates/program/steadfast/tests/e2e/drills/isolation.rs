@@ -56,6 +56,51 @@ fn drill_changes_nothing_outside_its_copy() {
     assert!(tcp.accept().is_err() && udp.recv(&mut [0]).is_err());
 }
 
+/// A private file, links where the copy shares sockets and files, and a set-user-ID program on `nosuid` mounts.
+const LINKS_AND_MOUNTS: &str = "
+mkdir -m 700 /srv/private; echo 'the private text' > /srv/private/db.conf
+install -d -o nobody /var/log/app /run/nslcd
+ln -s /etc/left-by-drill /run/nslcd/socket; chown -h nobody /run/nslcd/socket
+mkdir /srv/resolver; echo kept > /srv/resolver/file; rm -rf /run/resolvconf; ln -s /srv/resolver /run/resolvconf
+mkdir /mnt/restricted /mnt/plain; mount -t tmpfs -o nosuid,nosymfollow tmpfs /mnt/restricted; mount -t tmpfs tmpfs /mnt/plain
+ln -s /etc /mnt/restricted/link; mount -o remount,bind,nosuid /run
+mount -t tmpfs -o nosuid tmpfs /dev/shm
+";
+
+const USE_LINKS_AND_MOUNTS: &str = r#"
+as_user() { setpriv --reuid nobody --clear-groups "$@"; }
+as_user sh -c 'cd /var/log/app; echo "a log line" > main; mkdir old; : > old/db.conf; sleep 1; rm -r old; ln -s /srv/private old'
+for dir in /mnt/restricted /run /dev/shm /mnt/plain; do
+    install -m 4755 /usr/bin/id $dir/id; echo "$dir: $(as_user $dir/id -un)"
+done
+test -e /mnt/restricted/link/passwd || echo "link: not followed"
+exit 1
+"#;
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn drill_follows_no_link_to_the_node_and_keeps_the_restrictions_of_mounts() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    start_app(&cluster);
+    n1.apply(&configuration(&format!("drill = {{ command = [\"{PROGRAM}\"] }}"))).ok();
+    n2.sh(LINKS_AND_MOUNTS);
+    n2.write_file(SETTINGS, USE_LINKS_AND_MOUNTS);
+
+    let outcome = drill(n1);
+    let expected = [
+        "a log line",
+        "/mnt/restricted: nobody",
+        "/run: nobody",
+        "/dev/shm: nobody",
+        "/mnt/plain: root",
+        "link: not followed",
+    ];
+    assert!(expected.iter().all(|line| outcome.output.contains(line)), "{outcome:#?}");
+    assert!(!outcome.output.contains("the private text"), "{outcome:#?}");
+    assert_eq!(n2.sh("test ! -e /etc/left-by-drill && cat /srv/resolver/file"), "kept\n");
+}
+
 #[test]
 #[ignore = "cargo xtask test"]
 fn drill_ends_for_a_real_start_and_with_the_daemon() {

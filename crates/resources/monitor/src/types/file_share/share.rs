@@ -6,12 +6,13 @@
 
 use super::super::params;
 use super::nfs;
+use confined::Dir;
 use resource_api::{Failure, Instance, Outcome};
 use std::fmt;
 use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// The file sharing protocol.
@@ -167,24 +168,17 @@ impl Share {
 }
 
 /// Creates the state directory. Its default parent must be private too, or its owner could replace the directory.
-pub(super) fn create_state_dir(state: &Path) -> io::Result<()> {
-    if let Some(above) = state.parent().filter(|above| above.ends_with(STATE_ROOT_DIR)) {
-        create_private_dir(above)?;
+pub(super) fn create_state_dir(state: &Path) -> io::Result<Dir> {
+    match state.parent().filter(|above| above.ends_with(STATE_ROOT_DIR)) {
+        Some(above) => create_private_dir(above)?.ensure_private_dir(state.file_name().unwrap_or_default()),
+        None => create_private_dir(state),
     }
-    create_private_dir(state)
 }
 
 /// Creates a directory that only root can access, or verifies the owner and mode of an existing one.
-pub(super) fn create_private_dir(dir: &Path) -> io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    let metadata = fs::symlink_metadata(dir)?;
-    let own = rustix::process::geteuid().as_raw();
-    if !metadata.is_dir() || metadata.uid() != own || metadata.mode() & 0o077 != 0 {
-        let why = "the path already exists and is accessible to other users; remove it if its contents are \
-                   not needed";
-        return Err(io::Error::other(why));
-    }
-    Ok(())
+pub(super) fn create_private_dir(dir: &Path) -> io::Result<Dir> {
+    let (parent, name) = dir.parent().zip(dir.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    Dir::open_or_create(parent, 0o700)?.ensure_private_dir(name)
 }
 
 /// Validates a directory path. Rejects characters, such as `%`, that are special in the servers' configurations.
@@ -212,4 +206,22 @@ fn is_valid_share_name(name: &str) -> bool {
         && name.bytes().all(good)
         && !name.starts_with('.')
         && !RESERVED_NAMES.contains(&name.to_ascii_lowercase().as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::{lchown, symlink};
+
+    #[test]
+    #[ignore = "cargo xtask test"]
+    fn state_directory_is_not_created_through_a_link_of_another_user() {
+        let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let link = dir.path().join("link");
+        let state = link.join(STATE_ROOT_DIR).join("nfs-projects");
+        symlink(other.path(), &link).and_then(|()| lchown(&link, Some(65_534), None)).unwrap();
+        assert!(create_state_dir(&state).is_err() && other.path().read_dir().unwrap().next().is_none());
+        lchown(&link, Some(0), None).unwrap();
+        assert!(create_state_dir(&state).is_ok() && state.is_dir());
+    }
 }

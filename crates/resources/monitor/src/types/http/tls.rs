@@ -18,7 +18,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// Limit in bytes. A distribution's complete CA bundle has about 200 KiB.
-const CA_FILE_MAX: u64 = 4 << 20;
+const CA_FILE_MAX: usize = 4 << 20;
 
 /// The server certificates that a check accepts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,11 +76,9 @@ fn system_roots() -> Result<RootCertStore, String> {
 }
 
 fn read_ca_file(path: &Path) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), Box<dyn Error>> {
-    let metadata = path.metadata()?;
-    if !metadata.is_file() || metadata.len() > CA_FILE_MAX {
-        return Err(format!("it is not a regular file of at most {} MiB", CA_FILE_MAX >> 20).into());
-    }
-    let certificates: Vec<_> = CertificateDer::pem_file_iter(path)?.collect::<Result<_, _>>()?;
+    // Any link may lead to the file, because its contents are public and are not shown.
+    let pem = confined::read_file(&path.canonicalize()?, CA_FILE_MAX)?;
+    let certificates: Vec<_> = CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>()?;
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates.iter().cloned());
     if roots.is_empty() {

@@ -6,7 +6,6 @@
 
 use domain::tsig::{Algorithm, Key, KeyName};
 use domain::utils::base64;
-use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -37,7 +36,7 @@ pub(super) enum KeyError {
 /// Reads the key from `path`, after checking the file's owner and mode.
 pub(super) fn read(path: &Path) -> Result<Key, KeyError> {
     let unreadable = |source| KeyError::Unreadable { path: path.to_owned(), source };
-    let file = File::open(path).map_err(unreadable)?;
+    let file = confined::open_file(path).map_err(unreadable)?;
     let metadata = file.metadata().map_err(unreadable)?;
     let mode = metadata.mode() & 0o7777;
     if mode & 0o077 != 0 {

@@ -234,27 +234,36 @@ pub(super) async fn run_system_program<const N: usize>(
 
 fn mount_device(disk: &Disk, device: &Path, kind: &str, is_guarded: bool) -> Result<(), Outcome> {
     let point = disk.mount_point.display();
-    std::fs::create_dir_all(&disk.mount_point).map_err(|error| match disk.mount_point.exists() {
-        true => Outcome::failed(Failure::Arguments, format!("`mount_point`: {point} is not a directory")),
-        false => failed(format!("create {point}"), error),
-    })?;
+    // A service's user may own a directory above the mount point, and must not choose where the disk appears.
+    let dir =
+        confined::Dir::open_or_create(&disk.mount_point, 0o777).map_err(|error| match error.kind() {
+            std::io::ErrorKind::NotADirectory => {
+                Outcome::failed(Failure::Arguments, format!("`mount_point`: {point} is not a directory"))
+            }
+            _ => failed(format!("create {point}"), error),
+        })?;
     let (flags, fs_options) = options::mount_options(kind, &disk.options);
     let fs_options = CString::new(fs_options).map_err(|error| failed("use `options`", error))?;
-    rustix::mount::mount(device, &disk.mount_point, kind, flags, fs_options.as_c_str()).map_err(|error| {
-        let (failure, hint) = match error {
-            Errno::NODEV => (Failure::NotInstalled, "the kernel does not support this file system"),
-            Errno::BUSY if is_guarded => (Failure::Generic, "another machine has it mounted"),
-            // File systems report corruption with these: "structure needs cleaning" and a bad checksum.
-            Errno::UCLEAN | Errno::BADMSG => (Failure::Corrupt, filesystem::repair_hint(kind)),
-            Errno::INVAL => (
-                Failure::Generic,
-                "an option is unknown or the superblock is damaged; see the kernel log (`dmesg`)",
-            ),
-            _ => (Failure::Generic, "see the kernel log (`dmesg`)"),
-        };
-        let name = device.display();
-        let with = fs_options.to_string_lossy();
-        let with = if with.is_empty() { String::new() } else { format!(" with `{with}`") };
-        Outcome::failed(failure, format!("cannot mount {name} as {kind}{with} at {point}: {error}; {hint}"))
-    })
+    rustix::mount::mount(device, confined::descriptor_path(&dir), kind, flags, fs_options.as_c_str()).map_err(
+        |error| {
+            let (failure, hint) = match error {
+                Errno::NODEV => (Failure::NotInstalled, "the kernel does not support this file system"),
+                Errno::BUSY if is_guarded => (Failure::Generic, "another machine has it mounted"),
+                // File systems report corruption with these: "structure needs cleaning" and a bad checksum.
+                Errno::UCLEAN | Errno::BADMSG => (Failure::Corrupt, filesystem::repair_hint(kind)),
+                Errno::INVAL => (
+                    Failure::Generic,
+                    "an option is unknown or the superblock is damaged; see the kernel log (`dmesg`)",
+                ),
+                _ => (Failure::Generic, "see the kernel log (`dmesg`)"),
+            };
+            let name = device.display();
+            let with = fs_options.to_string_lossy();
+            let with = if with.is_empty() { String::new() } else { format!(" with `{with}`") };
+            Outcome::failed(
+                failure,
+                format!("cannot mount {name} as {kind}{with} at {point}: {error}; {hint}"),
+            )
+        },
+    )
 }

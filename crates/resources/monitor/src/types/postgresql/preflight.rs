@@ -79,9 +79,10 @@ async fn create_parent(host: &Host) {
     let as_user = parent.clone();
     if host.with_data_dir(move |_| fs::create_dir_all(as_user)).await.is_err() {
         let create = move || {
-            parent.parent().map_or(Ok(()), fs::create_dir_all)?;
-            fs::create_dir(&parent)?;
-            std::os::unix::fs::lchown(&parent, Some(ids.uid), Some(ids.gid))
+            let (above, name) =
+                parent.parent().zip(parent.file_name()).ok_or(std::io::ErrorKind::InvalidInput)?;
+            let created = confined::Dir::open_or_create(above, 0o777)?.create_dir(name, 0o777)?;
+            std::os::unix::fs::fchown(created.open_file()?, Some(ids.uid), Some(ids.gid))
         };
         drop(scheduling::spawn_blocking(create).await);
     }

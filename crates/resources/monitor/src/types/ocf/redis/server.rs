@@ -11,6 +11,8 @@ use tokio::net::UnixStream;
 
 /// `INFO replication` needs about 70 bytes for each replica.
 const RESPONSE_MAX_BYTES: usize = 1 << 20;
+/// The packaged configuration has about 100 KiB.
+const CONFIG_MAX_BYTES: usize = 4 << 20;
 /// The kernel truncates the name of a process to this length.
 const PROCESS_NAME_MAX_BYTES: usize = 15;
 
@@ -60,7 +62,18 @@ impl Server {
 
     pub(super) async fn connect(&self) -> io::Result<Connection> {
         let mut connection = Connection(BufReader::new(UnixStream::connect(&self.socket).await?));
-        let config = tokio::fs::read(&self.config).await.unwrap_or_default();
+        // The file and its directory usually belong to the server's user.
+        let path = self.config.clone();
+        let read = scheduling::spawn_blocking(move || {
+            confined::if_found(confined::read_file(&path, CONFIG_MAX_BYTES))
+        });
+        let config = match read.await.map_err(io::Error::other)? {
+            Ok(config) => config.unwrap_or_default(),
+            // Only a server that requires a password needs the file.
+            Err(error) => {
+                return connection.run_command(&["SELECT", "0"]).await.map(|_| connection).map_err(|_| error);
+            }
+        };
         if let Some(password) = find_password(&String::from_utf8_lossy(&config)) {
             // As for the agent, a rejected password matters only if the server requires one.
             let _ = connection.run_command(&["AUTH", password]).await;
@@ -117,6 +130,25 @@ mod tests {
         far.write_all(response.as_bytes()).await.unwrap();
         far.shutdown().await.unwrap();
         Connection(BufReader::new(near)).run_command(&["INFO"]).await.map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn configuration_that_is_not_a_regular_file_matters_only_if_a_password_is_required() {
+        let dir = tempfile::tempdir().unwrap();
+        let (socket, config) = (dir.path().join("socket"), PathBuf::from("/dev/null"));
+        let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+        let server =
+            Server { program: PathBuf::new(), config, socket, port: 0, tunnel_ports: BTreeMap::new() };
+        for (response, expected) in
+            [("+OK\r\n", None), ("-NOAUTH\r\n", Some("/dev/null is not a regular file"))]
+        {
+            let respond = async {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                stream.write_all(response.as_bytes()).await.map(|()| stream).unwrap()
+            };
+            let (connection, _stream) = tokio::join!(server.connect(), respond);
+            assert_eq!(connection.err().map(|error| error.to_string()).as_deref(), expected);
+        }
     }
 
     #[tokio::test]
