@@ -2,7 +2,8 @@
 //!
 //! * The state is queried from the kernel every time; nothing is cached.
 //! * Duplicate address detection runs before the address is added (`probe.rs`). Afterwards the address is announced
-//!   periodically, and another host that uses it is reported (`announce.rs`, `conflict.rs`).
+//!   periodically and whenever the MAC address changes, and another host that uses it is reported (`announce.rs`,
+//!   `conflict.rs`).
 //! * Netlink notifications show immediately that the address was removed or its interface went down (`rtnetlink.rs`,
 //!   parsed by `message.rs`). An address that another program removes during the lease is restored (`restore.rs`).
 //! * Routes (`routes.rs`) and a MAC address (`virtual_mac.rs`) can move with the address.
@@ -84,6 +85,7 @@ impl ResourceType for IpAddress {
             mac,
             is_routed,
             announcing: Mutex::new(None),
+            early_ports: Mutex::new(None),
         }))
     }
 }
@@ -96,7 +98,9 @@ struct AddressResource {
     routes: Vec<Route>,
     mac: Option<VirtualMac>,
     is_routed: bool,
-    announcing: Mutex<Option<(AnnounceTask, relay::EarlyPorts)>>,
+    announcing: Mutex<Option<AnnounceTask>>,
+    /// `None` unless this monitor has added the address.
+    early_ports: Mutex<Option<relay::EarlyPorts>>,
 }
 
 /// A snapshot of the kernel's interfaces and addresses.
@@ -149,19 +153,22 @@ impl AddressResource {
         !self.routes.is_empty() || self.mac.is_some() || self.is_routed
     }
 
-    /// Adds the missing routes of an assigned address, and restores the kernel parameters of a virtual MAC.
+    /// Adds the missing routes of an assigned address, and restores the settings of a virtual MAC.
     fn add_routes(&self) -> Result<(), Outcome> {
         if !self.has_routes() {
             return Ok(());
         }
         let mut snapshot = self.take_snapshot()?;
         let Some((assigned, link)) = self.find_assignments(&snapshot).next() else { return Ok(()) };
+        let (assigned, link) = (assigned.clone(), &link.clone());
         let parent = snapshot.links.iter().find(|parent| self.is_carrier(link, parent)).unwrap_or(link);
-        if parent.index != link.index {
+        if let Some(mac) = self.mac.filter(|_| parent.index != link.index) {
+            virtual_mac::restore_mac(&mut snapshot.netlink, link, mac)
+                .map_err(|error| failed(&format!("restore the MAC address of {}", link.name), &error))?;
             virtual_mac::configure(&link.name, &parent.name)
                 .map_err(|error| failed(&format!("set the kernel parameters of {}", link.name), &error))?;
         }
-        let on_parent = InterfaceAddress { index: parent.index, ..assigned.clone() };
+        let on_parent = InterfaceAddress { index: parent.index, ..assigned };
         // The interface of a virtual MAC has no routes. The kernel removes this one together with its source address.
         let needs_prefix_route = self.mac.is_some()
             && self.network.prefix_bits < 32
@@ -194,7 +201,13 @@ impl AddressResource {
                 failed(&format!("remove the route to {}", format_cidr(&route.destination)), &error)
             })?;
         }
-        let is_own = |link: &&Link| virtual_mac::is_managed(link) && link.mac.map(VirtualMac) == self.mac;
+        // Another program may have changed the MAC address, but the name remains.
+        let is_own = |link: &&Link| {
+            virtual_mac::is_managed(link)
+                && self.mac.is_some()
+                && (link.mac.map(VirtualMac) == self.mac
+                    || links.iter().any(|parent| self.is_carrier(link, parent)))
+        };
         for link in links.iter().filter(is_own) {
             if addresses.iter().all(|assigned| assigned.index != link.index) {
                 virtual_mac::remove(&mut netlink, link)
@@ -206,8 +219,24 @@ impl AddressResource {
 
     /// Checks the address, and restores the routes and settings that another program has changed.
     fn check_health(&self) -> Outcome {
-        let state = self.check_state(None);
-        if state.is_success() { self.add_routes().err().unwrap_or(state) } else { state }
+        let checked = self.find_usable_link(None).and_then(|link| self.add_routes().map(|()| link));
+        checked.map_or_else(
+            |outcome| outcome,
+            |link| {
+                self.keep_announcing(&link);
+                Outcome::running()
+            },
+        )
+    }
+
+    /// Announces the address at once if its interface or MAC address has changed, or if this monitor has adopted it. The
+    /// address works without that, so the next health check repeats an attempt that fails.
+    fn keep_announcing(&self, link: &Link) {
+        let is_current =
+            self.announcing.lock().as_ref().map_or(link.mac.is_none(), |task| task.began_with(link));
+        if !is_current && let Err(outcome) = self.announce_address(link) {
+            tracing::warn!("{}", outcome.text);
+        }
     }
 
     /// Checks the address. If its lifetime ended while no monitor was running, its routes are still there.
@@ -216,30 +245,26 @@ impl AddressResource {
         if state == Outcome::not_running() { self.remove_leftovers().err().unwrap_or(state) } else { state }
     }
 
-    /// Checks that the address is assigned and that its interface is operational. A routed address must also have the
-    /// metric that `request` asks for.
     fn check_state(&self, request: Option<&Request>) -> Outcome {
-        let snapshot = match self.take_snapshot() {
-            Ok(snapshot) => snapshot,
-            Err(outcome) => return outcome,
-        };
-        let Some((assigned, link)) = self.find_assignments(&snapshot).next() else {
-            return Outcome::not_running();
-        };
+        self.find_usable_link(request).err().unwrap_or_else(Outcome::running)
+    }
+
+    /// Returns the interface of the address, if it is assigned and that interface is operational. A routed address must
+    /// also have the metric that `request` asks for.
+    fn find_usable_link(&self, request: Option<&Request>) -> Result<Link, Outcome> {
+        let snapshot = self.take_snapshot()?;
+        let (assigned, link) = self.find_assignments(&snapshot).next().ok_or_else(Outcome::not_running)?;
         let found = format!("{} is on {}", format_cidr(&assigned.network), link.name);
         if assigned.network.prefix_bits != self.network.prefix_bits {
             let why = format!("{found}, but the configured address is {}", format_cidr(&self.network));
-            return Outcome::failed(Failure::Generic, why);
+            return Err(Outcome::failed(Failure::Generic, why));
         }
-        if self.is_routed
-            && let Err(outcome) = routed::check_metric(assigned, request)
-        {
-            return outcome;
+        if self.is_routed {
+            routed::check_metric(assigned, request)?;
         }
-        match check_operational(link) {
-            Ok(()) => Outcome::running(),
-            Err(why) => Outcome::failed(Failure::Generic, format!("{found}, but {why}")),
-        }
+        check_operational(link)
+            .map_err(|why| Outcome::failed(Failure::Generic, format!("{found}, but {why}")))?;
+        Ok(link.clone())
     }
 
     /// Checks that the address could be brought online on this node.
@@ -278,9 +303,7 @@ impl AddressResource {
                 return Err(Outcome::failed(Failure::Arguments, why));
             }
             check_operational(link).map_err(|why| Outcome::failed(Failure::Generic, why))?;
-            self.add_routes()?;
-            self.announce_address(link, &snapshot.links)?;
-            return Ok(Outcome::done());
+            return self.finish_start(link);
         }
         let link = chosen?.clone();
         check_operational(&link).map_err(|why| Outcome::failed(Failure::Generic, why))?;
@@ -291,8 +314,13 @@ impl AddressResource {
         if let IpAddr::V6(address) = self.network.address {
             routes::wait_for_local_route(&mut snapshot.netlink, address, link.index).await;
         }
+        self.finish_start(&link)
+    }
+
+    fn finish_start(&self, link: &Link) -> Result<Outcome, Outcome> {
         self.add_routes()?;
-        self.announce_address(&link, &snapshot.links)?;
+        self.announce_address(link)?;
+        *self.early_ports.lock() = link.mac.map(|_| relay::EarlyPorts::read());
         Ok(Outcome::done())
     }
 
@@ -346,10 +374,9 @@ impl AddressResource {
         }
     }
 
-    fn announce_address(&self, link: &Link, links: &[Link]) -> Result<(), Outcome> {
+    fn announce_address(&self, link: &Link) -> Result<(), Outcome> {
         let address = self.network.address;
         let what = || format!("announce {address} on {}", link.name);
-        let own = links.iter().filter_map(|link| link.mac.map(Mac)).collect();
         let (id, context, interface) = (self.id.clone(), self.context.clone(), link.name.clone());
         let report = Box::new(move |mac: Option<Mac>| {
             let (id, interface) = (id.clone(), interface.clone());
@@ -358,13 +385,14 @@ impl AddressResource {
             context.send(FromMonitor::DuplicateAddress { found });
         });
         let announcing =
-            start_announcing(link, address, own, report).map_err(|error| failed(&what(), &error))?;
-        *self.announcing.lock() = announcing.map(|task| (task, relay::EarlyPorts::read()));
+            start_announcing(link.index, address, report).map_err(|error| failed(&what(), &error))?;
+        *self.announcing.lock() = announcing;
         Ok(())
     }
 
     fn offline(&self) -> Result<Outcome, Outcome> {
-        let early_ports = self.announcing.lock().take().map(|(_, ports)| ports);
+        *self.announcing.lock() = None;
+        let early_ports = self.early_ports.lock().take();
         let mut snapshot = self.take_snapshot()?;
         // With a virtual MAC or a route, the requests do not reach this node.
         if let Some(ports) = early_ports
@@ -392,10 +420,10 @@ impl AddressResource {
         if let Ok(snapshot) = self.take_snapshot() {
             self.find_assignments(&snapshot).for_each(|(assigned, _)| restore.on_listed(assigned));
         }
-        let mut state = self.check_state(None);
+        let mut state = self.check_health();
         while state.is_success() {
             let Some(all) = notifications.next().await? else {
-                state = self.check_state(None);
+                state = self.check_health();
                 continue;
             };
             let mut of_interest = false;

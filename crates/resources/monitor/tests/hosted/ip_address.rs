@@ -153,6 +153,78 @@ fn announcement_updates_neighbours() {
     }
 }
 
+/// Changes the MAC address of `owner`, and waits until `client` has learned it without sending a packet itself.
+fn check_new_mac_is_announced(owner: &Host, client: &Host, address: &str, mac: &str) {
+    if neighbour_entry(client, address).is_empty() {
+        run_on(client, "bash", &["-c", &format!("echo >/dev/udp/{}/9", strip_prefix_length(address))]);
+        lab::eventually("an entry", TEST_TIMEOUT, || neighbour_entry(client, address).contains("lladdr"));
+    }
+    run_on(owner, "ip", &["link", "set", "eth0", "address", mac]);
+    lab::eventually("the new MAC address", TEST_TIMEOUT, || neighbour_entry(client, address).contains(mac));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn changed_mac_address_is_announced_also_by_a_monitor_that_adopted_the_address() {
+    let name = "changed_mac_address_is_announced_also_by_a_monitor_that_adopted_the_address";
+    let Some(lab) = lab::or_skip(name, 2) else { return };
+    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+    for (address, macs) in [(V4, "02:00:00:00:04:0"), (V6, "02:00:00:00:06:0")] {
+        let mut client = start_monitor(n1, address);
+        assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
+        // Without a watch, only the repeated announcements can have the new MAC address.
+        check_new_mac_is_announced(n1, n2, address, &format!("{macs}1"));
+        drop(client);
+        let mut client = start_monitor(n1, address);
+        assert_eq!(client.call(Verb::Probe), Outcome::running());
+        client.watch();
+        check_new_mac_is_announced(n1, n2, address, &format!("{macs}2"));
+        check_new_mac_is_announced(n1, n2, address, &format!("{macs}3"));
+        assert_eq!(client.call(Verb::Offline), Outcome::done());
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn health_check_announces_a_changed_mac_address_before_it_returns() {
+    let Some(lab) = lab::or_skip("health_check_announces_a_changed_mac_address_before_it_returns", 2) else {
+        return;
+    };
+    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+    let mut client = start_monitor(n1, V4);
+    assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
+    check_new_mac_is_announced(n1, n2, V4, "02:00:00:00:04:01");
+    run_on(n1, "ip", &["link", "set", "eth0", "address", "02:00:00:00:04:02"]);
+    assert_eq!(client.call(Verb::LooksAlive), Outcome::running());
+    // No periodic announcement can follow.
+    drop(client);
+    lab::eventually("the new MAC address", TEST_TIMEOUT, || {
+        neighbour_entry(n2, V4).contains("02:00:00:00:04:02")
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn virtual_mac_that_another_program_has_changed_is_restored_or_removed() {
+    const MAC: &str = "00:00:5e:00:01:07";
+    let Some(lab) = lab::or_skip("virtual_mac_that_another_program_has_changed_is_restored_or_removed", 1)
+    else {
+        return;
+    };
+    let n1 = &lab.hosts()[0];
+    let change =
+        || run_on(n1, "sh", &["-c", "cd /sys/class/net; ip link set sfmac* address 02:00:00:00:04:01"]);
+    let mut client = Client::start(n1);
+    client.open("ip-address", &[("address", text(V4)), ("virtual_mac", text(MAC))]);
+    assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
+    change();
+    assert_eq!(client.call(Verb::LooksAlive), Outcome::running());
+    assert_eq!(run_on(n1, "sh", &["-c", "cat /sys/class/net/sfmac*/address"]), MAC);
+    change();
+    assert_eq!(client.call(Verb::Offline), Outcome::done());
+    assert!(!run_on(n1, "ip", &["link"]).contains("sfmac"));
+}
+
 #[test]
 #[ignore = "cargo xtask test"]
 fn manual_deletion_is_detected_immediately() {

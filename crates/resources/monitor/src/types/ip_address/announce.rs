@@ -3,12 +3,17 @@
 //! Each periodic announcement is preceded by a probe for duplicates. A host outside the cluster that was given the
 //! address by mistake is reported (`conflict.rs`), and the address is announced anyway, because neighbours use the
 //! most recent announcement.
+//!
+//! The MAC address is read from the kernel for every announcement. That of a bond or a bridge can change at any time, and
+//! announcing the former one would cut off the clients.
 
 use super::conflict::ConflictTracker;
 use super::frames::{self, Mac};
 use super::probe::{self, ConflictingHost};
+use super::rtnetlink::RouteSocket;
 use super::wire::FrameSender;
 use netlink::route::Link;
+use rustix::io::Errno;
 use std::io;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -31,11 +36,22 @@ const TIMER_DELAY_MAX: Duration = Duration::from_millis(200);
 const PROBES_PER_ROUND: u32 = 1;
 
 /// The background task that repeats announcements. Dropping this aborts it.
-pub(super) struct AnnounceTask(JoinHandle<()>);
+pub(super) struct AnnounceTask {
+    task: JoinHandle<()>,
+    /// The interface index and the MAC address of the first announcement.
+    location: (u32, Option<[u8; 6]>),
+}
+
+impl AnnounceTask {
+    /// Whether the task began with this interface and its present MAC address.
+    pub(super) fn began_with(&self, link: &Link) -> bool {
+        self.location == (link.index, link.mac)
+    }
+}
 
 impl Drop for AnnounceTask {
     fn drop(&mut self) {
-        self.0.abort();
+        self.task.abort();
     }
 }
 
@@ -43,19 +59,18 @@ impl Drop for AnnounceTask {
 pub(super) type ConflictCallback = Box<dyn Fn(Option<Mac>) + Send + Sync>;
 
 /// Announces the address now and starts repeating it in the background. Does nothing on an interface without a MAC
-/// address. `own` lists all MAC addresses of this node, because the node responds on every interface.
+/// address.
 pub(super) fn start_announcing(
-    link: &Link,
+    index: u32,
     address: IpAddr,
-    own: Vec<Mac>,
     report: ConflictCallback,
 ) -> io::Result<Option<AnnounceTask>> {
-    let Some(mac) = link.mac.map(Mac) else { return Ok(None) };
-    let sender = FrameSender::open(link)?;
-    let frames = frames::build_announcements(mac, address);
-    let send_frames = move || frames.iter().try_for_each(|frame| sender.send(frame));
-    send_frames()?;
-    let link = link.clone();
+    let link = RouteSocket::open()?.link(index)?;
+    if link.mac.is_none() {
+        return Ok(None);
+    }
+    let sender = FrameSender::open(&link)?;
+    send_announcements(&sender, &link, address)?;
     let repeat = async move {
         let mut conflict = ConflictTracker::default();
         for number in 0_u64.. {
@@ -70,28 +85,42 @@ pub(super) fn start_announcing(
             let mut longest = pause;
             if !is_new {
                 longest += probe::PROBE_TIMEOUT * PROBES_PER_ROUND;
-                let found = probe_for_duplicate(&link, address, &own).await;
+                let found = probe_for_duplicate(index, address).await;
                 if conflict.record_probe(found.is_some()) {
                     report(found.and_then(|ConflictingHost(mac)| mac));
                 }
             }
+            // This may wait for the RTNL lock, so it precedes the check for a stall.
+            let link = RouteSocket::open().and_then(|mut socket| socket.link(index));
             // After a stall, another node may have taken over the address.
             if began.elapsed() > longest + TIMER_DELAY_MAX {
                 continue;
             }
-            if let Err(error) = send_frames() {
+            if let Err(error) = link.and_then(|link| send_announcements(&sender, &link, address)) {
                 // The interface may be down briefly; the health checks handle that.
-                tracing::warn!(%address, interface = link.name, %error, "cannot repeat the address announcement");
+                tracing::warn!(%address, %error, "cannot repeat the address announcement");
             }
         }
     };
-    Ok(Some(AnnounceTask(scheduling::spawn(repeat))))
+    Ok(Some(AnnounceTask { task: scheduling::spawn(repeat), location: (index, link.mac) }))
+}
+
+fn send_announcements(sender: &FrameSender, link: &Link, address: IpAddr) -> io::Result<()> {
+    let Some(mac) = link.mac.map(Mac) else { return Ok(()) };
+    frames::build_announcements(mac, address).iter().try_for_each(|frame| sender.send(frame))
 }
 
 /// Probes for another host that uses the address. An error counts as no duplicate.
-async fn probe_for_duplicate(link: &Link, address: IpAddr, own: &[Mac]) -> Option<ConflictingHost> {
-    probe::find_duplicate(link, address, own, PROBES_PER_ROUND).await.unwrap_or_else(|error| {
-        tracing::debug!(%address, interface = link.name, %error, "cannot probe for a duplicate address");
+async fn probe_for_duplicate(index: u32, address: IpAddr) -> Option<ConflictingHost> {
+    let probe = async {
+        let links = RouteSocket::open()?.links()?;
+        let link = links.iter().find(|link| link.index == index).ok_or(Errno::NODEV)?;
+        // The node responds on every interface.
+        let own: Vec<Mac> = links.iter().filter_map(|link| link.mac.map(Mac)).collect();
+        probe::find_duplicate(link, address, &own, PROBES_PER_ROUND).await
+    };
+    probe.await.unwrap_or_else(|error: io::Error| {
+        tracing::debug!(%address, %error, "cannot probe for a duplicate address");
         None
     })
 }

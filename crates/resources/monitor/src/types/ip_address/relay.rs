@@ -7,6 +7,7 @@
 //! address would refuse a request that a retransmission gets through.
 
 use super::frames::{self, Mac};
+use super::rtnetlink::RouteSocket;
 use super::wire::FrameSender;
 use netlink::route::Link;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
@@ -131,8 +132,10 @@ fn relay_requests(
     if owner == own || requests.is_empty() {
         return Ok(());
     }
-    let sender = FrameSender::open(link)?;
-    requests.iter().rev().try_for_each(|(_, frame)| sender.send(&[&owner.0, &own.0, &frame[12..]].concat()))
+    // A former MAC address may belong to another interface by now, and switches learn from the source of a frame.
+    let link = RouteSocket::open()?.link(link.index)?;
+    let (sender, source) = (FrameSender::open(&link)?, link.mac.unwrap_or(own.0));
+    requests.iter().rev().try_for_each(|(_, frame)| sender.send(&[&owner.0, &source, &frame[12..]].concat()))
 }
 
 /// The kernel lists the listening sockets first.

@@ -23,6 +23,11 @@ impl RouteSocket {
         route::list_links(&mut self.0)
     }
 
+    /// The present state of one interface.
+    pub(super) fn link(&mut self, index: u32) -> io::Result<Link> {
+        Ok(self.links()?.into_iter().find(|link| link.index == index).ok_or(Errno::NODEV)?)
+    }
+
     /// Lists all addresses in the family of `family_of`.
     pub(super) fn addresses(&mut self, family_of: IpAddr) -> io::Result<Vec<InterfaceAddress>> {
         let replies = route::dump_addresses(&mut self.0, Some(family_of))?;

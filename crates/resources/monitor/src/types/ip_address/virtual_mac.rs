@@ -79,6 +79,17 @@ pub(super) fn create(socket: &mut RouteSocket, mac: VirtualMac, parent: &Link) -
     Ok(link)
 }
 
+/// Restores the MAC address of the interface if another program has changed it.
+pub(super) fn restore_mac(socket: &mut RouteSocket, link: &Link, mac: VirtualMac) -> io::Result<()> {
+    if link.mac == Some(mac.0) {
+        return Ok(());
+    }
+    socket.request(
+        &Message::new(RTM_NEWLINK, 0, &link_header(link.index, 0)).with_bytes(IFLA_ADDRESS, &mac.0),
+        &[],
+    )
+}
+
 /// Removes the interface. Succeeds if it no longer exists.
 pub(super) fn remove(socket: &mut RouteSocket, link: &Link) -> io::Result<()> {
     socket.request(&Message::new(RTM_DELLINK, 0, &link_header(link.index, 0)), &[Errno::NODEV])?;
