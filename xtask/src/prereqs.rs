@@ -111,6 +111,7 @@ const PACKAGES: &[(&str, Marker)] = &[
     ("secilc", Marker::Program("secilc")),
     ("sg3-utils", Marker::Program("sg_persist")),
     ("smbclient", Marker::Program("smbclient")),
+    ("strace", Marker::Program("strace")),
     ("systemd", Marker::Program("systemctl")),
     ("udev", Marker::Program("udevadm")),
     ("user-mode-linux", Marker::Program("linux.uml")),

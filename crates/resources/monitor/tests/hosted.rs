@@ -6,6 +6,8 @@
 mod client;
 #[path = "hosted/disk_faults.rs"]
 mod disk_faults;
+#[path = "hosted/file_share.rs"]
+mod file_share;
 #[path = "hosted/ip_address.rs"]
 mod ip_address;
 #[path = "hosted/nvme_target.rs"]

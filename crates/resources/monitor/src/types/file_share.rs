@@ -8,6 +8,7 @@
 //! State that must move with the share (client locks, user accounts) is stored on the same disk, next to the shared
 //! directory (`share.rs`). `nfs.rs` and `smb.rs` describe how the servers use it, and their restrictions.
 
+mod grace;
 mod nfs;
 mod recovery;
 mod share;
@@ -16,7 +17,7 @@ mod wire;
 
 use super::params;
 use super::process::{Children, Program};
-use super::server::Server;
+use super::server::{Server, StartError};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use confined::descriptor_path;
 use process::{Job, SEARCH_PATH, Termination};
@@ -25,7 +26,7 @@ use share::{Protocol, Share, create_private_dir, create_state_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 /// Both servers exit within milliseconds of SIGTERM, unless they are blocked on a disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -79,16 +80,44 @@ impl ShareResource {
         match request.verb {
             Verb::Validate => done(self.check_prerequisites().await.map(drop)),
             Verb::Probe => self.add_durability_warning(self.server.program.probe()).await,
-            Verb::Online => {
-                let online =
-                    self.server.online(request.deadline, || self.prepare_job(), || self.check_health());
-                self.add_durability_warning(done(online.await)).await
-            }
+            Verb::Online => self.add_durability_warning(done(self.online(request.deadline).await)).await,
             Verb::Offline => self.server.program.stop(request.deadline).await,
             Verb::Terminate => self.server.program.kill().await,
             Verb::LooksAlive => self.server.looks_alive().await,
             Verb::IsAlive => self.server.is_alive(self.check_health()).await,
             other => unimplemented(other),
+        }
+    }
+
+    /// Starts the server. Ganesha is started again with a longer grace period if it is too slow (`grace.rs`).
+    async fn online(&self, deadline: Duration) -> Result<(), Outcome> {
+        if self.share.protocol == Protocol::Smb {
+            return self.server.online(deadline, || self.prepare_job(deadline), || self.check_health()).await;
+        }
+        let (began, mut allowance) = (Instant::now(), grace::next_allowance(Duration::ZERO, deadline));
+        loop {
+            let remaining = || deadline.saturating_sub(began.elapsed());
+            let job = || self.prepare_job(allowance);
+            let slow =
+                match self.server.online_within(remaining(), allowance, job, || self.check_health()).await {
+                    Ok(()) => return Ok(()),
+                    Err(StartError::Failed(outcome)) => return Err(outcome),
+                    Err(StartError::Slow(outcome)) => outcome,
+                };
+            let longer = grace::next_allowance(allowance, remaining());
+            if longer <= allowance {
+                let text = format!(
+                    "NFS-Ganesha did not start within {}, so its clients would lack the time to reclaim their locks: {}",
+                    model::HumanDuration(allowance),
+                    slow.text
+                );
+                return Err(Outcome { text, ..slow });
+            }
+            tracing::warn!(
+                share = self.share.name,
+                "NFS-Ganesha starts slowly; restarting it with a longer grace period"
+            );
+            allowance = longer;
         }
     }
 
@@ -146,11 +175,12 @@ impl ShareResource {
         Ok((program, state))
     }
 
-    /// Creates the directories and the server configuration, and returns the job that runs the server.
-    async fn prepare_job(&self) -> Result<Job, Outcome> {
+    /// Creates the directories and the server configuration, and returns the job that runs the server, which may take
+    /// `allowance` to initialize.
+    async fn prepare_job(&self, allowance: Duration) -> Result<Job, Outcome> {
         let (program, state) = self.check_prerequisites().await?;
         let (share, run, state_dir) = (self.share.clone(), self.run_dir.clone(), state.clone());
-        let config = run_blocking(move || write_config(&share, &state_dir, &run)).await?;
+        let config = run_blocking(move || write_config(&share, &state_dir, &run, allowance)).await?;
         let job = Job::new(program).env("PATH", SEARCH_PATH);
         Ok(match self.share.protocol {
             Protocol::Nfs => {
@@ -190,9 +220,14 @@ impl ShareResource {
 }
 
 /// Creates the server's directories and configuration file, and returns the path of that file.
-fn write_config(share: &Share, state: &Path, run: &Path) -> Result<PathBuf, Outcome> {
+fn write_config(share: &Share, state: &Path, run: &Path, allowance: Duration) -> Result<PathBuf, Outcome> {
     let (name, config, state_dirs, run_dirs) = match share.protocol {
-        Protocol::Nfs => ("ganesha.conf", nfs::render_config(share, state, run), &[][..], &[][..]),
+        Protocol::Nfs => (
+            "ganesha.conf",
+            nfs::render_config(share, state, run, grace::period_s(allowance)),
+            &[][..],
+            &[][..],
+        ),
         Protocol::Smb => {
             ("smb.conf", smb::render_config(share, state, run), &smb::STATE_DIRS[..], &smb::RUN_DIRS[..])
         }

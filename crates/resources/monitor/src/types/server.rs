@@ -28,6 +28,19 @@ pub(super) struct Server {
     pub(super) listen: SocketAddr,
 }
 
+/// Why a server is not online. It has been killed in both cases.
+pub(super) enum StartError {
+    /// It did not respond within the time that was allowed for its initialization.
+    Slow(Outcome),
+    Failed(Outcome),
+}
+
+impl From<Outcome> for StartError {
+    fn from(outcome: Outcome) -> Self {
+        Self::Failed(outcome)
+    }
+}
+
 impl Server {
     /// Starts the server unless it is running, and waits until `check` succeeds.
     pub(super) async fn online<J, C>(
@@ -40,8 +53,24 @@ impl Server {
         J: Future<Output = Result<Job, Outcome>>,
         C: Future<Output = Result<(), String>>,
     {
+        let online = self.online_within(deadline, deadline, job, check).await;
+        online.map_err(|(StartError::Slow(outcome) | StartError::Failed(outcome))| outcome)
+    }
+
+    /// The same, but a new server must respond within `allowance` after its process was started.
+    pub(super) async fn online_within<J, C>(
+        &self,
+        deadline: Duration,
+        allowance: Duration,
+        job: impl FnOnce() -> J,
+        check: impl Fn() -> C,
+    ) -> Result<(), StartError>
+    where
+        J: Future<Output = Result<Job, Outcome>>,
+        C: Future<Output = Result<(), String>>,
+    {
         let until = Instant::now() + deadline.saturating_sub(DEADLINE_MARGIN.min(deadline / 2));
-        let mut kill_guard = None;
+        let (mut kill_guard, mut slow_at) = (None, None);
         if !self.program.check_running().is_success() {
             // Workers from a previous run would hold the port.
             self.program.kill_leftovers().await?;
@@ -49,13 +78,17 @@ impl Server {
             port::check_available(self.listen, &[])?;
             let job = job().await?;
             kill_guard = Some(self.program.kill_on_drop());
+            slow_at = Instant::now().checked_add(allowance);
             let started = self.program.start(job).await;
             if !started.is_success() {
-                return Err(started);
+                return Err(started.into());
             }
         }
         loop {
-            let why = match timeout(CHECK_TIMEOUT, check()).await {
+            let checked = timeout(CHECK_TIMEOUT, check()).await;
+            let is_slow = slow_at.is_some_and(|at| Instant::now() >= at);
+            let why = match checked {
+                Ok(Ok(())) if is_slow => format!("no response within {}", model::HumanDuration(allowance)),
                 Ok(Ok(())) => {
                     if let Some(started) = kill_guard {
                         started.disarm();
@@ -66,15 +99,19 @@ impl Server {
                 Err(_) => format!("no response within {}", model::HumanDuration(CHECK_TIMEOUT)),
             };
             let state = self.program.check_running();
-            if state.is_success() && Instant::now() < until {
+            if state.is_success() && !is_slow && Instant::now() < until {
                 sleep(CHECK_RETRY_DELAY).await;
                 continue;
             }
             // A server that does not work must not keep the port.
             let output = self.program.log_tail();
             let ended = self.program.kill().await;
-            let text = if state.is_success() { why } else { state.text };
-            return Err(if ended.is_success() { failed(text).with_output(&output) } else { ended });
+            return Err(match state.is_success() {
+                _ if !ended.is_success() => StartError::Failed(ended),
+                true if is_slow => StartError::Slow(failed(why).with_output(&output)),
+                true => StartError::Failed(failed(why).with_output(&output)),
+                false => StartError::Failed(failed(state.text).with_output(&output)),
+            });
         }
     }
 

@@ -122,6 +122,7 @@ impl Client {
         arguments: &[(&str, &str)],
     ) -> (Outcome, Duration) {
         self.calls += 1;
+        self.socket.set_read_timeout(Some(TEST_TIMEOUT.max(deadline + Duration::from_secs(5)))).unwrap();
         let call_id = self.calls;
         let arguments = arguments.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let arguments: BTreeMap<_, _> = arguments.collect();

@@ -28,10 +28,7 @@ const VERSION_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time in seconds for which an idle client keeps its state. After a failover with clients, no file can be opened or
 /// locked during the grace period, so Ganesha's defaults (60 s and 90 s) are too long.
-const LEASE_S: u32 = 20;
-
-/// An idle client needs up to one lease period to notice the failover, and up to another to reconnect.
-const GRACE_S: u32 = 2 * LEASE_S;
+pub(super) const LEASE_S: u64 = 20;
 
 /// The user and group ID of `nobody` on every distribution. Ganesha's default is 4294967294.
 const NOBODY: u32 = 65_534;
@@ -60,7 +57,7 @@ fn refuse_old_version(version_output: &str) -> Result<(), Outcome> {
 }
 
 /// Generates the Ganesha configuration. The values have been validated, so quoting them is sufficient.
-pub(super) fn render_config(share: &Share, state: &Path, run: &Path) -> String {
+pub(super) fn render_config(share: &Share, state: &Path, run: &Path, grace_s: u64) -> String {
     let clients: Vec<String> = share.clients.iter().map(format_clients).collect();
     let access = if share.read_only { "RO" } else { "RW" };
     // Clients treat servers with the same owner as one, so two shares on a node must differ in it.
@@ -77,7 +74,7 @@ pub(super) fn render_config(share: &Share, state: &Path, run: &Path) -> String {
     let _ = write!(
         text,
         "NFSv4 {{\n  RecoveryBackend = fs;\n  RecoveryRoot = \"{}\";\n  Lease_Lifetime = {LEASE_S};\n  \
-         Grace_Period = {GRACE_S};\n  Only_Numeric_Owners = true;\n  Server_Scope = \"{identity}\";\n  \
+         Grace_Period = {grace_s};\n  Only_Numeric_Owners = true;\n  Server_Scope = \"{identity}\";\n  \
          Server_Owner = \"{identity}\";\n}}\n",
         state.display()
     );
