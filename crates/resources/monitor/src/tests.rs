@@ -8,7 +8,7 @@ mod health_check;
 mod network_name;
 mod ocf;
 mod periodic_checks;
-mod ports;
+pub(crate) mod ports;
 mod process;
 mod scripted;
 mod tables;

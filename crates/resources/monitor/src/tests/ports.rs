@@ -11,14 +11,14 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{self, UnixDatagram};
 
 /// A TCP and UDP port, on all addresses, that no other test uses until this value is dropped.
-pub(super) struct ReservedPort {
+pub(crate) struct ReservedPort {
     pub(super) number: u16,
     /// An abstract socket, which the kernel releases however the test ends.
     _lock: UnixDatagram,
 }
 
 impl ReservedPort {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap();
         let range: Vec<u16> = range.split_whitespace().map(|number| number.parse().unwrap()).collect();
         // BIND rejects port 65535.
@@ -32,7 +32,7 @@ impl ReservedPort {
         (!is_in_use(number)).then_some(Self { number, _lock: lock })
     }
 
-    pub(super) fn on_loopback(&self) -> SocketAddr {
+    pub(crate) fn on_loopback(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.number).into()
     }
 }
