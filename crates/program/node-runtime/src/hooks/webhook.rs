@@ -7,9 +7,10 @@ use model::desired::WebhookSpec;
 use model::stored::Secrets;
 use std::time::Duration;
 
-/// All other options are passed on standard input, where other users cannot read them.
-const CURL_COMMAND: &str = "/usr/bin/curl --silent --show-error --globoff --output /dev/null --dump-header - \
-                            --write-out %{http_code} --config -";
+/// All other options are passed on standard input, where other users cannot read them. `--disable` keeps curl from
+/// reading root's `.curlrc`, and has that effect only as the first argument.
+const CURL_COMMAND: &str = "/usr/bin/curl --disable --silent --show-error --globoff --output /dev/null \
+                            --dump-header - --write-out %{http_code} --config -";
 
 /// The pause after status 429 if `Retry-After` is missing or is a date.
 const DEFAULT_PAUSE: Duration = Duration::from_secs(30);
@@ -24,7 +25,7 @@ pub(super) async fn post_json(
     secrets: &Secrets,
     body: &serde_json::Value,
 ) -> Result<(), HookError> {
-    let mut job = build_job(&CURL_COMMAND.split(' ').map(str::to_owned).collect::<Vec<_>>());
+    let mut job = curl_job();
     if spec.proxy.is_none() {
         job = job.with_proxy_variables();
     }
@@ -44,6 +45,10 @@ pub(super) async fn post_json(
         }
         Err(error) => Err(error),
     }
+}
+
+fn curl_job() -> process::Job {
+    build_job(&CURL_COMMAND.split(' ').map(str::to_owned).collect::<Vec<_>>())
 }
 
 /// `output` has the headers of the response, and the status in its last line.
@@ -96,9 +101,31 @@ fn curl_options(
     Ok(lines.concat())
 }
 
+// needs-packages: curl
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    #[ignore = "cargo xtask test"]
+    async fn redirect_is_not_followed_although_a_curlrc_asks_for_it() {
+        use std::io::{BufRead as _, BufReader, Write as _};
+        let (home, server) =
+            (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        std::fs::write(home.path().join(".curlrc"), "location\n").unwrap();
+        let mut job = curl_job().env("HOME", home.path());
+        job.input = Some(format!("url = http://{}/hook\n", server.local_addr().unwrap()).into_bytes());
+        std::thread::spawn(move || {
+            for status in ["302 Found\r\nLocation: /sign-in", "200 OK"] {
+                let (mut client, _) = server.accept().unwrap();
+                BufReader::new(&client).lines().find(|line| line.as_ref().unwrap().is_empty());
+                write!(client, "HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+                    .unwrap();
+            }
+        });
+        let checked = check_response(&run_for_output(&job, DELIVERY_TIMEOUT).await.unwrap());
+        assert!(matches!(&checked, Err(HookError::Status(status)) if status == "302"), "{checked:?}");
+    }
 
     #[test]
     fn rate_limit_has_the_requested_pause() {

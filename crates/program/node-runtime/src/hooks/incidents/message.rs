@@ -8,6 +8,7 @@ use model::{HumanDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The maximum number of events that a message lists. Slack accepts 50 blocks, and Teams 28 kB.
@@ -111,14 +112,14 @@ impl Message {
         (self.title(), format!("{}\n\nIncident {}.\n", self.all_lines().join("\n\n"), self.incident.id))
     }
 
-    /// The body of a webhook request. `routing_key` is used only by PagerDuty.
-    pub(super) fn to_json(&self, format: WebhookFormat, routing_key: &str) -> Value {
+    /// The bodies of the webhook requests, in order. Only PagerDuty uses `routing_key` and the cluster's `protocol`.
+    pub(super) fn to_requests(&self, format: WebhookFormat, routing_key: &str, protocol: u32) -> Vec<Value> {
         match format {
-            WebhookFormat::Alertmanager => self.alertmanager_alerts(),
-            WebhookFormat::Pagerduty => self.pagerduty_event(routing_key),
-            WebhookFormat::Teams => self.teams_card(),
+            WebhookFormat::Alertmanager => vec![self.alertmanager_alerts()],
+            WebhookFormat::Pagerduty => self.pagerduty_events(routing_key, protocol),
+            WebhookFormat::Teams => vec![self.teams_card()],
             // A recipient of the format `event` receives no incidents.
-            WebhookFormat::Slack | WebhookFormat::Event => self.slack_blocks(),
+            WebhookFormat::Slack | WebhookFormat::Event => vec![self.slack_blocks()],
         }
     }
 
@@ -158,11 +159,33 @@ impl Message {
         replaced.into_iter().chain([alert(current, ends)]).collect()
     }
 
-    fn pagerduty_event(&self, routing_key: &str) -> Value {
-        let dedup_key = format!("steadfast/{}/{}", self.cluster, self.incident.id);
-        if self.phase == Phase::Resolved {
-            return json!({ "routing_key": routing_key, "dedup_key": dedup_key, "event_action": "resolve" });
-        }
+    /// PagerDuty only logs a trigger for an open alert, so a higher severity opens a new alert, which replaces the earlier
+    /// one. That needs protocol 5, because an older sender would not resolve the new alert.
+    fn pagerduty_events(&self, routing_key: &str, protocol: u32) -> Vec<Value> {
+        let first = self.incident.sent.first().unwrap_or(&self.main).severity;
+        let key = |main: &Occurrence| match format!("steadfast/{}/{}", self.cluster, self.incident.id) {
+            key if main.severity > first && protocol >= 5 => format!("{key}/{}", main.severity.as_str()),
+            key => key,
+        };
+        // The latest main event may have been delivered by an attempt that failed afterwards.
+        let mut obsolete: BTreeSet<String> = self
+            .incident
+            .sent
+            .iter()
+            .chain(self.incident.main_event())
+            .chain([&self.main])
+            .map(key)
+            .collect();
+        let trigger = (self.phase != Phase::Resolved).then(|| {
+            obsolete.remove(&key(&self.main));
+            self.pagerduty_trigger(routing_key, &key(&self.main))
+        });
+        let resolve =
+            |key| json!({ "routing_key": routing_key, "dedup_key": key, "event_action": "resolve" });
+        trigger.into_iter().chain(obsolete.into_iter().map(resolve)).collect()
+    }
+
+    fn pagerduty_trigger(&self, routing_key: &str, dedup_key: &str) -> Value {
         let mut payload = json!({
             "summary": format!("[{}] {}", self.cluster, self.main.text),
             "source": self.main.affected_node().unwrap_or(&self.cluster),

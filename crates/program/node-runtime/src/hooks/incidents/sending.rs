@@ -155,7 +155,10 @@ pub async fn deliver_message(
 async fn post_message(notifier: &Notifier, spec: &WebhookSpec, message: &Message) -> Result<(), HookError> {
     let secrets = notifier.current_settings().secrets;
     let routing_key = spec.routing_key.as_ref().map(|key| key.resolve(&secrets)).unwrap_or_default();
-    webhook::post_json(spec, &secrets, &message.to_json(spec.format, &routing_key)).await
+    for body in message.to_requests(spec.format, &routing_key, notifier.node.last_known_state().version()) {
+        webhook::post_json(spec, &secrets, &body).await?;
+    }
+    Ok(())
 }
 
 /// Delivers a test event as an incident of its own. It is resolved immediately in PagerDuty, where it would not expire.

@@ -291,7 +291,7 @@ fn event_text_stays_text_in_every_format() {
     assert_eq!(subject, "[shop] error: RESOURCE_FAILED web on n1");
     assert!(body.contains(" FATAL\n") && !body.contains(['\r', '\x1b']) && !body.contains("\nBcc"), "{body}");
     assert!(body.lines().all(|line| line.len() < 998));
-    let json = |index: usize, format| sender.messages[index].to_json(format, "key");
+    let json = |index: usize, format| sender.messages[index].to_requests(format, "key", 5).remove(0);
     let slack = json(0, WebhookFormat::Slack).to_string();
     assert!(slack.contains("&lt;!channel&gt;") && !slack.contains('<'), "{slack}");
     assert!(!json(0, WebhookFormat::Teams).to_string().contains("\"TextBlock\""));
@@ -329,8 +329,8 @@ fn reporter_of_a_group_failure_is_not_named_as_the_failed_node() {
     let (email, message) = (sender.last_email(), &sender.messages[0]);
     assert!(email.starts_with("[shop] error: GROUP_FAILED web\n"), "{email}");
     assert!(email.contains("Z GROUP_FAILED (1205, reported by n3): "), "{email}");
-    assert_eq!(message.to_json(WebhookFormat::Alertmanager, "")[0]["labels"].get("node"), None);
-    assert_eq!(message.to_json(WebhookFormat::Pagerduty, "key")["payload"]["source"], "shop");
+    assert_eq!(message.to_requests(WebhookFormat::Alertmanager, "", 5)[0][0]["labels"].get("node"), None);
+    assert_eq!(message.to_requests(WebhookFormat::Pagerduty, "key", 5)[0]["payload"]["source"], "shop");
     assert_eq!(sender.occurrence(ROLLED_BACK, "web", "").affected_node(), None);
 }
 
@@ -365,4 +365,31 @@ fn late_consequences_of_a_lost_quorum_stay_in_its_incident() {
     sender.ledger.record_event(delayed, "n1", sender.now);
     sender.log_event(GROUP_DOWN, "web");
     assert_eq!(sender.recover(), [Resolved]);
+}
+
+#[test]
+fn outage_that_joins_a_warning_pages_again_and_every_alert_is_resolved() {
+    let mut sender = Sender::new("n1");
+    sender.begin_condition(GROUP_UNPROTECTED, "web");
+    assert_eq!(sender.run_for(10), [Opened]);
+    let outage = sender.occurrence(GROUP_DOWN, "web", "Down.");
+    sender.conditions.active.insert((GROUP_DOWN, outage.subject.clone()));
+    sender.ledger.open[0].add_event(outage, sender.now);
+    assert_eq!(sender.run_for(60), [Updated]);
+    assert_eq!(sender.recover(), [Resolved]);
+    let base = format!("steadfast/shop/{}", sender.messages[0].incident.id);
+    let requests = |protocol| {
+        let all =
+            sender.messages.iter().flat_map(|it| it.to_requests(WebhookFormat::Pagerduty, "key", protocol));
+        let describe = |body: serde_json::Value| {
+            let [action, key] = ["event_action", "dedup_key"].map(|field| body[field].as_str().unwrap());
+            format!("{action} {}", key.replace(&base, "id"))
+        };
+        all.map(describe).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        requests(5),
+        ["trigger id", "trigger id/error", "resolve id", "resolve id", "resolve id/error"]
+    );
+    assert_eq!(requests(4), ["trigger id", "trigger id", "resolve id"]);
 }
