@@ -38,7 +38,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Group {{ $labels.group }} lacks a primary or an instance, or its replication is broken"
+          summary: "Group {{ $labels.group }} lacks a primary or an instance, has broken replication, or fails repeatedly"
       - alert: SteadfastGroupUnprotected
         expr: max by (cluster, group) (steadfast_group_protection{state="unprotected"}) == 1
         for: 10m

@@ -9,12 +9,14 @@
 //! * `terms`: how long a successor waits for a lost node.
 //! * `design`: the same cluster without faults, to distinguish lost protection from protection that never existed.
 //! * `health`: whether a group runs as configured.
+//! * `instability`: whether a resource fails repeatedly.
 //! * [`alarms`]: when these findings become alarms.
 
 pub mod alarms;
 mod conditions;
 mod design;
 mod health;
+mod instability;
 mod losses;
 mod terms;
 
@@ -24,9 +26,9 @@ pub use losses::{LossOutcome, NodeLoss};
 pub use terms::{TakeoverTerms, add_takeover_terms};
 
 use design::Design;
-use model::GroupName;
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::ClusterState;
+use model::{GroupName, Timestamp};
 use planner::View;
 use planner::foresight::{assume_promotable, fully_settled};
 use planner::impact::Baseline;
@@ -54,6 +56,8 @@ pub enum ProtectionState {
 pub struct GroupForecast {
     /// Whether the group currently runs as configured.
     pub health: Health,
+    /// Describes a resource that fails repeatedly. Unlike `health`, this is the same during and between its failures.
+    pub instability: Option<String>,
     /// Whether the group survives the loss of any one node.
     pub protection: ProtectionState,
     /// The node losses that affect the group. The first is the most important: a loss that the group does not survive,
@@ -61,6 +65,13 @@ pub struct GroupForecast {
     pub losses: Vec<NodeLoss>,
     /// The terms of a takeover from the owner; `None` for a clone, or if no other node may run the group.
     pub terms: Option<TakeoverTerms>,
+}
+
+impl GroupForecast {
+    /// Why the group is degraded.
+    pub fn degradation_reason(&self) -> Option<&str> {
+        self.health.degradation_reason().or(self.instability.as_deref())
+    }
 }
 
 /// The inputs of a forecast.
@@ -96,7 +107,10 @@ pub fn forecast(inputs: Inputs<'_>) -> Forecast {
         };
         let losses = if protection == ProtectionState::Inactive { Vec::new() } else { losses };
         let terms = terms::terms_for_owner(state, group, view, &terms);
-        (group.name.clone(), GroupForecast { health, protection, losses, terms })
+        let instability =
+            instability::describe_instability(state, group, Timestamp::from_unix_ms(view.now.unix_ms))
+                .filter(|_| health != Health::Stopped);
+        (group.name.clone(), GroupForecast { health, instability, protection, losses, terms })
     };
     state.spec.groups.iter().map(of_group).collect()
 }
@@ -116,6 +130,7 @@ pub fn forecast_after_apply(state: &ClusterState, mut view: View, spec: &Cluster
         if resources(&edit.before, name) != resources(spec, name) {
             // The group's protection will follow the new resources, and its failures will be cleared.
             record.ownerships.clear();
+            record.failures.clear();
             let known = view.groups.entry(name.clone()).or_default();
             known.failures.clear();
             // Streaming replicas get in sync, unless the new configuration is asynchronous too.

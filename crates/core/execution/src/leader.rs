@@ -7,11 +7,13 @@
 //! * [`grants`]: grants leases, and computes when the groups of a lost node may be taken over.
 //! * [`reachability`]: finds nodes that send heartbeats but cannot be used.
 //! * `corrections`: clears the failures of groups whose configuration has changed.
+//! * `failed_starts`: clears the failed starts of resources that have since run on the same node.
 //! * `lease_revisions`: the revision that each node must have applied to use a grant.
 //! * `failback`: tracks the delays of groups with `failback_delay`.
 
 mod corrections;
 mod failback;
+mod failed_starts;
 pub mod grants;
 mod lease_revisions;
 pub mod reachability;
@@ -20,7 +22,7 @@ pub mod view;
 use crate::executor::ExecutorInputs;
 use crate::{Clock, Dispatch, Executor, Report, ReportAck, Reports, RequestKey};
 use corrections::Corrections;
-use model::stored::ClusterState;
+use model::stored::{ClusterState, Command};
 use model::{GroupName, Incarnation, Moment, NodeId, Revision};
 use planner::{NodeAvailability, Plan, Step, Takeover, View};
 use std::collections::BTreeMap;
@@ -88,8 +90,8 @@ pub enum StepResult {
 /// The output of one poll.
 #[derive(Debug)]
 pub struct Decisions {
-    /// Groups whose failures are to be cleared. The result need not be returned: a lost request is repeated.
-    pub clear_failures: Vec<GroupName>,
+    /// The commands that clear failures. The results need not be returned: a lost request is repeated.
+    pub clear_failures: Vec<Command>,
     /// The new plan, if one was made.
     pub planned: Option<Planned>,
 }
@@ -113,6 +115,7 @@ pub struct Leader {
     executor: Executor,
     corrections: Corrections,
     failbacks: failback::FailbackTimers,
+    failed_starts: failed_starts::FailedStarts,
 }
 
 impl Leader {
@@ -126,6 +129,7 @@ impl Leader {
     pub fn step_down(&mut self) -> bool {
         self.executor = Executor::default();
         self.failbacks = failback::FailbackTimers::default();
+        self.failed_starts = failed_starts::FailedStarts::default();
         self.last.take().is_some()
     }
 
@@ -167,7 +171,7 @@ impl Leader {
     /// Call it only while this node leads with a quorum and [`grants::Grantor::known_term`] is the current term.
     pub fn poll(&mut self, inputs: &Inputs<'_>, inbox_version: u64) -> Decisions {
         let clock = inputs.environment.clock();
-        let clear_failures = self.corrections.groups_to_clear(inputs.state, clock.boot);
+        let corrected = self.corrections.groups_to_clear(inputs.state, clock.boot);
         let fingerprint = Fingerprint {
             revision: inputs.state.revision,
             inbox_version,
@@ -183,12 +187,16 @@ impl Leader {
         };
         let is_due = self.executor.next_wakeup().is_some_and(|next| next <= clock.boot);
         let planned = (cause.is_some() || is_due).then(|| self.make_plan(inputs, fingerprint, cause));
+        let clear_all = |group| Command::ClearFailures { group, resource: None, node: None };
+        let clear_failures =
+            corrected.into_iter().map(clear_all).chain(self.failed_starts.due_commands(clock.boot)).collect();
         Decisions { clear_failures, planned }
     }
 
     fn make_plan(&mut self, inputs: &Inputs<'_>, fingerprint: Fingerprint, cause: Option<String>) -> Planned {
         let mut view = inputs.build_view();
         self.failbacks.update(&inputs.state.spec, &mut view, fingerprint.clock.boot);
+        self.failed_starts.update(inputs.state, &view, fingerprint.clock.boot);
         let plan = planner::plan(&inputs.state.spec, &view);
         debug_assert_eq!(
             planner::check::check_plan(&inputs.state.spec, &view, &plan),

@@ -211,6 +211,15 @@ fn replica_commands_and_records_round_trip() {
 }
 
 #[test]
+fn command_for_failed_starts_matches_golden_file() {
+    let (group, resource) = ("web".parse().unwrap(), "site".parse().unwrap());
+    let (node, until) = (model::NodeId(2), model::Timestamp::from_unix_ms(1_800_000_000_000));
+    let clear = model::stored::Command::ClearFailedStarts { group, resource, node, until };
+    assert_eq!(clear.since_version(), 5);
+    check_samples("failed-start-commands", &[clear]);
+}
+
+#[test]
 fn file_commands_and_records_round_trip() {
     let commands = samples::files::commands();
     assert!(commands.iter().all(|command| command.since_version() == 4));

@@ -215,6 +215,9 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         Command::ClearFailures { group, resource, node } => {
             desired_state::clear_failures(state, &ctx, group, resource.as_ref(), *node)
         }
+        Command::ClearFailedStarts { group, resource, node, until } => {
+            Ok(desired_state::clear_failed_starts(state, group, resource, *node, *until))
+        }
         Command::SetGroup { group, change } => desired_state::set_group(state, &ctx, group, change),
         Command::SetNodeIntent { node, intent } => desired_state::set_intent(state, &ctx, node, *intent),
         Command::SetMaintenance { on } => Ok(desired_state::set_maintenance(state, &ctx, *on)),

@@ -164,7 +164,7 @@ impl LeaderLoop {
         let observed = &view::current_observations(&executor.planning, &state);
         let inputs = Inputs { state: &state, reports: &reports, observed, environment: &*executor.planning };
         let Decisions { clear_failures, planned } = self.leader.poll(&inputs, version);
-        clear_failures.into_iter().for_each(|group| self.steps.clear_failures(group));
+        clear_failures.into_iter().for_each(|command| self.steps.clear_failures(command));
         if let Some(planned) = planned {
             self.execute(executor, state, &reports, planned);
         }

@@ -261,7 +261,8 @@ pub struct GroupStatus {
     /// runs an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protection: Option<super::Protection>,
-    /// Why a running clone is degraded: it lacks a primary or an instance. Absent otherwise.
+    /// Why the group is degraded: a clone lacks a primary or an instance, or a resource is degraded or fails repeatedly.
+    /// Absent otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub degraded: Option<String>,
     /// The resources of the group.

@@ -37,7 +37,8 @@ catalogue! {
     } => "Group {group} is degraded: {reason}."
     cause: "A clone has no primary, runs on fewer nodes than its configuration allows, or has a replica that does not \
             replicate: an instance fails to start, no instance can be promoted, or a node is down or drained. Or a \
-            resource works only in part, as a container does if nothing listens on a published port.",
+            resource works only in part, as a container does if nothing listens on a published port. Or a resource \
+            is unstable: it has failed three times within 15 minutes, and has not run for long enough since.",
     remedy: "`steadfast group show GROUP` shows the failures, and `steadfast explain GROUP` the obstacle on each node. \
              After a repair, `steadfast resource clear GROUP/RESOURCE` retries at once.";
 
@@ -208,6 +209,17 @@ catalogue! {
     } => "{by} cleared the failures of {what}."
     cause: "`steadfast resource clear` was run.",
     remedy: "No action is needed. The cluster tries to start the group again on any possible owner.";
+
+    20990 FailedStartsCleared "FAILED_STARTS_CLEARED" Information {
+        /// the group
+        group: GroupName,
+        /// the resource
+        resource: String,
+        /// the node
+        node: NodeName,
+    } => "The failed starts of {group}/{resource} on {node} were cleared, because the resource now runs there."
+    cause: "A later start on the node succeeded, and the resource has run for 10 seconds without a failure.",
+    remedy: "No action is needed. These failures no longer affect the placement or the forecast.";
 
     20909 TakeoverNotSafe "TAKEOVER_NOT_SAFE" Critical {
         /// the group

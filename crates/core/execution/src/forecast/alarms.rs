@@ -16,7 +16,7 @@ pub const ALARM_DELAY: Duration = Duration::from_secs(12);
 pub enum Condition {
     /// The group should be running but is not.
     Down,
-    /// A clone lacks a primary or an instance.
+    /// A clone lacks a primary or an instance, or a resource is degraded or unstable.
     Degraded,
     /// The group has lost its protection.
     Unprotected,
@@ -30,7 +30,7 @@ impl Condition {
     pub fn reason(self, group: &GroupForecast) -> Option<&str> {
         match (self, &group.health) {
             (Self::Down, Health::Down(reason)) => Some(reason),
-            (Self::Degraded, health) => health.degradation_reason(),
+            (Self::Degraded, _) => group.degradation_reason(),
             (Self::Unprotected, _) if group.protection == ProtectionState::Unprotected => {
                 group.losses.first().map(|loss| loss.reason.as_str())
             }

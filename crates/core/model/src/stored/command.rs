@@ -372,6 +372,17 @@ pub enum Command {
         /// The node; `None` for all nodes.
         node: Option<NodeId>,
     },
+    /// Clears the failed starts of a resource that has since run on the node. Since protocol 5.
+    ClearFailedStarts {
+        /// The group.
+        group: GroupName,
+        /// The resource.
+        resource: ResourceName,
+        /// The node.
+        node: NodeId,
+        /// The time of the latest failure that the leader knew of. Later ones remain.
+        until: Timestamp,
+    },
     /// Drains, pauses or resumes a node.
     SetNodeIntent {
         /// The node.

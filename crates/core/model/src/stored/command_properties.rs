@@ -25,6 +25,7 @@ impl Command {
                 ..
             } => 3,
             Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => 3,
+            Self::ClearFailedStarts { .. } => 5,
             Self::IfUnchanged { command, .. } if command.since_version() > 2 => command.since_version(),
             Self::ReportCapabilities { capabilities, .. }
                 if !capabilities.images.is_empty() || !capabilities.interfaces.is_empty() =>
@@ -80,7 +81,7 @@ impl Command {
             Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => "change a reservation record",
             Self::RecordFailure { .. } => "record a failure",
             Self::SetAttribute { .. } => "set an attribute",
-            Self::ClearFailures { .. } => "clear failures",
+            Self::ClearFailures { .. } | Self::ClearFailedStarts { .. } => "clear failures",
             Self::SetNodeIntent { .. } => "drain, pause or resume a node",
             Self::SetGroup { .. } => "change the desired state of a group",
             Self::SetMaintenance { .. } => "turn maintenance mode on or off",

@@ -1,11 +1,14 @@
 //! The desired state of groups and nodes, and the failure history of groups.
 
 use super::{Accepted, CommandContext, CommandResult, migration};
-use events::{FailuresCleared, GroupMoveRequested, GroupWanted, MaintenanceChanged, NodeIntentChanged};
+use events::{
+    FailedStartsCleared, FailuresCleared, GroupMoveRequested, GroupWanted, MaintenanceChanged,
+    NodeIntentChanged,
+};
 use model::stored::{
     ClusterState, FailureRecord, GroupChange, GroupRecord, NodeIntent, OwnershipStage, Rejection,
 };
-use model::{GroupName, NodeId, NodeName, ResourceName};
+use model::{GroupName, NodeId, NodeName, ResourceName, Timestamp};
 
 /// The number of failures that are retained per group. It exceeds any practical failure limit.
 const FAILURES_MAX: usize = 64;
@@ -58,6 +61,31 @@ pub(super) fn clear_failures(
     }
     let what = resource.map_or_else(|| group.to_string(), |resource| format!("{group}/{resource}"));
     Ok(Accepted::changed(FailuresCleared { what, by: ctx.actor_name() }))
+}
+
+/// Failures of the running resource remain, so that it still reaches its restart limit.
+pub(super) fn clear_failed_starts(
+    state: &mut ClusterState,
+    group: &GroupName,
+    resource: &ResourceName,
+    node: NodeId,
+    until: Timestamp,
+) -> Accepted {
+    let Some((member, record)) = state.nodes.get(&node).zip(state.groups.get_mut(group)) else {
+        return Accepted::unchanged();
+    };
+    let count = record.failures.len();
+    record
+        .failures
+        .retain(|it| !(it.at_start && it.resource == *resource && it.node == node && it.at <= until));
+    if record.failures.len() == count {
+        return Accepted::unchanged();
+    }
+    if record.failures.is_empty() {
+        record.failovers.clear();
+    }
+    let (group, resource, node) = (group.clone(), resource.to_string(), member.name.clone());
+    Accepted::changed(FailedStartsCleared { group, resource, node })
 }
 
 pub(super) fn set_group(
@@ -163,4 +191,33 @@ pub(super) fn set_stopped(state: &mut ClusterState, ctx: &CommandContext, stoppe
 fn check_group_exists(state: &ClusterState, group: &GroupName) -> Result<(), Rejection> {
     let is_known = state.spec.group(group).is_some() || state.groups.contains_key(group);
     if is_known { Ok(()) } else { Err(Rejection::UnknownGroup { name: group.clone() }) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_failed_starts_of_that_resource_on_that_node_are_cleared() {
+        let failure = |(resource, node, at_ms, at_start): (&str, u64, u64, bool)| FailureRecord {
+            resource: resource.parse().unwrap(),
+            node: NodeId(node),
+            at: Timestamp::from_unix_ms(at_ms),
+            at_start,
+            reason: String::new(),
+        };
+        let kept =
+            [("r", 1, 4, false), ("other", 1, 5, true), ("r", 2, 5, true), ("r", 1, 6, true)].map(failure);
+        let failures = [&[("r", 1, 3, true), ("r", 1, 5, true)].map(failure)[..], &kept].concat();
+        let member = serde_json::json!({"name": "n1", "endpoints": [], "certificate": "", "software": "",
+            "protocol": {"min": 5, "max": 5}, "joined": Timestamp::default(), "confirmed": true});
+        let (mut state, web) = (ClusterState::default(), "web".parse::<GroupName>().unwrap());
+        state.nodes.insert(NodeId(1), serde_json::from_value(member).unwrap());
+        state.groups.insert(web.clone(), GroupRecord { failures, ..GroupRecord::default() });
+        let (resource, until) = ("r".parse().unwrap(), Timestamp::from_unix_ms(5));
+        let changes = [1, 1, 9]
+            .map(|node| clear_failed_starts(&mut state, &web, &resource, NodeId(node), until).changed);
+        assert_eq!(changes, [true, false, false]);
+        assert_eq!(state.groups[&web].failures, kept);
+    }
 }

@@ -17,7 +17,8 @@ pub(crate) fn list(groups: &[GroupStatus], width: Option<u16>) -> String {
     let row = |group: &GroupStatus| {
         let resources = group.resources.len().to_string();
         let owner = or_dash(owners_with_roles(group).as_deref());
-        let reason = group.degraded.as_ref().unwrap_or(&group.reason);
+        let reason =
+            group.degraded.as_ref().filter(|_| !group.state.is_failed_or_partial()).unwrap_or(&group.reason);
         vec![sanitize(&group.name), group_state(group), owner, resources, sanitize(reason)]
     };
     table(&["GROUP", "STATE", "OWNER", "RESOURCES", "REASON"], groups.iter().map(row).collect(), width)

@@ -7,7 +7,7 @@ use execution::executor::Request;
 use execution::leader::{ORDER_TIMEOUT, StepResult};
 use execution::{Dispatch, Order, RequestKey};
 use model::stored::{Actor, Command, NewOwner, Outcome, Proposal};
-use model::{GroupName, NodeId, RequestId};
+use model::{NodeId, RequestId};
 use node_data::clock;
 use peer_network::links::CallError;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,11 +63,11 @@ impl StepDispatcher {
         });
     }
 
-    /// Clears the failures of a group. If the write fails, the leader requests it again.
-    pub(super) fn clear_failures(&self, group: GroupName) {
+    /// Writes a command that clears failures. If the write fails, the leader requests it again.
+    pub(super) fn clear_failures(&self, command: Command) {
         let executor = self.executor.clone();
         self.runtime.spawn(async move {
-            write(&executor, Command::ClearFailures { group, resource: None, node: None }).await;
+            write(&executor, command).await;
             executor.leading.wake();
         });
     }

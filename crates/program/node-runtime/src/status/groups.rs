@@ -301,7 +301,7 @@ impl GroupInputs<'_> {
             }),
             if_lost: forecast.and_then(|forecast| to_api::expected_takeover(&spec.name, forecast)),
             protection: forecast.map(|forecast| self.protection(spec, forecast)),
-            degraded: forecast.and_then(|forecast| forecast.health.degradation_reason()).map(str::to_owned),
+            degraded: forecast.and_then(GroupForecast::degradation_reason).map(str::to_owned),
             primaries: self.primaries(spec),
             replication: super::replication::replica_statuses(state, spec, &self.reports),
             migration: super::migration::migration_status(state, record),

@@ -283,9 +283,8 @@ impl World {
         let Decisions { clear_failures, planned } =
             self.with_inputs(node, |inputs| leader.poll(inputs, version));
         self.daemons[node].leading.leader = leader;
-        for group in clear_failures {
-            let proposal =
-                self.proposal(node, Command::ClearFailures { group, resource: None, node: None }, clock.wall);
+        for command in clear_failures {
+            let proposal = self.proposal(node, command, clock.wall);
             self.propose(node, proposal, WRITE_TIMEOUT);
         }
         if let Some(planned) = planned {
