@@ -58,7 +58,7 @@ mod vote_place;
 
 pub use backup::{Backup, RestoreRecord};
 pub use bundle::{Bundle, BundledArchive, BundledFile, SignedBundle};
-pub use command::{Actor, Command, GroupChange, NewNode, NewOwner, Proposal};
+pub use command::{Actor, Command, NewNode, NewOwner, Proposal};
 pub use component::{
     Baseline, BaselineOrigin, BaselineSignature, Component, Content, FindingRecord, Floor, KnownContent,
     NodeInventory, NodeSubject, OrderRule, PackageScheme, PackageVersion, ReadinessDegree, ReadinessRecord,
@@ -70,8 +70,8 @@ pub use event::EventRecord;
 pub use fencing::{BootRecord, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord};
 pub use files::{CertificateValidity, FileContents, FileRecord, FileSet, FileVersion, NodeFiles};
 pub use group::{
-    FailureRecord, FormerResource, GateKind, GroupRecord, NeedRecord, NodeCapabilities, NodeIntent,
-    OwnershipRecord, OwnershipStage, RestartGrace, WatchdogRecord,
+    FailureRecord, FormerResource, GateKind, GroupChange, GroupRecord, NeedRecord, NodeCapabilities,
+    NodeIntent, OwnershipRecord, OwnershipStage, RestartGrace, WatchdogRecord,
 };
 pub use guard::{GuardDeed, GuardNote, GuardPolicy, Permit, Permits};
 pub use heartbeat::{HEARTBEAT_BODY_LEN, Heartbeat, HeartbeatError};

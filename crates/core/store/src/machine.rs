@@ -206,18 +206,10 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         | Command::ConfirmConfiguration { .. }
         | Command::ConfirmDown { .. }
         | Command::ConfirmStopped { .. } => apply_to_writers(state, &ctx, command),
-        Command::RecordFailure { group, resource, node, at_start, reason } => {
-            let (resource, reason) = (resource.clone(), reason.clone());
-            let failure = FailureRecord { resource, node: *node, at: ctx.at, at_start: *at_start, reason };
-            Ok(desired_state::record_failure(state, group, failure))
+        Command::RecordFailure { .. } | Command::ClearFailures { .. } | Command::ClearFailedStarts { .. } => {
+            apply_to_failures(state, &ctx, command)
         }
         Command::SetAttribute { node, name, value } => attributes::set(state, *node, name, value.as_ref()),
-        Command::ClearFailures { group, resource, node } => {
-            desired_state::clear_failures(state, &ctx, group, resource.as_ref(), *node)
-        }
-        Command::ClearFailedStarts { group, resource, node, until } => {
-            Ok(desired_state::clear_failed_starts(state, group, resource, *node, *until))
-        }
         Command::SetGroup { group, change } => desired_state::set_group(state, &ctx, group, change),
         Command::SetNodeIntent { node, intent } => desired_state::set_intent(state, &ctx, node, *intent),
         Command::SetMaintenance { on } => Ok(desired_state::set_maintenance(state, &ctx, *on)),
@@ -247,6 +239,25 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         | Command::RecordUse { .. } => apply_to_components(state, &ctx, command),
         // Not reached: data nodes unseal commands on receipt, and a witness applies no commands.
         Command::Sealed { .. } => Ok(Accepted::unchanged()),
+    }
+}
+
+/// Applies a command that records or clears the failures of a group.
+fn apply_to_failures(state: &mut ClusterState, ctx: &CommandContext, command: &Command) -> CommandResult {
+    match command {
+        Command::RecordFailure { group, resource, node, at_start, reason } => {
+            let (resource, reason) = (resource.clone(), reason.clone());
+            let failure = FailureRecord { resource, node: *node, at: ctx.at, at_start: *at_start, reason };
+            Ok(desired_state::record_failure(state, group, failure))
+        }
+        Command::ClearFailures { group, resource, node } => {
+            desired_state::clear_failures(state, ctx, group, resource.as_ref(), *node)
+        }
+        Command::ClearFailedStarts { group, resource, node, until } => {
+            Ok(desired_state::clear_failed_starts(state, group, resource, *node, *until))
+        }
+        // Not reached: `apply_to_cluster` handles all other commands.
+        _ => Ok(Accepted::unchanged()),
     }
 }
 

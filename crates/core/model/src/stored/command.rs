@@ -1,8 +1,9 @@
 //! Writes to the cluster database: the commands that are proposed, replicated and applied.
 
 use super::{
-    ClusterRecord, CredentialKind, NodeCapabilities, NodeIntent, ProtocolRange, ReadinessRecord, Role,
-    RolloutChange, RolloutControl, RolloutPurpose, SignedBaseline, SoftwareVersion, TypeProblem, VotePlace,
+    ClusterRecord, CredentialKind, GroupChange, NodeCapabilities, NodeIntent, ProtocolRange, ReadinessRecord,
+    Role, RolloutChange, RolloutControl, RolloutPurpose, SignedBaseline, SoftwareVersion, TypeProblem,
+    VotePlace,
 };
 use crate::desired::{ClusterSpec, Profile};
 use crate::{
@@ -569,20 +570,6 @@ pub enum Command {
         /// The command in JSON, encrypted; base64.
         contents: String,
     },
-}
-
-/// A change to the desired state of a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum GroupChange {
-    /// Start the group.
-    Online,
-    /// Stop the group.
-    Offline,
-    /// Turn maintenance mode on or off for the group.
-    Maintenance(bool),
-    /// Move the group to this node; `None` returns to automatic placement.
-    Move(Option<NodeName>),
 }
 
 /// A node that becomes a member.

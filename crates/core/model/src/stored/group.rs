@@ -2,7 +2,7 @@
 
 use super::{FailedMigration, MigrationRecord, StorageReach};
 use crate::desired::{Exclusive, ResourceSpec};
-use crate::{Generation, Incarnation, NodeId, ResourceName, Revision, Timestamp};
+use crate::{Generation, Incarnation, NodeId, NodeName, ResourceName, Revision, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -147,6 +147,20 @@ pub struct FailureRecord {
     pub at_start: bool,
     /// A one-line reason.
     pub reason: String,
+}
+
+/// A change to the desired state of a group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupChange {
+    /// Start the group.
+    Online,
+    /// Stop the group.
+    Offline,
+    /// Turn maintenance mode on or off for the group.
+    Maintenance(bool),
+    /// Move the group to this node; `None` returns to automatic placement.
+    Move(Option<NodeName>),
 }
 
 /// The desired state of a node.
