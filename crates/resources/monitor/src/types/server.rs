@@ -103,15 +103,18 @@ impl Server {
                 sleep(CHECK_RETRY_DELAY).await;
                 continue;
             }
-            // A server that does not work must not keep the port.
-            let output = self.program.log_tail();
-            let ended = self.program.kill().await;
-            return Err(match state.is_success() {
-                _ if !ended.is_success() => StartError::Failed(ended),
-                true if is_slow => StartError::Slow(failed(why).with_output(&output)),
-                true => StartError::Failed(failed(why).with_output(&output)),
-                false => StartError::Failed(failed(state.text).with_output(&output)),
-            });
+            let (text, is_slow) = if state.is_success() { (why, is_slow) } else { (state.text, false) };
+            return Err(self.abandon_start(text, is_slow).await);
+        }
+    }
+
+    /// Kills a server that does not work, so that it does not keep the port.
+    async fn abandon_start(&self, text: String, is_slow: bool) -> StartError {
+        let failure = failed(text).with_output(&self.program.log_tail());
+        match self.program.kill().await {
+            ended if !ended.is_success() => StartError::Failed(ended),
+            _ if is_slow => StartError::Slow(failure),
+            _ => StartError::Failed(failure),
         }
     }
 
