@@ -41,10 +41,6 @@ impl Entry {
     pub(crate) fn is_directory(&self) -> bool {
         self.content == Content::Directory
     }
-
-    fn matches(&self, other: &Self) -> bool {
-        self.content == other.content && self.access.matches(&other.access)
-    }
 }
 
 impl Archive {
@@ -70,7 +66,7 @@ impl Archive {
         let paths: BTreeSet<_> =
             self.entries_in(scope).chain(other.entries_in(scope)).map(|(path, _)| path).collect();
         let differs = |path: &&AbsolutePath| match (self.entry(path), other.entry(path)) {
-            (Some(own), Some(other)) => !own.matches(other),
+            (Some(own), Some(other)) => !own.matches(other, path),
             (own, other) => own.is_some() != other.is_some(),
         };
         paths.into_iter().filter(differs).cloned().collect()

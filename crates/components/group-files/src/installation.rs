@@ -3,6 +3,8 @@
 //! The journal says "nothing" from before the first change until after the last sync. After a power failure in between,
 //! the node therefore installs a whole version again before it starts the group.
 
+pub(crate) mod local_changes;
+
 use crate::accounts::Accounts;
 use crate::error::{Context as _, FilesError};
 use crate::format::{load_archive, store_archive};
@@ -39,6 +41,9 @@ struct Journal {
     /// The error of that reload, until the services have been restarted.
     #[serde(skip_serializing_if = "Option::is_none")]
     reload_problem: Option<String>,
+    /// The group has run on this node, and has not been seen on another since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_last_owner: bool,
 }
 
 /// The files of one group on this node. All methods that take a store access the disk.

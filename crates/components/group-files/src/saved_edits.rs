@@ -7,6 +7,7 @@ use crate::archive::{Archive, Content, Entry};
 use crate::directories::{open_dir, open_parent};
 use crate::error::{Context as _, FilesError};
 use crate::install::sync_all;
+use crate::saved_index::{is_unpublished, write_index};
 use crate::scan::KEPT_DIR;
 use confined::{Dir, if_found};
 use model::AbsolutePath;
@@ -27,7 +28,7 @@ pub struct SavedEdits {
 
 type Edit<'a> = (&'a AbsolutePath, &'a Entry);
 
-/// Keeps the files of `local` whose contents none of `published` has at that path. The first archive is about to be
+/// Keeps the files of `local` that none of `published` has with that path and access. The first archive is about to be
 /// installed. The name of each directory is that of `prefix` and a hash of its files, so that an installation that keeps
 /// failing does not fill the disk.
 pub(crate) fn save_edits(
@@ -36,10 +37,7 @@ pub(crate) fn save_edits(
     prefix: &Path,
     on_saved: &mut dyn FnMut(SavedEdits),
 ) -> Result<(), FilesError> {
-    let is_edit = |(path, entry): &Edit<'_>| {
-        !entry.is_directory()
-            && !published.iter().any(|known| known.entry(path).is_some_and(|it| it.content == entry.content))
-    };
+    let is_edit = |(path, entry): &Edit<'_>| !entry.is_directory() && is_unpublished(path, entry, published);
     let (unread, read): (Vec<_>, Vec<_>) = local
         .entries_in(&local.scope)
         .filter(is_edit)
@@ -56,7 +54,9 @@ pub(crate) fn save_edits(
         }
     }
     if !read.is_empty() {
-        on_saved(copy_files(&read, prefix)?);
+        let saved = copy_files(&read, prefix)?;
+        write_index(&saved.directory, local, published)?;
+        on_saved(saved);
     }
     Ok(())
 }

@@ -169,8 +169,34 @@ fn edits_are_drift_and_are_copied_before_they_are_replaced() {
         (b"edited".to_vec(), 0o700)
     );
     assert_eq!(fs::read(copy("etc/app/new/added")).unwrap(), b"x");
-    assert_eq!(names(saved.paths), ["main.cfg", "added"]);
+    assert_eq!(names(saved.paths), ["main.cfg", "mode", "added"]);
     assert!(ignored.iter().all(|path| node.path(path).exists()));
+}
+
+#[test]
+fn replaced_files_are_restored_with_their_types_modes_and_deletions() {
+    for seed in 0..40 {
+        let (node, rng) = (Node::new(), &mut Rng(seed));
+        let [files, _] = [(); 2].map(|()| {
+            node.fill_randomly(rng);
+            node.publish()
+        });
+        node.write("etc/app/key", KEY, 0o640);
+        let own = node.files();
+        let saved = node.install(&files, &[]).unwrap();
+        let listed = list_saved_copies(&node.path("edits"), &node.scope).unwrap();
+        assert_eq!(listed, [saved.directory.file_name().unwrap().to_str().unwrap()]);
+        let restore = |directory: &Path| {
+            let published = load_archive(&node.store, &files.archive).unwrap();
+            node.open().restore_saved(directory, &node.scope, published, &node.path("edits/app")).unwrap()
+        };
+        node.write("etc/app/key", "later", 0o600);
+        let later = restore(&saved.directory).saved.remove(0);
+        assert_eq!(node.files().differences(&own, &node.scope), [], "seed {seed}");
+        assert!(node.open().has(&files) && restore(&saved.directory).paths.is_empty());
+        restore(&later.directory);
+        assert_eq!(fs::read(node.path("etc/app/key")).unwrap(), b"later");
+    }
 }
 
 #[test]

@@ -138,6 +138,9 @@ files {
     /// Replaces unpublished changes with the current version, and keeps copies of them.
     RESET_FILES: Post "/v1/files/{group}/reset" path(group: &GroupName) body(request: ResetFilesRequest) -> Publication,
         Administrator, client(reset_files, DRILL_TIMEOUT);
+    /// Restores the unpublished files that an installation has replaced on a node, and reloads its services.
+    RESTORE_FILES: Post "/v1/files/{group}/restore" path(group: &GroupName) body(request: RestoreFilesRequest) -> Publication,
+        Administrator, client(restore_files, DRILL_TIMEOUT);
 }
 
 config_wait {

@@ -47,7 +47,7 @@ pub use drills::{DrillOutcome, DrillRequest, DrillVerdict, Evidence, EvidenceBas
 pub use events::{EventQuery, Events, UnresponsiveNode, is_about_node};
 pub use files::{
     CertificateExpiry, FileDiff, FileDiffQuery, FileStatus, FileVersionInfo, NodeFileStatus, Publication,
-    PublishRequest, ResetFilesRequest, UploadedFiles,
+    PublishRequest, ResetFilesRequest, RestoreFilesRequest, UploadedFiles,
 };
 pub use history::{
     GroupCounters, GroupHistory, History, HistoryPeriod, HistoryQuery, Incident, IncidentCause,

@@ -9,7 +9,7 @@ mod claims;
 mod clones;
 mod dependencies;
 mod drbd;
-mod files;
+pub(crate) mod files;
 pub(crate) mod former_names;
 mod instance_names;
 mod links;

@@ -50,6 +50,7 @@ mod value;
 
 pub use against::{check_against, check_protocol, check_secrets};
 pub use agents::{TypeDescriptions, check_agents, check_agents_offline};
+pub use check::files::describe_system_path;
 pub use check::load_balancer_probes::check_probe_ports;
 pub use check::member_addresses::{check_member_addresses, virtual_ips};
 pub use diagnostic::{Diagnostic, Severity, render};

@@ -1,12 +1,15 @@
 //! The decisions about the published files of groups: which files a node must have, whether it counts as a successor,
 //! and the alarms (docs/design/files.md).
 
+pub mod risks;
+
 use crate::drill::ledger::is_possible_owner;
-use model::desired::GroupSpec;
+use model::desired::{FileScope, GroupSpec};
 use model::stored::{ClusterState, FileRecord, FileSet, NodeFiles};
 use model::{GroupName, Moment, NodeId, NodeName, RequestId, Timestamp};
 use planner::{Degree, NotReady};
 use std::fmt::Display;
+use std::path::Path;
 
 /// A message names at most this many paths.
 const PATHS_NAMED_MAX: usize = 5;
@@ -31,6 +34,17 @@ pub fn published_files(state: &ClusterState, group: &GroupSpec) -> Option<FileSe
     let files = &state.files.get(&group.name)?.current()?.contents.files;
     let scope = files.scope.intersection(&group.file_scope());
     (!scope.roots().is_empty()).then_some(FileSet { archive: files.archive, scope })
+}
+
+/// The directories whose files systemd reads only when it is reloaded.
+const UNIT_DIRS: [&str; 5] =
+    ["/etc/containers/systemd", "/etc/systemd", "/lib/systemd", "/usr/lib/systemd", "/usr/local/lib/systemd"];
+
+/// Whether the paths may have units or drop-ins.
+pub fn lists_systemd_units(scope: &FileScope) -> bool {
+    let overlaps =
+        |dir: &Path| scope.contains(dir) || scope.roots().iter().any(|it| it.as_path().starts_with(dir));
+    UNIT_DIRS.iter().map(Path::new).any(overlaps)
 }
 
 /// Files that an owner runs before they are published. A trial exists only in that node's memory.

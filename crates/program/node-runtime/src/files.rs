@@ -2,13 +2,18 @@
 //!
 //! * `publish`: the node that receives the command coordinates the publication. `source`: the files to publish.
 //! * `requests`: the steps that it asks of each node. `trial`: the owner's step.
+//! * `comparison`: the effects on the files that the owners have now. `open_files`: those that are being written.
+//! * `restore`: restores replaced files.
 //! * `services`: reloads and checks the running services.
 //! * `sync`: keeps this node at the current version, and reports its drift.
 //! * `queries`: differences, and the archives of a backup.
 
+mod comparison;
+mod open_files;
 pub mod publish;
 pub mod queries;
 pub mod requests;
+mod restore;
 mod services;
 mod source;
 pub(crate) mod sync;

@@ -4,17 +4,19 @@
 //! due. Groups have their runtime names here.
 //!
 //! * `archives`: this node's store of archives, and their transfer from other nodes.
+//! * `installing`: changes the files.
 
 pub(crate) mod archives;
+mod installing;
 
 use crate::member::LocalMember;
 use crate::tasks::off_thread;
-use execution::files::{Trial, current_version, list_paths, published_files};
+use execution::files::{Trial, current_version, published_files};
 use file_store::Store;
 use group_files::{FilesError, Installation, SavedEdits};
-use model::desired::GroupSpec;
+use model::desired::{FileScope, GroupSpec};
 use model::stored::{ClusterState, FileSet};
-use model::{AbsolutePath, Generation, GroupName, Moment};
+use model::{AbsolutePath, ContentHash, Generation, GroupName, Moment};
 use node_data::clock;
 use resource_api::ResourceId;
 use std::collections::BTreeMap;
@@ -46,8 +48,15 @@ pub(crate) struct LocalGroup {
 #[derive(Default)]
 pub(crate) struct GroupState {
     pub(crate) trial: Option<Trial>,
-    /// The ownership under which the group has run here.
-    pub(crate) started: Option<Generation>,
+    pub(crate) displaced: Option<installing::Displaced>,
+    /// The archive that was last captured on this node, until the next installation.
+    pub(crate) captured: Option<ContentHash>,
+    /// The copies that the last installation has made.
+    pub(crate) last_saved: Vec<SavedEdits>,
+    /// The paths that had a version at the last scan since the last installation.
+    pub(crate) managed: Option<FileScope>,
+    /// Initially `false`, because the previous daemon may have exited before the reload.
+    is_systemd_reloaded: bool,
     /// Increases with each installation, so that a reload can tell whether it was one of the files that are there now.
     pub(crate) installations: u64,
     /// Since when every comparison has found unpublished changes.
@@ -60,7 +69,7 @@ pub(crate) struct GroupState {
 
 /// A completed installation.
 pub(crate) struct Installed {
-    pub(crate) saved: Option<SavedEdits>,
+    pub(crate) saved: Vec<SavedEdits>,
 }
 
 /// Exclusive access to the files of a group.
@@ -84,6 +93,13 @@ impl LocalFiles {
         OpenGroup { files: self, local, spec, state: local.state.lock().await }
     }
 
+    /// The archives of the retained versions, oldest first.
+    pub(crate) fn retained_archives(&self, group: &GroupName) -> Vec<ContentHash> {
+        let state = self.node.last_known_runtime_state();
+        let versions = state.files.get(group).into_iter().flat_map(|record| &record.versions);
+        versions.map(|version| version.contents.files.archive).collect()
+    }
+
     /// Makes sure that a resource starts with one whole version. No other is installed until the result is dropped.
     /// `is_in_use` tells whether a resource of the group may be running with its files.
     pub(crate) async fn prepare_start(
@@ -99,22 +115,20 @@ impl LocalFiles {
         let Some(spec) = state.spec.group(&id.group).filter(reads_files) else { return Ok(None) };
         let local = self.group(&id.group);
         let mut group = self.open(&local, spec).await;
-        let generation = own_generation(&self.node, &state, &id.group);
         let failed = |why| format!("cannot install the group's files: {why}");
-        if let Some(wanted) = group.wanted_files().await.map_err(failed)? {
-            // Unpublished edits survive a restart, but do not take part in a takeover.
-            let is_takeover = group.state.started != generation && !is_in_use(spec);
-            if !group.has(&wanted).await.map_err(failed)?
-                || is_takeover && group.find_drift(&wanted).await.is_ok_and(|paths| !paths.is_empty())
-            {
-                let saved = group.install(&wanted, || is_in_use(spec)).await.map_err(failed)?;
-                group.state.unreported = Some(Installed { saved });
+        while let Some(wanted) = group.wanted_files().await.map_err(failed)? {
+            // Unpublished edits survive any start on the last owner, but do not take part in a takeover.
+            let is_takeover = !group.is_last_owner().await.map_err(failed)? && !is_in_use(spec);
+            let is_due = !group.has(&wanted).await.map_err(failed)?
+                || is_takeover && group.find_drift(&wanted).await.is_ok_and(|paths| !paths.is_empty());
+            if !is_due || group.install_if_still_wanted(&wanted, || is_in_use(spec)).await.map_err(failed)? {
+                break;
             }
         }
         if !is_in_use(spec) {
             group.mark_reloaded(None).await.map_err(failed)?;
         }
-        group.state.started = generation;
+        group.set_last_owner(true).await.map_err(failed)?;
         Ok(Some(local.starts.clone().read_owned().await))
     }
 }
@@ -155,16 +169,19 @@ impl OpenGroup<'_> {
 
     /// The files of a trial, or else those from before a failed trial of new paths, or else the published ones.
     pub(crate) async fn wanted_files(&mut self) -> Result<Option<FileSet>, String> {
+        // `self.spec` may be minutes old.
+        let state = self.files.node.last_known_runtime_state();
+        let Some(spec) = state.spec.group(&self.spec.name) else { return Ok(None) };
+        let (published, scope) = (published_files(&state, spec), spec.file_scope());
+        let listed = |files: FileSet| FileSet { scope: files.scope.intersection(&scope), ..files };
         if self.has_open_trial() {
-            return Ok(self.state.trial.as_ref().map(|trial| trial.files.clone()));
+            return Ok(self.state.trial.as_ref().map(|trial| listed(trial.files.clone())));
         }
-        let (published, scope) =
-            (published_files(&self.files.node.last_known_runtime_state(), self.spec), self.spec.file_scope());
         if published.as_ref().is_some_and(|published| published.scope == scope) {
             return Ok(published);
         }
         let fallback = self.with_installation(|installation, _| Ok(installation.fallback().cloned())).await?;
-        let fallback = fallback.map(|files| FileSet { scope: files.scope.intersection(&scope), ..files });
+        let fallback = fallback.map(listed);
         let has_more = |files: &FileSet| {
             published.as_ref().is_none_or(|it| files.scope.roots_outside(&it.scope).next().is_some())
         };
@@ -190,37 +207,15 @@ impl OpenGroup<'_> {
         self.with_installation(mark).await
     }
 
-    /// Installs the files once the starts in progress have ended. Returns the copies that were made of local edits.
-    pub(crate) async fn install(
-        &mut self,
-        files: &FileSet,
-        is_in_use: impl Fn() -> bool,
-    ) -> Result<Option<SavedEdits>, String> {
-        self.files.fetch_archive(files.archive).await?;
-        self.files.check_scope(&files.scope)?;
-        let _no_starts = self.local.starts.write().await;
-        let (node, files) = (&self.files.node, files.clone());
-        let (state, name) = (node.last_known_runtime_state(), &self.spec.name);
-        let versions = state.files.get(name).into_iter().flat_map(|record| &record.versions);
-        let published: Vec<_> = versions.map(|version| version.contents.files.archive).collect();
-        let (group, log) =
-            (node.last_known_state().runtime_names.configured_group(name).clone(), node.log.clone());
-        let date = clock::wall().to_string().chars().take_while(|c| *c != 'T').collect::<String>();
-        let copies = node.dir.group_files().join("edits").join(format!("{group}-{date}"));
-        (self.state.installations, self.state.drift_since) = (self.state.installations + 1, None);
-        let saved = self.with_installation(move |installation, store| {
-            let mut saved = None;
-            installation.install(store, &files, &published, &copies, |edits| {
-                let (paths, directory) = (list_paths(&edits.paths), edits.directory.display().to_string());
-                log.raise(events::LocalEditsSaved { group: group.clone(), paths, directory });
-                saved = Some(edits);
-            })?;
-            Ok(saved)
-        });
-        let saved = saved.await?;
-        if !is_in_use() {
-            self.mark_reloaded(None).await?;
-        }
-        Ok(saved)
+    pub(crate) async fn is_last_owner(&self) -> Result<bool, String> {
+        self.with_installation(|installation, _| Ok(installation.is_last_owner())).await
+    }
+
+    pub(crate) async fn set_last_owner(&self, is_last_owner: bool) -> Result<(), String> {
+        let set = move |installation: &mut Installation, _: &_| {
+            installation.set_last_owner(is_last_owner);
+            Ok(())
+        };
+        self.with_installation(set).await
     }
 }

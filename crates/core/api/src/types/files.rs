@@ -103,6 +103,8 @@ pub struct PublishRequest {
     pub skip_drill: bool,
     /// Publish although no second node can store the version, or a node cannot install it.
     pub allow_unprotected: bool,
+    /// Publish although the result would have `risks`.
+    pub overwrite: bool,
 }
 
 /// The result of a publication.
@@ -114,12 +116,15 @@ pub struct Publication {
     pub version: Option<u64>,
     /// The paths that were changed, added and removed.
     pub summary: String,
-    /// In a dry run, a unified diff from the current version.
+    /// In a dry run, a unified diff from the unpublished files of each owner, and from the current version.
     pub diff: Option<String>,
     /// The actions on each node, in order.
     pub steps: Vec<String>,
     /// The conditions that need an administrator's attention.
     pub warnings: Vec<String>,
+    /// The effects that lose contents of an owner or break its service. Without `overwrite`, only a dry run returns any.
+    #[serde(default)]
+    pub risks: Vec<String>,
 }
 
 /// A request to discard the unpublished changes of a group's files.
@@ -128,6 +133,16 @@ pub struct Publication {
 pub struct ResetFilesRequest {
     /// The node. The default is every node that is up.
     pub node: Option<String>,
+}
+
+/// A request to restore the unpublished files that an installation has replaced on a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct RestoreFilesRequest {
+    /// The node. The default is the responding node.
+    pub node: Option<String>,
+    /// The name of a directory in `data_dir/files/edits`. The default is the newest one of the group.
+    pub copy: Option<String>,
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 //! Checks that each published path belongs to one group and to no disk, and that `on_publish` can be carried out.
+//! Warns of paths that are rarely meant to be the same on all nodes.
 
 use crate::findings::Findings;
 use crate::read::LocatedGroup;
@@ -9,7 +10,60 @@ fn overlap(left: &Path, right: &Path) -> bool {
     left.starts_with(right) || right.starts_with(left)
 }
 
+/// Paths that configure the node itself, each with its purpose. A service's own files below them are not affected.
+const SYSTEM_PATHS: [(&str, &str); 21] = [
+    ("/etc/NetworkManager/system-connections", "network configuration"),
+    ("/etc/apt", "package sources"),
+    ("/etc/cron.d", "scheduled jobs"),
+    ("/etc/crypttab", "disk configuration"),
+    ("/etc/default", "service defaults"),
+    ("/etc/hosts", "name resolution"),
+    ("/etc/iscsi/initiatorname.iscsi", "iSCSI identity"),
+    ("/etc/netplan", "network configuration"),
+    ("/etc/network/interfaces", "network configuration"),
+    ("/etc/nsswitch.conf", "name resolution"),
+    ("/etc/pam.d", "login rules"),
+    ("/etc/resolv.conf", "name resolution"),
+    ("/etc/ssh/ssh_host_ed25519_key", "SSH host keys"),
+    ("/etc/ssh/sshd_config", "SSH server configuration"),
+    ("/etc/ssl/certs", "trust store"),
+    ("/etc/sudoers", "sudo rules"),
+    ("/etc/sudoers.d", "sudo rules"),
+    ("/etc/systemd/network", "network configuration"),
+    ("/etc/systemd/system", "systemd units"),
+    ("/home", "home directories"),
+    ("/root/.ssh/authorized_keys", "SSH keys of root"),
+];
+
+/// Returns a warning if a publication of `path` would replace a part of the system on every node.
+pub fn describe_system_path(path: &Path) -> Option<String> {
+    let (_, purpose) = SYSTEM_PATHS.iter().find(|(own, _)| Path::new(own).starts_with(path))?;
+    Some(format!(
+        "{} is a system path: a publication replaces the {purpose} of every node; list only the files of the service",
+        path.display()
+    ))
+}
+
+fn check_doubtful_paths(group: &LocatedGroup, findings: &mut Findings<'_>) {
+    let mut kinds = group.resources.iter().filter_map(|resource| resource.spec.as_ref()).map(|it| &it.kind);
+    let runs_certbot = kinds.any(|kind| kind.as_str().contains("certbot"));
+    for located in &group.policy.files {
+        let path = located.value.as_path();
+        if let Some(warning) = describe_system_path(path) {
+            findings.warning(&located.span, warning);
+        } else if !runs_certbot && Path::new("/etc/letsencrypt/renewal").starts_with(path) {
+            let message = format!(
+                "with {}, certbot also tries to renew on the standbys; disable its timer on all nodes, and add a resource of type \"systemd:certbot.timer\" to {}",
+                path.display(),
+                group.label()
+            );
+            findings.warning(&located.span, message);
+        }
+    }
+}
+
 pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
+    groups.iter().for_each(|group| check_doubtful_paths(group, findings));
     groups.iter().for_each(|group| check_actions(group, findings));
     let listed = groups.iter().flat_map(|group| group.policy.files.iter().map(move |path| (group, path)));
     let mut listed: Vec<_> = listed.collect();

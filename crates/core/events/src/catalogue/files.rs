@@ -61,7 +61,8 @@ catalogue! {
         directory: String,
     } => "Unpublished files of group {group} were replaced: {paths}. Their copies are in {directory}."
     cause: "A version was installed, or the group started, on a node where these files had other contents.",
-    remedy: "No action is needed. Delete the directory when you no longer need the copies.";
+    remedy: "`steadfast files restore GROUP NAME --node NODE` restores them; NAME is the last component of the directory. \
+             Delete the directory when you no longer need the copies.";
 
     21085 FilesUnpublished "FILES_UNPUBLISHED" Warning {
         /// the group
@@ -81,4 +82,15 @@ catalogue! {
     cause: "Less than a sixth of the certificate's lifetime remains, and less than 60 days. It was not renewed, or the \
             renewal was not published.",
     remedy: "Renew or remove the certificate, and run `steadfast files publish GROUP`.";
+
+    21087 LocalEditsRestored "LOCAL_EDITS_RESTORED" Information {
+        /// the group
+        group: GroupName,
+        /// the paths that were changed
+        paths: String,
+        /// the directory that has the copies
+        directory: String,
+    } => "Unpublished files of group {group} were restored from {directory}: {paths}."
+    cause: "An administrator ran `steadfast files restore`, or a publication that had replaced the files has failed.",
+    remedy: "Publish them with `steadfast files publish GROUP --node NODE`, or discard them with `steadfast files reset GROUP`.";
 }

@@ -47,6 +47,7 @@ pub(super) fn configure(
     }
     needs::widen(state);
     super::reservations::follow_configuration(state, &before);
+    super::files::release_unlisted_paths(state, &before);
     ownership::prune_groups(state);
     if state.supports_protocol(3) && *state.declaration != *new.text {
         config_history::record_version(state, ctx, new.text, &summary);

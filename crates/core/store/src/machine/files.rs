@@ -2,7 +2,7 @@
 
 use super::{Accepted, CommandContext, CommandResult};
 use events::{Draft, FilesDrifted, FilesNotInstalled, FilesPublished};
-use model::desired::{GroupSpec, OnFail};
+use model::desired::{ClusterSpec, GroupSpec, OnFail};
 use model::stored::{ClusterState, FileContents, FileRecord, FileVersion, GroupRecord, NodeFiles, Rejection};
 use model::{GroupName, NodeId};
 use std::sync::Arc;
@@ -41,6 +41,7 @@ pub(super) fn publish(
     let record = Arc::make_mut(state.files.entry(group.clone()).or_default());
     record.versions.push(FileVersion { number, at: ctx.at, by: by.clone(), contents: contents.clone() });
     drop_old_versions(&mut record.versions);
+    release_unlisted_paths(state, &cluster);
     if state.current_archives().map(|contents| contents.bytes).sum::<u64>() > FileRecord::CLUSTER_BYTES_MAX {
         let unused: Vec<_> = state.files.keys().filter(|name| !lists_files(state, name)).cloned().collect();
         state.files.retain(|name, _| !unused.contains(name));
@@ -48,6 +49,24 @@ pub(super) fn publish(
     state.groups.get_mut(group).into_iter().for_each(|record| clear_failed_starts(spec, record));
     let summary = contents.summary.clone();
     Ok(Accepted::changed(FilesPublished { group: group.clone(), version: number, summary, by }))
+}
+
+/// Limits each current version to the paths that its group listed in `before` and still lists. The files in the others
+/// may change unnoticed, so listing them again must not install the version. Since protocol 5.
+pub(super) fn release_unlisted_paths(state: &mut ClusterState, before: &ClusterSpec) {
+    if !state.supports_protocol(5) {
+        return;
+    }
+    for (name, record) in &mut state.files {
+        let listed = |spec: &ClusterSpec| spec.group(name).map(GroupSpec::file_scope).unwrap_or_default();
+        let Some(scope) = record.current().map(|version| &version.contents.files.scope) else { continue };
+        let kept = scope.intersection(&listed(before)).intersection(&listed(&state.spec));
+        if kept != *scope
+            && let Some(current) = Arc::make_mut(record).versions.last_mut()
+        {
+            current.contents.files.scope = kept;
+        }
+    }
 }
 
 fn drop_old_versions(versions: &mut Vec<FileVersion>) {
@@ -123,7 +142,8 @@ mod tests {
 
     fn publish_mib(state: &mut ClusterState, group: &str, mib: u64, if_version: u64) -> Result<(), String> {
         let ctx = CommandContext { at: Default::default(), actor: &Actor::Node("n1".parse().unwrap()) };
-        let files = FileSet { archive: ContentHash([0; 32]), scope: Default::default() };
+        let scope = vec![format!("/etc/{group}").parse().unwrap()].into();
+        let files = FileSet { archive: ContentHash([0; 32]), scope };
         let contents =
             FileContents { files, bytes: mib << 20, summary: String::new(), certificates: Vec::new() };
         publish(state, &ctx, &group.parse().unwrap(), &contents, if_version)
@@ -136,6 +156,28 @@ mod tests {
         let mut state = state_with(&["web"]);
         assert_eq!(publish_mib(&mut state, "web", 0, 0), Ok(()));
         assert!(publish_mib(&mut state, "web", 0, 0).unwrap_err().contains("in the meantime"));
+    }
+
+    #[test]
+    fn path_that_is_listed_again_has_no_version_since_protocol_5() {
+        for (protocol, roots) in [(4, 1), (5, 0)] {
+            let mut state = state_with(&["web"]);
+            let (listed, member) = (
+                state.spec.clone(),
+                serde_json::json!({
+                    "name": "n1", "endpoints": [], "certificate": "", "protocol": {"min": protocol, "max": 5},
+                    "software": "1", "joined": model::Timestamp::default(), "confirmed": true,
+                }),
+            );
+            state.nodes.insert(NodeId(1), serde_json::from_value(member).unwrap());
+            publish_mib(&mut state, "web", 0, 0).unwrap();
+            let mut apply = |spec: &Arc<ClusterSpec>| {
+                let before = std::mem::replace(&mut state.spec, spec.clone());
+                release_unlisted_paths(&mut state, &before);
+                state.current_archives().next().unwrap().files.scope.roots().len()
+            };
+            assert_eq!([apply(&listed), apply(&Arc::default()), apply(&listed)], [1, roots, roots]);
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::table::table;
 use api::client::Upload;
 use api::{
     FileDiffQuery, FileStatus, FileVersionInfo, NodeFileStatus, Publication, PublishRequest,
-    ResetFilesRequest,
+    ResetFilesRequest, RestoreFilesRequest,
 };
 use model::{AbsolutePath, GroupName, NodeName};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,8 @@ pub(crate) enum Command {
     /// Drill new files, reload the services with them, and install them on every node
     ///
     /// The files are those in the paths that the group lists in `files`. If the drill, the reload or a health check
-    /// fails, the previous version stays in effect on all nodes, and the exit code is 1.
+    /// fails, the previous version stays in effect on all nodes, and the exit code is 1. A publication that would replace
+    /// unpublished contents on the owner, or break its service, requires --overwrite.
     Publish {
         /// Group name
         group: GroupName,
@@ -80,6 +81,20 @@ pub(crate) enum Command {
         #[command(flatten)]
         format: Format,
     },
+    /// Restore the unpublished files that a publication, a takeover or a reset has replaced on a node
+    ///
+    /// The services on that node are reloaded. The restored files remain unpublished.
+    Restore {
+        /// Group name
+        group: GroupName,
+        /// Name of a directory in data_dir/files/edits, as in event 21084 [default: the newest]
+        copy: Option<String>,
+        /// Restore the files of this node [default: the node that receives the command]
+        #[arg(long)]
+        node: Option<NodeName>,
+        #[command(flatten)]
+        format: Format,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -93,6 +108,9 @@ pub(crate) struct PublishOptions {
     /// Publish although no second node is up to store the version, or a node cannot install it
     #[arg(long)]
     allow_unprotected: bool,
+    /// Publish although the owner would lose unpublished contents, a file in use or a valid certificate
+    #[arg(long)]
+    overwrite: bool,
     #[command(flatten)]
     format: Format,
 }
@@ -128,6 +146,15 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             let text = match result.steps.is_empty() {
                 true => "nothing was reset: no files had unpublished changes",
                 false => "the unpublished changes were replaced",
+            };
+            print_result(&result, text, format, context)
+        }
+        Command::Restore { group, copy, node, format } => {
+            let request = RestoreFilesRequest { node: node.map(Into::into), copy };
+            let result = context.client()?.restore_files(&group, &request).await?;
+            let text = match result.steps.is_empty() {
+                true => "nothing was restored: the node has these files already",
+                false => "the files were restored, and are not published",
             };
             print_result(&result, text, format, context)
         }
@@ -181,8 +208,8 @@ async fn publish(
     options: &PublishOptions,
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
-    let PublishOptions { dry_run, skip_drill, allow_unprotected, format } = *options;
-    let request = PublishRequest { dry_run, skip_drill, allow_unprotected, ..source };
+    let PublishOptions { dry_run, skip_drill, allow_unprotected, overwrite, format } = *options;
+    let request = PublishRequest { dry_run, skip_drill, allow_unprotected, overwrite, ..source };
     let result = context.client()?.publish_files(group, &request).await?;
     let (version, summary) = (result.version.unwrap_or(0), &result.summary);
     let text = match (result.changed, dry_run) {
@@ -190,7 +217,14 @@ async fn publish(
         (true, true) => format!("dry run: nothing was installed; {summary}"),
         (true, false) => format!("published version {version} of the files of group {group}: {summary}"),
     };
-    print_result(&result, &text, format, context)
+    let exit = print_result(&result, &text, format, context)?;
+    if result.risks.is_empty() || overwrite {
+        return Ok(exit);
+    }
+    Err(CliError::new(format!(
+        "the files of group {group} would not be published, because of the risks above"
+    ))
+    .next("publish the files of the owner with --node, or add --overwrite"))
 }
 
 fn print_result(
@@ -202,6 +236,7 @@ fn print_result(
     if !format.json {
         context.out.data(&render_lines(result.diff.as_deref().unwrap_or_default(), diff_tone))?;
         let warnings = result.warnings.iter().map(|warning| format!("warning: {warning}"));
+        let warnings = warnings.chain(result.risks.iter().map(|risk| format!("risk: {risk}")));
         for line in result.steps.iter().cloned().chain(warnings).chain([text.to_owned()]) {
             context.out.message(&sanitize(&line));
         }

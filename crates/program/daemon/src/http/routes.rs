@@ -152,6 +152,7 @@ fn config_routes() -> Router<ApiState> {
         .serve(endpoints::UPLOAD_FILES, files::upload_files)
         .serve(endpoints::PUBLISH_FILES, files::publish_files)
         .serve(endpoints::RESET_FILES, files::reset_files)
+        .serve(endpoints::RESTORE_FILES, files::restore_files)
 }
 
 fn operations_routes() -> Router<ApiState> {

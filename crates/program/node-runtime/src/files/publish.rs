@@ -1,17 +1,22 @@
-//! Coordinates a publication: stores the files on all nodes, drills them, tries them on each owner, and commits.
+//! Coordinates a publication: compares the files with those of each owner, stores them on all nodes, drills them, tries
+//! them on each owner, and commits.
 //!
 //! Nothing is in the cluster database before the commit. If this node is lost earlier, the owners end their trials and
 //! return to the current version; if it is lost later, every node installs the new one by itself.
 
+use super::comparison::OwnerComparison;
 use super::requests::{Step, StepResult, request_step, request_steps};
-use super::source::{find_node, load_candidate};
+use super::source::{Candidate, Draft, find_node, load_candidate, load_draft};
 use super::{GroupFiles, conflict, group_with_files, is_frozen};
 use crate::problems::{internal, rejected};
-use api::{GroupState, Problem, ProblemKind, Publication, PublishRequest, ResetFilesRequest};
+use api::{
+    GroupState, Problem, ProblemKind, Publication, PublishRequest, ResetFilesRequest, RestoreFilesRequest,
+};
 use execution::drill::ledger::is_possible_owner;
+use execution::files::risks::holding_nodes;
 use execution::files::{current_version, published_files};
 use model::desired::GroupSpec;
-use model::stored::{Actor, ClusterState, Command, FileContents, FileSet, NodeFiles, OwnershipStage};
+use model::stored::{Actor, ClusterState, Command, FileContents, FileSet, NodeFiles};
 use model::{GroupName, NodeId, RequestId};
 use node_data::clock;
 use std::sync::Arc;
@@ -22,6 +27,9 @@ use tokio::time::Instant;
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How often a publication begins again because another was committed first.
+const REPEATS_MAX: usize = 16;
 
 /// Publishes the files of a group. It continues if the caller goes away.
 pub async fn publish(
@@ -37,9 +45,62 @@ pub async fn publish(
         let _turn = local.publishing.lock().await;
         files.node.read_barrier().await?;
         let state = files.node.state();
-        Coordinator::new(&files, &state, &group)?.publish(actor, &request).await
+        let draft =
+            load_draft(&files, &state, Coordinator::new(&files, &state, &group)?.group, &request).await?;
+        publish_draft(&files, &actor, &group, (&draft, &request)).await
     });
     task.await.map_err(|error| internal("the publication failed", &error))?
+}
+
+/// Begins again whenever another publication is committed first.
+async fn publish_draft(
+    files: &Arc<GroupFiles>,
+    actor: &Actor,
+    group: &GroupName,
+    (draft, request): (&Draft, &PublishRequest),
+) -> Result<Publication, Problem> {
+    let mut repeats = 0;
+    loop {
+        let state = files.node.state();
+        let mut coordinator = Coordinator::new(files, &state, group)?;
+        let candidate = load_candidate(files, &state, coordinator.group, (draft, request)).await?;
+        if !candidate.is_changed {
+            coordinator.result.warnings.extend(draft.replaced_edits.iter().cloned());
+        }
+        let problem = match coordinator.publish_candidate(actor, candidate, request).await {
+            Ok(()) => return Ok(coordinator.result),
+            // The commit may have succeeded.
+            Err(problem) if problem.kind == ProblemKind::Unknown => {
+                return Err(problem.next(format!("steadfast files history {group}")));
+            }
+            Err(problem) => problem,
+        };
+        if repeats == REPEATS_MAX
+            || current_version(&files.node.state(), group) == current_version(&state, group)
+        {
+            return Err(coordinator.reject(problem, actor, request));
+        }
+        repeats += 1;
+    }
+}
+
+/// Restores the unpublished files that an installation has replaced on a node.
+pub async fn restore_copies(
+    files: &Arc<GroupFiles>,
+    group: &GroupName,
+    request: RestoreFilesRequest,
+) -> Result<Publication, Problem> {
+    files.node.read_barrier().await?;
+    let (state, me) = (files.node.state(), files.node.member_id()?);
+    let mut coordinator = Coordinator::new(files, &state, group)?;
+    let on = request.node.map_or(Ok(me), |name| find_node(&state, &name))?;
+    if on != me && !state.supports_protocol(5) {
+        return Err(conflict("restoring the files of another node requires protocol 5")
+            .next("run the command on that node, or run `steadfast cluster upgrade`"));
+    }
+    coordinator.run_step(on, Step::Restore { copy: request.copy }).await?;
+    let version = Some(current_version(&state, group)).filter(|number| *number > 0);
+    Ok(Publication { version, ..coordinator.result })
 }
 
 /// Replaces the unpublished changes on one node, or on all that are up.
@@ -92,14 +153,17 @@ impl<'a> Coordinator<'a> {
         })
     }
 
-    async fn publish(mut self, actor: Actor, request: &PublishRequest) -> Result<Publication, Problem> {
-        let name = &self.group.name;
-        let candidate = load_candidate(self.files, self.state, self.group, request).await?;
-        let contents = candidate.contents;
+    async fn publish_candidate(
+        &mut self,
+        actor: &Actor,
+        candidate: Candidate,
+        request: &PublishRequest,
+    ) -> Result<(), Problem> {
+        let (name, contents) = (&self.group.name, candidate.contents);
         self.result.version = Some(current_version(self.state, name)).filter(|number| *number > 0);
         if !candidate.is_changed {
             self.result.warnings.extend(self.describe_drift());
-            return Ok(self.result);
+            return Ok(());
         }
         self.result.changed = true;
         self.result.summary.clone_from(&contents.summary);
@@ -107,11 +171,20 @@ impl<'a> Coordinator<'a> {
         self.result
             .warnings
             .extend(expired.map(|it| format!("the certificate {} expired at {}", it.path, it.not_after)));
-        self.result.diff =
-            candidate.diff.map(|diff| model::SecretMask::new(&self.state.secrets).apply(&diff));
+        let roots = contents.files.scope.roots().iter();
+        self.result
+            .warnings
+            .extend(roots.filter_map(|root| declaration::describe_system_path(root.as_path())));
         store::machine::check_room_for_files(self.state, name, contents.bytes).map_err(|it| rejected(&it))?;
         let (id, nodes) = (RequestId(clock::random()), self.split_nodes());
-        let outcome = self.run_steps(id, &nodes, (actor.clone(), contents), request).await;
+        let outcome = async {
+            let unpublished = self.compare_owners(&contents.files, candidate.source, request).await?;
+            let mask =
+                |diff| model::SecretMask::new(&self.state.secrets).apply(&format!("{unpublished}{diff}"));
+            self.result.diff = candidate.diff.map(mask);
+            self.run_steps(id, &nodes, (actor.clone(), contents), request).await
+        };
+        let outcome = outcome.await;
         if outcome.is_err() {
             // The error quotes only the warnings about the return to the current version.
             self.result.warnings.clear();
@@ -119,20 +192,45 @@ impl<'a> Coordinator<'a> {
         if !request.dry_run {
             self.finish(id, &nodes).await;
         }
-        match outcome {
-            Ok(()) => Ok(self.result),
-            // The commit may have succeeded.
-            Err(problem) if problem.kind == ProblemKind::Unknown => {
-                Err(problem.next(format!("steadfast files history {name}")))
-            }
-            Err(problem) => Err(self.reject(problem, &actor, request)),
+        outcome
+    }
+
+    /// Fails if the files are a risk to an owner, unless the request accepts or only shows that. In a dry run, returns the
+    /// diff from the owners' unpublished files.
+    async fn compare_owners(
+        &mut self,
+        new: &FileSet,
+        source: Option<NodeId>,
+        request: &PublishRequest,
+    ) -> Result<String, Problem> {
+        if self.find_owners(false).next().is_some() {
+            self.wait_until_settled().await;
+        }
+        let (state, mut diff) = (self.files.node.runtime_state(), String::new());
+        let spec = group_with_files(&state, self.runtime_name)?;
+        let comparison = OwnerComparison { files: self.files, spec, new, source, with_diff: request.dry_run };
+        let mut endangered = None;
+        for (id, result) in comparison.compare_owners().await {
+            let node = self.files.node.members.name(id);
+            self.result.risks.extend(result.risks.iter().map(|risk| format!("on {node}, {risk}")));
+            endangered = endangered.or((!result.risks.is_empty()).then_some(node));
+            diff.push_str(&result.diff);
+            self.record(id, &result);
+        }
+        match endangered.filter(|_| !request.overwrite && !request.dry_run) {
+            Some(node) => Err(conflict(std::mem::take(&mut self.result.risks).join("; ")).next(format!(
+                "add --dry-run to see the differences, or --overwrite to continue regardless; to publish the files of {node} instead: steadfast files publish {} --node {node}",
+                self.group.name
+            ))),
+            None => Ok(diff),
         }
     }
 
     /// Logs a failed publication, and returns its error.
     fn reject(&self, mut problem: Problem, actor: &Actor, request: &PublishRequest) -> Problem {
         let name = &self.group.name;
-        problem.message.extend(self.result.warnings.iter().map(|warning| format!("; {warning}")));
+        let notes = self.result.risks.iter().filter(|_| request.dry_run).chain(&self.result.warnings);
+        problem.message.extend(notes.map(|note| format!("; {note}")));
         if !request.dry_run {
             let (group, reason, by) = (name.clone(), problem.message.clone(), actor.to_string());
             self.files.node.log.raise(events::FilesRejected { group, reason, by });
@@ -172,10 +270,7 @@ impl<'a> Coordinator<'a> {
         request: &PublishRequest,
     ) -> Result<(), Problem> {
         let (node, name) = (&self.files.node, &self.group.name);
-        let files = FileSet {
-            scope: contents.files.scope.intersection(&self.group.file_scope()),
-            ..contents.files.clone()
-        };
+        let files = contents.files.clone();
         self.prepare_nodes(nodes, &files, request.allow_unprotected).await?;
         if let Some(on) = self.select_drill_node(nodes).filter(|_| !request.skip_drill) {
             self.run_step(on, Step::Drill(files.clone())).await?;
@@ -184,7 +279,9 @@ impl<'a> Coordinator<'a> {
             return Ok(());
         }
         let (base_version, coordinator) = (current_version(self.state, name), node.member_id()?);
-        self.try_on_owners(&Step::Try { id, files, base_version, coordinator }).await?;
+        let refuses_risks = !request.overwrite && self.state.supports_protocol(5);
+        let trial = Step::Try { id, files, base_version, coordinator, refuses_risks };
+        self.try_on_owners(&trial, request.overwrite).await?;
         let group = node.state().runtime_names.configured_group(self.runtime_name).clone();
         let written =
             node.write(actor, Command::PublishFiles { group, contents, if_version: base_version }).await?;
@@ -194,13 +291,19 @@ impl<'a> Coordinator<'a> {
     }
 
     /// Runs the trial on one owner after another, including one that has taken the group over meanwhile.
-    async fn try_on_owners(&mut self, trial: &Step) -> Result<(), Problem> {
+    async fn try_on_owners(&mut self, trial: &Step, overwrite: bool) -> Result<(), Problem> {
         let mut tried = Vec::new();
         loop {
             self.wait_until_settled().await;
-            let Some(owner) = self.current_owners().into_iter().find(|id| !tried.contains(id)) else { break };
+            let Some(owner) = self.find_owners(true).find(|id| !tried.contains(id)) else { break };
             self.run_step(owner, trial.clone()).await?;
             tried.push(owner);
+        }
+        // It would install the version when it returns, without any comparison.
+        if let Some(owner) = self.find_owners(false).find(|id| !overwrite && !tried.contains(id)) {
+            return Err(
+                self.locate(owner, Problem::new(ProblemKind::Unavailable, "the group's owner is down"))
+            );
         }
         if tried.is_empty() {
             self.result
@@ -240,19 +343,17 @@ impl<'a> Coordinator<'a> {
         )
     }
 
-    fn current_owners(&self) -> Vec<NodeId> {
+    /// The owners that are up, or those that are down.
+    fn find_owners(&self, is_up: bool) -> std::vec::IntoIter<NodeId> {
         let state = self.files.node.runtime_state();
-        let ownerships =
-            state.groups.get(self.runtime_name).into_iter().flat_map(|record| &record.ownerships);
-        ownerships
-            .filter(|(id, it)| it.stage == OwnershipStage::Held && self.files.node.is_up(**id))
-            .map(|(id, _)| *id)
-            .collect()
+        let owners = state.spec.group(self.runtime_name).into_iter().flat_map(|it| holding_nodes(&state, it));
+        owners.filter(|id| self.files.node.is_up(*id) == is_up).collect::<Vec<_>>().into_iter()
     }
 
     /// An owner, unless the group's data is in use there.
     fn select_drill_node(&self, nodes: &[NodeId]) -> Option<NodeId> {
-        let (owners, has_data) = (self.current_owners(), self.group.local_database().is_some());
+        let (owners, has_data): (Vec<_>, _) =
+            (self.find_owners(true).collect(), self.group.local_database().is_some());
         let up = nodes.iter().copied().filter(|id| self.files.node.is_up(*id));
         let possible = up.filter(|id| is_possible_owner(self.state, self.group, *id));
         possible.min_by_key(|id| owners.contains(id) == has_data)

@@ -1,12 +1,12 @@
 //! The steps that a coordinator asks of a node, which may be itself.
 
-use super::{GroupFiles, conflict, group_with_files, sync, trial};
+use super::{GroupFiles, comparison, conflict, group_with_files, restore, sync, trial};
 use crate::drills::files::drill_files;
 use api::endpoint::PeerEndpoint;
 use api::endpoint::caller::Peer;
 use api::{Problem, ProblemKind};
 use execution::drill::ledger::is_possible_owner;
-use execution::files::published_files;
+use execution::files::{current_version, published_files};
 use group_files::Accounts;
 use model::desired::GroupSpec;
 use model::stored::FileSet;
@@ -26,6 +26,14 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout of a step that waits for services: their restart, and another with the previous files.
 pub(super) const SERVICE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The error of a step on a node that has the trial of another publication begins with these words. Since protocol 4.
+pub(super) const IN_PROGRESS: &str = "another publication is in progress";
+
+/// How long a step waits for that publication.
+const IN_PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A step for a node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -49,11 +57,23 @@ pub(super) enum Step {
     /// Drill the group with these files.
     Drill(FileSet),
     /// Run the group with these files until they are published, or the trial ends.
-    Try { id: RequestId, files: FileSet, base_version: u64, coordinator: NodeId },
+    Try {
+        id: RequestId,
+        files: FileSet,
+        base_version: u64,
+        coordinator: NodeId,
+        /// Repeat [`Step::Compare`] first, and fail if it finds a risk. Since protocol 5.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        refuses_risks: bool,
+    },
     /// End this trial, and install the current version now.
     Finish(RequestId),
     /// Replace unpublished changes.
     Reset,
+    /// Compare the node's files with these. Since protocol 5.
+    Compare { files: FileSet, with_diff: bool },
+    /// Restore the saved copies with this name, or else the newest. Since protocol 5.
+    Restore { copy: Option<String> },
 }
 
 /// The result of a step. Each step fills the fields that concern it.
@@ -67,10 +87,37 @@ pub struct StepResult {
     pub(super) diff: String,
     /// The links to unlisted paths that do not exist on the node, with their targets.
     pub(super) dangling_links: BTreeMap<String, String>,
+    /// The effects on the node that would lose contents or break the service. Since protocol 5.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) risks: Vec<String>,
+    /// The group has run on this node last. Since protocol 5.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_last_owner: bool,
 }
 
 /// Runs a step on a node. `group` is the runtime name, which a rename leaves unchanged. A node that does not respond is `Unavailable`.
+/// While the node has the trial of another publication, the step waits, unless that has made it obsolete.
 pub(super) async fn request_step(
+    files: &Arc<GroupFiles>,
+    on: NodeId,
+    group: &GroupName,
+    step: Step,
+) -> Result<StepResult, Problem> {
+    let deadline = tokio::time::Instant::now() + IN_PROGRESS_TIMEOUT;
+    loop {
+        let result = send_step(files, on, group, step.clone()).await;
+        let version = current_version(&files.node.runtime_state(), group);
+        if !result.as_ref().is_err_and(|problem| problem.message.starts_with(IN_PROGRESS))
+            || matches!(step, Step::Try { base_version, .. } if base_version != version)
+            || tokio::time::Instant::now() >= deadline
+        {
+            return result;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn send_step(
     files: &Arc<GroupFiles>,
     on: NodeId,
     group: &GroupName,
@@ -86,7 +133,7 @@ pub(super) async fn request_step(
     // A node that has lost its power closes no connection.
     let lost = async {
         while node.is_up(on) {
-            tokio::time::sleep(Duration::from_millis(250)).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -134,17 +181,22 @@ async fn dispatch_step(files: &GroupFiles, group: &GroupSpec, step: Step) -> Res
         Step::Diff => diff_node(files, group).await,
         Step::Prepare(archive) => prepare_archive(files, group, archive).await,
         Step::Drill(new) => drill_archive(files, group, new).await,
-        Step::Try { id, files: new, base_version, coordinator } => {
+        Step::Try { id, files: new, base_version, coordinator, refuses_risks } => {
             let deadline = node_data::clock::moment().plus(SERVICE_TIMEOUT);
             trial::run_trial(
                 files,
                 group,
                 execution::files::Trial { id, files: new, base_version, coordinator, deadline },
+                refuses_risks,
             )
             .await
         }
         Step::Finish(id) => sync::synchronize_now(files, group, Some(id), sync::Drift::Keep).await,
         Step::Reset => sync::synchronize_now(files, group, None, sync::Drift::Replace).await,
+        Step::Compare { files: new, with_diff } => {
+            comparison::run_comparison(files, group, &new, with_diff).await
+        }
+        Step::Restore { copy } => restore::restore_local(files, group, copy).await,
     }
 }
 
@@ -154,13 +206,16 @@ async fn capture_files(files: &GroupFiles, group: &GroupSpec) -> Result<StepResu
     let _activity = local.activity.lock().await;
     let mut open = files.local.open(&local, group).await;
     if open.state.trial.is_some() {
-        return Err("another publication is in progress".to_owned());
+        return Err(IN_PROGRESS.to_owned());
     }
     open.state.publishing_until = node_data::clock::moment().plus(TRANSFER_TIMEOUT);
-    drop(open);
     let capture =
         move |store: &_| group_files::store_archive(store, &group_files::capture_node(&scope)?.encode()?);
-    Ok(StepResult { captured: Some(files.local.with_store(capture).await?), ..StepResult::default() })
+    let captured = Some(files.local.with_store(capture).await?);
+    open.state.captured = captured;
+    let warnings =
+        open.state.last_saved.iter().map(|it| files.local.describe_saved(&group.name, it)).collect();
+    Ok(StepResult { captured, warnings, ..StepResult::default() })
 }
 
 async fn diff_node(files: &GroupFiles, group: &GroupSpec) -> Result<StepResult, String> {

@@ -4,6 +4,7 @@ use super::requests::{Step, request_step};
 use super::{GroupFiles, conflict};
 use crate::problems::rejected;
 use api::{Problem, ProblemKind, PublishRequest};
+use execution::drill::ledger::is_possible_owner;
 use execution::files::{current_version, list_paths, published_files};
 use group_files::Archive;
 use model::desired::GroupSpec;
@@ -11,10 +12,23 @@ use model::stored::{ClusterState, FileContents, FileSet, FileVersion, Rejection}
 use model::{AbsolutePath, ContentHash, GroupName, NodeId};
 use std::sync::Arc;
 
+/// The files that a request has named. They are read once, however often the publication is attempted.
+pub(super) struct Draft {
+    archive: ContentHash,
+    /// The version from which they were derived.
+    base_version: u64,
+    /// The node on which they were captured.
+    node: Option<NodeId>,
+    /// The edits that the last installation has replaced on that node. The caller may have meant to publish those.
+    pub(super) replaced_edits: Vec<String>,
+}
+
 /// Files that are stored on this node, and may become the next version.
 pub(super) struct Candidate {
     pub(super) contents: FileContents,
     pub(super) is_changed: bool,
+    /// The node on which exactly these files were captured.
+    pub(super) source: Option<NodeId>,
     /// Only in a dry run.
     pub(super) diff: Option<String>,
 }
@@ -37,20 +51,22 @@ pub(super) fn find_version<'s>(
     })
 }
 
-pub(super) async fn load_candidate(
+/// The part of an archive that is in effect. If no node has it any more, a new version is the remedy.
+async fn load_files(files: &GroupFiles, set: Option<FileSet>) -> Option<Archive> {
+    let set = set?;
+    Some(files.local.load_archive(set.archive).await.ok()?.restricted_to(&set.scope))
+}
+
+pub(super) async fn load_draft(
     files: &Arc<GroupFiles>,
     state: &ClusterState,
     group: &GroupSpec,
     request: &PublishRequest,
-) -> Result<Candidate, Problem> {
-    let mut current = None;
-    if let Some(published) = published_files(state, group) {
-        // If no node has the current version any more, a new one is the remedy.
-        current = files.local.load_archive(published.archive).await.ok();
-    }
+) -> Result<Draft, Problem> {
+    let current = load_files(files, published_files(state, group)).await;
     let source = Source { files, state, group, current: current.as_ref() };
-    let hash = match (&request.node, &request.upload, request.version) {
-        (node, None, None) => source.capture_node(node.as_deref()).await?,
+    let archive = match (&request.node, &request.upload, request.version) {
+        (node, None, None) => return source.capture_node(node.as_deref()).await,
         (None, Some(upload), None) => source.complete_upload(upload).await?,
         (None, None, Some(number)) => find_version(state, &group.name, number)?.contents.files.archive,
         _ => {
@@ -60,11 +76,30 @@ pub(super) async fn load_candidate(
             ));
         }
     };
+    Ok(Draft {
+        archive,
+        base_version: current_version(state, &group.name),
+        node: None,
+        replaced_edits: Vec::new(),
+    })
+}
+
+/// Describes the draft as a change of the version that is current in `state`.
+pub(super) async fn load_candidate(
+    files: &Arc<GroupFiles>,
+    state: &ClusterState,
+    group: &GroupSpec,
+    (draft, request): (&Draft, &PublishRequest),
+) -> Result<Candidate, Problem> {
+    let current = load_files(files, published_files(state, group)).await;
+    let source = Source { files, state, group, current: current.as_ref() };
+    let hash = source.rebase_draft(draft).await?;
     let bytes = files.local.read_archive(hash).await.map_err(conflict)?.len() as u64;
-    let new = files.local.load_archive(hash).await.map_err(conflict)?;
+    let new = files.local.load_archive(hash).await.map_err(conflict)?.restricted_to(&group.file_scope());
     source.check_roots(&new, request.version.is_some())?;
     let (prefix, is_dry_run) =
         (request.version.map(|number| format!("restores version {number}: ")), request.dry_run);
+    let source = draft.node.filter(|_| hash == draft.archive);
     let describe = move |_: &_| {
         let (old, scope) = (current.unwrap_or_default(), new.scope());
         let changed = old.differences(&new, scope);
@@ -73,6 +108,7 @@ pub(super) async fn load_candidate(
             (FileSet { archive: hash, scope: scope.clone() }, group_files::find_certificates(&new));
         Ok(Candidate {
             is_changed: !changed.is_empty() || scope.roots_outside(old.scope()).next().is_some(),
+            source,
             diff: is_dry_run.then(|| group_files::render_diff(&old, &new, scope, ["published", "new"])),
             contents: FileContents { files, bytes, summary, certificates },
         })
@@ -97,7 +133,7 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    async fn capture(&self, id: NodeId) -> Result<ContentHash, Problem> {
+    async fn capture(&self, id: NodeId) -> Result<Draft, Problem> {
         let name = self.files.node.members.name(id);
         let result = request_step(
             self.files,
@@ -110,22 +146,61 @@ impl Source<'_> {
             message: format!("cannot read the files on {name}: {problem}"),
             ..problem
         })?;
-        result.captured.ok_or_else(|| conflict(format!("{name} has returned no files")))
+        Ok(Draft {
+            archive: result.captured.ok_or_else(|| conflict(format!("{name} has returned no files")))?,
+            base_version: current_version(self.state, &self.group.name),
+            node: Some(id),
+            replaced_edits: result.warnings.iter().map(|warning| format!("on {name}, {warning}")).collect(),
+        })
     }
 
-    async fn capture_node(&self, name: Option<&str>) -> Result<ContentHash, Problem> {
+    async fn capture_node(&self, name: Option<&str>) -> Result<Draft, Problem> {
         let (state, group) = (self.state, &self.group.name);
         let id = name.map_or_else(|| Ok(self.files.node.member_id()?), |name| find_node(state, name))?;
-        let installed =
-            state.files.get(group).and_then(|record| record.nodes.get(&id)).map(|report| report.version);
-        if self.current.is_some() && installed != Some(current_version(state, group)) {
+        let report =
+            state.files.get(group).and_then(|record| record.nodes.get(&id)).cloned().unwrap_or_default();
+        if self.current.is_none() || report.version == current_version(state, group) {
+            return self.capture(id).await;
+        }
+        if report.problem.is_some() || !is_possible_owner(state, self.group, id) {
             let name = self.files.node.members.name(id);
             let text = format!(
                 "{name} has not installed the current version, so its files could undo the changes in it"
             );
             return Err(conflict(text).next(format!("steadfast files status {group}")));
         }
-        self.capture(id).await
+        // The node is about to install a version that was published a moment ago.
+        Ok(Draft { base_version: report.version, ..self.capture(id).await? })
+    }
+
+    /// Adds the changes of the versions that were published after the draft's base. Only the edits on a node are merged:
+    /// a source tree or an earlier version describes all files, and is not lost if it is refused.
+    async fn rebase_draft(&self, draft: &Draft) -> Result<ContentHash, Problem> {
+        let (name, version) = (&self.group.name, current_version(self.state, &self.group.name));
+        let Some(current) = self.current.filter(|_| draft.base_version != version).cloned() else {
+            return Ok(draft.archive);
+        };
+        let base = draft.node.and_then(|_| find_version(self.state, name, draft.base_version).ok());
+        let base = load_files(self.files, base.map(|it| it.contents.files.clone())).await.unwrap_or_default();
+        let own = self.files.local.load_archive(draft.archive).await.map_err(conflict)?;
+        let scope = self.group.file_scope();
+        let rebase = move |store: &_| match own
+            .restricted_to(&scope)
+            .rebase_onto(&base.restricted_to(&scope), &current)
+        {
+            Ok(merged) => group_files::store_archive(store, &merged.encode()?).map(Ok),
+            Err(paths) => Ok(Err(list_paths(paths))),
+        };
+        self.files.local.with_store(rebase).await.map_err(conflict)?.map_err(|paths| {
+            let repeat = match draft.node.map(|id| self.files.node.members.name(id)) {
+                Some(node) => format!(
+                    "that version replaces the edit on {node}; to publish it regardless, run `steadfast files restore {name} --node {node}` and `steadfast files publish {name} --node {node}`"
+                ),
+                None => "to replace that version, repeat the command".to_owned(),
+            };
+            conflict(format!("version {version} was published in the meantime, with other contents in {paths}"))
+                .next(format!("steadfast files diff {name} {version}; {repeat}"))
+        })
     }
 
     /// Before the first version, the owners, the modes and the files that the tree lacks come from the group's owner.
@@ -151,7 +226,9 @@ impl Source<'_> {
             let id = owners
                 .find(|id| self.files.node.is_up(*id))
                 .map_or_else(|| self.files.node.member_id(), Ok)?;
-            base.extend_from(self.files.local.load_archive(self.capture(id).await?).await.map_err(conflict)?);
+            base.extend_from(
+                self.files.local.load_archive(self.capture(id).await?.archive).await.map_err(conflict)?,
+            );
         }
         let listed = self.group.policy.files.clone();
         let complete = move |store: &_| {

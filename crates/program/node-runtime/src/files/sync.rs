@@ -3,11 +3,12 @@
 use super::requests::StepResult;
 use super::services::Services;
 use super::{GroupFiles, is_frozen};
-use crate::local_files::{Installed, LocalGroup, OpenGroup, own_generation};
+use crate::local_files::{LocalGroup, OpenGroup, own_generation};
 use execution::drill::ledger::is_possible_owner;
+use execution::files::risks::{holding_nodes, runs_elsewhere};
 use execution::files::{FileAlarm, current_version, find_alarms, list_paths, published_files};
-use group_files::SavedEdits;
-use model::desired::{ClusterSpec, GroupSpec};
+
+use model::desired::{ClusterSpec, FileScope, GroupSpec};
 use model::stored::{Actor, ClusterState, Command, NodeFiles};
 use model::{GroupName, Moment, NodeId, RequestId};
 use node_data::clock;
@@ -38,18 +39,10 @@ pub(super) enum Drift {
     Replace,
 }
 
-pub(super) fn describe_saved(saved: &SavedEdits) -> String {
-    format!(
-        "unpublished contents of {} were replaced; their copies are in {}",
-        list_paths(&saved.paths),
-        saved.directory.display()
-    )
-}
-
 /// Never returns.
 pub(crate) async fn run(files: Arc<GroupFiles>) {
     let (node, mut known): (_, (Arc<ClusterSpec>, Vec<GroupSpec>)) = (&files.node, Default::default());
-    let (mut alarms, mut next_scan) = (BTreeMap::new(), Moment::default());
+    let (mut alarms, mut next_scan, mut owners) = (BTreeMap::new(), Moment::default(), Vec::new());
     loop {
         match known.1.is_empty() {
             true => node.idle.next_poll_or(2 * POLL_INTERVAL, SCAN_INTERVAL).await,
@@ -62,7 +55,9 @@ pub(crate) async fn run(files: Arc<GroupFiles>) {
                 state.spec.groups.iter().filter(|it| !it.policy.files.is_empty()).cloned().collect(),
             );
         }
-        let is_scan = next_scan <= clock::moment() && !known.1.is_empty();
+        let latest: Vec<_> = known.1.iter().flat_map(|spec| holding_nodes(&state, spec)).collect();
+        let has_moved = std::mem::replace(&mut owners, latest) != owners;
+        let is_scan = (has_moved || next_scan <= clock::moment()) && !known.1.is_empty();
         if is_scan {
             next_scan = clock::moment().plus(SCAN_INTERVAL);
             log_lasting_alarms(&files, &mut alarms);
@@ -128,15 +123,16 @@ pub(super) async fn synchronize_now(
     group.state.unreported.take_if(|_| ended_trial.is_none());
     drop(group);
     let reloads = synchronize(files, &local, spec, drift).await?;
-    let mut result = take_installation(&mut files.local.open(&local, spec).await);
+    let mut result = take_installation(files, spec, &mut files.local.open(&local, spec).await);
     result.actions.extend(reloads);
     Ok(result)
 }
 
 /// Describes the last installation once. A poll or a takeover may have made it before the coordinator's request arrived.
-fn take_installation(group: &mut OpenGroup<'_>) -> StepResult {
+fn take_installation(files: &GroupFiles, spec: &GroupSpec, group: &mut OpenGroup<'_>) -> StepResult {
     let Some(installed) = group.state.unreported.take() else { return StepResult::default() };
-    let warnings = installed.saved.iter().map(describe_saved).collect();
+    let warnings =
+        installed.saved.iter().map(|saved| files.local.describe_saved(&spec.name, saved)).collect();
     StepResult { actions: vec!["installed".to_owned()], warnings, ..StepResult::default() }
 }
 
@@ -152,6 +148,7 @@ pub(super) async fn synchronize(
     if state.cluster.is_none() {
         return Err(node.unavailable_reason().0);
     }
+    note_other_owner(files, local, spec).await?;
     let is_owner = own_generation(node, &state, &spec.name).is_some();
     if !is_owner && !node.id().is_some_and(|me| is_possible_owner(&state, spec, me)) {
         return Ok(Vec::new());
@@ -171,7 +168,22 @@ pub(super) async fn synchronize(
     result
 }
 
-async fn install_wanted(
+/// Once the group runs on another node, the next start on this one is a takeover.
+async fn note_other_owner(files: &GroupFiles, local: &LocalGroup, spec: &GroupSpec) -> Result<(), String> {
+    let node = &files.node;
+    let is_standby = || node.id().is_some_and(|me| runs_elsewhere(&node.runtime_state(), spec, me));
+    if is_standby() && files.local.open(local, spec).await.is_last_owner().await? {
+        // After a restart, this node's database may still show an earlier owner.
+        node.read_barrier().await.map_err(|problem| problem.message)?;
+        let group = files.local.open(local, spec).await;
+        if is_standby() {
+            group.set_last_owner(false).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn install_wanted(
     files: &GroupFiles,
     local: &LocalGroup,
     spec: &GroupSpec,
@@ -180,8 +192,15 @@ async fn install_wanted(
     let mut is_confirmed = false;
     loop {
         let mut group = files.local.open(local, spec).await;
-        let Some(wanted) = group.wanted_files().await? else { return Ok(()) };
+        let Some(wanted) = group.wanted_files().await? else {
+            group.state.managed = Some(FileScope::default());
+            return Ok(());
+        };
+        // A standby may have installed the same archive before its paths were unlisted, and changed.
+        let is_widened =
+            group.state.managed.as_ref().is_some_and(|it| wanted.scope.roots_outside(it).next().is_some());
         if !group.has(&wanted).await?
+            || is_widened && !group.is_last_owner().await?
             || drift == Drift::Replace
                 && (!group.find_drift(&wanted).await?.is_empty()
                     || read_reload_problem(&group).await.is_some())
@@ -192,10 +211,12 @@ async fn install_wanted(
                 files.node.read_barrier().await.map_err(|problem| problem.message)?;
                 continue;
             }
-            let saved = group.install(&wanted, || files.running.may_use_files(spec)).await?;
-            group.state.unreported = Some(Installed { saved });
+            if !group.install_if_still_wanted(&wanted, || files.running.may_use_files(spec)).await? {
+                continue;
+            }
         }
-        return Ok(());
+        group.state.managed = Some(wanted.scope);
+        return group.reload_systemd_if_due().await;
     }
 }
 
@@ -210,7 +231,10 @@ async fn reload_if_due(
         return Ok(Vec::new());
     }
     match files.running.may_use_files(spec) {
-        true => group.state.started = own_generation(&files.node, &state, &spec.name),
+        true if own_generation(&files.node, &state, &spec.name).is_some() => {
+            group.set_last_owner(true).await?;
+        }
+        true => {}
         false => group.mark_reloaded(None).await?,
     }
     let mut result = Ok(Vec::new());

@@ -3,7 +3,7 @@
 use crate::member::LocalMember;
 use api::{Alarm, CertificateExpiry, FileStatus, NodeFileStatus};
 use execution::drill::ledger::is_possible_owner;
-use execution::files::{FileAlarm, find_alarms};
+use execution::files::{FileAlarm, find_alarms, published_files};
 use model::GroupName;
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
@@ -51,7 +51,7 @@ pub fn file_statuses(node: &LocalMember) -> Vec<FileStatus> {
 }
 
 fn file_status(node: &LocalMember, state: &ClusterState, group: &GroupSpec) -> FileStatus {
-    let record = state.files.get(&group.name);
+    let record = state.files.get(&group.name).filter(|_| published_files(state, group).is_some());
     let current = record.and_then(|record| record.current());
     let nodes =
         state.nodes.iter().filter(|(id, _)| is_possible_owner(state, group, **id)).map(|(id, member)| {

@@ -3,6 +3,7 @@
 // needs-packages-full: curl, haproxy, nginx-light, openssl, procps
 
 mod faults;
+mod owner;
 mod proxies;
 
 use crate::e2e::cluster::{Cluster, Node, eventually};
@@ -97,7 +98,7 @@ fn edit_on_any_node_is_drilled_reloaded_and_installed_everywhere_but_on_the_witn
     n1.run(PUBLISH).refused(&["the drill failed", "lisen: not found", "steadfast files reset web"]);
     assert_eq!((loaded_version(n1), n2.read_file(SETTINGS)), ("2".into(), b"version=2\n".into()));
 
-    n2.ok("files rollback web --skip-drill");
+    n2.ok("files rollback web --skip-drill --overwrite");
     assert_eq!(
         (loaded_version(n1), service_pid(n1), describe_files(n1)),
         ("1".into(), pid, describe_files(n2))
@@ -163,8 +164,9 @@ fn failed_publication_of_a_new_path_leaves_the_owner_its_own_files() {
     [n1, n2].iter().for_each(|node| node.write_file("/etc/extra", node.name()));
     n2.write_file(SETTINGS, "exit 3\n");
     n1.write_file(SETTINGS, "version=edited\n");
-    n2.run(&format!("{PUBLISH} --skip-drill")).refused(&["were not published", "unpublished contents of"]);
-    assert_eq!(n1.sh("cat /etc/app/settings /etc/extra"), "version=1\nn1");
+    n2.run(&format!("{PUBLISH} --skip-drill --overwrite"))
+        .refused(&["were not published", "its previous files again"]);
+    assert_eq!(n1.sh("cat /etc/app/settings /etc/extra"), "version=edited\nn1");
     eventually("the report", || file_status(n2).nodes.iter().all(|node| node.version == Some(1)));
     assert_eq!(n1.read_file("/etc/extra"), b"n1");
 }

@@ -34,7 +34,9 @@ impl Run<'_> {
         if self.has_files() {
             self.wait_until(|run| Ok(run.is_served_since(run.last_action)))?;
             let command = self.prepare_tree(MEMBERS[0], 0, false)?;
-            self.cluster.shell(MEMBERS[0], &format!("steadfast {command}")).context("publish the files")?;
+            self.cluster
+                .shell(MEMBERS[0], &format!("steadfast {command} --overwrite"))
+                .context("publish the files")?;
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use crate::http::ApiState;
 use crate::http::caller::{Administrator, Peer, Viewer};
 use api::{
     FileDiff, FileDiffQuery, FileStatus, FileVersionInfo, Problem, ProblemKind, Publication, PublishRequest,
-    ResetFilesRequest, UploadedFiles,
+    ResetFilesRequest, RestoreFilesRequest, UploadedFiles,
 };
 use api_server::body::{Body, Query};
 use api_server::problem::{ApiError, ApiResult};
@@ -83,6 +83,15 @@ pub async fn reset_files(
     Body(request): Body<ResetFilesRequest>,
 ) -> ApiResult<Publication> {
     Ok(Json(publish::reset(&api.files, &existing_group(&api.node, &group)?, &request).await?))
+}
+
+pub async fn restore_files(
+    State(api): State<ApiState>,
+    _: Administrator,
+    Path(group): Path<String>,
+    Body(request): Body<RestoreFilesRequest>,
+) -> ApiResult<Publication> {
+    Ok(Json(publish::restore_copies(&api.files, &existing_group(&api.node, &group)?, request).await?))
 }
 
 /// A witness is a member too, but must never have the files.

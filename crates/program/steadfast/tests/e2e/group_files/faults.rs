@@ -53,7 +53,7 @@ fn node_that_cannot_install_a_version_is_no_successor_until_it_can() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn edit_without_quorum_makes_the_status_stale_and_is_copied_before_it_is_replaced() {
+fn edit_without_quorum_makes_the_status_stale_and_survives_on_the_same_owner() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     start_app(&cluster, "");
@@ -73,9 +73,8 @@ fn edit_without_quorum_makes_the_status_stale_and_is_copied_before_it_is_replace
     n3.start();
     wait_until_group_on(n3, "web", "n1");
     assert!(!file_status(n1).stale);
-    n1.wait_for_event(events::LocalEditsSaved::ENTRY);
-    assert_eq!(n1.sh(&format!("cat {}/*{SETTINGS}", n1.data_path("files/edits"))), "version=edited\n");
-    assert_eq!(n1.read_file(SETTINGS), b"version=1\n");
+    eventually("the start", || loaded_version(n1) == "edited");
+    wait_for_alarm(n3, FilesDrifted::ENTRY, SETTINGS);
 }
 
 /// Begins a publication on n3 whose trial on n1 does not end for a few seconds.

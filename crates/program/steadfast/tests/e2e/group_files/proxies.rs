@@ -46,7 +46,7 @@ fn haproxy_example_is_reloaded_without_a_failed_request_and_rejects_what_it_coul
         )
     };
     n2.write_file(CONFIG, with_page(81));
-    n2.ok(PUBLISH);
+    n2.ok(&format!("{PUBLISH} --overwrite"));
     without_failed_requests(n2, "http://10.99.0.100:81/", || {
         n1.write_file(CONFIG, with_page(81).replace("string new", "string newer"));
         assert!(n1.run(PUBLISH).exited(0).stderr.contains("n1: reloaded proxy"));
