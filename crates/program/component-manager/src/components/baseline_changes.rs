@@ -294,6 +294,12 @@ pub(crate) async fn check_signed_with(
         let text = "this baseline belongs to another cluster and does not apply to these nodes";
         return Err(conflict(text).next("steadfast baseline capture"));
     }
+    // Checked before `cluster_key`, which enrols a signer for the first baseline.
+    let bad = baselines::signature::invalid_signatures(&signed, &state.signers, CLUSTER_SIGNER);
+    if !bad.is_empty() {
+        let text = format!("invalid signature: {}", bad.join("; "));
+        return Err(conflict(text).next("steadfast baseline signer list"));
+    }
     if cluster_signs {
         let seed = cluster_key(node, actor).await?;
         signed.signatures.retain(|signature| signature.signer != CLUSTER_SIGNER);
@@ -303,11 +309,6 @@ pub(crate) async fn check_signed_with(
     let state = node.state();
     let now = clock::wall();
     let signers = valid_signers(&state, now);
-    let bad = baselines::signature::invalid_signatures(&signed, &state.signers, CLUSTER_SIGNER);
-    if !bad.is_empty() {
-        let text = format!("invalid signature: {}", bad.join("; "));
-        return Err(conflict(text).next("steadfast baseline signer list"));
-    }
     let (baseline, mut good) =
         baselines::signature::verify(&signed, &signers).map_err(|error| conflict(error.to_string()))?;
     good.extend(extra_signers.iter().filter(|name| signers.contains_key(*name)).cloned());

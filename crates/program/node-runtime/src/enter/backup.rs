@@ -25,6 +25,11 @@ pub async fn take_backup(node: &LocalMember, actor: &Actor, allow_stale: bool) -
         .ok_or_else(|| Problem::new(ProblemKind::Unavailable, node.unavailable_reason().0))
 }
 
+/// Fails if [`restore_backup`] would be refused because this node is a member.
+pub fn require_restorable(node: &LocalMember) -> Result<(), Problem> {
+    super::require_no_membership(node, super::form::RESTORE_ELSEWHERE)
+}
+
 /// Forms a cluster from a backup, with a new identity and this node as its only member.
 pub async fn restore_backup(
     bootstrap: &Arc<Bootstrap>,

@@ -19,7 +19,7 @@ use peer_network::tls::{self, authority};
 use std::sync::Arc;
 
 /// The advice of `restore` on a node that is already a member.
-const RESTORE_ELSEWHERE: &str = "restore on a node whose `data_dir` is empty";
+pub(super) const RESTORE_ELSEWHERE: &str = "restore on a node whose `data_dir` is empty";
 
 /// Forms a new cluster with this node as its only member, and creates a first join token.
 pub async fn form(

@@ -60,6 +60,7 @@ pub async fn restore_backup(
         compute::run_long(move || backup_file::decode_with_archives(&file)).await?.map_err(|error| {
             Problem::new(ProblemKind::InvalidFile, format!("cannot restore the backup: {error}"))
         })?;
+    backup::require_restorable(&api.node)?;
     for archive in archives {
         queries::store_archive(&api.files, archive.into()).await?;
     }

@@ -91,6 +91,25 @@ fn foreign_or_invalid_baseline_is_rejected_with_reason() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
+fn refused_first_baseline_enrols_no_signer() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    let file = format!("{SHELF}/first.json");
+    n1.sh(&format!("mkdir -p {SHELF}"));
+    n1.ok(&format!("baseline signer add bob --public-key {}", generate_signer_key(n1, "bob")));
+    n1.apply(crate::e2e::witness::FILE).ok();
+    eventually("the components to be known", || {
+        n1.run(&format!("baseline capture --reason genuine --out {file}")).code == Some(0)
+    });
+    n1.ok(&format!("baseline sign {file} --key {SHELF}/bob.key"));
+    n1.sh(&format!("sed -i s/genuine/altered/ {file}"));
+    let signers = n1.ok("baseline signer list");
+    n1.run(&format!("baseline raise --file {file}")).refused(&["invalid signature"]);
+    assert_eq!(n1.ok("baseline signer list"), signers);
+}
+
+#[test]
 #[ignore = "cargo xtask test"]
 fn finding_returns_when_waiver_expires() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };

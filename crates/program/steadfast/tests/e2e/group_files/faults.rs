@@ -119,6 +119,20 @@ fn power_loss_during_a_trial_leaves_only_the_published_version() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
+fn refused_restore_stores_no_files() {
+    let cluster = formed!(2 of 3);
+    let [n1, _, n3] = cluster.all();
+    start_app(&cluster, "on_publish = 'ignore'");
+    let archives = |node: Node<'_>| node.sh(&format!("find {} -path '*/archives/*'", node.data_path("")));
+    assert_ne!(archives(n1), "");
+    n3.start();
+    n3.ok("init --name other");
+    n3.run_with("restore -", &n1.ok("backup -")).refused(&["already a member"]);
+    assert_eq!(archives(n3), "");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
 fn largest_version_is_restored_from_a_backup() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = cluster.all();
