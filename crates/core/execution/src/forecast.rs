@@ -20,7 +20,7 @@ mod instability;
 mod losses;
 mod terms;
 
-pub use conditions::{VoterFindings, failover_conditions};
+pub use conditions::{TiebreakerSite, VoterFindings, failover_conditions};
 pub use health::Health;
 pub use losses::{LossOutcome, NodeLoss};
 pub use terms::{TakeoverTerms, add_takeover_terms};

@@ -21,6 +21,9 @@ pub struct FailoverConditions {
     pub fences_vote: bool,
     /// The nodes that could not get the tiebreaker's vote.
     pub without_tiebreaker: BTreeSet<NodeName>,
+    /// The nodes on which the tiebreaker runs, and with which it would be lost, each with the evidence.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tiebreaker_hosts: BTreeMap<NodeName, String>,
     /// Pairs of running nodes of which the first cannot reach the second.
     pub broken_links: BTreeSet<(NodeName, NodeName)>,
     /// The nodes whose disk is full. A failover writes to the cluster database, so they would stop voting during it.

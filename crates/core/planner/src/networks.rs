@@ -168,6 +168,9 @@ fn quorate_nodes(view: &View) -> BTreeSet<NodeName> {
     let can_vote = |name: &NodeName| {
         voters.contains(name) && !conditions.impaired.contains(name) && !conditions.full_disks.contains(name)
     };
+    let is_tiebreaker_lost = view.nodes.iter().any(|node| {
+        node.availability == NodeAvailability::Down && conditions.tiebreaker_hosts.contains_key(&node.name)
+    });
     let followers_of = |leader: &NodeView| {
         let reaches = |node: &&NodeView| {
             let shares_network = node.networks.keys().any(|name| leader.networks.contains_key(name));
@@ -177,6 +180,7 @@ fn quorate_nodes(view: &View) -> BTreeSet<NodeName> {
         let followers: BTreeSet<NodeName> =
             available().filter(reaches).map(|node| node.name.clone()).collect();
         let has_tiebreaker = tiebreaker_votes
+            && !is_tiebreaker_lost
             && leader.networks.keys().any(|name| view.witness.contains_key(name))
             && !conditions.without_tiebreaker.contains(&leader.name);
         let reached = voters.iter().filter(|voter| followers.contains(**voter) && can_vote(voter));

@@ -65,7 +65,7 @@ pub use message::{MAX_MESSAGE_BYTES, MAX_PROPOSAL_BYTES, RefusedMessage};
 pub use network::{Transport, TransportError};
 pub use open::{IfMissing, OpenError, OpenStore, create_backend, open_backend, open_file};
 pub use passive_voter::{VotePlaceError, VotePlaces};
-pub use place::{VoteRecordError, first_vote_record, vote_record_name};
+pub use place::{RecordHistory, VoteRecordError, first_vote_record, vote_record_name};
 pub use raft_status::{EngineStopReason, LostEntries, RaftPeerStatus, RaftStatus, Role};
 pub use sealing::{SealingError, WrappingKey, create_envelope, retained_sealing_key};
 pub use settings::EngineSettings;

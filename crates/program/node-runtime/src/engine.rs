@@ -11,7 +11,7 @@ use crate::leader_state::LeaderState;
 use crate::leases::Leases;
 use crate::member::obstacle::MembershipObstacle;
 use crate::member::phase::rejoin_advice;
-use crate::member::{LocalMember, NodeEngine};
+use crate::member::{LocalMember, NodeEngine, divergence};
 use crate::running::LocalResources;
 use crate::shutdown_progress::ShutdownProgress;
 use events::Draft;
@@ -111,6 +111,8 @@ enum EngineStartError {
     Open(#[from] OpenError),
     #[error(transparent)]
     Start(#[from] StartError),
+    #[error("{}", EngineStopReason::Diverged)]
+    Diverged,
 }
 
 /// Supervises the engine. Never returns.
@@ -136,6 +138,7 @@ pub async fn run(supervisor: Arc<EngineSupervisor>) {
                     }
                     on_started(&supervisor, &engine, &identity).await;
                 }
+                Err(EngineStartError::Diverged) => divergence::report(node),
                 Err(problem) => {
                     stop(node).await;
                     let text = problem.to_string();
@@ -176,6 +179,10 @@ async fn start(
 ) -> Result<NodeEngine, EngineStartError> {
     let _rewrite_guard = supervisor.node.confirmation.rewriting.lock().await;
     let (path, id) = (supervisor.node.dir.database(), identity.node);
+    let io_error = |source| OpenError::Io { file: path.display().to_string(), source };
+    if divergence::load(&supervisor.node).map_err(io_error)? {
+        return Err(EngineStartError::Diverged);
+    }
     // Reading and verifying the database is blocking I/O.
     let opened = scheduling::spawn_blocking(move || open_file(&path, id, IfMissing::Refuse)).await;
     let mut store = opened.unwrap_or_else(|error| {
@@ -326,7 +333,10 @@ fn report_lost_entries(node: &LocalMember, engine: &NodeEngine, reported: &mut B
 
 async fn check_engine(supervisor: &Arc<EngineSupervisor>, engine: &NodeEngine) {
     let node = &supervisor.node;
-    if let Some(stopped) = engine.raft_status().stopped {
+    let raft_status = engine.raft_status();
+    let superseded =
+        crate::tiebreaker::is_superseded(node, engine, &raft_status).then_some(EngineStopReason::Diverged);
+    if let Some(stopped) = superseded.or(raft_status.stopped) {
         on_failure(node, &stopped).await;
         return;
     }
@@ -353,13 +363,15 @@ fn switch_timers(supervisor: &Arc<EngineSupervisor>, timers: Timers, is_transiti
 
 /// Reports and shuts down an engine that has stopped itself. If the disk is full, waits for free space.
 async fn on_failure(node: &Arc<LocalMember>, stopped: &EngineStopReason) {
+    if matches!(stopped, EngineStopReason::Diverged) {
+        stop(node).await;
+        if let Err(error) = divergence::mark(node).await {
+            tracing::error!(%error, "could not record the divergence; do not restart this daemon");
+        }
+        return divergence::report(node);
+    }
     let path = node.dir.database().display().to_string();
     let problem = stopped.to_string();
-    if matches!(stopped, EngineStopReason::Diverged) {
-        node.obstacle.send_replace(MembershipObstacle::Diverged { next: rejoin_advice(node) });
-        node.log.raise(events::DatabaseUnreadable { path, problem });
-        return stop(node).await;
-    }
     node.obstacle.send_replace(MembershipObstacle::Stopped { problem: problem.clone() });
     node.log.raise(events::DatabaseStopped { path, problem });
     stop(node).await;

@@ -36,7 +36,7 @@ use store::engine::{IfMissing, open_file};
 const ACCEPT_MEMBERSHIP: &str = "to accept an existing membership of the same cluster, add --if-not-member";
 
 /// The time that forming or joining may take to complete once it can no longer be rejected.
-const COMPLETION_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const COMPLETION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Forms and joins a cluster, and admits other nodes.
 pub struct Bootstrap {
@@ -69,6 +69,7 @@ fn require_no_membership(node: &LocalMember, alternative: &str) -> Result<(), Pr
         MembershipObstacle::Evicted { .. }
             | MembershipObstacle::Unusable { .. }
             | MembershipObstacle::Duplicate { .. }
+            | MembershipObstacle::Diverged { .. }
     ) {
         return Ok(());
     }
@@ -97,7 +98,7 @@ async fn install_identity(node: &LocalMember, identity: Identity) -> Result<(), 
 }
 
 /// Polls until `done` returns `true`. Returns `false` if the timeout expires first.
-async fn wait_until(mut done: impl FnMut() -> bool, timeout: Duration) -> bool {
+pub(crate) async fn wait_until(mut done: impl FnMut() -> bool, timeout: Duration) -> bool {
     let deadline = tokio::time::Instant::now() + timeout;
     while !done() {
         if tokio::time::Instant::now() >= deadline {

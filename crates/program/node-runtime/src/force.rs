@@ -10,14 +10,16 @@
 //! * The lost nodes are evicted, so that the forced node never confirms one of them.
 //!
 //! Other nodes may survive too ([`survivors`]). They follow the forced node, which makes them voters again.
-//! [`ForceProcedure`] decides the steps, and this module executes them.
+//! [`ForceProcedure`] decides the steps, and this module executes them. [`diverged`] has the rules for a node whose
+//! database has diverged.
 
+pub mod diverged;
 pub mod survivors;
 
 use crate::enter::Bootstrap;
 use crate::liveness;
-use crate::member::LocalMember;
 use crate::member::sightings::Sighting;
+use crate::member::{LocalMember, divergence};
 use crate::peer_endpoints;
 use crate::problems::internal;
 use crate::tiebreaker::Tiebreaker;
@@ -74,6 +76,10 @@ pub async fn force(
 ) -> Result<Revision, Problem> {
     let node = &forcing.node;
     let _guard = forcing.bootstrap.lock.lock().await;
+    let _overruled = node.vote.overruled.write().await;
+    if divergence::has_diverged(node) {
+        return diverged::recover(node, actor, request).await;
+    }
     let own = node.member_id()?;
     let state = node.state();
     let others = node.other_nodes().into_iter().map(|other| (other.id, other.name)).collect();
@@ -98,7 +104,8 @@ pub async fn force(
                 procedure.record_retirement(is_retired);
             }
             ForceStep::RewriteDatabase => {
-                rewrite_database(node, std::mem::take(&mut witness_log)).await?;
+                rewrite_database(node, own, std::mem::take(&mut witness_log), first_command(&node.state()))
+                    .await?;
                 node.confirmation.is_given.store(true, Ordering::Relaxed);
                 node.engine_wakeup.notify_one();
             }
@@ -154,16 +161,18 @@ async fn power_off_all(
     state: &ClusterState,
     lost: &[(NodeId, NodeName)],
 ) -> Result<(), Problem> {
-    for (id, name) in lost {
+    let refusal = |name: &NodeName, reason: &str| {
+        let text = format!("quorum was not forced: could not power off node {name} because {reason}");
+        Problem::new(ProblemKind::Conflict, text)
+            .next("power the node off manually, then run the command without --fence")
+    };
+    // Checked first, so that a refusal that can be foreseen powers off no node.
+    if let Some((_, name)) = lost.iter().find(|(id, _)| !state.has_fence_device(*id)) {
+        return Err(refusal(name, "it has no fence device"));
+    }
+    for (_, name) in lost {
         if power_off_permanently(tiebreaker, state, name).await.is_none() {
-            let reason = if state.has_fence_device(*id) {
-                "no fence device confirmed the power-off (event 20919)"
-            } else {
-                "it has no fence device"
-            };
-            let text = format!("quorum was not forced: could not power off node {name} because {reason}");
-            return Err(Problem::new(ProblemKind::Conflict, text)
-                .next("power the node off manually, then run the command without --fence"));
+            return Err(refusal(name, "no fence device confirmed the power-off (event 20919)"));
         }
     }
     Ok(())
@@ -247,10 +256,14 @@ fn explain_missing_evidence(state: &ClusterState, witness: &str) -> String {
 }
 
 /// Backs up the database, and rewrites it with this node as the only voter.
-async fn rewrite_database(node: &Arc<LocalMember>, log: WitnessLog) -> Result<(), Problem> {
+async fn rewrite_database(
+    node: &LocalMember,
+    own: NodeId,
+    log: WitnessLog,
+    first: Option<Command>,
+) -> Result<(), Problem> {
     let failed = |error: &dyn std::fmt::Display| internal("cannot rewrite the cluster database", error);
-    let own = node.member_id()?;
-    let first_change = first_command(&node.state()).map(|command| model::stored::Proposal {
+    let first_change = first.map(|command| model::stored::Proposal {
         request: model::RequestId(clock::random()),
         at: clock::wall(),
         actor: Actor::Node(node.name().clone()),

@@ -4,6 +4,7 @@
 //! Synchronous locks are never held across an `await`. The `tokio` mutexes are, because they serialize whole
 //! operations.
 
+pub(crate) mod divergence;
 mod engine_slot;
 mod hand_over;
 pub mod obstacle;

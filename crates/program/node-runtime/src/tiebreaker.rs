@@ -2,10 +2,14 @@
 //! engine access to the vote record, and checks periodically that the tiebreaker is reliable.
 //!
 //! * `settings`: setting, showing and clearing the tiebreaker.
+//! * `candidate`: testing a location, and creating its record.
+//! * `site`: whether the tiebreaker is on a node.
 //! * `fence_vote`: fence devices as the tiebreaker.
 
+pub mod candidate;
 pub mod fence_vote;
 pub mod settings;
+mod site;
 
 use crate::fence_devices::FenceDevices;
 use crate::member::{LocalMember, NodeEngine};
@@ -78,11 +82,12 @@ fn update_health(node: &LocalMember, (voter, place): (NodeId, &VotePlace), updat
 /// Checks the tiebreaker whenever a check is due. Never returns.
 pub async fn run_checks(tiebreaker: Arc<Tiebreaker>) {
     let node = &tiebreaker.node;
-    let mut renumbered_at = Instant::now();
+    let (mut renumbered_at, mut locator) = (Instant::now(), site::Locator::default());
     loop {
         node.idle.next_poll(POLL_INTERVAL).await;
         let Some(engine) = node.engine() else { continue };
         let state = engine.state();
+        locator.refresh(node, &state).await;
         let Some((voter, place)) = state.vote_place() else {
             *node.vote.lock_check_result() = None;
             continue;
@@ -149,7 +154,10 @@ async fn check_once(
         let probe = places.probe(place).await;
         let (has_succeeded, timers) = (probe.is_ok(), node.timers());
         update_health(node, (voter, place), |health| match probe {
-            Ok(probe) => health.record_probe(probe, &timers),
+            Ok((probe, server)) => {
+                health.record_probe(probe, &timers);
+                health.server = Some(server);
+            }
             Err(error) => health.record_failed_probe(strip_location(place, &error)),
         });
         if has_succeeded {
@@ -224,6 +232,21 @@ pub(crate) async fn prepare_voter_change(
     let Some((voter, place)) = state.vote_place() else { return true };
     let regains_vote = chosen.contains(&voter) && !raft_status.voters.contains(&voter) && !is_fence(place);
     !regains_vote || raise_sequence_number(node, engine, (voter, place)).await
+}
+
+/// Whether this node leads as the only voter, although the tiebreaker's record shows a later leader. That leader was
+/// elected with a record that had been rolled back, and runs the groups too.
+pub(crate) fn is_superseded(node: &LocalMember, engine: &NodeEngine, raft_status: &RaftStatus) -> bool {
+    let Ok(_not_overruled) = node.vote.overruled.try_read() else { return false };
+    let state = engine.state();
+    let has_later_leader = state.vote_place().is_some_and(|(_, place)| {
+        node.vote.locations.history.lock().has_later_leader(place, raft_status.term, raft_status.node)
+    });
+    // Checked after the record, because this node may have handed over its vote since `raft_status` was taken.
+    let leads_alone = |now: RaftStatus| {
+        now.role == Role::Leader && now.term == raft_status.term && now.voters.iter().eq([&now.node])
+    };
+    has_later_leader && leads_alone(engine.raft_status())
 }
 
 /// Whether a node responds to the leader promptly enough to remain a voter.

@@ -29,10 +29,9 @@ mod problem;
 #[cfg(test)]
 mod tests;
 
-use crate::StorageError;
 use crate::limiter::AccessPermit;
-use crate::record::{hex, random_tag};
 use crate::worker::FileWorker;
+use crate::{Server, StorageError};
 use nonpoison::Mutex;
 pub(crate) use numbered::FileVersion;
 use numbered::{NumberedFiles, RECORD_PREFIX, TRIAL_PREFIX};
@@ -58,16 +57,17 @@ impl Directory {
         Ok(Self { location, path: path.to_owned(), worker, files: Arc::new(Mutex::new(files)) })
     }
 
-    /// Creates a scratch record in the same directory, served by the same worker thread.
-    pub(crate) fn scratch(&self) -> std::io::Result<Self> {
-        let prefix = format!("{TRIAL_PREFIX}{}-", hex(&random_tag()?));
+    /// The scratch record `id` in the same directory, served by the same worker thread.
+    pub(crate) fn scratch(&self, id: u64) -> Self {
+        let prefix = format!("{TRIAL_PREFIX}{id:016x}-");
         let files = Arc::new(Mutex::new(NumberedFiles::new(self.path.clone(), prefix)));
-        Ok(Self {
-            location: self.location.clone(),
-            path: self.path.clone(),
-            worker: self.worker.clone(),
-            files,
-        })
+        Self { location: self.location.clone(), path: self.path.clone(), worker: self.worker.clone(), files }
+    }
+
+    /// Identifies the server from the mount that contains the directory.
+    pub(crate) async fn server(&self, permit: AccessPermit) -> Result<Server, StorageError> {
+        let path = self.path.clone();
+        self.run(permit, move |_| Ok(Server::of_mount(&files::OpenDir::open(&path)?.mount_entry()?))).await
     }
 
     /// Returns the newest version and its content, or `None` if there is no record.
@@ -101,7 +101,7 @@ impl Directory {
         self.run(permit, NumberedFiles::probe).await
     }
 
-    /// Removes all versions of a scratch record.
+    /// Removes all versions.
     pub(crate) async fn remove(&self, permit: AccessPermit) -> Result<(), StorageError> {
         self.run(permit, NumberedFiles::remove_all).await
     }

@@ -58,6 +58,22 @@ impl Disk {
         .await
     }
 
+    /// Attempts to replace a content that the block has never had. Returns whether the disk accepted that.
+    pub(crate) async fn replace_unknown_version(
+        &self,
+        permit: AccessPermit,
+        stored: Vec<u8>,
+    ) -> Result<bool, StorageError> {
+        self.run(permit, move |shared| {
+            // A device with other data is never written.
+            read_block(shared)?;
+            // `stored` has a new random tag, so the comparison must fail.
+            let block = encode_block(&stored, shared.block_bytes())?;
+            shared.compare_and_write(&block, &block)
+        })
+        .await
+    }
+
     /// Writes the block with the content that it already has. Returns whether the disk has other partitions.
     pub(crate) async fn probe(&self, permit: AccessPermit) -> Result<bool, StorageError> {
         self.run(permit, |shared| {
@@ -69,7 +85,7 @@ impl Disk {
         .await
     }
 
-    /// Zeroes the block of a scratch record.
+    /// Zeroes the block.
     pub(crate) async fn remove(&self, permit: AccessPermit) -> Result<(), StorageError> {
         self.run(permit, |shared| {
             let block = shared.read()?;

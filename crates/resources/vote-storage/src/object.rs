@@ -26,7 +26,6 @@ mod tests;
 use crate::StorageError;
 use crate::credentials::read_credentials;
 use crate::location::ObjectAddress;
-use crate::record::{hex, random_tag};
 use bytes::Bytes;
 use client::StoreClient;
 use hyper::Method;
@@ -36,6 +35,7 @@ use resolver::Resolver;
 use response::{StoreResponse, describe_error_response};
 use rusty_s3::actions::{DeleteObject, GetObject, PutObject};
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
@@ -92,9 +92,16 @@ impl ObjectStore {
         })
     }
 
-    /// Creates a scratch record with a random key next to this one.
-    pub(crate) fn scratch(&self) -> std::io::Result<Self> {
-        Ok(Self { key: format!("{}.trial-{}", self.key, hex(&random_tag()?)), ..self.clone() })
+    /// The scratch record `id` next to this one.
+    pub(crate) fn scratch(&self, id: u64) -> Self {
+        Self { key: format!("{}.trial-{id:016x}", self.key), ..self.clone() }
+    }
+
+    /// The addresses to which this node connects: those of the store, or of its proxy.
+    pub(crate) fn server_addresses(&self) -> Vec<IpAddr> {
+        let host = self.address.proxy.as_ref().map_or(self.address.endpoint.host_str(), |proxy| proxy.host());
+        let literal = host.and_then(|host| host.trim_matches(['[', ']']).parse().ok());
+        literal.map_or_else(|| self.resolver.cached_addresses(), |address| vec![address])
     }
 
     fn lock_session(&self) -> MutexGuard<'_, Session> {
@@ -157,7 +164,7 @@ impl ObjectStore {
         }
     }
 
-    /// Deletes the object. Used for scratch records.
+    /// Deletes the object.
     pub(crate) async fn remove(&self) -> Result<(), StorageError> {
         let url = DeleteObject::new(&self.bucket, Some(&self.session().credentials), &self.key)
             .sign(SIGNATURE_VALIDITY);

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 pub struct Latency {
     /// A read and a write, on an open connection.
     pub warm: Duration,
-    /// A read on a new connection. Zero for a directory or disk, whose connection the kernel maintains.
+    /// A request on a new connection. Zero for a directory or disk, whose connection the kernel maintains.
     pub cold: Duration,
 }
 
@@ -28,21 +28,25 @@ pub struct Probe {
 }
 
 impl VoteStorage {
-    /// Tests that this node can write to the location, and measures the latency. The record is not modified.
+    /// Tests that this node can write to the location and that the storage enforces the condition of a write, and
+    /// measures the latency. Storage that passes does not modify the record.
     pub async fn probe(&self, deadline: Instant) -> Result<Probe, StorageError> {
         let probe = async {
-            let begun = Instant::now();
-            let shares_disk = match &self.backend {
-                Backend::Directory(directory) => {
-                    directory.probe(self.acquire_permit().await?).await.map(|()| false)?
-                }
-                Backend::Disk(disk) => disk.probe(self.acquire_permit().await?).await?,
-                Backend::Object(store) => {
-                    let warm = store.probe_object().time_rewrite().await?;
-                    let latency = Latency { warm, cold: store.time_cold_read().await? };
-                    return Ok(Probe { latency, shares_disk: false });
-                }
-            };
+            if let Backend::Object(store) = &self.backend {
+                // First, because it finds the form of `If-Match` that the store expects.
+                let warm = store.probe_object().time_rewrite().await?;
+                let begun = Instant::now();
+                self.verify_condition(deadline).await?;
+                return Ok(Probe { latency: Latency { warm, cold: begun.elapsed() }, shares_disk: false });
+            }
+            // First, because the probe of a disk that ignores the comparison could undo a vote.
+            self.verify_condition(deadline).await?;
+            let (begun, mut shares_disk) = (Instant::now(), false);
+            match &self.backend {
+                Backend::Directory(directory) => directory.probe(self.acquire_permit().await?).await?,
+                Backend::Disk(disk) => shares_disk = disk.probe(self.acquire_permit().await?).await?,
+                Backend::Object(_) => {}
+            }
             Ok(Probe { latency: Latency { warm: begun.elapsed(), cold: Duration::ZERO }, shares_disk })
         };
         self.with_deadline(deadline, probe).await

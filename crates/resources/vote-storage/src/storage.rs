@@ -203,6 +203,17 @@ impl VoteStorage {
         Ok(replaced.map_or(ReplaceOutcome::Conflict, |version| ReplaceOutcome::Replaced(Version(version))))
     }
 
+    /// Undoes the latest [`Self::replace`] of this handle, if the record is still the one that it wrote. `previous` is
+    /// the record before it.
+    pub async fn undo_replace(&self, previous: Option<&[u8]>, deadline: Instant) -> Result<(), StorageError> {
+        let found = self.read(deadline).await?;
+        match previous {
+            _ if !found.is_own_write => Ok(()),
+            Some(previous) => self.replace(&found.version, previous, deadline).await.map(drop),
+            None => self.with_deadline(deadline, self.remove()).await,
+        }
+    }
+
     pub(crate) async fn acquire_permit(&self) -> Result<AccessPermit, StorageError> {
         self.limiter.acquire().await.ok_or_else(|| StorageError::Busy { location: self.location.clone() })
     }

@@ -1,6 +1,7 @@
 //! Tests a location before it becomes the tiebreaker: whether compare-and-swap works there, and how long it takes.
 
 use crate::limiter::AccessLimiter;
+use crate::record::random_tag;
 use crate::storage::Backend;
 use crate::{ReplaceOutcome, StorageError, Version, VoteStorage};
 use std::time::Duration;
@@ -29,7 +30,7 @@ impl VoteStorage {
     /// Returns [`StorageError::Unsuitable`] with the reason if a test fails. Other errors are the same as for a read.
     pub async fn run_trial(&self, deadline: Instant) -> Result<Trial, StorageError> {
         self.with_deadline(deadline, self.prepare_trial()).await?;
-        let scratch = self.scratch()?;
+        let scratch = self.scratch(self.new_scratch_id()?);
         // Concurrently, because slow connections already bring the rounds close to the deadline.
         let (tried, cold_times) = tokio::join!(
             scratch.run_timed_rounds(deadline),
@@ -46,7 +47,7 @@ impl VoteStorage {
     }
 
     /// Refuses a disk that is shared with other data, and finds the form of `If-Match` that a store expects.
-    async fn prepare_trial(&self) -> Result<(), StorageError> {
+    pub(crate) async fn prepare_trial(&self) -> Result<(), StorageError> {
         match &self.backend {
             Backend::Directory(_) => Ok(()),
             Backend::Disk(disk) => match disk.probe(self.acquire_permit().await?).await? {
@@ -57,7 +58,7 @@ impl VoteStorage {
                 false => Ok(()),
             },
             Backend::Object(store) => {
-                let scratch = store.scratch().map_err(|error| self.getrandom_error(&error))?;
+                let scratch = store.scratch(self.new_scratch_id()?);
                 let rewritten = scratch.time_rewrite().await;
                 let removed = scratch.remove().await;
                 match rewritten {
@@ -80,30 +81,27 @@ impl VoteStorage {
         Ok(times)
     }
 
-    /// Creates a scratch record next to this one.
-    fn scratch(&self) -> Result<VoteStorage, StorageError> {
-        let (limiter, backend) = match &self.backend {
-            Backend::Directory(directory) => {
-                (self.limiter.shared_with_scratch(), directory.scratch().map(Backend::Directory))
-            }
-            Backend::Disk(disk) => {
-                let scratch = VoteStorage::new(
-                    self.location.clone(),
-                    self.limiter.shared_with_scratch(),
-                    Backend::Disk(disk.scratch()),
-                );
-                return Ok(scratch);
-            }
-            Backend::Object(store) => (
-                AccessLimiter::two_at_a_time(),
-                store.scratch().map(|store| Backend::Object(Box::new(store))),
-            ),
-        };
-        let backend = backend.map_err(|error| self.getrandom_error(&error))?;
-        Ok(VoteStorage::new(self.location.clone(), limiter, backend))
+    /// A random ID for a scratch record.
+    pub(crate) fn new_scratch_id(&self) -> Result<u64, StorageError> {
+        let tag = random_tag().map_err(|error| self.getrandom_error(&error))?;
+        Ok(tag.iter().fold(0, |id, byte| id << 8 | u64::from(*byte)))
     }
 
-    async fn remove(&self) -> Result<(), StorageError> {
+    /// The scratch record `id` next to this one. A disk has only one.
+    pub(crate) fn scratch(&self, id: u64) -> VoteStorage {
+        let (limiter, backend) = match &self.backend {
+            Backend::Directory(directory) => {
+                (self.limiter.shared_with_scratch(), Backend::Directory(directory.scratch(id)))
+            }
+            Backend::Disk(disk) => (self.limiter.shared_with_scratch(), Backend::Disk(disk.scratch())),
+            Backend::Object(store) => {
+                (AccessLimiter::two_at_a_time(), Backend::Object(Box::new(store.scratch(id))))
+            }
+        };
+        VoteStorage::new(self.location.clone(), limiter, backend)
+    }
+
+    pub(crate) async fn remove(&self) -> Result<(), StorageError> {
         let permit = self.acquire_permit().await?;
         match &self.backend {
             Backend::Directory(directory) => directory.remove(permit).await,
@@ -133,14 +131,7 @@ impl VoteStorage {
         if self.replace(old, b"late", deadline).await? == ReplaceOutcome::Conflict {
             return Ok(());
         }
-        let condition = match &self.backend {
-            Backend::Directory(_) => "the file system let a new hard link replace an existing file",
-            Backend::Disk(_) => "the disk overwrote a block that had changed since it was read",
-            Backend::Object(_) => {
-                "the store ignores If-Match or If-None-Match, so a stale update overwrote a newer record"
-            }
-        };
-        Err(self.unsuitable_error(condition))
+        Err(self.ignored_condition_error())
     }
 
     /// Makes two concurrent updates of `current`, and verifies that a read returns the one that succeeded.
@@ -166,7 +157,7 @@ impl VoteStorage {
         Ok(())
     }
 
-    fn unsuitable_error(&self, problem: &str) -> StorageError {
+    pub(crate) fn unsuitable_error(&self, problem: &str) -> StorageError {
         StorageError::Unsuitable { location: self.location.clone(), problem: problem.to_owned() }
     }
 }

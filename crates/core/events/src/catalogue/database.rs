@@ -14,7 +14,8 @@ catalogue! {
     remedy: "The other nodes have the same data. On one of them, run `steadfast node evict NAME` for this node. Then, \
              on this node, stop the daemon, move `data_dir` aside (do not delete it), start the daemon, and run \
              `steadfast join` with a token from `steadfast token create`. If this is the only node, run \
-             `steadfast restore` with a backup.";
+             `steadfast restore` with a backup. If the databases of all nodes have diverged, run `steadfast quorum \
+             force --lost NODES` on the node whose data you want to keep, and list the other nodes.";
 
     20309 BackupCreated "BACKUP_CREATED" Information {
         /// the revision of the cluster database

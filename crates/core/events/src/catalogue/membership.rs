@@ -226,9 +226,11 @@ catalogue! {
         problem: String,
     } => "The tiebreaker {place} cannot vote: {problem}."
     cause: "This node cannot read or write the file share, cloud or disk witness, access to it is too slow for the \
-            cluster's profile, or its record was lost. The tiebreaker is not needed while both nodes are up, but if \
-            the other node is lost now, this node stops too.",
+            cluster's profile, its record was lost or rolled back, or the storage has ignored the condition of a \
+            write. The tiebreaker is not needed while both nodes are up, but if the other node is lost now, this \
+            node stops too.",
     remedy: "Repair the tiebreaker before a node is lost. `steadfast quorum show` shows the cause, and the alarm \
              clears automatically. If access is too slow, use a closer location or `profile = \"patient\"`. If the \
-             record was lost, or the witness disk holds other partitions, run `steadfast quorum set` again.";
+             record was lost, rolled back or invalidated, or the witness disk holds other partitions, run `steadfast \
+             quorum set` again.";
 }

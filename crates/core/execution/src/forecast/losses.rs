@@ -185,6 +185,15 @@ impl Scenario<'_> {
 
     fn loss_without_quorum(&self) -> NodeLoss {
         let conditions = &self.view.conditions;
+        if let Some(evidence) = conditions.tiebreaker.as_ref().and(conditions.tiebreaker_hosts.get(self.node))
+        {
+            let text = format!(
+                "the group stays down because the cluster loses quorum (the tiebreaker is on {}, {evidence})",
+                self.node
+            );
+            let remedy = Some("a tiebreaker on a machine that is not a node of this cluster".to_owned());
+            return NodeLoss { remedy, ..self.new_loss(LossOutcome::Down, &text) };
+        }
         let survives = |node: &NodeName| node != self.node;
         let link = conditions.broken_links.iter().find(|(from, to)| survives(from) && survives(to));
         let tiebreaker = conditions.without_tiebreaker.iter().find(|node| survives(node));

@@ -204,6 +204,17 @@ fn survivors_that_cannot_reach_each_other_or_the_tiebreaker_have_no_quorum() {
 }
 
 #[test]
+fn loss_of_the_node_that_hosts_the_tiebreaker_is_fatal() {
+    for host in ["n1", "n2"] {
+        let mut pair = Cluster::new(2, &[address()]).with_witness();
+        pair.view.conditions.tiebreaker_hosts.insert(name(host), "at its address 10.0.0.1".to_owned());
+        let cause = format!("loses quorum (the tiebreaker is on {host}, at its address 10.0.0.1)");
+        pair.expect(ProtectionState::Unprotected, &cause);
+        assert_eq!(pair.forecast_for("web").losses.iter().filter(|loss| loss.is_fatal).count(), 1);
+    }
+}
+
+#[test]
 fn voter_with_full_disk_does_not_count_for_quorum() {
     for mut cluster in [Cluster::new(3, &[address()]), Cluster::new(2, &[address()]).with_witness()] {
         cluster.view.conditions.full_disks.insert(name("n2"));

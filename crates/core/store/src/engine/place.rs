@@ -4,6 +4,10 @@
 //! store. A node that needs a response from it computes that response by these rules, and then updates the record
 //! with a compare-and-swap (`passive_voter.rs`).
 
+mod history;
+
+pub use history::RecordHistory;
+
 use super::types::{LogId, Vote};
 use model::NodeId;
 use model::stored::{DocumentError, Versioned, VotePlace};
@@ -37,6 +41,12 @@ pub enum VoteRecordError {
     /// The record has a different identity.
     #[error("the vote record was replaced; the tiebreaker was set again, or quorum was forced on a node")]
     Replaced,
+    /// A node has found the record older than one that it had seen before, and has marked it.
+    #[error(
+        "the vote record was rolled back to an earlier version, and has no vote; repair the storage, then run \
+         `steadfast quorum set` again"
+    )]
+    RolledBack,
     /// The record is older than the cluster database requires.
     #[error(
         "the vote record is stale (number {found}, expected at least {expected}); it was restored from a backup"
@@ -66,6 +76,9 @@ impl VoteRecord {
     /// Fails if the record is missing, unreadable, replaced or stale, and so cannot vote.
     pub(crate) fn decode(place: &VotePlace, stored: Option<&[u8]>) -> Result<Self, VoteRecordError> {
         let record: Self = Versioned::decode(stored.ok_or(VoteRecordError::Missing)?)?;
+        if record.name == history::rolled_back_name(place) {
+            return Err(VoteRecordError::RolledBack);
+        }
         if record.name != place.record {
             return Err(VoteRecordError::Replaced);
         }
@@ -133,23 +146,23 @@ mod tests {
     use crate::engine::types::LeaderId;
     use openraft::vote::RaftLeaderId;
 
-    fn place(number: u64) -> VotePlace {
+    pub(super) fn place(number: u64) -> VotePlace {
         VotePlace { at: "dir:/votes".to_owned(), credentials: None, record: "a".to_owned(), number }
     }
 
-    fn entry(term: u64, index: u64) -> Option<LogId> {
+    pub(super) fn entry(term: u64, index: u64) -> Option<LogId> {
         Some(LogId::new(LeaderId::new(term, NodeId(1)).to_committed(), index))
     }
 
-    fn candidate(term: u64, node: u64) -> Vote {
+    pub(super) fn candidate(term: u64, node: u64) -> Vote {
         Vote::new(term, NodeId(node))
     }
 
-    fn leader(term: u64, node: u64) -> Vote {
+    pub(super) fn leader(term: u64, node: u64) -> Vote {
         Vote::new_committed(term, NodeId(node))
     }
 
-    fn first() -> VoteRecord {
+    pub(super) fn first() -> VoteRecord {
         VoteRecord::decode(&place(1), Some(&first_vote_record(&place(1)))).unwrap()
     }
 

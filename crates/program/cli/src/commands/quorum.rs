@@ -39,7 +39,8 @@ pub(crate) enum Command {
     /// changes, the command names that node and changes nothing. The lost nodes are evicted and must join again if
     /// they return. If the witness is reachable, it contributes its changes and is then retired. Afterwards, join new
     /// nodes and a new witness. The command fails while a surviving node, the witness or the tiebreaker's record shows
-    /// that a lost node is alive.
+    /// that a lost node is alive. If the databases of all nodes have diverged, run the command on the node whose data
+    /// you want to keep, and list all other nodes as lost; they may keep running.
     Force {
         /// Comma-separated list of all nodes that are permanently lost and powered off
         #[arg(long, value_name = "NODES", value_delimiter = ',')]

@@ -19,6 +19,7 @@ pub(super) use component_manager::peer_endpoints::*;
 pub(super) use node_runtime::drills::controls::DRILL_CONTROL;
 pub(super) use node_runtime::files::ARCHIVE_CHUNK;
 pub(super) use node_runtime::files::requests::FILE_STEP;
+pub(super) use node_runtime::force::diverged::HAS_DIVERGED;
 pub(super) use node_runtime::hooks::incidents::DELIVER_NOTIFICATION;
 pub(super) use node_runtime::hooks::incidents::INCIDENTS;
 pub(super) use node_runtime::liveness::HEARTBEAT_AGES;
@@ -27,7 +28,7 @@ pub(super) use node_runtime::running::notes::NOTES;
 pub(super) use node_runtime::running::notify::NOTIFY;
 pub(super) use node_runtime::running::orders::ORDERS;
 pub(super) use node_runtime::status::groups::GROUPS;
-pub(super) use node_runtime::tiebreaker::settings::TRY_VOTE_PLACE;
+pub(super) use node_runtime::tiebreaker::candidate::{RACE_AT_VOTE_PLACE, TRY_VOTE_PLACE};
 pub(super) use node_runtime::types::LIBRARY_TYPE;
 
 /// Validates new parameters of resources that run on the peer. Since protocol 3.

@@ -215,10 +215,19 @@ fn witness_peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::RECORD_WITNESS_KEY, rotation::record_witness_key)
 }
 
+fn quorum_peer_routes() -> Router<ApiState> {
+    Router::new()
+        .serve(peer_endpoints::LOG_SUMMARY, peers::log_summary)
+        .serve(peer_endpoints::HAS_DIVERGED, peers::has_diverged)
+        .serve(peer_endpoints::TRY_VOTE_PLACE, third_vote::test_location)
+        .serve(peer_endpoints::RACE_AT_VOTE_PLACE, third_vote::join_race)
+}
+
 fn peer_routes() -> Router<ApiState> {
     drill_peer_routes()
         .merge(file_peer_routes())
         .merge(witness_peer_routes())
+        .merge(quorum_peer_routes())
         .serve(peer_endpoints::RAFT, peers::handle_raft_message)
         .serve(peer_endpoints::LEASE, execution::handle_lease_request)
         .serve(peer_endpoints::REPORT, execution::handle_report)
@@ -245,11 +254,9 @@ fn peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::LOST_NODES, peers::suspect_lost_nodes)
         .serve(peer_endpoints::HELLO, peers::handle_hello)
         .serve(peer_endpoints::MEMBERS, peers::list_members)
-        .serve(peer_endpoints::LOG_SUMMARY, peers::log_summary)
         .serve(peer_endpoints::HEARTBEAT_AGES, peers::report_heartbeat_ages)
         .serve(peer_endpoints::ADDRESS_USES, apply::addresses::list_address_uses)
         .serve(peer_endpoints::FREE_SPACE, peers::free_space)
-        .serve(peer_endpoints::TRY_VOTE_PLACE, third_vote::test_location)
         .serve(peer_endpoints::EVENTS, peers::list_events)
         .serve(peer_endpoints::LOGS, logs::logs_of_this_node)
         .serve(peer_endpoints::SUPPORT_REPORT, report::report_of_this_node)

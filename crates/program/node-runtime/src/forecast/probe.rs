@@ -53,7 +53,9 @@ pub(crate) async fn run(forecaster: Arc<Forecaster>) {
 /// Responds to the leader's probe, and keeps its history in case this node leads next.
 pub fn respond(forecaster: &Forecaster, history: ProtectionHistory) -> VoterFindings {
     forecaster.lock_shared().history = history;
-    own_findings(forecaster)
+    let mut findings = own_findings(forecaster);
+    findings.tiebreaker_site.take_if(|_| !forecaster.node.state().supports_protocol(5));
+    findings
 }
 
 /// The alarms for this node and, on the leader, the others, if they cannot write or cannot notify a recipient.
@@ -95,5 +97,13 @@ pub(super) fn own_findings(forecaster: &Forecaster) -> VoterFindings {
     // A disk that hangs must not be accessed.
     let is_disk_full = write_failure.is_some() || disk_space::is_full(node.dir.path());
     let failed_recipients = node.recipients.current_errors(&state.spec);
-    VoterFindings { lacks_vote_place, is_disk_full, write_failure, unusable_fences, failed_recipients }
+    let tiebreaker_site = node.vote.site.lock().clone();
+    VoterFindings {
+        lacks_vote_place,
+        is_disk_full,
+        write_failure,
+        unusable_fences,
+        failed_recipients,
+        tiebreaker_site,
+    }
 }

@@ -135,8 +135,8 @@ fn obstacle_alarm(obstacle: &MembershipObstacle) -> Option<(u32, String)> {
         MembershipObstacle::Unusable { problem, .. } => {
             (events::DatabaseUnreadable::ENTRY.id, problem.clone())
         }
-        MembershipObstacle::Diverged { .. } => {
-            (events::DatabaseUnreadable::ENTRY.id, EngineStopReason::Diverged.to_string())
+        MembershipObstacle::Diverged { next } => {
+            (events::DatabaseUnreadable::ENTRY.id, format!("{}; {next}", EngineStopReason::Diverged))
         }
         MembershipObstacle::Stopped { problem } => (events::DatabaseStopped::ENTRY.id, problem.clone()),
     })

@@ -1,43 +1,26 @@
 //! Setting, showing and clearing the tiebreaker (`steadfast quorum`).
 
+use super::candidate::Candidate;
 use super::{Tiebreaker, check_readable};
 use crate::fence_devices::{self, STORAGE_ONLY};
 use crate::member::LocalMember;
 use crate::problems::require_old_nodes_down;
-use crate::vote_state::health::exceeded_limit;
-use crate::vote_state::{ACCESS_TIMEOUT, FENCE_LOCATION, is_fence};
-use api::endpoint::PeerEndpoint;
-use api::endpoint::caller::Peer;
+use crate::vote_state::{FENCE_LOCATION, is_fence};
 use api::{Problem, ProblemKind, TiebreakerRequest, TiebreakerStatus};
+use model::Revision;
 use model::stored::{Actor, ClusterState, Command, VotePlace};
-use model::{NodeId, NodeName, Revision};
 use node_data::clock;
-use serde::{Deserialize, Serialize};
-use std::time::Duration;
-use store::engine::{VotePlaces, first_vote_record, vote_record_name};
 use tokio::time::Instant;
-use vote_storage::{Latency, VoteLocation};
+use vote_storage::VoteLocation;
 
-/// The time that a node may take to test a location.
-const TRIAL_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The latency of a location, as measured on one node.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct MeasuredLatency {
-    /// The median time of a read and a write, in milliseconds.
-    pub median_ms: u64,
-    /// The median time of a read on a new connection, in milliseconds. Daemons of protocol 2 omit and ignore it.
-    #[serde(default)]
-    pub cold_ms: u64,
-}
-
-fn conflict_problem(text: impl std::fmt::Display) -> Problem {
+pub(super) fn conflict_problem(text: impl std::fmt::Display) -> Problem {
     Problem::new(ProblemKind::Conflict, text.to_string())
 }
 
 /// Tests a location on every node that is up, and makes it the tiebreaker. Returns the revision and a summary.
 ///
-/// Fails if the location is unsuitable, too slow or not the same on all nodes, or if the write fails.
+/// Fails if the location is unsuitable, too slow or not the same on all nodes, or if the write fails. The record at
+/// the location is then as it was before.
 pub async fn set(
     tiebreaker: &Tiebreaker,
     actor: Actor,
@@ -49,50 +32,26 @@ pub async fn set(
     if is_fence(&place) {
         return set_fence(tiebreaker, actor, &state, place).await;
     }
-    if let Some((_, known)) = state.vote_place().filter(|(id, known)| {
-        known.at == place.at && known.credentials == place.credentials && node.vote.is_up(*id)
-    }) {
+    // The latest periodic check is not enough: another node may just have invalidated the record.
+    if let Some((_, known)) = state.vote_place()
+        && (&known.at, &known.credentials) == (&place.at, &place.credentials)
+        && let Some(engine) = node.engine()
+        && check_readable(tiebreaker, &engine, known).await.is_none()
+    {
         let problem = node.vote.problem().map(|problem| format!(", but {problem}")).unwrap_or_default();
         return Ok((state.revision, format!("{} is already the tiebreaker{problem}", known.at)));
     }
-    let mut slowest = (measure_latency(&place).await?, node.name().clone());
-    require_low_latency(node, &state, &place, slowest.0, node.name())?;
-    write_first_record(node, &state, &place).await?;
-    let mut absent = Vec::new();
-    for other in node.other_nodes() {
-        if !node.is_up(other.id) {
-            absent.push(other.name.to_string());
-            continue;
-        }
-        let tried = measure_latency_on(node, other.id, &other.name, &place).await?;
-        require_low_latency(node, &state, &place, tried, &other.name)?;
-        if tried.median_ms > slowest.0.median_ms {
-            slowest = (tried, other.name);
-        }
+    let mut candidate = Candidate::open(node, &state, &place)?;
+    let installed: Result<_, Problem> = async {
+        let summary = candidate.test_and_write_record().await?;
+        let written = node.write(actor, Command::SetVotePlace { place: place.clone() }).await?;
+        Ok((written.revision, format!("{} is now the tiebreaker; {summary}", place.at)))
     }
-    let mut text = format!(
-        "{} is now the tiebreaker; an update takes {} ms (median, on {})",
-        place.at, slowest.0.median_ms, slowest.1
-    );
-    if !absent.is_empty() {
-        text.push_str(&format!("; not tested on {} (down)", absent.join(" and ")));
+    .await;
+    match installed {
+        Ok(installed) => Ok(installed),
+        Err(problem) => Err(candidate.undo(problem).await),
     }
-    let written = node.write(actor, Command::SetVotePlace { place }).await?;
-    Ok((written.revision, text))
-}
-
-/// Asks another node to test a location.
-async fn measure_latency_on(
-    node: &LocalMember,
-    id: NodeId,
-    name: &NodeName,
-    place: &VotePlace,
-) -> Result<MeasuredLatency, Problem> {
-    let timeout = TRIAL_TIMEOUT + ACCESS_TIMEOUT;
-    node.call(id, TRY_VOTE_PLACE, place, timeout).await.map_err(|error| {
-        conflict_problem(format!("{} cannot be the tiebreaker; the test on {name} failed: {error}", place.at))
-            .next("when all nodes can reach it: steadfast quorum set PLACE")
-    })
 }
 
 /// Makes the fence devices the tiebreaker, if they pass a check.
@@ -159,81 +118,6 @@ fn new_location(
     Ok(VotePlace { at: request.place.clone(), credentials, record, number: 1 })
 }
 
-/// Tests a location on this node, and measures its latency.
-async fn measure_latency(place: &VotePlace) -> Result<MeasuredLatency, Problem> {
-    let refused = |error: &dyn std::fmt::Display| conflict_problem(error);
-    let parsed = VoteLocation::parse(&place.at).map_err(|error| refused(&error))?;
-    let credentials = place.credentials.as_ref().map(model::AbsolutePath::as_path);
-    let storage = parsed.open(credentials).map_err(|error| refused(&error))?;
-    let trial = storage.run_trial(Instant::now() + TRIAL_TIMEOUT).await.map_err(|error| refused(&error))?;
-    Ok(MeasuredLatency { median_ms: trial.median_ms, cold_ms: trial.cold_ms })
-}
-
-/// Tests a location at the request of another node, and verifies that both nodes see the same storage.
-///
-/// Fails if the location is unsuitable, or lacks the record that the other node wrote.
-pub async fn test_location(node: &LocalMember, place: &VotePlace) -> Result<MeasuredLatency, Problem> {
-    let tried = measure_latency(place).await?;
-    let record = node.vote.locations.read(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)?;
-    if record.and_then(|record| vote_record_name(&record)).as_ref() == Some(&place.record) {
-        return Ok(tried);
-    }
-    Err(conflict_problem(
-        "the location refers to different storage: the record written by the first node is missing",
-    ))
-}
-
-/// Writes the initial record, unless the location holds the vote of another cluster.
-async fn write_first_record(
-    node: &LocalMember,
-    state: &ClusterState,
-    place: &VotePlace,
-) -> Result<(), Problem> {
-    let places = &node.vote.locations;
-    let found = places.read(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)?;
-    if let Some(name) = found.and_then(|record| vote_record_name(&record)) {
-        let is_owner = |id: model::ClusterId| name.starts_with(&id.to_string());
-        if !state.own_and_former_ids().any(is_owner) {
-            let text = format!("{} is already the tiebreaker of another cluster", place.at);
-            return Err(
-                conflict_problem(text).next("use a separate directory or object key for each cluster")
-            );
-        }
-        // A trial restore must not take the tiebreaker from the cluster that is still in production.
-        if !state.cluster.as_ref().is_some_and(|cluster| is_owner(cluster.id)) {
-            require_old_nodes_down(state, &format!("the tiebreaker {}", place.at))?;
-        }
-    }
-    // The probe finds the form of conditional write that an object store expects.
-    places.probe(place).await.map_err(conflict_problem)?;
-    match places.replace(place, first_vote_record(place), ACCESS_TIMEOUT).await.map_err(conflict_problem)? {
-        true => Ok(()),
-        false => {
-            Err(conflict_problem(format!("{} was modified concurrently", place.at)).next("retry the command"))
-        }
-    }
-}
-
-/// Rejects a slow location. While a node is absent, each lease renewal waits for the tiebreaker, and the leader cancels
-/// requests that take longer than a heartbeat interval.
-fn require_low_latency(
-    node: &LocalMember,
-    state: &ClusterState,
-    place: &VotePlace,
-    measured: MeasuredLatency,
-    on: &NodeName,
-) -> Result<(), Problem> {
-    let latency = Latency {
-        warm: Duration::from_millis(measured.median_ms),
-        cold: Duration::from_millis(measured.cold_ms),
-    };
-    let Some(exceeded) = exceeded_limit(latency, &node.timers()) else { return Ok(()) };
-    let text =
-        format!("{} is too slow for the profile `{}`: on {on}, {exceeded}", place.at, state.spec.profile);
-    Err(conflict_problem(text)
-        .next("use a closer location, or `profile = \"patient\"` in the cluster configuration"))
-}
-
 /// Checks the tiebreaker now, and returns its status; `None` if there is none, or if it is a witness process.
 pub async fn show(tiebreaker: &Tiebreaker) -> Option<TiebreakerStatus> {
     let node = &tiebreaker.node;
@@ -270,10 +154,3 @@ pub async fn clear(node: &LocalMember, actor: Actor) -> Result<(Revision, String
     let written = node.write(actor, Command::Evict { node: record.name.clone() }).await?;
     Ok((written.revision, format!("{} is no longer the tiebreaker", place.at)))
 }
-
-/// Tests a tiebreaker location from the peer. Since protocol 2.
-pub const TRY_VOTE_PLACE: PeerEndpoint<Peer, VotePlace, MeasuredLatency> =
-    PeerEndpoint::new("/peer/v1/try-vote-place");
-
-#[cfg(test)]
-crate::golden::formats!("tiebreaker-settings": MeasuredLatency);

@@ -6,7 +6,7 @@
 use membership::timers::Timers;
 use std::collections::VecDeque;
 use std::time::Duration;
-use vote_storage::{Latency, Probe};
+use vote_storage::{Latency, Probe, Server};
 
 /// The number of probes that are kept, and how many of them must be slow for the tiebreaker to count as slow.
 const PROBE_HISTORY_MAX: usize = 5;
@@ -24,7 +24,7 @@ const FAILING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) fn exceeded_limit(latency: Latency, timers: &Timers) -> Option<String> {
     let limits = [
         ("a read and a write take", latency.warm, timers.heartbeat * 9 / 10),
-        ("a read on a new connection takes", latency.cold, timers.election_max),
+        ("a request on a new connection takes", latency.cold, timers.election_max),
     ];
     let (access, took, limit) = limits.into_iter().find(|(_, took, limit)| took > limit)?;
     Some(format!(
@@ -44,6 +44,8 @@ pub(crate) struct Health {
     pub(crate) renumber_error: Option<String>,
     /// The tiebreaker is on one of several partitions of a disk.
     pub(crate) shares_disk: bool,
+    /// The server that the latest successful probe has reached.
+    pub(crate) server: Option<Server>,
     probe_error: Option<String>,
     /// For each recent probe, oldest first: the limit that it exceeded.
     slow_probes: VecDeque<Option<String>>,

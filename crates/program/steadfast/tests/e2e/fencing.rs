@@ -307,6 +307,21 @@ fn quorum_force_with_fence_leaves_lost_node_off() {
     assert!(!has_file(n2, "/root/on"));
 }
 
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn quorum_force_powers_off_no_node_if_another_lacks_a_fence_device() {
+    let cluster = formed!(3);
+    install_fence_devices(&cluster, true);
+    let [n1, n2, n3] = cluster.all();
+    n1.apply(PAIR).ok();
+    n1.write_file("/root/pulled", "");
+    n3.kill();
+    n2.kill();
+    n1.until("no quorum", |status| !status.quorum.has && status.quorum.missing.len() == 2);
+    n1.run("quorum force --lost n2,n3 --fence").refused(&["node n3 because it has no fence device"]);
+    assert!(!has_file(n1, "/root/wanted"), "n2 was powered off");
+}
+
 /// Simulates a disk with SCSI registrations. Each node has its own copy of the key, which the test keeps consistent.
 /// As with `fence_scsi`, only `on` writes the file below `/run` that a node needs to fence another.
 const REGISTRATIONS: &str = r#"#!/bin/sh

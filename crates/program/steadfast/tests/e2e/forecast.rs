@@ -10,7 +10,7 @@ fn protection<'s>(status: &'s Status, group: &str) -> Option<&'s Protection> {
     status.groups.iter().find(|entry| entry.name == group)?.protection.as_ref()
 }
 
-fn has_forecast(status: &Status, state: ProtectionState, words: &str) -> bool {
+pub(super) fn has_forecast(status: &Status, state: ProtectionState, words: &str) -> bool {
     protection(status, "web")
         .is_some_and(|forecast| forecast.state == state && forecast.reason.contains(words))
 }

@@ -110,6 +110,7 @@ mod start;
 mod systemd_units;
 mod third_vote;
 mod tickle;
+mod tiebreaker_faults;
 mod tokens;
 mod tracking;
 mod two_sites;

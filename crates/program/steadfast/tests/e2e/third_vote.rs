@@ -9,7 +9,7 @@ use lab::Traffic;
 const WITNESS_LOCATION: &str = "dir:/srv/shared";
 
 /// Makes the shared directory the tiebreaker of `n1` and `n2`.
-fn set_tiebreaker(cluster: &Cluster) -> [Node<'_>; 2] {
+pub(super) fn set_tiebreaker(cluster: &Cluster) -> [Node<'_>; 2] {
     let [n1, n2] = cluster.all();
     n1.run(&format!("quorum set {WITNESS_LOCATION}")).exited(0);
     wait_until_tiebreaker_is_promoted(n1);
@@ -32,7 +32,7 @@ pub(super) fn has_three_votes(status: &Status) -> bool {
 }
 
 /// Simulates the loss of the file server for one node.
-fn unmount(node: Node<'_>) {
+pub(super) fn unmount(node: Node<'_>) {
     node.sh("umount -l /srv/shared");
 }
 

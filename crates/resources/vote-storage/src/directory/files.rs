@@ -5,7 +5,7 @@ use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, fsync, linkat, openat, statat,
 use rustix::io::Errno;
 use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
 
 /// A directory opened for a single access. An NFS client revalidates its cache whenever a directory is opened.
@@ -76,6 +76,19 @@ impl OpenDir {
     pub(super) fn modified(&self, name: &str) -> Result<Option<i64>, DirectoryError> {
         let status = none_if_missing(statat(&self.0, name, AtFlags::SYMLINK_NOFOLLOW), "read a file in")?;
         Ok(status.map(|status| status.st_mtime))
+    }
+
+    /// The line of the mount table for the mount that contains this directory (proc_pid_mountinfo(5)).
+    pub(super) fn mount_entry(&self) -> Result<String, DirectoryError> {
+        const OPERATION: &str = "find the mount of";
+        let read = |file: &str| match std::fs::read(format!("/proc/thread-self/{file}")) {
+            Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+            Err(error) => Err(DirectoryError::from_io(OPERATION, &error)),
+        };
+        let (info, table) = (read(&format!("fdinfo/{}", self.0.as_raw_fd()))?, read("mountinfo")?);
+        let id = info.lines().find_map(|line| line.strip_prefix("mnt_id:")).map(str::trim);
+        let entry = table.lines().find(|line| line.split(' ').next() == id);
+        entry.map(str::to_owned).ok_or_else(|| DirectoryError::new(OPERATION, Errno::NODEV))
     }
 
     /// Lists the file names. The client may serve them from its cache, so the newest files can be missing.

@@ -221,7 +221,7 @@ impl NumberedFiles {
         Ok(())
     }
 
-    /// Removes all versions. Used for scratch records.
+    /// Removes all versions.
     pub(crate) fn remove_all(&mut self) -> Result<(), DirectoryError> {
         let dir = OpenDir::open(&self.path)?;
         for name in dir.list_names()?.iter().filter(|name| self.parse_number(name).is_some()) {

@@ -39,6 +39,8 @@ pub(super) enum Fault {
     ExpectsUnquotedETags,
     /// Rejects every quoted `ETag` in `If-Match`, and ignores an unquoted one.
     IgnoresUnquotedETags,
+    /// Checks the condition and applies the update under a lock that only one gateway shares.
+    LocksPerGateway,
     /// Takes this long to set up a connection.
     ConnectsSlowly(Duration),
     /// Closes the connection instead of responding to the next request.
@@ -58,6 +60,8 @@ struct State {
     objects: BTreeMap<String, Vec<Bytes>>,
 }
 
+type GatewayLock = Arc<tokio::sync::Mutex<()>>;
+
 /// A running mock store. It stops when dropped.
 pub(super) struct MockStore {
     pub(super) address: SocketAddr,
@@ -67,32 +71,41 @@ pub(super) struct MockStore {
 
 impl MockStore {
     pub(super) async fn start(tls: Option<TlsAcceptor>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
         let state = Arc::new(Mutex::new(State {
             fault: Fault::None,
             connections: 0,
             latest_uri: String::new(),
             objects: BTreeMap::new(),
         }));
-        let mut server = JoinSet::new();
+        Self::listen(state, tls).await
+    }
+
+    /// Starts another gateway to the same objects.
+    pub(super) async fn add_gateway(&self) -> Self {
+        Self::listen(self.state.clone(), None).await
+    }
+
+    async fn listen(state: Arc<Mutex<State>>, tls: Option<TlsAcceptor>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (mut server, gateway) = (JoinSet::new(), GatewayLock::default());
         let for_server = state.clone();
         server.spawn(async move {
             // Dropping this task also closes all connections.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 for_server.lock().connections += 1;
-                let (state, tls) = (for_server.clone(), tls.clone());
+                let (state, tls, gateway) = (for_server.clone(), tls.clone(), gateway.clone());
                 connections.spawn(async move {
                     let fault = state.lock().fault;
                     if let Fault::ConnectsSlowly(delay) = fault {
                         tokio::time::sleep(delay).await;
                     }
                     match tls {
-                        None => serve(stream, state).await,
+                        None => serve(stream, state, gateway).await,
                         Some(tls) => {
                             if let Ok(stream) = tls.accept(stream).await {
-                                serve(stream, state).await;
+                                serve(stream, state, gateway).await;
                             }
                         }
                     }
@@ -131,8 +144,8 @@ impl MockStore {
     }
 }
 
-async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, state: Arc<Mutex<State>>) {
-    let service = service_fn(move |request| handle_request(request, state.clone()));
+async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, state: Arc<Mutex<State>>, gateway: GatewayLock) {
+    let service = service_fn(move |request| handle_request(request, state.clone(), gateway.clone()));
     // This returns an error when a response is dropped on purpose.
     let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
 }
@@ -140,6 +153,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, state: Arc<Mutex<Sta
 async fn handle_request(
     request: Request<Incoming>,
     state: Arc<Mutex<State>>,
+    gateway: GatewayLock,
 ) -> io::Result<Response<Full<Bytes>>> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
@@ -157,6 +171,16 @@ async fn handle_request(
     }
     if !is_signed(&head) || (fault == Fault::DeniesWrites && head.method == Method::PUT) {
         return Ok(response(403, None, "<Error><Code>AccessDenied</Code></Error>"));
+    }
+    if fault == Fault::LocksPerGateway && head.method == Method::PUT {
+        let _guard = gateway.lock().await;
+        let (key, expected) = (head.uri.path(), head.headers.get(IF_MATCH));
+        let current = state.lock().objects.get(key).and_then(|contents| contents.last().map(etag));
+        if current.as_deref() == expected.map(|value| value.to_str().unwrap()) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+            state.lock().objects.entry(key.to_owned()).or_default().push(body.clone());
+            return Ok(response(200, Some(&body), ""));
+        }
     }
     let response = state.lock().apply_request(&head, &body);
     match fault {

@@ -21,12 +21,16 @@ impl ObjectStore {
         Self { key: format!("{}.trial-probe", self.key), ..self.clone() }
     }
 
-    /// The duration of a read on a new connection.
-    pub(crate) async fn time_cold_read(&self) -> Result<Duration, StorageError> {
+    /// The same object, through a client that has no open connection.
+    pub(crate) fn with_new_connection(&self) -> Self {
         let mut session = self.session();
         session.client = session.client.without_connections();
-        let cold = Self { session: Arc::new(nonpoison::Mutex::new(session)), ..self.clone() };
-        let begun = Instant::now();
+        Self { session: Arc::new(nonpoison::Mutex::new(session)), ..self.clone() }
+    }
+
+    /// The duration of a read on a new connection.
+    pub(crate) async fn time_cold_read(&self) -> Result<Duration, StorageError> {
+        let (cold, begun) = (self.with_new_connection(), Instant::now());
         cold.read().await.map(|_| begun.elapsed())
     }
 

@@ -89,6 +89,7 @@ async fn check_guarantees() {
             "a probe does not change the record"
         );
     }
+    super::tests::race(&writer, &other).await.unwrap();
     // SeaweedFS delays the losing request by a second.
     for round in 0..10 {
         let version = writer.read(test_deadline()).await.unwrap().version;

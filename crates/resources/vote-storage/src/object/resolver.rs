@@ -42,6 +42,11 @@ impl Resolver {
         self.cache.lock()
     }
 
+    /// The result of the latest successful lookup.
+    pub(super) fn cached_addresses(&self) -> Vec<IpAddr> {
+        self.cache().iter().flat_map(|cached| cached.addresses.clone()).collect()
+    }
+
     async fn resolve(self, host: String) -> io::Result<Vec<IpAddr>> {
         let cached = self.cache().clone();
         if let Some(cached) = cached {

@@ -1,7 +1,9 @@
 //! Tests against a mock store that is correct, misbehaves or fails.
 
 use super::mock::{Fault, MockStore};
-use crate::{RecordSnapshot, ReplaceOutcome, StorageError, VoteLocation, VoteStorage};
+use crate::{
+    INVALIDATED_RECORD, RecordSnapshot, ReplaceOutcome, Server, StorageError, VoteLocation, VoteStorage,
+};
 use std::io::Write as _;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -273,5 +275,65 @@ async fn rotated_session_token_is_used_after_reload() {
             "{}",
             mock.latest_uri()
         );
+    }
+}
+
+#[tokio::test]
+async fn probe_invalidates_the_record_in_a_store_that_has_begun_to_ignore_if_match() {
+    let mock = MockStore::start(None).await;
+    let (storage, other) = (open_mock(&mock), open_mock(&mock));
+    mock.put("/bucket/vote", &crate::record::encode(&[1; 16], b"a"));
+    storage.probe(test_deadline()).await.unwrap();
+    assert_eq!(read(&other).await.record.as_deref(), Some(b"a".as_slice()));
+    mock.set_fault(Fault::IgnoresConditions);
+    let error = storage.probe(test_deadline()).await.unwrap_err().to_string();
+    assert!(error.contains("ignores If-Match"), "{error}");
+    mock.set_fault(Fault::None);
+    assert_eq!(read(&other).await.record.as_deref(), Some(INVALIDATED_RECORD));
+}
+
+pub(super) async fn race(first: &VoteStorage, second: &VoteStorage) -> Result<(), StorageError> {
+    let race = first.begin_race(test_deadline()).await?;
+    let written = tokio::try_join!(race.run(test_deadline()), second.join_race(race.id(), test_deadline()));
+    let result = written.and_then(|(own, other)| race.evaluate(&own, &other));
+    race.remove(test_deadline()).await.and(result)
+}
+
+#[tokio::test]
+async fn race_rejects_a_store_that_serializes_writes_only_within_a_gateway() {
+    let mock = MockStore::start(None).await;
+    let (gateway, unrelated) = (mock.add_gateway().await, MockStore::start(None).await);
+    let (first, second) = (open_mock(&mock), open_mock(&gateway));
+    race(&first, &second).await.unwrap();
+    let error = race(&first, &open_mock(&unrelated)).await.unwrap_err().to_string();
+    assert!(error.contains("different storage"), "{error}");
+    mock.set_fault(Fault::LocksPerGateway);
+    first.run_trial(test_deadline()).await.unwrap();
+    let error = race(&first, &second).await.unwrap_err().to_string();
+    assert!(error.contains("from two nodes were both accepted"), "{error}");
+    assert_eq!(mock.keys(), [""; 0], "scratch records are removed");
+}
+
+#[tokio::test]
+async fn only_the_own_write_is_undone() {
+    let mock = MockStore::start(None).await;
+    let (storage, other) = (open_mock(&mock), open_mock(&mock));
+    for previous in [None, Some(b"a".as_slice())] {
+        storage.replace(&read(&storage).await.version, b"b", test_deadline()).await.unwrap();
+        other.undo_replace(previous, test_deadline()).await.unwrap();
+        assert_eq!(read(&other).await.record.as_deref(), Some(b"b".as_slice()));
+        storage.undo_replace(previous, test_deadline()).await.unwrap();
+        assert_eq!(read(&other).await.record.as_deref(), previous);
+    }
+}
+
+#[tokio::test]
+async fn server_has_the_address_in_the_url_or_those_of_its_name() {
+    let mock = MockStore::start(None).await;
+    for host in ["127.0.0.1", "localhost"] {
+        let storage = open(&format!("s3:http://{host}:{}/bucket/vote", mock.address.port())).unwrap();
+        read(&storage).await;
+        let server = storage.server(test_deadline()).await.unwrap();
+        assert!(matches!(&server, Server::Addresses(all) if all.contains(&mock.address.ip())), "{server:?}");
     }
 }

@@ -122,6 +122,14 @@ pub(super) async fn log_summary(
     Ok(Json(node_runtime::force::survivors::log_summary(&forcing, &lost)?))
 }
 
+/// Reports whether this node's database has diverged, for a node that is about to force a quorum.
+pub(super) async fn has_diverged(
+    State(forcing): State<Arc<QuorumForcing>>,
+    _: AnyIncarnation,
+) -> ApiResult<bool> {
+    Ok(Json(node_runtime::force::diverged::has_diverged(&forcing)?))
+}
+
 /// Reports how long ago this node last heard from each member.
 pub(super) async fn report_heartbeat_ages(
     State(node): State<Arc<LocalMember>>,

@@ -9,7 +9,8 @@ use axum::extract::State;
 use model::stored::VotePlace;
 use node_runtime::member::LocalMember;
 use node_runtime::tiebreaker::Tiebreaker;
-use node_runtime::tiebreaker::settings::{self, MeasuredLatency};
+use node_runtime::tiebreaker::candidate::{self, MeasuredLatency, RaceRequest};
+use node_runtime::tiebreaker::settings;
 use std::sync::Arc;
 
 pub async fn show(
@@ -38,9 +39,18 @@ pub async fn clear(
 
 /// Tests a tiebreaker location from this node, at the request of another node.
 pub(super) async fn test_location(
-    State(node): State<Arc<LocalMember>>,
+    _: State<Arc<LocalMember>>,
     _: Peer,
     Body(location): Body<VotePlace>,
 ) -> ApiResult<MeasuredLatency> {
-    Ok(Json(settings::test_location(&node, &location).await?))
+    Ok(Json(candidate::test_location(&location).await?))
+}
+
+/// Updates a scratch record at a tiebreaker location, while the calling node does so too.
+pub(super) async fn join_race(
+    _: State<Arc<LocalMember>>,
+    _: Peer,
+    Body(request): Body<RaceRequest>,
+) -> ApiResult<Vec<u64>> {
+    Ok(Json(candidate::join_race(&request).await?))
 }
