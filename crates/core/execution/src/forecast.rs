@@ -6,6 +6,7 @@
 //! [`add_takeover_terms`].
 //!
 //! * `conditions`: the voters, broken links and unusable devices.
+//! * [`paths`]: when to probe the network paths with full-size messages, and when a failure is a fault.
 //! * `terms`: how long a successor waits for a lost node.
 //! * `design`: the same cluster without faults, to distinguish lost protection from protection that never existed.
 //! * `health`: whether a group runs as configured.
@@ -18,6 +19,7 @@ mod design;
 mod health;
 mod instability;
 mod losses;
+pub mod paths;
 mod terms;
 
 pub use conditions::{TiebreakerSite, VoterFindings, failover_conditions};

@@ -26,7 +26,8 @@ pub struct FailoverConditions {
     pub tiebreaker_hosts: BTreeMap<NodeName, String>,
     /// Pairs of running nodes of which the first cannot reach the second.
     pub broken_links: BTreeSet<(NodeName, NodeName)>,
-    /// The nodes whose disk is full. A failover writes to the cluster database, so they would stop voting during it.
+    /// The nodes that cannot store a change durably. A failover writes to the cluster database, so they would neither
+    /// vote nor take over.
     pub full_disks: BTreeSet<NodeName>,
     /// The nodes that have fence devices, none of which works.
     pub unusable_fences: BTreeSet<NodeName>,

@@ -177,8 +177,10 @@ fn quorate_nodes(view: &View) -> BTreeSet<NodeName> {
             node.name == leader.name
                 || (shares_network && !conditions.is_link_broken(&leader.name, &node.name))
         };
+        // A node that cannot store the next change stops following, so it takes over no group either.
+        let can_store = |node: &&NodeView| !conditions.full_disks.contains(&node.name);
         let followers: BTreeSet<NodeName> =
-            available().filter(reaches).map(|node| node.name.clone()).collect();
+            available().filter(reaches).filter(can_store).map(|node| node.name.clone()).collect();
         let has_tiebreaker = tiebreaker_votes
             && !is_tiebreaker_lost
             && leader.networks.keys().any(|name| view.witness.contains_key(name))

@@ -66,6 +66,9 @@ pub enum InvalidArticleError {
     /// The article refers to an event that is not in the catalogue.
     #[error("unknown event {0}")]
     UnknownEvent(String),
+    /// A rule would keep matching after the failure is resolved.
+    #[error("a rule over events must end with its cause; add `while`, `undone`, or `quiet` of at most 10m")]
+    NeverEnds,
 }
 
 impl Article {
@@ -84,12 +87,14 @@ impl Article {
 
 impl Rule {
     fn validate(&self) -> Result<(), InvalidArticleError> {
-        let condition = Condition { fact: self.fact, is: self.is.clone(), has: self.has.clone() };
+        let condition =
+            Condition { fact: self.fact, is: self.is.clone(), has: self.has.clone(), same: Vec::new() };
         condition.validate()?;
-        for other in [&self.given, &self.unless].into_iter().flatten() {
+        let related = [&self.given, &self.as_long_as, &self.unless].into_iter().flatten();
+        for other in related.clone() {
             other.validate()?;
         }
-        if let Some(undone) = &self.undone {
+        for undone in &self.undone {
             let by = undone.by.to_string();
             check_event_exists(&by)?;
             undone
@@ -99,8 +104,10 @@ impl Rule {
         }
         let field_names =
             self.each.iter().chain(&self.differs).chain(self.undone.iter().flat_map(|undone| &undone.same));
-        let ids = condition.event_ids();
-        field_names.into_iter().try_for_each(|word| check_field_exists(self.fact, &ids, word))
+        let (ids, mut field_names) =
+            (condition.event_ids(), field_names.chain(related.flat_map(|it| &it.same)));
+        field_names.try_for_each(|word| check_field_exists(self.fact, &ids, word))?;
+        if self.ends_with_its_cause() { Ok(()) } else { Err(InvalidArticleError::NeverEnds) }
     }
 }
 
@@ -114,7 +121,11 @@ impl Condition {
         let ids = self.event_ids();
         let named = if self.fact == Kind::Alarm { self.is.get("event") } else { self.is.get("id") };
         named.into_iter().flatten().try_for_each(|id| check_event_exists(id))?;
-        self.is.keys().chain(self.has.keys()).try_for_each(|word| check_field_exists(self.fact, &ids, word))
+        self.is
+            .keys()
+            .chain(self.has.keys())
+            .chain(&self.same)
+            .try_for_each(|word| check_field_exists(self.fact, &ids, word))
     }
 }
 

@@ -105,9 +105,9 @@ impl Kind {
             Self::Trouble => &[],
             Self::Stale => &["resource", "file"],
             Self::NotReady => &["type", "resource", "degree"],
-            Self::Node => &["state", "version"],
+            Self::Node => &["node", "state", "version"],
             Self::Group => &["group", "state", "maintenance"],
-            Self::Resource => &["resource", "type", "failed", "group_state"],
+            Self::Resource => &["resource", "type", "failed", "online", "group_state"],
             Self::Cluster => &["phase", "votes", "nodes", "witness"],
             Self::Silence => &["place", "cause"],
         }

@@ -4,7 +4,7 @@ use crate::article::Article;
 use std::sync::LazyLock;
 
 /// The article files, ordered by id. A test compares this list with the directory.
-const FILES: [&str; 39] = [
+const FILES: [&str; 43] = [
     include_str!("../articles/0001-older-components.toml"),
     include_str!("../articles/0002-update-broke-it.toml"),
     include_str!("../articles/0003-withdrawn.toml"),
@@ -44,6 +44,10 @@ const FILES: [&str; 39] = [
     include_str!("../articles/0037-outdated-data-directory.toml"),
     include_str!("../articles/0038-restore-unconfirmed.toml"),
     include_str!("../articles/0039-standby-would-not-start.toml"),
+    include_str!("../articles/0040-path-mtu.toml"),
+    include_str!("../articles/0041-peer-refuses.toml"),
+    include_str!("../articles/0042-data-files-lost.toml"),
+    include_str!("../articles/0043-data-directory-unwritable.toml"),
 ];
 
 static ALL: LazyLock<Vec<Article>> = LazyLock::new(|| {

@@ -7,18 +7,25 @@
 //! within = "1h"                             # the maximum age
 //! each = ["monitor"]                        # count per node and per value of these fields
 //! times = 3                                 # the minimum count
+//! quiet = "10m"                             # the maximum age of the latest one
 //! ```
 //!
 //! The other keys are `has` (a field contains a substring), `lasts` (the minimum duration), `differs` (the matching
-//! facts disagree on a field), `given` and `unless` (another fact about the same node exists, or does not), and
-//! `undone` (a later event cancels the fact). There are no other operators, and rules are unordered. A condition that
-//! cannot be expressed with these keys should become a new fact.
+//! facts disagree on a field), `given` (another fact came first), `while` and `unless` (another fact exists, or does
+//! not), `undone` (a later event cancels the fact) and `quiet` (the failure has not recurred). There are no other
+//! operators, and rules are unordered. A condition that cannot be expressed with these keys should become a new fact.
+//!
+//! An event stays in the log after its cause is gone, so a rule over events must have a way to end: see
+//! [`Rule::ends_with_its_cause`].
 
 use crate::facts::{Fact, Facts, Kind};
 use model::Timestamp;
 use serde::{Deserialize, Deserializer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+/// The longest time for which a failure that has stopped recurring may still be reported.
+const QUIET_MAX: Duration = Duration::from_secs(600);
 
 /// Selects facts by kind and field values.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -32,6 +39,9 @@ pub struct Condition {
     /// Each of these fields must contain the given substring.
     #[serde(default)]
     pub has: BTreeMap<String, String>,
+    /// The fields that must equal those of the rule's fact. If empty, the two facts must concern the same node.
+    #[serde(default)]
+    pub same: Vec<String>,
 }
 
 /// A detection rule of an article.
@@ -52,15 +62,21 @@ pub struct Rule {
     /// The minimum age of the fact. A fact without a start time satisfies it.
     #[serde(default, deserialize_with = "duration")]
     pub lasts: Option<Duration>,
-    /// Requires another fact about the same node that did not begin later.
+    /// Requires a related fact that did not begin later.
     #[serde(default)]
     pub given: Option<Condition>,
-    /// Requires that no fact about the same node matches this condition.
+    /// Requires a related fact, which shows that the cause is still present.
+    #[serde(default, rename = "while")]
+    pub as_long_as: Option<Condition>,
+    /// Requires that no related fact matches this condition.
     #[serde(default)]
     pub unless: Option<Condition>,
-    /// The later event that cancels the fact.
+    /// The later events that each cancel the fact.
     #[serde(default)]
-    pub undone: Option<Undone>,
+    pub undone: Vec<Undone>,
+    /// The maximum age of the latest fact of a group, for failures whose end shows only in that they do not recur.
+    #[serde(default, deserialize_with = "duration")]
+    pub quiet: Option<Duration>,
     /// Requires that the matching facts have at least two different values in this field.
     #[serde(default)]
     pub differs: Option<String>,
@@ -95,12 +111,30 @@ pub struct Evidence {
 }
 
 impl Condition {
-    fn matches_fact(&self, fact: &Fact) -> bool {
-        matches_fields(self.fact, &self.is, &self.has, fact)
+    /// The matching facts that are related to `fact`.
+    fn related_facts<'a>(&'a self, fact: &'a Fact, facts: &'a Facts) -> impl Iterator<Item = &'a Fact> {
+        let is_related = move |other: &&Fact| match &self.same[..] {
+            [] => other.node == fact.node,
+            fields => fields.iter().all(|field| field_value(other, field) == field_value(fact, field)),
+        };
+        facts
+            .all
+            .iter()
+            .filter(|other| matches_fields(self.fact, &self.is, &self.has, other))
+            .filter(is_related)
     }
 }
 
 impl Rule {
+    /// Whether the rule stops matching once the failure is resolved. All facts but events are present states. A rule
+    /// over events needs a present state, an event that reports the end, or a short period without a recurrence.
+    pub fn ends_with_its_cause(&self) -> bool {
+        self.fact != Kind::Event
+            || self.as_long_as.as_ref().is_some_and(|condition| condition.fact != Kind::Event)
+            || !self.undone.is_empty()
+            || self.quiet.is_some_and(|quiet| quiet <= QUIET_MAX)
+    }
+
     /// Returns the evidence for this rule, ordered by node and then in the order of the facts.
     pub fn find_evidence(&self, facts: &Facts) -> Vec<Evidence> {
         let found =
@@ -126,7 +160,9 @@ impl Rule {
             }
         }
         let mut all: Vec<Evidence> = groups.into_iter().map(|(_, evidence)| evidence).collect();
-        all.retain(|evidence| evidence.times >= self.times);
+        let is_recent =
+            |fact: &Fact| self.quiet.is_none_or(|max| age_of(fact, facts).is_some_and(|age| age <= max));
+        all.retain(|evidence| evidence.times >= self.times && is_recent(&evidence.fact));
         all.sort_by(|left, right| left.fact.node.cmp(&right.fact.node));
         all
     }
@@ -141,8 +177,7 @@ impl Rule {
     }
 
     fn matches_fact(&self, index: usize, fact: &Fact, facts: &Facts) -> bool {
-        let age = |fact: &Fact| Some(facts.now?.since(fact.since?));
-        let same_node = |other: &&Fact| other.node == fact.node;
+        let age = |fact: &Fact| age_of(fact, facts);
         let before = |other: &Fact| match (other.since, fact.since) {
             (Some(other), Some(this)) => other <= this,
             _ => true,
@@ -150,17 +185,18 @@ impl Rule {
         matches_fields(self.fact, &self.is, &self.has, fact)
             && self.within.is_none_or(|max_age| age(fact).is_some_and(|age| age <= max_age))
             && self.lasts.is_none_or(|min_age| age(fact).is_none_or(|age| age >= min_age))
-            && self.given.as_ref().is_none_or(|given| {
-                facts.all.iter().filter(same_node).any(|other| given.matches_fact(other) && before(other))
-            })
-            && self.unless.as_ref().is_none_or(|unless| {
-                !facts.all.iter().filter(same_node).any(|other| unless.matches_fact(other))
-            })
-            && self
+            && self.given.as_ref().is_none_or(|given| given.related_facts(fact, facts).any(before))
+            && self.as_long_as.as_ref().is_none_or(|state| state.related_facts(fact, facts).next().is_some())
+            && self.unless.as_ref().is_none_or(|unless| unless.related_facts(fact, facts).next().is_none())
+            && !self
                 .undone
-                .as_ref()
-                .is_none_or(|undone| !facts.all[index..].iter().any(|later| undone.undoes(later, fact)))
+                .iter()
+                .any(|undone| facts.all[index..].iter().any(|later| undone.undoes(later, fact)))
     }
+}
+
+fn age_of(fact: &Fact, facts: &Facts) -> Option<Duration> {
+    Some(facts.now?.since(fact.since?))
 }
 
 impl Undone {

@@ -77,7 +77,14 @@ fn rule_that_can_never_match_is_rejected() {
         let error = Article::parse(&article(when)).unwrap_err().to_string();
         assert!(error.contains(part), "{when}: {error}");
     };
-    assert!(Article::parse(&article("fact = 'event'\nis = { id = 1146 }\neach = ['monitor']")).is_ok());
+    assert!(
+        Article::parse(&article("fact = 'event'\nis = { id = 1146 }\neach = ['monitor']\nquiet = '5m'"))
+            .is_ok()
+    );
+    for endless in ["", "within = '1h'", "quiet = '1h'", "while = { fact = 'event' }"] {
+        assert_rejected(&format!("fact = 'event'\n{endless}"), "must end with its cause");
+    }
+    assert_rejected("fact = 'alarm'\nwhile = { fact = 'node', same = ['state'] }", "has no field `state`");
     assert_rejected("fact = 'rumour'", "rumour");
     assert_rejected(
         "fact = 'finding'\nis = { clas = 'older' }",

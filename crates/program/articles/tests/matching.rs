@@ -35,7 +35,13 @@ fn finding(class: &str) -> Fact {
 }
 
 fn node(name: &str, state: &str, version: &str) -> Fact {
-    Fact::new(Kind::Node, Some(name), state).with_field("state", state).with_field("version", version)
+    let fact = Fact::new(Kind::Node, Some(name), state).with_field("node", name);
+    fact.with_field("state", state).with_field("version", version)
+}
+
+fn resource(name: &str, is_failed: bool) -> Fact {
+    let fact = Fact::new(Kind::Resource, Some("n1"), name).with_field("resource", name);
+    fact.with_field("failed", is_failed).with_field("online", !is_failed)
 }
 
 /// A healthy cluster with three nodes and one group, whose failures of the last day are all resolved.
@@ -95,6 +101,7 @@ fn sample_failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
     };
     let failed = |minutes| event(1069, minutes).with_field("resource", "web/site");
     let slow = |minutes| failed(minutes).with_field("problem", "it took longer than its deadline: monitor");
+    let site = || resource("web/site", true);
     let crash = |minutes| event(1146, minutes).with_field("monitor", "plug-in /opt/tape.so");
     let stale = Fact::new(Kind::Stale, Some("n2"), "")
         .with_field("resource", "db/data")
@@ -108,7 +115,7 @@ fn sample_failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
         .with_field("type", "ocf:heartbeat:x");
     vec![
         ("SF-0001", vec![vec![finding("older")], vec![alarm(1058)]]),
-        ("SF-0002", vec![vec![finding("newer").with_since(ago(DAY_MS / 2)), failed(5)]]),
+        ("SF-0002", vec![vec![finding("newer").with_since(ago(DAY_MS / 2)), failed(5), site()]]),
         ("SF-0003", vec![vec![finding("withdrawn")]]),
         ("SF-0004", vec![vec![finding("foreign")]]),
         ("SF-0005", vec![vec![stale]]),
@@ -130,22 +137,26 @@ fn sample_failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
         ("SF-0021", alarms(&[20005])),
         ("SF-0022", vec![vec![node("n1", "up", "0.2.0"), node("n2", "up", "0.1.0")]]),
         ("SF-0023", vec![vec![alarm(1547)], vec![event(1547, 3).with_field("node", "n4")]]),
-        ("SF-0024", vec![vec![alarm(20209)], vec![event(20208, 3).with_field("node", "n4")]]),
-        ("SF-0025", vec![vec![event(1049, 3).with_field("resource", "web/ip")]]),
-        ("SF-0026", vec![vec![slow(30), slow(10)]]),
+        ("SF-0024", alarms(&[20208])),
+        ("SF-0025", vec![vec![event(1049, 3).with_field("resource", "web/ip"), resource("web/ip", true)]]),
+        ("SF-0026", vec![vec![slow(30), slow(10), site()]]),
         ("SF-0027", vec![vec![given_up.with_field("failed", true).with_field("group_state", "failed")]]),
         ("SF-0028", vec![vec![maintenance]]),
         ("SF-0029", vec![vec![node("n2", "draining", "0.1.0").with_since(ago(2 * DAY_MS))]]),
-        ("SF-0030", vec![vec![event(20004, 900)]]),
+        ("SF-0030", vec![vec![event(20004, 900), alarm(1021)], vec![event(20003, 2)]]),
         ("SF-0031", vec![vec![Fact::new(Kind::Silence, None, "/run/s: no such socket")]]),
         ("SF-0032", vec![vec![cluster("no-cluster", 0)]]),
         ("SF-0033", alarms(&[20912])),
         ("SF-0034", vec![vec![Fact::new(Kind::Trouble, Some("n2"), "dpkg was interrupted")]]),
         ("SF-0035", alarms(&[21043])),
         ("SF-0036", alarms(&[20410, 20412])),
-        ("SF-0037", vec![vec![alarm(20219)], vec![event(20229, 3).with_field("member", "n4")]]),
+        ("SF-0037", alarms(&[20229])),
         ("SF-0038", alarms(&[20139])),
         ("SF-0039", alarms(&[20954, 20956, 20825])),
+        ("SF-0040", alarms(&[20430])),
+        ("SF-0041", alarms(&[20432])),
+        ("SF-0042", alarms(&[20310])),
+        ("SF-0043", alarms(&[20399])),
     ]
 }
 
@@ -166,6 +177,46 @@ fn every_rule_matches_its_sample_failure() {
             assert!(found.iter().any(|diagnosis| diagnosis.article.id == id), "{id}: {found:?}");
         }
     }
+}
+
+/// The facts right after the repair of a sample failure: its events are still in the log, and everything else is healthy.
+/// A failure whose end cannot be observed has not recurred for the period of its rule.
+fn facts_after_repair(id: &str, rule: &Rule, sample: Vec<Fact>) -> Facts {
+    let mut all: Vec<Fact> = sample.into_iter().filter(|fact| fact.kind == Kind::Event).collect();
+    all.extend(healthy_cluster().into_iter().filter(|fact| fact.kind != Kind::Event));
+    all.extend([resource("web/site", false), resource("web/ip", false), node("n4", "up", "0.1.0")]);
+    all.push(finding("newer").with_since(ago(DAY_MS / 2)));
+    // The daemon is restarted with a corrected address.
+    all.push(event(20001, 0));
+    let waited_ms = match (id, rule.quiet) {
+        ("SF-0013" | "SF-0030", Some(quiet)) => u64::try_from(quiet.as_millis()).unwrap_or(0),
+        _ => 0,
+    };
+    Facts { now: Some(Timestamp::from_unix_ms(NOW_MS + waited_ms)), all }
+}
+
+#[test]
+fn every_finding_ends_with_its_cause() {
+    for ((id, samples), article) in sample_failures().into_iter().zip(all()) {
+        for (rule, sample) in article.when.iter().zip(samples) {
+            let found = diagnose(&facts_after_repair(id, rule, sample));
+            assert!(found.is_empty(), "{id} was repaired, but these articles match: {found:#?}");
+        }
+    }
+}
+
+#[test]
+fn finding_does_not_end_with_the_repair_of_another_resource() {
+    let conflict = event(1049, 3).with_field("resource", "web/ip");
+    let found = diagnose(&facts(vec![conflict, resource("web/ip", true), resource("mail/ip", false)]));
+    assert_eq!(found.iter().map(|it| it.article.id.as_str()).collect::<Vec<_>>(), ["SF-0025"]);
+}
+
+#[test]
+fn refusal_is_not_diagnosed_as_a_lost_node_or_a_lost_majority() {
+    let refused = Fact::new(Kind::Cluster, Some("n2"), "").with_field("phase", "refused");
+    let found = diagnose(&facts(vec![refused, alarm(1177), alarm(1135), alarm(20432)]));
+    assert_eq!(found.iter().map(|it| it.article.id.as_str()).collect::<Vec<_>>(), ["SF-0041"]);
 }
 
 /// Simulates an option pack that was unpacked on two of three nodes.

@@ -44,7 +44,7 @@ macro_rules! state_tones {
 }
 
 state_tones! {
-    api::NodeState { Self::Up => Some(Tone::Good), Self::Down | Self::Isolated => Some(Tone::Bad) }
+    api::NodeState { Self::Up => Some(Tone::Good), Self::Down | Self::Isolated | Self::Refusing => Some(Tone::Bad) }
     api::UpDown { Self::Up => Some(Tone::Good), Self::Down => Some(Tone::Bad) }
     api::GroupState { Self::Online => Some(Tone::Good), Self::Failed => Some(Tone::Bad), Self::Offline => None }
     api::ResourceState { Self::Online => Some(Tone::Good), Self::Failed => Some(Tone::Bad), Self::Offline => None }

@@ -75,6 +75,7 @@ pub(crate) fn protection_label(group: &GroupStatus) -> &str {
 pub(crate) fn node_state_label(state: &NodeState) -> &str {
     match state {
         NodeState::Draining => "drained",
+        NodeState::Refusing => "refuses this node",
         NodeState::Maintenance => "in maintenance mode",
         other => other.as_str(),
     }

@@ -18,6 +18,10 @@ pub(crate) fn headline(snapshot: &Snapshot) -> (String, String) {
             format!("{} cannot reach a leader.", status.node),
             "Until a leader is elected, this node knows only the state of its own groups.".to_owned(),
         ),
+        Phase::Refused => (
+            format!("Another node refuses {}.", status.node),
+            format!("The groups may be running there. This node has {}.", status.membership.text),
+        ),
         _ => ("This node is not participating in a cluster.".to_owned(), status.membership.text.clone()),
     }
 }

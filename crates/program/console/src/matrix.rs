@@ -109,7 +109,9 @@ fn node_heading(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus, supposed:
         NodeState::Up if all > 1 => (Mark::Good, format!("up, {all} networks")),
         NodeState::Up => (Mark::Good, "up".to_owned()),
         NodeState::Down if !frame.has_quorum => (Mark::Bad, "unreachable".to_owned()),
-        NodeState::Down | NodeState::Isolated => (Mark::Bad, node_state_label(&node.state).to_owned()),
+        NodeState::Down | NodeState::Isolated | NodeState::Refusing => {
+            (Mark::Bad, node_state_label(&node.state).to_owned())
+        }
         other => (Mark::Warning, node_state_label(&other).to_owned()),
     };
     let question = if supposed.is_empty() { "What if it fails?" } else { "What if it also fails?" };

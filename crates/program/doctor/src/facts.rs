@@ -139,6 +139,7 @@ fn node_facts(node: &NodeStatus, history: &EventHistory<'_>) -> Vec<Fact> {
     let since = history.condition_start(intent, |event| field_equals(event, "node", &node.name));
     let text = format!("the node is {state} and runs version {}", node.version);
     let node_fact = Fact::new(Kind::Node, Some(&node.name), text)
+        .with_field("node", &node.name)
         .with_field("state", state)
         .with_field("version", &node.version);
     let not_ready = node.not_ready.iter().map(|entry| {
@@ -184,6 +185,7 @@ fn group_facts(group: &GroupStatus, inputs: Option<&PlanInputs>, history: &Event
             .with_field("resource", path)
             .with_field("type", &resource.kind)
             .with_field("failed", failed)
+            .with_field("online", resource.state == ResourceState::Online)
             .with_field("group_state", group.state.as_str())
     });
     std::iter::once(group_fact).chain(resources).collect()

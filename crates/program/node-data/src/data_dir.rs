@@ -1,5 +1,6 @@
 //! The data directory. One daemon at a time locks it, and its files are written atomically.
 
+use crate::file_watch::{FileWatch, Fingerprint};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 pub struct DataDir {
     path: PathBuf,
     write_probe: crate::WriteProbe,
+    file_watch: FileWatch,
     _lock: File,
 }
 
@@ -63,12 +65,40 @@ impl DataDir {
         }
         // The PID is informational and is used in the error above. A full disk must not prevent startup.
         let _ = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
-        Ok(Self { path: path.to_owned(), write_probe: Default::default(), _lock: lock })
+        Ok(Self {
+            path: path.to_owned(),
+            write_probe: Default::default(),
+            file_watch: FileWatch::default(),
+            _lock: lock,
+        })
     }
 
     /// The state of the periodic write to the directory.
     pub fn write_probe(&self) -> &crate::WriteProbe {
         &self.write_probe
+    }
+
+    /// The state of the files that the next start needs.
+    pub fn file_watch(&self) -> &FileWatch {
+        &self.file_watch
+    }
+
+    /// Watches the cluster database, which the caller has just opened.
+    pub fn watch_database(&self) -> io::Result<()> {
+        self.file_watch.watch_file(self.database(), Fingerprint::of_inode(&self.database())?);
+        Ok(())
+    }
+
+    /// Replaces a file that the next start needs, and watches it.
+    pub(crate) fn write_watched(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        let previous = self.file_watch.unwatch_file(path);
+        let written = file_store::write_atomic(path, content);
+        if let Some(expected) =
+            if written.is_ok() { Some(Fingerprint::of_content(content)) } else { previous }
+        {
+            self.file_watch.watch_file(path.to_owned(), expected);
+        }
+        written
     }
 
     /// The path of the directory.
@@ -131,6 +161,7 @@ impl DataDir {
         DirBuilder::new().recursive(true).mode(0o700).create(&aside)?;
         // The identity is moved last: while it exists, the node knows that it was a member.
         for file in [self.database(), self.identity()] {
+            self.file_watch.unwatch_file(&file);
             match std::fs::rename(&file, aside.join(file.file_name().unwrap_or_default())) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}

@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::data_dir::DataDir;
-use file_store::write_atomic;
+use crate::file_watch::Fingerprint;
 use model::Incarnation;
 use model::stored::{DocumentError, Identity, Versioned};
 use std::io;
@@ -33,11 +33,14 @@ pub enum IdentityError {
     },
 }
 
-fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, IdentityError> {
+fn read<T: serde::de::DeserializeOwned>(dir: &DataDir, path: &Path) -> Result<Option<T>, IdentityError> {
     match std::fs::read(path) {
-        Ok(bytes) => Versioned::decode(&bytes)
-            .map(Some)
-            .map_err(|source| IdentityError::Unreadable { path: path.to_owned(), source }),
+        Ok(bytes) => {
+            let value = Versioned::decode(&bytes)
+                .map_err(|source| IdentityError::Unreadable { path: path.to_owned(), source })?;
+            dir.file_watch().watch_file(path.to_owned(), Fingerprint::of_content(&bytes));
+            Ok(Some(value))
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(IdentityError::Io { path: path.to_owned(), source }),
     }
@@ -45,25 +48,31 @@ fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, Identi
 
 /// Loads the identity, if this node has one.
 pub fn load(dir: &DataDir) -> Result<Option<Identity>, IdentityError> {
-    read(&dir.identity())
+    read(dir, &dir.identity())
 }
 
 pub fn store(dir: &DataDir, identity: &Identity) -> Result<(), IdentityError> {
     let path = dir.identity();
-    write_atomic(&path, &Versioned::encode(identity)).map_err(|source| IdentityError::Io { path, source })
+    dir.write_watched(&path, &Versioned::encode(identity))
+        .map_err(|source| IdentityError::Io { path, source })
 }
 
 /// Generates a random incarnation for this process, and stores it before any other node learns of it.
 /// Returns all incarnations, with the current one last.
 pub fn begin_incarnation(dir: &DataDir) -> Result<Vec<Incarnation>, IdentityError> {
-    let path = dir.incarnations();
-    let mut incarnations: Vec<Incarnation> = read(&path)?.unwrap_or_default();
+    let mut incarnations: Vec<Incarnation> = read(dir, &dir.incarnations())?.unwrap_or_default();
     incarnations.push(Incarnation(clock::random()));
     let surplus = incarnations.len().saturating_sub(INCARNATIONS_MAX);
     incarnations.drain(..surplus);
-    write_atomic(&path, &Versioned::encode(&incarnations))
-        .map_err(|source| IdentityError::Io { path, source })?;
+    store_incarnations(dir, &incarnations)?;
     Ok(incarnations)
+}
+
+/// Stores the incarnations of the directory, with the current one last.
+pub fn store_incarnations(dir: &DataDir, incarnations: &[Incarnation]) -> Result<(), IdentityError> {
+    let path = dir.incarnations();
+    dir.write_watched(&path, &Versioned::encode(incarnations))
+        .map_err(|source| IdentityError::Io { path, source })
 }
 
 #[cfg(test)]

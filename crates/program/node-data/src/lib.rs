@@ -2,6 +2,7 @@
 //!
 //! * [`DataDir`]: the data directory, locked by one daemon at a time.
 //! * [`identity`]: the node's membership, and the incarnations of its data directory.
+//! * [`FileWatch`] and [`WriteProbe`]: whether the directory still has its files, and can be written to.
 //! * [`EventLog`]: the numbered events of this node.
 //! * [`HistoryFile`]: the outage history of the groups.
 //! * [`plan_record`]: the plans that this node made, with their inputs.
@@ -17,6 +18,7 @@ pub mod clock;
 pub mod data_dir;
 pub mod disk_space;
 pub mod event_log;
+mod file_watch;
 #[cfg(test)]
 #[path = "../../../core/model/tests/formats/mod.rs"]
 mod golden;
@@ -30,6 +32,7 @@ pub use acknowledged::AcknowledgedFile;
 pub use data_dir::DataDir;
 pub use event_log::EventLog;
 pub use file_store::write_atomic;
+pub use file_watch::FileWatch;
 pub use history_file::HistoryFile;
 pub use plan_record::PlanRecord;
 pub use write_probe::WriteProbe;

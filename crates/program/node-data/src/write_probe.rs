@@ -21,6 +21,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// No election waits this long for a vote.
 const DEADLINE: Duration = Duration::from_secs(10);
 
+/// A start of the daemon, a rotation of the keys and a takeover each create a few files.
+const FREE_INODES_MIN: u64 = 16;
+
 /// The state of the periodic write.
 #[derive(Debug, Default)]
 pub struct WriteProbe(Mutex<State>);
@@ -44,9 +47,12 @@ impl WriteProbe {
     /// Writes and syncs a small file in `dir` periodically. Never returns.
     pub async fn run(&self, dir: &Path) {
         loop {
-            let path = dir.join("write-probe");
+            let dir = dir.to_owned();
             self.lock().began = Some(clock::moment());
-            let written = scheduling::run_at_normal_priority(move || write_and_sync(&path)).await;
+            let written = scheduling::run_at_normal_priority(move || {
+                require_inodes(&dir).and_then(|()| write_and_sync(&dir.join("write-probe")))
+            })
+            .await;
             let error = written.map_err(io::Error::other).flatten().err().map(|error| error.to_string());
             let delay = if error.is_some() { RETRY_DELAY } else { INTERVAL };
             *self.lock() = State { began: None, error };
@@ -62,6 +68,18 @@ impl WriteProbe {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock()
     }
+}
+
+/// Fails if new files cannot be created, which the write to an existing file does not show.
+fn require_inodes(dir: &Path) -> io::Result<()> {
+    let stat = rustix::fs::statvfs(dir)?;
+    // A file system without a fixed number of inodes, such as Btrfs, reports a total of 0.
+    if stat.f_files > 0 && stat.f_favail < FREE_INODES_MIN {
+        let text =
+            format!("the file system has {} free inodes, and {FREE_INODES_MIN} are needed", stat.f_favail);
+        return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+    }
+    Ok(())
 }
 
 /// Overwrites the file in place, which costs one block and needs no free space.

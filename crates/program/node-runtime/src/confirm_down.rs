@@ -67,6 +67,7 @@ async fn require_silence(
     state: &ClusterState,
     member: &DownMember,
 ) -> Result<(), Problem> {
+    crate::refusals::require_no_refusal(node, "no group was released").await?;
     let id = match member {
         DownMember::Current(name) => state.node_named(name).map(|(id, _)| id),
         DownMember::Former(id) => Some(*id),

@@ -1,5 +1,5 @@
 //! Monitors the free space of the data directory, and keeps the cluster from depending on a nearly full disk. Also
-//! logs a failure of the periodic write.
+//! logs a failure of the periodic write, and the loss of data files.
 //!
 //! A node whose disk is full stops its database. A leader therefore transfers leadership at the warning threshold,
 //! while it can still write the voter change. With two nodes and no tiebreaker, the only vote moves with leadership.
@@ -27,8 +27,13 @@ const SUCCESSOR_MARGIN: u64 = 16 << 20;
 /// Monitors the free space. Never returns.
 pub(crate) async fn watch_free_space(node: Arc<LocalMember>) {
     let path = node.dir.path().display().to_string();
-    let (mut is_low, mut is_unwritable) = (false, false);
+    let (mut is_low, mut is_unwritable, mut lacks_files) = (false, false, false);
     loop {
+        let lost = node.dir.file_watch().lost_files();
+        let lacked_files = std::mem::replace(&mut lacks_files, lost.is_some());
+        if let Some(problem) = lost.filter(|_| !lacked_files) {
+            node.log.raise(events::DataFilesLost { problem });
+        }
         let problem = node.dir.write_probe().problem();
         let was_unwritable = std::mem::replace(&mut is_unwritable, problem.is_some());
         if let Some(problem) = problem.filter(|_| !was_unwritable) {

@@ -168,7 +168,7 @@ pub async fn stop(node: &LocalMember) {
     }
 }
 
-async fn stop_and_forget(node: &LocalMember) {
+pub(crate) async fn stop_and_forget(node: &LocalMember) {
     stop(node).await;
     node.forget_state();
 }
@@ -189,6 +189,10 @@ async fn start(
         let (file, what) = (supervisor.node.dir.database().display().to_string(), error.to_string());
         Err(OpenError::Damaged { file, what })
     })?;
+    if let Err(error) = supervisor.node.dir.watch_database() {
+        let file = supervisor.node.dir.database().display().to_string();
+        return Err(OpenError::Io { file, source: error }.into());
+    }
     // The file name contains the node ID: a node that joins again has a new ID, and no acknowledgements under it.
     let ack_path = supervisor.node.run_dir().join(format!("acknowledged-{}-{id}", identity.cluster));
     match AcknowledgedFile::open(&ack_path) {

@@ -81,7 +81,7 @@ fn require_no_membership(node: &LocalMember, alternative: &str) -> Result<(), Pr
 
 /// Installs a new identity. The order of the steps is safe against a crash at any point.
 async fn install_identity(node: &LocalMember, identity: Identity) -> Result<(), Problem> {
-    crate::engine::stop(node).await;
+    crate::engine::stop_and_forget(node).await;
     let backup_dir = node
         .dir
         .set_aside(&clock::wall().unix_ms().to_string())
@@ -93,6 +93,9 @@ async fn install_identity(node: &LocalMember, identity: Identity) -> Result<(), 
     created
         .map_err(|error| internal("cannot create the cluster database", &error))?
         .map_err(|error| internal("cannot create the cluster database", &error))?;
+    // The file may have been lost together with the database. Without it, the next start would be rejected as a copy.
+    identity::store_incarnations(&node.dir, &node.incarnation_history)
+        .map_err(|error| internal("cannot store the incarnations", &error))?;
     identity::store(&node.dir, &identity).map_err(|error| internal("cannot store the identity", &error))?;
     node.become_member(identity).map_err(|error| internal("the new certificate is not usable", &error))
 }

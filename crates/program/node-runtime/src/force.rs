@@ -4,6 +4,7 @@
 //!
 //! * A machine that boots as the sole voter waits until another member confirms that it has not been replaced.
 //! * Forcing is refused while a member or the tiebreaker's record shows that a lost node is alive ([`liveness`]).
+//! * It is also refused while the cluster rejects this node, or a lost node's address responds with a refusal.
 //! * Forcing first retires the witness, which then no longer confirms or votes for any node. If the witness cannot
 //!   show that the lost nodes are silent, or they are a majority without it, they must be fenced and left powered off,
 //!   or the administrator must promise to wipe their data before they start again.
@@ -81,6 +82,7 @@ pub async fn force(
         return diverged::recover(node, actor, request).await;
     }
     let own = node.member_id()?;
+    crate::refusals::require_no_refusal(node, "quorum was not forced").await?;
     let state = node.state();
     let others = node.other_nodes().into_iter().map(|other| (other.id, other.name)).collect();
     let others = OtherNodes::new(others, |id| node.is_up(id));

@@ -3,8 +3,10 @@
 //! `execution::forecast` makes all decisions. This module gathers its inputs, caches its result, and logs events.
 //!
 //! * [`probe`]: queries the other voters for problems that would prevent a failover if the leader were lost.
+//! * `path_probes`: tests the paths to the other members with new connections and full-size messages.
 //! * [`to_api`]: converts the forecast to the API types.
 
+pub(crate) mod path_probes;
 pub mod probe;
 pub mod to_api;
 
@@ -16,6 +18,7 @@ use crate::tiebreaker::Tiebreaker;
 use crate::tiebreaker::fence_vote::{self, Interruption};
 use api::Alarm;
 use execution::forecast::alarms::{Condition, GroupAlarms, ProtectionHistory, Transition};
+use execution::forecast::paths::PathTable;
 use execution::forecast::{self, Forecast, Inputs, VoterFindings};
 use model::desired::ClusterSpec;
 use model::stored::ClusterState;
@@ -67,6 +70,8 @@ struct Shared {
     history: ProtectionHistory,
     /// The other voters' latest responses.
     findings: BTreeMap<NodeId, VoterFindings>,
+    /// The results of this node's own path probes.
+    paths: PathTable,
 }
 
 struct Computed {

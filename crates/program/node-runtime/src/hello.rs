@@ -177,10 +177,7 @@ async fn send_hello(
             HelloOutcome::Rejected
         }
         Ok(HelloAnswer::Stale) => {
-            let text = "the data directory is outdated: the cluster knows a later incarnation of this node than \
-                        the directory does (was it restored from a snapshot or a backup, or cloned?)";
-            let event = events::DataDirectoryOutdated { told_by: member.name.clone() };
-            record_duplicate_identity(node, id, &member.name, None, event.into(), text);
+            record_outdated_directory(node, id, &member.name, "a later incarnation");
             HelloOutcome::Rejected
         }
         Ok(HelloAnswer::Incompatible { protocol, software }) => {
@@ -199,6 +196,21 @@ async fn send_hello(
 fn report_version_mismatch(node: &LocalMember, other: &NodeName, theirs: &SoftwareVersion) {
     let ours = SoftwareVersion::current();
     node.log.raise(events::VersionDiffers { node: other.clone(), theirs: theirs.clone(), ours });
+}
+
+/// Records that the data directory is an outdated copy. `evidence` is what the cluster knows and the copy lacks.
+pub(crate) fn record_outdated_directory(
+    node: &LocalMember,
+    requester_id: NodeId,
+    by: &NodeName,
+    evidence: &str,
+) {
+    let text = format!(
+        "the data directory is outdated: the cluster knows {evidence} of this node than the directory does (was it \
+         restored from a snapshot or a backup, or cloned?)"
+    );
+    let event = events::DataDirectoryOutdated { told_by: by.clone() };
+    record_duplicate_identity(node, requester_id, by, None, event.into(), &text);
 }
 
 fn record_duplicate_identity(
@@ -248,6 +260,8 @@ pub fn handle_hello(hellos: &Hellos, from: IpAddr, name: &NodeName, hello: &Hell
     let ours = SoftwareVersion::current();
     let protocol = node.state().advertised_protocol();
     if protocol.newest_common(hello.protocol).is_none() {
+        let text = format!("the node is rejected: it supports protocol {}, not {protocol}", hello.protocol);
+        node.refusals.record_rejected_hello(hello.node, events::VersionIncompatible::ENTRY.id, text);
         if is_first_report(hellos, hello.node, &format!("incompatible {}", hello.software)) {
             node.log.raise(events::VersionIncompatible {
                 node: name.clone(),
@@ -282,15 +296,27 @@ pub fn handle_hello(hellos: &Hellos, from: IpAddr, name: &NodeName, hello: &Hell
         }
         Claim::Contested { .. } => HelloAnswer::Contested,
         Claim::Duplicate { first } => {
-            if is_first_report(hellos, hello.node, &format!("duplicate {}", hello.incarnation)) {
-                let (second, from) = (hello.incarnation, from.to_string());
-                node.log.raise(events::DuplicateIdentity { node: name.clone(), first, second, from });
-            }
+            report_duplicate(hellos, from, name, hello, first);
             let ago = model::HumanDuration(node.last_seen(hello.node).unwrap_or_default());
             let at = node.members.endpoints(hello.node);
             let at = at.first().map(ToString::to_string).unwrap_or_default();
             HelloAnswer::Duplicate { first, seen_at: format!("{ago} ago at {at}") }
         }
+    }
+}
+
+fn report_duplicate(
+    hellos: &Hellos,
+    from: IpAddr,
+    name: &NodeName,
+    hello: &Hello,
+    first: model::Incarnation,
+) {
+    let text = format!("a second daemon at {from} claims to be this node, and is rejected");
+    hellos.node.refusals.record_rejected_hello(hello.node, events::DuplicateIdentity::ENTRY.id, text);
+    if is_first_report(hellos, hello.node, &format!("duplicate {}", hello.incarnation)) {
+        let (second, from) = (hello.incarnation, from.to_string());
+        hellos.node.log.raise(events::DuplicateIdentity { node: name.clone(), first, second, from });
     }
 }
 
@@ -319,6 +345,8 @@ fn is_older_copy(
     if accepted.is_none_or(|accepted| hello.history.contains(&accepted)) {
         return false;
     }
+    let text = format!("the daemon at {from} is rejected, because its data directory is outdated");
+    hellos.node.refusals.record_rejected_hello(hello.node, events::OutdatedNodeRejected::ENTRY.id, text);
     if is_first_report(hellos, hello.node, &format!("stale {}", hello.incarnation)) {
         hellos.node.log.raise(events::OutdatedNodeRejected { member: name.clone(), from: from.to_string() });
     }

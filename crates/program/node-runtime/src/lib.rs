@@ -6,6 +6,7 @@
 //!
 //! * [`member`]: this node's identity, the database, the other members and requests to them.
 //! * [`enter`]: forming, joining and restoring a cluster. [`hello`]: the identity handshake. [`force`]: forcing quorum.
+//! * `refusals`: nodes that respond but refuse this one.
 //! * [`rotation`]: replacing the cluster's keys.
 //! * [`fence_devices`], [`tiebreaker`]: the devices, and tiebreakers without a process.
 //! * [`liveness`], [`reachability`]: nodes that are alive but unreachable. [`reconcile`]: the voters and their records.
@@ -57,6 +58,7 @@ pub mod rate_limit;
 pub mod reachability;
 mod recipient_failures;
 pub mod reconcile;
+mod refusals;
 mod requirements;
 pub mod rotation;
 pub mod running;

@@ -6,7 +6,7 @@ use crate::subsystems::Subsystems;
 use crate::tasks::TaskDriver;
 use crate::{
     disk_watch, drills, engine, fence_devices, files, forecast, heartbeat, hello, hooks, leading, leases,
-    liveness, outages, reachability, reconcile, requirements, rotation, running, tiebreaker, types,
+    liveness, outages, reachability, reconcile, refusals, requirements, rotation, running, tiebreaker, types,
 };
 use node_data::identity;
 use std::sync::Arc;
@@ -24,10 +24,8 @@ pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("tiebreaker checks", &all.tiebreaker, tiebreaker::run_checks);
     tasks.keep_running("fence device tiebreaker", &all.tiebreaker, tiebreaker::fence_vote::run);
     tasks.keep_running("quorum watch", &all.node, reconcile::watch_quorum);
-    tasks.keep_running("disk space watch", &all.node, disk_watch::watch_free_space);
-    tasks.keep_running("write probe", &all.node.dir, |dir| async move {
-        dir.write_probe().run(dir.path()).await;
-    });
+    tasks.keep_running("refusals", &all.node, refusals::watch_refusals);
+    start_disk_tasks(tasks, &all.node);
     tasks.keep_running("resource monitor", &all.monitors, |monitors| async move {
         monitors.supervise_built_in().await;
     });
@@ -43,6 +41,7 @@ pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("history file", &all.outages, outages::saving::run);
     tasks.keep_running("history replication", &all.outages, outages::replication::run);
     tasks.keep_running("failover probes", &all.forecaster, forecast::probe::run);
+    tasks.keep_running("path probes", &all.forecaster, forecast::path_probes::run);
     tasks.keep_running("notifications", &all.notifier, hooks::notifications::run);
     tasks.keep_running("incident notifications", &all.notifier, hooks::incidents::run);
     tasks.keep_running("node checks", &all.node_checks, hooks::checks::run);
@@ -55,6 +54,17 @@ pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
     if all.node.config.platform.owns_machine() {
         start_machine_tasks(tasks, all);
     }
+}
+
+/// Starts the tasks that check the data directory.
+fn start_disk_tasks(tasks: &TaskDriver, node: &Arc<LocalMember>) {
+    tasks.keep_running("disk space watch", node, disk_watch::watch_free_space);
+    tasks.keep_running("write probe", &node.dir, |dir| async move {
+        dir.write_probe().run(dir.path()).await;
+    });
+    tasks.keep_running("data files", &node.dir, |dir| async move {
+        dir.file_watch().check_periodically().await;
+    });
 }
 
 /// Starts the tasks that run and protect this node's resources.

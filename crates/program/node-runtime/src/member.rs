@@ -11,6 +11,7 @@ pub mod obstacle;
 mod peer_calls;
 pub(crate) mod phase;
 pub mod quorum;
+mod refusals;
 mod runtime_state;
 pub(crate) mod sightings;
 pub(crate) mod write;
@@ -76,6 +77,7 @@ pub struct LocalMember {
     pub idle: Idle,
     pub(crate) recipients: RecipientFailures,
     pub(crate) liveness: sightings::LivenessState,
+    pub(crate) refusals: refusals::Refusals,
     pub(crate) runtime_states: runtime_state::RuntimeStates,
     run_dir: PathBuf,
     /// Shows which members are shutting down, so that leadership is not transferred to them.
@@ -117,6 +119,7 @@ impl LocalMember {
             idle: Idle::default(),
             recipients: RecipientFailures::default(),
             liveness: sightings::LivenessState::default(),
+            refusals: refusals::Refusals::default(),
             runtime_states: runtime_state::RuntimeStates::default(),
             run_dir,
             leading,
@@ -209,6 +212,7 @@ impl LocalMember {
         self.members.reset(&identity.members, identity.rotation_number());
         // The identity must change before the obstacle is cleared: see `record_obstacle`.
         self.publish_identity(identity);
+        self.refusals.forget_all();
         self.obstacle.send_replace(MembershipObstacle::default());
         self.sync_peer_table();
         self.engine_wakeup.notify_one();

@@ -193,7 +193,12 @@ fn node_status(
     NodeStatus {
         name: record.name.to_string(),
         id: id.0,
-        state: node_state(availability),
+        state: match node_state(availability) {
+            NodeState::Down if node.current_refusals().contains_key(&id) && !node.quorum().has => {
+                NodeState::Refusing
+            }
+            other => other,
+        },
         voter: voters.contains(&id),
         lease_remaining_ms: is_local
             .then(|| overview.running.lease_remaining())

@@ -10,6 +10,10 @@
 //! thus costs only part of one request's timeout. Resending is safe: Raft messages are idempotent, and a write carries
 //! an id by which duplicates are detected.
 
+pub mod path_probe;
+pub mod refusal;
+mod single_use;
+
 use super::peer_endpoints::{INCARNATION, MEMBERS, RAFT};
 use crate::member_directory::{CertificateOwner, MemberDirectory};
 use crate::network::Network;
@@ -295,12 +299,8 @@ impl Links {
                     .await
                     .map_err(|error| no_response("could not connect to", &error))?,
             };
-            let request = Request::builder()
-                .method(Method::POST)
-                .uri(path)
-                .header(HOST, tls::SERVER_NAME)
-                .header(INCARNATION, self.0.incarnation.to_string())
-                .body(Full::new(body.clone()))
+            let request = self
+                .build_request(path, body.clone())
                 .map_err(|error| no_response("could not build a request for", &error))?;
             let response = match connection.ready().await {
                 Ok(()) => connection.send_request(request).await,
@@ -334,6 +334,15 @@ impl Links {
         }
     }
 
+    fn build_request(&self, path: &str, body: Bytes) -> hyper::http::Result<Request<Full<Bytes>>> {
+        Request::builder()
+            .method(Method::POST)
+            .uri(path)
+            .header(HOST, tls::SERVER_NAME)
+            .header(INCARNATION, self.0.incarnation.to_string())
+            .body(Full::new(body))
+    }
+
     /// Opens a connection, and verifies that the server presents the member's certificate or its successor.
     async fn open_connection(
         &self,
@@ -345,14 +354,9 @@ impl Links {
         let (client, cluster) =
             membership.client.clone().ok_or_else(|| io::Error::other("this node is not a member yet"))?;
         let from = source_address_for(&self.0.local_ips, endpoint.0.ip());
-        let name = match to.witness {
-            true => tls::witness_name(cluster),
-            false => tls::SERVER_NAME.to_owned(),
-        };
+        let name = server_name(to, cluster);
         let stream = connect::open(&self.0.network, client, endpoint, &name, from, timeout).await?;
-        let chain = connect::server_chain(&stream);
-        let presented = chain.first().map(tls::fingerprint);
-        if !presented.into_iter().chain(succession::predecessors(chain)).any(|it| it == to.certificate) {
+        if Presented::compare(connect::server_chain(&stream), to) == Presented::Other {
             return Err(io::Error::other(format!("the server's certificate is not that of {}", to.name)));
         }
         let (sender, connection) =
@@ -365,6 +369,31 @@ impl Links {
         membership.with_link((to.id, endpoint), |link| link.suspect_until = None);
         Ok(sender)
     }
+}
+
+/// A server's certificate, compared with the one that this node has for the member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Presented {
+    Listed,
+    /// The member has replaced its key since.
+    Successor,
+    Other,
+}
+
+impl Presented {
+    fn compare(chain: &[CertificateDer<'_>], member: &MemberHint) -> Self {
+        if chain.first().is_some_and(|it| tls::fingerprint(it) == member.certificate) {
+            Self::Listed
+        } else if succession::predecessors(chain).any(|it| it == member.certificate) {
+            Self::Successor
+        } else {
+            Self::Other
+        }
+    }
+}
+
+fn server_name(member: &MemberHint, cluster: ClusterId) -> String {
+    if member.witness { tls::witness_name(cluster) } else { tls::SERVER_NAME.to_owned() }
 }
 
 /// Returns the local address that shares the longest prefix with `remote`. Each network then carries only its own

@@ -24,12 +24,25 @@ pub enum Network {
 impl Network {
     /// Connects to `to`. `from` is the source address, unless it belongs to another address family.
     pub async fn connect_to(&self, to: SocketAddr, from: Option<IpAddr>) -> io::Result<Stream> {
+        self.connect_with_mss(to, from, None).await
+    }
+
+    /// As [`Self::connect_to`]. `mss` limits the size of TCP segments in both directions.
+    pub(crate) async fn connect_with_mss(
+        &self,
+        to: SocketAddr,
+        from: Option<IpAddr>,
+        mss: Option<u32>,
+    ) -> io::Result<Stream> {
         let from = from.filter(|from| from.is_ipv4() == to.is_ipv4());
         match self {
             Self::Kernel => {
                 let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
                 if let Some(from) = from {
                     socket.bind(SocketAddr::new(from, 0))?;
+                }
+                if let Some(mss) = mss {
+                    socket2::SockRef::from(&socket).set_tcp_mss(mss)?;
                 }
                 socket.connect(to).await.map(Stream::Kernel)
             }
@@ -106,6 +119,15 @@ pub enum Stream {
 }
 
 impl Stream {
+    /// The payload of a full TCP segment, in bytes.
+    pub(crate) fn segment_bytes(&self) -> io::Result<u32> {
+        match self {
+            Self::Kernel(stream) => socket2::SockRef::from(stream).tcp_mss(),
+            // The value for Ethernet.
+            Self::Memory(_) => Ok(1_460),
+        }
+    }
+
     /// Disables Nagle's algorithm.
     pub fn set_nodelay(&self) -> io::Result<()> {
         match self {

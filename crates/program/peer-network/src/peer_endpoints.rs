@@ -28,6 +28,9 @@ pub const RECORD_WITNESS_KEY: PeerEndpoint<AnyIncarnation, (), ()> =
 /// permanently. Since protocol 2.
 pub const RETIRE: PeerEndpoint<AnyIncarnation, (), ()> = PeerEndpoint::new("/peer/v1/retire");
 
+/// Returns the request's body, to prove that full-size packets pass in both directions. Since protocol 5.
+pub const ECHO: PeerEndpoint<AnyIncarnation, RawBody, RawBody> = PeerEndpoint::new("/peer/v1/echo");
+
 /// The only endpoint that is open to a node without a certificate.
 pub const JOIN_REQUEST: PeerEndpoint<(), JoinRequest, JoinAnswer> = PeerEndpoint::new("/join/v1/request");
 

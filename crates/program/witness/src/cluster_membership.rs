@@ -125,7 +125,9 @@ impl ClusterMembership {
             id: identity.node,
             keys: Mutex::new(ActiveKeys::new(identity)?),
         });
+        let watched = membership.clone();
         let tasks = vec![
+            scheduling::spawn(async move { watched.dir.file_watch().check_periodically().await }),
             scheduling::spawn(hello::run_hello_loop(membership.clone())),
             scheduling::spawn(heartbeat::run_sender(membership.clone())),
             scheduling::spawn(engine::supervise(membership.clone())),
@@ -244,6 +246,12 @@ impl ClusterMembership {
         }
         if let count @ 1.. = self.foreign_endpoints.lock().len() {
             return format!("cannot reach {cluster}, and other machines respond at {count} of its addresses");
+        }
+        if let Some(problem) = self.dir.file_watch().lost_files() {
+            return format!(
+                "is considered down in {cluster} because it could not restart: {problem}. Put the files back, or run \
+                 `steadfast node evict` for this witness on a cluster node, then join the witness again"
+            );
         }
         let Some(raft_status) = self.engine().map(|engine| engine.raft_status()) else {
             return format!("is opening its database for {cluster}");

@@ -95,6 +95,7 @@ async fn start_engine(membership: &Arc<ClusterMembership>, timers: Timers) -> Re
     let opened = scheduling::spawn_blocking(move || open_file(&path, id, IfMissing::Refuse)).await;
     let mut store =
         opened.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?.for_witness();
+    membership.dir.watch_database().map_err(|error| error.to_string())?;
     match AcknowledgedFile::open(&membership.acknowledged_path) {
         Ok(file) => store = store.with_position_note(Arc::new(file)),
         Err(error) => tracing::warn!(%error, "cannot record acknowledged log entries"),

@@ -6,6 +6,7 @@ use api::endpoint::{EncodesAs, PeerEndpoint, PeerResponse};
 use model::stored::{Hello, HelloAnswer, PROTOCOL, SoftwareVersion};
 use model::{Endpoint, NodeId};
 use peer_network::links::CallError;
+use peer_network::links::refusal::Refusal;
 use peer_network::peer_endpoints;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +77,11 @@ async fn send_hello(membership: &ClusterMembership, node: NodeId) -> Option<Acce
         protocol: PROTOCOL,
         software: SoftwareVersion::current(),
     };
+    let outdated = || {
+        let text = "its data directory is outdated, because it was restored from a backup or cloned. Run \
+                    `steadfast node evict` for this witness on a cluster node, then join the witness again";
+        Acceptance::Rejected(text.to_owned())
+    };
     match call_node(membership, node, peer_endpoints::HELLO, &hello).await {
         Ok(HelloAnswer::Welcome { .. }) => {
             if let Ok(briefing) = call_node(membership, node, peer_endpoints::WITNESS, &()).await {
@@ -88,11 +94,10 @@ async fn send_hello(membership: &ClusterMembership, node: NodeId) -> Option<Acce
             Some(Acceptance::Accepted)
         }
         Ok(HelloAnswer::Contested) => None,
-        Ok(HelloAnswer::Stale) => Some(Acceptance::Rejected(
-            "its data directory is outdated, because it was restored from a backup or cloned. Run \
-             `steadfast node evict` for this witness on a cluster node, then join the witness again"
-                .to_owned(),
-        )),
+        Ok(HelloAnswer::Stale) => Some(outdated()),
+        Err(CallError::Refused(problem)) if problem.kind == ProblemKind::Unauthenticated => {
+            predates_rotation(membership, node, &hello).await.then(outdated)
+        }
         Ok(HelloAnswer::Duplicate { seen_at, .. }) => Some(Acceptance::Rejected(format!(
             "another process with the same identity is running (last seen {seen_at})"
         ))),
@@ -108,6 +113,23 @@ async fn send_hello(membership: &ClusterMembership, node: NodeId) -> Option<Acce
         }
         Err(_) => None,
     }
+}
+
+/// Whether a node refuses a witness that has just started, because its files are older than a rotation of the keys.
+async fn predates_rotation(membership: &ClusterMembership, node: NodeId, hello: &Hello) -> bool {
+    let directory = &membership.member_directory;
+    let Some(member) = directory.member(node).filter(|_| membership.acceptance() != Acceptance::Accepted)
+    else {
+        return false;
+    };
+    for at in &member.endpoints {
+        if let Some(refusal) =
+            membership.links.find_refusal(&member, *at, directory, hello, REQUEST_TIMEOUT).await
+        {
+            return refusal == Refusal::RotatedKeys;
+        }
+    }
+    false
 }
 
 async fn call_node<Caller, Request, Response: PeerResponse>(

@@ -19,7 +19,7 @@ use model::stored::{Hello, HelloAnswer, PROTOCOL, SoftwareVersion};
 use model::{Incarnation, NodeId};
 use node_data::clock;
 use node_runtime::liveness::{HEARTBEAT_AGES, HeartbeatReport};
-use node_runtime::peer_endpoints::{HELLO, INCARNATION, RAFT, RETIRE};
+use node_runtime::peer_endpoints::{ECHO, HELLO, INCARNATION, RAFT, RETIRE};
 use peer_network::member_directory::CertificateOwner;
 use peer_network::network::{Stream, StreamListener};
 use peer_network::tls;
@@ -48,6 +48,7 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
         .serve(AuthorizedByConnection(RAFT), handle_raft_message)
         .serve(AuthorizedByConnection(HELLO), handle_hello)
         .serve(AuthorizedByConnection(HEARTBEAT_AGES), report_heartbeat_ages)
+        .serve(AuthorizedByConnection(ECHO), echo_message)
         .serve(AuthorizedByConnection(RETIRE), handle_retire)
         .method_not_allowed_fallback(api_server::problem::method_not_allowed)
         .layer(DefaultBodyLimit::max(MAX_MESSAGE_BYTES + (1 << 20)));
@@ -164,6 +165,11 @@ async fn handle_raft_message(
     let engine = membership.engine().ok_or_else(|| unavailable("this witness is not voting yet"))?;
     let response = engine.handle(node, &message).await;
     Ok(response.map_err(|error| Problem::new(ProblemKind::BadRequest, error.to_string()))?)
+}
+
+/// Returns the body of a path probe.
+async fn echo_message(_: State<Arc<ClusterMembership>>, message: Bytes) -> Result<Vec<u8>, ApiError> {
+    Ok(message.into())
 }
 
 /// Reports how long ago this witness last heard from each node.

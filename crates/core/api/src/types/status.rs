@@ -77,6 +77,8 @@ word_enum! {
         DatabaseUnusable = "database-unusable",
         /// The node and the cluster have no protocol version in common.
         Incompatible = "incompatible",
+        /// The node has no quorum, and another node responds but refuses it.
+        Refused = "refused",
     }
 }
 
@@ -168,6 +170,8 @@ word_enum! {
         Maintenance = "maintenance",
         /// The node is the responding node and cannot reach a majority.
         Isolated = "isolated",
+        /// The node's address responds, but refuses the responding node, which has no quorum.
+        Refusing = "refusing",
     }
 }
 

@@ -1,4 +1,4 @@
-//! Events about the cluster database and its disk. Native ids 20300 to 20306.
+//! Events about the cluster database and its disk. Native ids 20300 to 20399.
 
 use model::NodeName;
 
@@ -65,10 +65,22 @@ catalogue! {
         path: String,
         /// the error
         problem: String,
-    } => "The periodic synced write to {path} fails: {problem}."
-    cause: "The file system is read-only, or its disk has failed or hangs. An election needs a write, so this node could \
-            not vote in a failover.",
-    remedy: "`dmesg` and `findmnt -T PATH` usually show the cause. The alarm clears when the write succeeds again.";
+    } => "The periodic write check of {path} fails: {problem}."
+    cause: "The file system is read-only or has no free inodes, or its disk has failed or hangs. An election needs a \
+            write, so this node could not vote in a failover.",
+    remedy: "`dmesg`, `findmnt -T PATH` and `df -i PATH` usually show the cause. The alarm clears when the check \
+             succeeds again.";
+
+    20310 DataFilesLost "DATA_FILES_LOST" Critical {
+        /// the files, and what happened to each
+        problem: String,
+    } => "This node could not restart as a member of its cluster: {problem}."
+    cause: "Files in `data_dir` were deleted, replaced or hidden by a mount while the daemon was running. The daemon \
+            still has their contents, but loses them when it exits.",
+    remedy: "If the files were moved or hidden, put them back. Otherwise run `steadfast backup FILE` and `steadfast \
+             node drain NAME` while the daemon still runs. On another node, run `steadfast node evict NAME` and \
+             `steadfast token create --node NAME`, then run `steadfast join` on this node. If this is the only node, \
+             restart the daemon with an empty `data_dir` and run `steadfast restore` with the backup.";
 
     1080 DatabaseStopped "DATABASE_STOPPED" Critical {
         /// the directory

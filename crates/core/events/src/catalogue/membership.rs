@@ -180,7 +180,7 @@ catalogue! {
     } => "Node {node} runs no groups until {others} confirms that it was not replaced."
     cause: "The node was the only voter when its machine went down, and no other member has responded since the \
             reboot. An administrator may have forced quorum on another node in the meantime.",
-    remedy: "Start one of the other members. If they are permanently lost, run `steadfast quorum force`.";
+    remedy: "Start one of the other members. If they are permanently lost, `steadfast status` shows the next command.";
 
     20222 ProfileRequirementUnmet "PROFILE_REQUIREMENT_UNMET" Warning {
         /// the measurement, its limit and the remedy

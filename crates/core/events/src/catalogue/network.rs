@@ -53,6 +53,37 @@ catalogue! {
     remedy: "Allow TCP and UDP on the cluster port in both directions between all members, including the witness (`nft \
              list ruleset`).";
 
+    20430 PathProbeFailed "PATH_PROBE_FAILED" Error {
+        /// the node that sent the probe
+        node: NodeName,
+        /// what fails, with the path MTU if it was measured
+        problem: String,
+    } => "Node {node} cannot send full-size messages on a new connection: {problem}."
+    cause: "A switch, a tunnel or an interface drops packets above its MTU without an ICMP error, or a firewall \
+            rejects new connections. Heartbeats are small, so the member is still up, but an election would fail.",
+    remedy: "Raise the MTU of that path, or lower the MTU of both interfaces to the measured size with `ip link set \
+             DEVICE mtu BYTES`. `ping -M do -s BYTES ADDRESS` tests a size. If no size was measured, also check the \
+             firewall (`nft list ruleset`). The alarm clears within seconds of the repair.";
+
+    20431 PathProbePassed "PATH_PROBE_PASSED" Information {
+        /// the address of the other member
+        address: Endpoint,
+    } => "Full-size messages reach {address} on new connections again."
+    cause: "The fault reported by event 20430 has cleared.",
+    remedy: "No action is needed.";
+
+    20432 PeerRefuses "PEER_REFUSES" Error {
+        /// the node whose address responds
+        node: NodeName,
+        /// the reason for the refusal
+        reason: String,
+    } => "Node {node} responds, but refuses this node: {reason}."
+    cause: "One of the two machines was restored from a snapshot that is older than a rotation of the keys, this node \
+            was evicted or has an incompatible version, or the address now belongs to another cluster. The other \
+            machine is running, and may be running the groups.",
+    remedy: "Do not force quorum. Run `steadfast status` on both machines. On the side that has quorum, evict the \
+             outdated node and create a token; then run `steadfast join` on the outdated node.";
+
     20420 ContainerNetworkRepaired "CONTAINER_NETWORK_REPAIRED" Warning {
         /// the group
         group: GroupName,

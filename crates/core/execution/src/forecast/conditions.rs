@@ -1,5 +1,6 @@
 //! Derives the failover conditions from the leader's observations and the voters' reports.
 
+use super::paths::PathFault;
 use crate::leader::reachability::LinkFault;
 use crate::leader::view::Observations;
 use model::stored::{ClusterState, NodeRecord};
@@ -26,6 +27,12 @@ pub struct VoterFindings {
     /// The notification recipients that the voter could not reach, with the errors. Since protocol 4.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failed_recipients: BTreeMap<HookName, String>,
+    /// The files that the node needs for a restart and has lost. `is_disk_full` is then set too. Since protocol 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_files: Option<String>,
+    /// The paths on which the voter's full-size probes fail. Since protocol 5.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub path_faults: Vec<PathFault>,
     /// Where the voter finds the tiebreaker. Since protocol 5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tiebreaker_site: Option<TiebreakerSite>,
@@ -110,6 +117,12 @@ pub fn failover_conditions(
         conditions.unusable_fences.extend(found.unusable_fences.iter().filter_map(name));
         conditions.full_disks.extend(name(id).filter(|_| found.is_disk_full));
         conditions.without_tiebreaker.extend(name(id).filter(|_| found.lacks_vote_place));
+        for fault in found.path_faults.iter().filter(|fault| !fault.has_alternative) {
+            match name(id).zip(name(&fault.to)) {
+                Some(link) => drop(conditions.broken_links.insert(link)),
+                None => conditions.without_tiebreaker.extend(name(id)),
+            }
+        }
     }
     conditions.tiebreaker_hosts = tiebreaker_hosts(&sites)
         .into_iter()

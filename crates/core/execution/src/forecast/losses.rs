@@ -200,7 +200,9 @@ impl Scenario<'_> {
         let impaired = conditions.impaired.iter().find(|node| survives(node));
         let full_disk = conditions.full_disks.iter().find(|node| survives(node));
         let cause = match (full_disk, link, tiebreaker, impaired) {
-            (Some(node), ..) => format!(" (the disk of {node} is full or not writable)"),
+            (Some(node), ..) => {
+                format!(" (the disk of {node} is full or not writable, or lacks its data files)")
+            }
             (_, Some((from, to)), ..) => format!(" ({from} cannot reach {to})"),
             (_, _, Some(node), _) => format!(" ({node} cannot get the tiebreaker's vote)"),
             (.., Some(node)) => format!(" ({node} is partly unreachable)"),

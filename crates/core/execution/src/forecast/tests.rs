@@ -218,8 +218,19 @@ fn loss_of_the_node_that_hosts_the_tiebreaker_is_fatal() {
 fn voter_with_full_disk_does_not_count_for_quorum() {
     for mut cluster in [Cluster::new(3, &[address()]), Cluster::new(2, &[address()]).with_witness()] {
         cluster.view.conditions.full_disks.insert(name("n2"));
-        cluster.expect(ProtectionState::Unprotected, "loses quorum (the disk of n2 is full or not writable)");
+        cluster.expect(ProtectionState::Unprotected, "loses quorum (the disk of n2 is full or not writable");
     }
+}
+
+#[test]
+fn learner_that_cannot_store_changes_is_no_successor() {
+    let mut web = address();
+    web["possible_owners"] = json!(["n1", "n4"]);
+    let mut cluster = Cluster::new(4, &[web]);
+    cluster.view.conditions.voters = ["n1", "n2", "n3"].map(name).into();
+    cluster.expect(ProtectionState::Protected, "n4 takes over");
+    cluster.view.conditions.full_disks.insert(name("n4"));
+    cluster.expect(ProtectionState::Unprotected, "if n1 is lost, the group stays down");
 }
 
 #[test]

@@ -287,7 +287,7 @@ fn restrict_promotions(view: &mut GroupView, replicas: &[Replica], promotes_stal
 fn parse_node_state(node: &Node, notes: &mut Vec<String>) -> NodeAvailability {
     match node.state {
         None | Some(NodeState::Up) => NodeAvailability::Up,
-        Some(NodeState::Down) => NodeAvailability::Down,
+        Some(NodeState::Down | NodeState::Refusing) => NodeAvailability::Down,
         Some(NodeState::Joining) => NodeAvailability::Joining,
         Some(NodeState::Paused) => NodeAvailability::Paused,
         Some(NodeState::Draining) => NodeAvailability::Draining,

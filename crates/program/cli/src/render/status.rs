@@ -69,6 +69,7 @@ fn phase_tone(phase: Phase) -> Tone {
         Phase::Member | Phase::Witness => Tone::Good,
         Phase::NoCluster | Phase::Joining | Phase::Other(_) => Tone::Warning,
         Phase::NoQuorum
+        | Phase::Refused
         | Phase::Evicted
         | Phase::Duplicate
         | Phase::DatabaseUnusable

@@ -253,6 +253,7 @@ fn peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::DELIVER_NOTIFICATION, notifications::deliver_for_peer)
         .serve(peer_endpoints::LOST_NODES, peers::suspect_lost_nodes)
         .serve(peer_endpoints::HELLO, peers::handle_hello)
+        .serve(peer_endpoints::ECHO, peers::echo_message)
         .serve(peer_endpoints::MEMBERS, peers::list_members)
         .serve(peer_endpoints::HEARTBEAT_AGES, peers::report_heartbeat_ages)
         .serve(peer_endpoints::ADDRESS_USES, apply::addresses::list_address_uses)

@@ -4,6 +4,7 @@ use super::{
     ACCEPT_MEMBERSHIP, Bootstrap, COMPLETION_TIMEOUT, install_identity, require_no_membership, wait_until,
 };
 use crate::member::LocalMember;
+use crate::member::obstacle::MembershipObstacle;
 use crate::problems::internal;
 use api::{JoinResponse, Problem, ProblemKind};
 use base64::Engine as _;
@@ -24,7 +25,12 @@ pub async fn join(
 ) -> Result<JoinResponse, Problem> {
     let node = &bootstrap.node;
     let _guard = bootstrap.lock.lock().await;
-    require_no_membership(node, ACCEPT_MEMBERSHIP)?;
+    // The cluster cannot tell a node whose certificate it does not know that it was evicted.
+    let refused_by = node.current_refusals().into_keys().next().filter(|_| !node.quorum().has);
+    let refused_by = refused_by.and_then(|id| node.members.member(id));
+    if refused_by.is_none() {
+        require_no_membership(node, ACCEPT_MEMBERSHIP)?;
+    }
     let failed = |problem: Problem| {
         node.log.raise(events::JoinFailed { address, problem: problem.message.clone() });
         problem
@@ -39,6 +45,10 @@ pub async fn join(
     };
     let identity = admission::build_identity(node.name(), &bootstrap.join_key.key, &token, &response)
         .map_err(|error| failed(admission_problem(error, address)))?;
+    if let Some(member) = refused_by {
+        // The admission ends the previous membership. The obstacle keeps its database closed.
+        node.obstacle.send_replace(MembershipObstacle::Evicted { reported_by: member.name });
+    }
     install_identity(node, identity).await.map_err(failed)?;
     let is_member = || node.state().nodes.get(&response.node).is_some_and(|record| record.confirmed);
     if !wait_until(|| is_member() || node.obstacle.borrow().blocks_engine(), COMPLETION_TIMEOUT).await

@@ -4,7 +4,6 @@
 //! leads.
 
 use super::Forecaster;
-use crate::member::LocalMember;
 use crate::peer_endpoints;
 use crate::recipient_failures::recipient_alarms;
 use crate::tiebreaker::slow_witness_alarm;
@@ -21,11 +20,26 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Probes the voters while this node leads. Never returns.
+/// A learner without problems is probed in one of this many rounds, unless it has notification recipients.
+const LEARNER_PERIOD: u64 = 4;
+
+/// The same in a large cluster.
+const LARGE_CLUSTER_LEARNER_PERIOD: u64 = 16;
+
+/// The events of the alarms that [`own_alarms`] returns.
+pub(crate) const OWN_ALARM_EVENTS: [u32; 3] = [
+    events::DataFilesLost::ENTRY.id,
+    events::DataDirectoryUnwritable::ENTRY.id,
+    events::PathProbeFailed::ENTRY.id,
+];
+
+/// Probes the other nodes while this node leads. Never returns.
 pub(crate) async fn run(forecaster: Arc<Forecaster>) {
     let node = &forecaster.node;
+    let mut round = 0_u64;
     loop {
         clock::next_tick(PROBE_INTERVAL).await;
+        round = round.wrapping_add(1);
         let state = node.state();
         let Some(raft_status) = node.raft_status().filter(|_| node.is_leader() && state.supports_protocol(3))
         else {
@@ -33,16 +47,30 @@ pub(crate) async fn run(forecaster: Arc<Forecaster>) {
             continue;
         };
         let history = forecaster.lock_shared().history.clone();
-        let is_probed =
-            |id: &NodeId| *id != raft_status.node && state.nodes.contains_key(id) && node.is_up(*id);
-        // A learner takes no part in a failover, but it sends notifications.
+        let known = forecaster.lock_shared().findings.clone();
+        let period = if node.is_in_large_cluster() { LARGE_CLUSTER_LEARNER_PERIOD } else { LEARNER_PERIOD };
         let is_voter = |id: &NodeId| raft_status.voters.contains(id);
-        let is_relevant = |id: &NodeId| is_voter(id) || !state.spec.notify.is_empty();
-        let probed = state.nodes.keys().copied().filter(is_probed).filter(is_relevant).collect();
+        let is_due = |id: &NodeId| {
+            is_voter(id)
+                || !state.spec.notify.is_empty()
+                || round.wrapping_add(id.0).is_multiple_of(period)
+                || known.get(id).is_some_and(|found| *found != VoterFindings::default())
+        };
+        let others = state.nodes.keys().copied().filter(|id| *id != raft_status.node && node.is_up(*id));
+        let probed = others.filter(is_due).collect();
         let responses = node.call_all(probed, peer_endpoints::FAILOVER_PROBE, &history, PROBE_TIMEOUT).await;
+        // A learner never leads a failover, but it takes over groups and sends notifications.
         let relevant_part = |id: NodeId, found: VoterFindings| match is_voter(&id) {
             true => (id, found),
-            false => (id, VoterFindings { failed_recipients: found.failed_recipients, ..Default::default() }),
+            false => (
+                id,
+                VoterFindings {
+                    lacks_vote_place: false,
+                    unusable_fences: BTreeSet::new(),
+                    tiebreaker_site: None,
+                    ..found
+                },
+            ),
         };
         // A node that does not respond has an alarm of its own.
         forecaster.lock_shared().findings =
@@ -58,28 +86,49 @@ pub fn respond(forecaster: &Forecaster, history: ProtectionHistory) -> VoterFind
     findings
 }
 
-/// The alarms for this node and, on the leader, the others, if they cannot write or cannot notify a recipient.
+/// The alarms for this node and, on the leader, the others: about their disks, their paths and their recipients.
 pub(crate) fn voter_alarms(forecaster: &Forecaster) -> Vec<api::Alarm> {
     let (node, findings) = (&forecaster.node, forecaster.lock_shared().findings.clone());
     let mut alarms =
         recipient_alarms(node.name().as_str(), &node.recipients.current_errors(&node.state().spec));
-    alarms.extend(own_write_failure_alarm(node));
+    alarms.extend(own_alarms(forecaster));
     for (id, found) in findings {
         let name = node.members.name(id);
         alarms.extend(recipient_alarms(&name, &found.failed_recipients));
-        alarms.extend(found.write_failure.map(|problem| write_failure_alarm(name, &problem)));
+        alarms.extend(disk_and_path_alarms(&name, found));
     }
     alarms
 }
 
-fn own_write_failure_alarm(node: &LocalMember) -> Option<api::Alarm> {
-    Some(write_failure_alarm(node.name().to_string(), &node.dir.write_probe().problem()?))
+/// The alarms about this node's data directory and paths.
+pub(crate) fn own_alarms(forecaster: &Forecaster) -> Vec<api::Alarm> {
+    disk_and_path_alarms(forecaster.node.name().as_str(), probe_results(forecaster))
 }
 
-fn write_failure_alarm(node: String, problem: &str) -> api::Alarm {
-    let text =
-        format!("the node cannot write to its data directory, and could not vote in a failover: {problem}");
-    api::Alarm { event: events::DataDirectoryUnwritable::ENTRY.id, node, text }
+fn disk_and_path_alarms(node: &str, found: VoterFindings) -> Vec<api::Alarm> {
+    let alarm = |event: u32, text: String| api::Alarm { event, node: node.to_owned(), text };
+    let lost = found.lost_files.map(|problem| {
+        let text = format!("the node could not restart as a member of the cluster: {problem}");
+        alarm(events::DataFilesLost::ENTRY.id, text)
+    });
+    let unwritable = found.write_failure.map(|problem| {
+        let text = format!(
+            "the node cannot write to its data directory, and could not vote in a failover: {problem}"
+        );
+        alarm(events::DataDirectoryUnwritable::ENTRY.id, text)
+    });
+    let paths = found.path_faults.into_iter().map(|it| alarm(events::PathProbeFailed::ENTRY.id, it.problem));
+    lost.into_iter().chain(unwritable).chain(paths).collect()
+}
+
+/// The latest results of this node's periodic checks. Does not access the disk.
+fn probe_results(forecaster: &Forecaster) -> VoterFindings {
+    VoterFindings {
+        write_failure: forecaster.node.dir.write_probe().problem(),
+        lost_files: forecaster.node.dir.file_watch().lost_files(),
+        path_faults: forecaster.lock_shared().paths.current_faults(),
+        ..VoterFindings::default()
+    }
 }
 
 pub(super) fn own_findings(forecaster: &Forecaster) -> VoterFindings {
@@ -93,17 +142,18 @@ pub(super) fn own_findings(forecaster: &Forecaster) -> VoterFindings {
         Some((_, place)) if is_fence(place) => !unusable_fences.is_empty(),
         _ => node.vote.problem().is_some() || node.is_leader() && slow_witness_alarm(node).is_some(),
     };
-    let write_failure = node.dir.write_probe().problem();
+    let probed = probe_results(forecaster);
     // A disk that hangs must not be accessed.
-    let is_disk_full = write_failure.is_some() || disk_space::is_full(node.dir.path());
+    let is_disk_full =
+        probed.write_failure.is_some() || probed.lost_files.is_some() || disk_space::is_full(node.dir.path());
     let failed_recipients = node.recipients.current_errors(&state.spec);
     let tiebreaker_site = node.vote.site.lock().clone();
     VoterFindings {
         lacks_vote_place,
         is_disk_full,
-        write_failure,
         unusable_fences,
         failed_recipients,
         tiebreaker_site,
+        ..probed
     }
 }

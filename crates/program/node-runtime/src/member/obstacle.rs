@@ -51,6 +51,11 @@ pub enum MembershipObstacle {
 }
 
 impl MembershipObstacle {
+    /// Whether another member has reported the obstacle, which shows that the cluster exists without this node.
+    pub fn is_rejection(&self) -> bool {
+        matches!(self, Self::Evicted { .. } | Self::Duplicate { .. } | Self::Incompatible { .. })
+    }
+
     /// Whether the engine must not run.
     pub fn blocks_engine(&self) -> bool {
         !matches!(self, Self::None | Self::Stopped { .. })

@@ -5,7 +5,8 @@ use super::obstacle::MembershipObstacle;
 use super::quorum::Quorum;
 use super::sightings::current_sightings;
 use api::{MembershipStatus, Phase};
-use model::ClusterName;
+use model::{ClusterName, NodeId};
+use peer_network::links::refusal::Refusal;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::EngineStopReason;
@@ -46,6 +47,9 @@ fn describe(node: &LocalMember, quorum: &Quorum) -> Description {
             None => format!("member of cluster {cluster}; this node is the leader"),
         };
         return (Phase::Member, text, None);
+    }
+    if let Some(description) = describe_refused(node, quorum) {
+        return description;
     }
     let (phase, text, next) = describe_waiting(node, quorum, cluster);
     let has_moved = state.nodes.get(&identity.node).is_some_and(|own| own.endpoints != node.config.endpoints);
@@ -105,6 +109,36 @@ fn describe_obstacle(node: &LocalMember, cluster: &ClusterName) -> Option<Descri
         }
         MembershipObstacle::None => return None,
     })
+}
+
+/// The status of a member without quorum that another node refuses.
+fn describe_refused(node: &LocalMember, quorum: &Quorum) -> Option<Description> {
+    let (by, refusal) = node.current_refusals().pop_first().filter(|_| !quorum.has)?;
+    let text = format!("no quorum: {}", node.describe_refusal(by, refusal));
+    Some(match node.lasting_refusals().contains_key(&by) {
+        true => (Phase::Refused, text, Some(refusal_advice(node, by, refusal))),
+        false if quorum.votes == 0 => return None,
+        false => (Phase::NoQuorum, text, Some("steadfast status, again in a few seconds".to_owned())),
+    })
+}
+
+/// The commands that end a refusal by another node.
+pub(crate) fn refusal_advice(node: &LocalMember, by: NodeId, refusal: Refusal) -> String {
+    let (by, rejoin) = (node.members.name(by), rejoin_advice(node));
+    match refusal {
+        Refusal::RotatedKeys | Refusal::Evicted | Refusal::Outdated => rejoin,
+        Refusal::UnknownClient => {
+            format!(
+                "start the other members, which introduce this node to {by}; if they refuse it too, {rejoin}"
+            )
+        }
+        Refusal::UnknownServer => format!(
+            "run `steadfast status` at the address of {by}. If that machine is an outdated copy or belongs to another \
+             cluster, stop its daemon. If this node is the outdated one, {rejoin}"
+        ),
+        Refusal::Duplicate => "stop this daemon, or give it another name and data directory".to_owned(),
+        Refusal::Incompatible => "install the cluster's version of Steadfast on this node".to_owned(),
+    }
 }
 
 /// The status of a member that has no obstacle but is not operational yet.

@@ -2,6 +2,7 @@
 
 use super::StatusSources;
 use super::groups::ClusterGroups;
+use crate::forecast::probe::{OWN_ALARM_EVENTS, own_alarms};
 use crate::member::LocalMember;
 use crate::member::obstacle::MembershipObstacle;
 use crate::member::quorum::Quorum;
@@ -30,14 +31,18 @@ pub(crate) fn collect_alarms(
     let node = &overview.node;
     let mut alarms = local_alarms(overview, quorum);
     alarms.extend(old_node_alarms(state));
-    alarms.extend(member_alarms(overview));
+    alarms.extend(member_alarms(overview, quorum));
+    alarms.extend(node.rejected_hello_alarms());
     alarms.extend(crate::requirements::requirement_alarms(&overview.requirements));
     alarms.extend(crate::running::watchdog::watchdog_alarms(&overview.running));
     alarms.extend(crate::tiebreaker::shared_disk_alarms(node));
     alarms.extend(known.groups.iter().flat_map(crate::running::disks::unreserved_disk_alarms));
     crate::reachability::merge_alarms(&mut alarms, &known.alarms);
-    // The leader learns of this node's recipients only with its next probe.
-    alarms.retain(|it| it.event != events::NotificationFailed::ENTRY.id || it.node != node.name().as_str());
+    // The leader learns of this node's recipients, disk and paths only with its next probe.
+    let is_probed =
+        |event| event == events::NotificationFailed::ENTRY.id || OWN_ALARM_EVENTS.contains(&event);
+    alarms.retain(|it| !is_probed(it.event) || it.node != node.name().as_str());
+    alarms.extend(own_alarms(&overview.forecaster));
     alarms.extend(recipient_alarms(node.name().as_str(), &node.recipients.current_errors(&state.spec)));
     for group in known.groups.iter().filter(|group| group.state.is_failed_or_partial()) {
         alarms.push(failed_group_alarm(node, state, group, known.failed_on.get(&group.name)));
@@ -143,7 +148,7 @@ fn obstacle_alarm(obstacle: &MembershipObstacle) -> Option<(u32, String)> {
 }
 
 /// The alarms about the fence devices, heartbeats and clocks of members.
-fn member_alarms(overview: &StatusSources) -> Vec<Alarm> {
+fn member_alarms(overview: &StatusSources, quorum: &Quorum) -> Vec<Alarm> {
     let node = &overview.node;
     let mut alarms = Vec::new();
     let mut alarm = |event: u32, about: String, text: String| alarms.push(Alarm { event, node: about, text });
@@ -152,8 +157,18 @@ fn member_alarms(overview: &StatusSources) -> Vec<Alarm> {
         alarm(events::FenceDeviceUnusable::ENTRY.id, of.to_string(), text);
     }
     let sightings = current_sightings(node);
+    let (refusals, lasting) = (node.current_refusals(), node.lasting_refusals());
+    // The cluster sends no heartbeats that a rejected node could verify, so their absence shows nothing.
+    let is_rejected = node.obstacle.borrow().is_rejection();
     for other in node.other_members() {
         let name = other.name.to_string();
+        if let Some(refusal) = lasting.get(&other.id) {
+            alarm(events::PeerRefuses::ENTRY.id, name.clone(), node.describe_refusal(other.id, *refusal));
+        }
+        // With quorum, the cluster treats a node that refuses like one that is down.
+        if is_rejected || !quorum.has && refusals.contains_key(&other.id) {
+            continue;
+        }
         if !node.is_up(other.id) {
             let ago = node.last_seen(other.id);
             let text = ago.map_or_else(

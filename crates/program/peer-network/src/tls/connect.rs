@@ -52,15 +52,21 @@ pub async fn open(
     from: Option<std::net::IpAddr>,
     timeout: Duration,
 ) -> io::Result<TlsStream<Stream>> {
-    let connect = async {
-        let stream = network.connect_to(endpoint.0, from).await?;
-        stream.set_nodelay()?;
-        let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
-        TlsConnector::from(config).connect(name, stream).await
-    };
+    let connect = async { start_tls(network.connect_to(endpoint.0, from).await?, config, name).await };
     tokio::time::timeout(timeout, connect)
         .await
         .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "connection timed out")))
+}
+
+/// Performs the TLS handshake on a connection, without a timeout.
+pub(crate) async fn start_tls(
+    stream: Stream,
+    config: Arc<ClientConfig>,
+    name: &str,
+) -> io::Result<TlsStream<Stream>> {
+    stream.set_nodelay()?;
+    let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+    TlsConnector::from(config).connect(name, stream).await
 }
 
 /// Returns the certificates that the server presented, its own first.

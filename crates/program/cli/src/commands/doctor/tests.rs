@@ -150,5 +150,8 @@ fn timeout_message_matches_sf_0026() {
     };
     let events = Some(Events { events: vec![failed(10), failed(20)], silent: Vec::new(), older: None });
     let responses = Responses { events, ..Responses::default() };
-    assert_eq!(ids(&diagnose(&collect_facts(&samples::three_nodes(), &responses))), ["SF-0026"]);
+    let mut status = samples::three_nodes();
+    assert!(diagnose(&collect_facts(&status, &responses)).is_empty(), "the failures were cleared");
+    status.groups[0].resources[1].state = api::ResourceState::Failed;
+    assert_eq!(ids(&diagnose(&collect_facts(&status, &responses))), ["SF-0026"]);
 }

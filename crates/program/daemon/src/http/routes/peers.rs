@@ -138,6 +138,15 @@ pub(super) async fn report_heartbeat_ages(
     Json(node_runtime::liveness::own_report(&node))
 }
 
+/// Returns the body of a path probe.
+pub(super) async fn echo_message(
+    _: State<Arc<LocalMember>>,
+    _: AnyIncarnation,
+    message: Bytes,
+) -> Result<Vec<u8>, api_server::problem::ApiError> {
+    Ok(message.into())
+}
+
 /// Returns the free space for this node's data directory, in bytes.
 pub(super) async fn free_space(State(node): State<Arc<LocalMember>>, _: Peer) -> ApiResult<Option<u64>> {
     Ok(Json(node_data::disk_space::free_bytes(node.dir.path())))

@@ -1,0 +1,91 @@
+//! Paths that carry heartbeats and small requests, but drop full-size packets or new connections.
+
+use crate::e2e::cluster::Node;
+use crate::e2e::forecast::has_forecast;
+use crate::e2e::witness::{FILE, add_witness, wait_online_on};
+use api::{ProtectionState, Status};
+use events::{PathProbeFailed, PathProbePassed};
+
+fn has_alarm(status: &Status, node: Node<'_>, words: &str) -> bool {
+    let mut alarms = status.alarms.iter().filter(|alarm| alarm.event == PathProbeFailed::ENTRY.id);
+    alarms.any(|alarm| alarm.node == node.name() && alarm.text.contains(words))
+}
+
+/// Drops the packets that match `rule` at a hook of the node.
+fn drop_packets(node: Node<'_>, hook: &str, rule: &str) {
+    node.sh(&format!(
+        "nft 'add table inet path; add chain inet path rules {{ type filter hook {hook} priority 0; }}; \
+         add rule inet path rules {rule} drop'"
+    ));
+}
+
+/// Virtual interfaces pass many segments as one packet, which a wire does not.
+fn disable_segmentation_offload(node: Node<'_>) {
+    for network in lab::Network::ALL {
+        node.sh(&format!("ip link set dev {} gso_max_segs 1", network.interface()));
+    }
+}
+
+fn is_protected_without_alarm(status: &Status) -> bool {
+    status.alarms.is_empty() && has_forecast(status, ProtectionState::Protected, "")
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn small_mtu_towards_the_witness_is_measured_and_ends_the_protection() {
+    let cluster = formed!(2 of 3);
+    cluster.nodes().for_each(disable_segmentation_offload);
+    let [n1, n2, witness] = add_witness(&cluster);
+    n1.apply(FILE).ok();
+    n1.ok("group move web --to n1");
+    n1.until("protection", is_protected_without_alarm);
+    assert_eq!(n1.events_with_id(PathProbeFailed::ENTRY.id), []);
+
+    drop_packets(witness, "input", "meta length > 1400");
+    n1.until("the MTU in an alarm of each node", |status| {
+        [n1, n2].into_iter().all(|node| has_alarm(status, node, "above 1400 bytes: the MTU"))
+    });
+    n2.until("no protection", |status| {
+        has_forecast(status, ProtectionState::Unprotected, "tiebreaker's vote")
+    });
+    assert!(n2.run("doctor").stdout.contains("SF-0040"));
+
+    for node in [n1, n2, witness] {
+        for network in lab::Network::ALL {
+            node.sh(&format!("ip link set dev {} mtu 1400", network.interface()));
+        }
+    }
+    n2.until("protection after the remedy", is_protected_without_alarm);
+    n2.wait_for_event(PathProbePassed::ENTRY);
+    assert!(!n2.run("doctor").stdout.contains("SF-0040"));
+    n1.power_off();
+    wait_online_on(n2, n2);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn faults_between_followers_are_found_in_the_responses_and_in_new_connections() {
+    let cluster = formed!(3);
+    cluster.nodes().for_each(disable_segmentation_offload);
+    let leader = cluster.wait_until_settled(&cluster.all::<3>());
+    let (one, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    leader.apply(FILE).ok();
+    leader.until("protection", is_protected_without_alarm);
+    let address = other.address();
+    let first = address.split(':').next().unwrap();
+
+    drop_packets(one, "input", &format!("ip saddr {first} tcp sport 7400 meta length > 1000"));
+    let status =
+        leader.until("the MTU of the responses", |status| has_alarm(status, one, "above 1000 bytes"));
+    assert!(has_forecast(&status, ProtectionState::Protected, ""), "the second network works: {status:?}");
+    one.sh("nft delete table inet path");
+    leader.until("the end of the alarm", is_protected_without_alarm);
+
+    drop_packets(other, "input", "tcp dport 7400 tcp flags syn");
+    leader.until("an alarm about new connections", |status| {
+        has_alarm(status, one, " fail: ")
+            && has_forecast(status, ProtectionState::Unprotected, "loses quorum")
+    });
+    other.sh("nft delete table inet path");
+    leader.until("protection", is_protected_without_alarm);
+}
