@@ -179,7 +179,7 @@ fn find_pid_with_open_file(path: &Path) -> Option<i32> {
 fn read_command_line(pid: i32) -> Option<String> {
     const COMMAND_CHARS_MAX: usize = 200;
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    let line = String::from_utf8_lossy(&line).replace(|char: char| char.is_control(), " ");
+    let line = model::SecretMask::mask_command_line(&line).replace(|char: char| char.is_control(), " ");
     Some(line.trim().chars().take(COMMAND_CHARS_MAX).collect()).filter(|line: &String| !line.is_empty())
 }
 

@@ -89,7 +89,8 @@ recovery {
     /// confirmed down.
     RESTORE_BACKUP: Post "/v1/restore" body(file: Upload) -> RestoreResponse,
         Administrator, client(restore_backup, RECOVERY_TIMEOUT);
-    /// Looks for members at new addresses, and responds when they are connected. It needs no quorum.
+    /// Looks for members at new addresses, and responds when they are connected. On the local socket, it needs no
+    /// quorum.
     DISCOVER_MEMBERS: Post "/v1/discover" body(request: DiscoverRequest) -> Vec<DiscoveredAddress>,
         Administrator, client(discover_members, RECOVERY_TIMEOUT);
 }
@@ -273,7 +274,7 @@ history {
 }
 
 logs {
-    /// Returns the output of a group's resources from all nodes that respond. Requires the operator role, but no quorum. To
+    /// Returns the output of a group's resources from all nodes that respond. Requires the operator role. To
     /// follow the output, repeat the request with the `cursor` of the previous response.
     LOGS: Get "/v1/logs/{group}" path(group: &GroupName) query(LogQuery) -> Logs,
         Operator, client(logs, CLUSTER_TIMEOUT);
@@ -281,7 +282,7 @@ logs {
 
 report {
     /// Returns a support report from all nodes that respond, as a gzip-compressed tar archive. Requires the administrator
-    /// role, but no quorum.
+    /// role.
     SUPPORT_REPORT: Get "/v1/report" query(ReportQuery) -> Bytes as "application/gzip",
         Administrator, client(support_report, DESCRIBE_TIMEOUT);
 }

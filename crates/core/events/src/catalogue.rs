@@ -97,3 +97,12 @@ pub(crate) const TOPICS: &[&[&Entry]] = &[
     versions::ENTRIES,
     daemon::ENTRIES,
 ];
+
+/// Whether an event may quote the output of a resource, a hook or another program that has received secrets. This is
+/// assumed for all events except those about the daemon itself, its database and its membership.
+pub fn may_quote_programs(id: u32) -> bool {
+    let topics =
+        [daemon::ENTRIES, database::ENTRIES, forming::ENTRIES, membership::ENTRIES, versions::ENTRIES];
+    // The message of a panic can contain anything.
+    id == daemon::UnexpectedError::ENTRY.id || !topics.into_iter().flatten().any(|entry| entry.id == id)
+}

@@ -30,6 +30,7 @@ mod routed;
 mod rule;
 mod secret_reference;
 mod storage_access;
+mod viewers;
 mod virtual_mac;
 mod volume_groups;
 
@@ -116,16 +117,6 @@ pub struct ClusterSpec {
 }
 
 impl ClusterSpec {
-    /// Removes everything that may hold a password: hooks, and all parameters but those that decide placement.
-    pub fn remove_secrets(&mut self) {
-        for resource in self.groups.iter_mut().flat_map(|group| &mut group.resources) {
-            resource.parameters.retain(|name, _| PLACEMENT_PARAMETERS.contains(&name.as_str()));
-        }
-        self.groups.iter_mut().for_each(|group| group.policy.hooks.clear());
-        (self.notify, self.checks) = Default::default();
-        self.initial_attributes.clear();
-    }
-
     /// Removes every `renamed_from`, which affects only the edit that introduces it.
     #[must_use]
     pub fn without_former_names(mut self) -> Self {

@@ -1,5 +1,6 @@
 //! The outcome of a call.
 
+use crate::cluster::RESERVATION_PREVENTED;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -22,6 +23,15 @@ impl Outcome {
 
     /// The start of the message of a degraded resource. Other nodes parse it, so it must not change.
     const DEGRADED_PREFIX: &str = "degraded: ";
+
+    /// Masks the text and the output. The phrases that the daemon searches for are kept, even if a password occurs in
+    /// one of them.
+    pub fn mask_secrets(&mut self, mask: &model::SecretMask) {
+        let prefix = if self.text.starts_with(Self::DEGRADED_PREFIX) { Self::DEGRADED_PREFIX } else { "" };
+        let parts = self.text[prefix.len()..].split(RESERVATION_PREVENTED).map(|part| mask.apply(part));
+        self.text = format!("{prefix}{}", parts.collect::<Vec<_>>().join(RESERVATION_PREVENTED));
+        self.output = mask.apply(&self.output);
+    }
 
     /// Creates an outcome without a message or output.
     pub fn new(verdict: CallVerdict) -> Self {

@@ -1,4 +1,4 @@
-//! The forms for backups and for members at new addresses. Both work without quorum.
+//! The forms for backups and for members at new addresses. Without quorum, both work only for root on this node.
 
 use crate::formatting::render_inline_code;
 use crate::frame::{Frame, Section, card, table};

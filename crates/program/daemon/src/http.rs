@@ -5,6 +5,7 @@ pub(crate) mod compute;
 pub mod connection_limit;
 mod console_certificate;
 mod event_tails;
+mod freshness;
 mod if_revision;
 pub mod listen;
 mod origin;

@@ -1,20 +1,18 @@
 //! Reads the output of the resources on this node.
 //!
 //! * [`file`]: the log files of programs and agents. [`journal`]: the journal of systemd units.
-//! * [`masking`]: replaces secrets. Every line passes through [`Masker::mask_secrets`] before it leaves this node.
+//! * Every line passes through the node's [`SecretMask`] before it leaves this node.
 //!
 //! Reading keeps no state. The caller passes the [`Position`]s of its previous response to get only new lines.
 
 mod file;
 pub(crate) mod journal;
-pub(crate) mod masking;
 
 use crate::http::{ApiState, compute};
 use api::{LogLine, Problem};
-use masking::Masker;
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
-use model::{GroupName, NodeName, ResourceName, Timestamp};
+use model::{GroupName, NodeName, ResourceName, SecretMask, Timestamp};
 use resource_api::ResourceId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -106,23 +104,23 @@ pub(crate) async fn read_local_logs(api: &ApiState, request: LogRequest) -> Resu
         lines: request.lines.min(api::LogQuery::LINES_MAX) as usize,
         bytes: RESPONSE_BYTES_MAX / sources.len().max(1),
     };
-    let masker = Arc::new(compute::run_short(move || Masker::for_state(&state)).await?);
+    let mask = api.node.secret_mask();
     let mut excerpts = Vec::new();
     for (id, unit) in sources {
         let after = request.after.get(&id.to_string()).cloned();
         let excerpt = match unit {
             Some(unit) => journal::read_unit(&unit, after, limits, until).await,
             None => {
-                let (path, masker) = (id.to_runtime(&names).log_file(api.monitors.run_dir()), masker.clone());
+                let (path, mask) = (id.to_runtime(&names).log_file(api.monitors.run_dir()), mask.clone());
                 let excerpt =
-                    compute::run_short(move || file::read_log(&path, after.as_ref(), limits, &masker));
+                    compute::run_short(move || file::read_log(&path, after.as_ref(), limits, &mask));
                 excerpt.await?.map_err(|error| error.to_string())
             }
         };
         excerpts.push((id, excerpt));
     }
     let name = api.node.name().clone();
-    compute::run_short(move || assemble_logs(&name, &masker, request.after, excerpts)).await
+    compute::run_short(move || assemble_logs(&name, &mask, request.after, excerpts)).await
 }
 
 /// Returns the selected resources, each with the name of its systemd unit if it is one.
@@ -141,7 +139,7 @@ fn select_sources(state: &Arc<ClusterState>, request: &LogRequest) -> Vec<(Resou
 
 fn assemble_logs(
     node: &NodeName,
-    masker: &Masker,
+    mask: &SecretMask,
     positions: Positions,
     excerpts: Vec<(ResourceId, Result<Excerpt, String>)>,
 ) -> NodeLogs {
@@ -160,7 +158,7 @@ fn assemble_logs(
             resource: id.to_string(),
             time: time.map(|time| time.to_string()),
             // Mask first: a truncated secret would not be recognized.
-            text: truncate_line(masker.mask_secrets(text)),
+            text: truncate_line(mask.apply(&text)),
         }));
     }
     logs

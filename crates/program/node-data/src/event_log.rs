@@ -7,6 +7,9 @@
 //! Every node that applies a change of the cluster database raises its events. The log stores the last recorded
 //! revision in the same transaction, so a change that is applied again after a restart is not recorded twice.
 //!
+//! Output is masked where it enters the daemon. The log masks events again when it writes and reads them, which covers
+//! the events of earlier versions, and values that became secrets later.
+//!
 //! While the log cannot be written (full disk), up to `PENDING_EVENTS_MAX` events are buffered in memory. Further
 //! events are dropped, counted, and reported by event 20004. An unreadable log is renamed and replaced with a new one,
 //! because the event log must never prevent a node from starting.
@@ -14,7 +17,7 @@
 mod disk;
 mod journal;
 
-use crate::clock;
+use crate::{NodeMask, clock};
 use disk::{Disk, PendingEvent};
 use events::Draft;
 use model::stored::EventRecord;
@@ -46,6 +49,8 @@ enum Message {
 /// A handle to the event log. Clones share the same log.
 #[derive(Clone)]
 pub struct EventLog {
+    /// The mask of this node.
+    pub mask: NodeMask,
     queue: SyncSender<Message>,
     lost: Arc<AtomicU64>,
     disk: Arc<Mutex<Disk>>,
@@ -76,7 +81,7 @@ impl EventLog {
         let disk = Arc::new(Mutex::new(disk));
         let (queue, messages) = sync_channel(PENDING_EVENTS_MAX);
         let (live, _) = broadcast::channel(1_024);
-        let log = Self { queue, lost: Arc::default(), disk, live };
+        let log = Self { mask: NodeMask::unknown(), queue, lost: Arc::default(), disk, live };
         let writer = Writer { node, log: log.clone(), forward };
         std::thread::Builder::new()
             .name("event-log".to_owned())
@@ -133,7 +138,14 @@ impl EventLog {
         filter: impl Fn(&EventRecord) -> bool,
     ) -> Result<Vec<EventRecord>, redb::Error> {
         let reader = self.disk.lock().reader();
-        disk::query(&reader, after, limit, filter)
+        let mask = self.mask.current();
+        // Masking comes first, so that a search cannot confirm a guessed secret.
+        disk::query(&reader, after, limit, |event| {
+            if mask.is_known() {
+                mask.apply_to_event(event);
+            }
+            filter(event)
+        })
     }
 
     /// Closes the file, so that the next write fails and reopens it.
@@ -197,6 +209,11 @@ impl Writer {
             let draft = events::EventsLost { count: lost, reason }.into();
             waiting.push(PendingEvent { draft, time: clock::wall() });
         }
+        // Without the database, events must still explain why it is closed. Their sources withhold output then.
+        let mask = self.log.mask.current();
+        for event in waiting.iter_mut().filter(|_| mask.is_known()) {
+            mask.apply_to_event_fields(&mut event.draft.fields);
+        }
         let mut disk = self.log.disk.lock();
         match disk.append(&self.node, waiting) {
             Ok(records) => {
@@ -247,6 +264,33 @@ mod tests {
             assert_eq!(seqs, (1..=(round + 1) * 10 + round).collect::<Vec<_>>());
             log.close_file();
         }
+    }
+
+    #[tokio::test]
+    async fn events_are_masked_when_written_and_when_read_but_keep_their_names() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = EventLog::open(&dir.path().join("events.redb"), node()).unwrap();
+        let failure = || events::GroupHookFailed {
+            group: "sesame".parse().unwrap(),
+            state: "active".to_owned(),
+            problem: "wrong password sesame".to_owned(),
+        };
+        log.raise(failure());
+        log.flush().await;
+        let samples = include_str!("../../../core/model/tests/golden/cluster-record.v1.json");
+        let state = serde_json::json!({
+            "cluster": serde_json::from_str::<serde_json::Value>(samples).unwrap()[0]["body"],
+            "spec": { "initial_attributes": [{ "name": "password", "value": "sesame" }] },
+        });
+        log.mask.follow_state(&serde_json::from_value(state).unwrap());
+        let mut live = log.subscribe();
+        log.raise(failure());
+        let (written, read) = (live.recv().await.unwrap(), log.query(0, 9, |_| true).unwrap().remove(0));
+        for event in [written, read] {
+            assert!(event.text.contains("wrong password (secret)"), "{}", event.text);
+            assert_eq!(event.group(), Some("sesame"));
+        }
+        assert_eq!(log.query(0, 9, |event| event.text.contains("password sesame")).unwrap(), []);
     }
 
     #[tokio::test]

@@ -25,6 +25,7 @@ mod golden;
 mod history_file;
 pub mod identity;
 pub mod idle;
+mod node_mask;
 pub mod plan_record;
 mod write_probe;
 
@@ -34,5 +35,6 @@ pub use event_log::EventLog;
 pub use file_store::write_atomic;
 pub use file_watch::FileWatch;
 pub use history_file::HistoryFile;
+pub use node_mask::NodeMask;
 pub use plan_record::PlanRecord;
 pub use write_probe::WriteProbe;

@@ -8,6 +8,7 @@ pub(crate) mod notifications;
 pub(crate) mod transitions;
 mod webhook;
 
+use crate::member::LocalMember;
 use incidents::Severity;
 use model::desired::NotifySpec;
 use process::{Job, SpawnError, Termination};
@@ -33,7 +34,7 @@ pub enum HookError {
         termination: Termination,
         /// The time that the program was allowed.
         timeout: Duration,
-        /// The output of the program.
+        /// The masked output of the program.
         output: String,
     },
     /// A webhook responded with a status other than 2xx.
@@ -110,11 +111,12 @@ async fn build_job_as(command: &[String], user: Option<&str>) -> Result<Job, Hoo
 /// Runs a job to completion.
 ///
 /// Fails unless the program exits with status 0 in time. The error has the exit status and the last line of output.
-pub async fn run_to_success(job: &Job, timeout: Duration) -> Result<(), HookError> {
-    run_for_output(job, timeout).await.map(drop)
+pub async fn run_to_success(node: &LocalMember, job: &Job, timeout: Duration) -> Result<(), HookError> {
+    run_for_output(node, job, timeout).await.map(drop)
 }
 
-async fn run_for_output(job: &Job, timeout: Duration) -> Result<String, HookError> {
+/// The output in an error is masked. That of a success is not, and must not be shown.
+async fn run_for_output(node: &LocalMember, job: &Job, timeout: Duration) -> Result<String, HookError> {
     let finished = process::run(job, timeout).await?;
     match finished.termination {
         Termination::Exited(0) => Ok(finished.output),
@@ -122,7 +124,7 @@ async fn run_for_output(job: &Job, timeout: Duration) -> Result<String, HookErro
             program: job.program.clone(),
             termination,
             timeout,
-            output: finished.output,
+            output: node.secret_mask().apply(&finished.output),
         }),
     }
 }

@@ -249,6 +249,12 @@ impl LocalMember {
         self.runtime_states.translate(self.state())
     }
 
+    /// The mask for all output of programs. It keeps its secrets when the database closes, and withholds all output if
+    /// the database has not been open since the daemon started.
+    pub fn secret_mask(&self) -> Arc<model::SecretMask> {
+        self.log.mask.follow_state(&self.last_known_state())
+    }
+
     /// The leader, as far as this node knows.
     pub fn leader(&self) -> Option<NodeId> {
         self.engine()?.leader()

@@ -293,7 +293,7 @@ pub(crate) fn follow_database(running: &Arc<LocalResources>, id: NodeId, state: 
     let Some(cluster) = &state.cluster else { return false };
     follow_membership(running, cluster.id, id);
     // Update the monitors first: agents that are started below query the cluster state.
-    running.monitors.set_secrets(&state.secrets);
+    running.monitors.set_secrets(&state.secrets, running.node.secret_mask());
     own_addresses::exempt_from_gate(running, state);
     agents::update_monitors(running);
     notes::follow_database(running, state);

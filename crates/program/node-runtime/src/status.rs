@@ -190,6 +190,9 @@ fn node_status(
 ) -> NodeStatus {
     let node = &overview.node;
     let is_local = node.id() == Some(id);
+    // The status is the same for every role.
+    let mut attributes = attributes.unwrap_or_default();
+    attributes.iter_mut().for_each(|(name, value)| state.spec.hide_attribute(name, value));
     NodeStatus {
         name: record.name.to_string(),
         id: id.0,
@@ -216,7 +219,7 @@ fn node_status(
             .collect(),
         not_ready: readiness::not_ready(state, record),
         lowered: readiness::deprioritized_resources(state, record),
-        attributes: attributes.unwrap_or_default(),
+        attributes,
         version: record.software.to_string(),
         failure_domain: state.spec.failure_domain(&record.name).map(ToString::to_string),
         joined: record.joined.to_string(),

@@ -335,13 +335,11 @@ impl Outlet {
         options.find(|(given, _)| given.replace('-', "_") == name).map(|(_, value)| value)
     }
 
-    fn agent_error(&self, action: &'static str, mut problem: String) -> FenceError {
-        // Agents echo lines of their input in error messages, so secrets are redacted.
-        for (name, value) in self.options.lines().filter_map(|line| line.split_once('=')) {
-            if ["pas", "secret", "token"].iter().any(|word| name.contains(word)) && value.len() > 3 {
-                problem = problem.replace(value, "***");
-            }
-        }
+    #[allow(clippy::needless_pass_by_value, reason = "the callers format the text for this call")]
+    fn agent_error(&self, action: &'static str, problem: String) -> FenceError {
+        // Agents echo lines of their input in error messages. They receive no other secrets.
+        let options: Vec<String> = self.options.lines().map(str::to_owned).collect();
+        let problem = model::SecretMask::without_secrets().with_arguments(&options).apply(&problem);
         FenceError::Agent { agent: self.agent.clone(), action, problem }
     }
 }

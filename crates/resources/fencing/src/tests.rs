@@ -122,7 +122,7 @@ async fn password_in_agent_output_is_redacted() {
     device(dir.path(), "echo login with sesame failed; exit 1");
     let error =
         parse("agent=fence_test\npassword=sesame", dir.path()).unwrap().query_power().await.unwrap_err();
-    assert!(error.to_string().ends_with("login with *** failed"), "{error}");
+    assert!(error.to_string().ends_with("login with (secret) failed"), "{error}");
 }
 
 #[tokio::test]

@@ -438,7 +438,8 @@ impl Slot {
                 monitor
                     .kill(format!("was killed for not loading its library in {} s", LOAD_TIMEOUT.as_secs()));
                 let end = monitor.wait_for_exit().await;
-                Err(unavailable::exited_during_startup(library.path(), &self.type_names(), &end))
+                let output = self.shared.secrets.mask_text(&end.output);
+                Err(unavailable::exited_during_startup(library.path(), &self.type_names(), &end, output))
             }
         }
     }

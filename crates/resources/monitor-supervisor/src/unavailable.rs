@@ -67,6 +67,7 @@ pub(super) fn exited_during_startup(
     plugin: &Path,
     types: &BTreeSet<String>,
     end: &MonitorExit,
+    masked_output: String,
 ) -> UnavailableError {
     let plugin_path = plugin.display().to_string();
     match &end.load_failure {
@@ -89,7 +90,7 @@ pub(super) fn exited_during_startup(
                 Some(report) => report.problems.join("; "),
                 None => format!("the plug-in process {} during startup", end.reason),
             };
-            let printed = Some(end.output.clone()).filter(|output| !output.is_empty());
+            let printed = Some(masked_output).filter(|output| !output.is_empty());
             let (plugin, problem) = (plugin_path, why.clone());
             let event = events::PluginStartupFailed { types: join_types(types), plugin, problem, printed };
             UnavailableError { why: format!("the plug-in failed to start: {why}"), event: Some(event.into()) }

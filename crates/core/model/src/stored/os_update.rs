@@ -44,6 +44,13 @@ pub struct OsUpdateAttempt {
     pub reboot_requested: Option<Timestamp>,
 }
 
+impl OsUpdate {
+    /// The command as every role may read it: without the passwords in its arguments.
+    pub fn masked_command(&self) -> String {
+        Self { command: crate::SecretMask::mask_arguments(&self.command), ..*self }.to_string()
+    }
+}
+
 /// Formats the command as it would be typed into a shell.
 impl fmt::Display for OsUpdate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -70,7 +70,8 @@ pub(super) fn start(state: &mut ClusterState, ctx: &CommandContext, new: &NewRol
     });
     let mut accepted = Accepted::changed(event);
     if let RolloutPurpose::OsUpdate(update) = purpose {
-        let event = OsUpdateRequested { rollout: id.0, command: update.to_string(), by: ctx.actor_name() };
+        let event =
+            OsUpdateRequested { rollout: id.0, command: update.masked_command(), by: ctx.actor_name() };
         accepted.notices.push(event.into());
     }
     Ok(accepted)

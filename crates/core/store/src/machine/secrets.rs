@@ -77,7 +77,9 @@ mod tests {
             ["first", "first", "second"].map(|value| set(&mut state, "pw", Some(value)).unwrap()),
             [true, false, true]
         );
-        assert_eq!(model::SecretMask::new(&state.secrets).apply("first second"), "(secret) (secret)");
+        let record = state.secrets.values().next().unwrap();
+        assert_eq!(record.previous.as_ref().map(model::Secret::expose_secret), Some("first"));
+        assert_eq!(record.value.expose_secret(), "second");
         assert_eq!(require_all(&state, &spec), Ok(()));
         state.spec = Arc::new(spec);
         assert!(set(&mut state, "pw", None).unwrap_err().contains("used by resource db/r"));

@@ -25,7 +25,7 @@ const HEADER_BYTES_MAX: u64 = encryption::ENCRYPTED_BACKUP_BYTES_MIN;
 pub(crate) struct Args {
     /// Backup file to write, or - for standard output
     file: PathBuf,
-    /// Back up this node's copy of the database, which needs no quorum and may lack the latest changes
+    /// Back up this node's copy of the database, which may lack the latest changes. For root on the node, it needs no quorum
     #[arg(long)]
     allow_stale: bool,
     #[command(flatten)]

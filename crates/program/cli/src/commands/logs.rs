@@ -23,7 +23,7 @@ const REJECTIONS_MAX: u32 = 3;
 ///
 /// Programs (the types process, container, postgresql, web-site and file-share), OCF agents and systemd units have a
 /// log. The lines are ordered by node and resource, with the group's current owners last. The command requires the operator
-/// role, and works without quorum.
+/// role. For root on the node, it works without quorum.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Group, or one of its resources

@@ -17,7 +17,7 @@ const README_BYTES_MAX: u64 = 1 << 20;
 ///
 /// The archive contains no keys, tokens or configuration parameters, and the secrets that the cluster knows are masked
 /// in events and logs. Review the output of your services before you share it. The command requires the administrator
-/// role. It works without quorum, and lists the nodes that did not respond.
+/// role. For root on the node, it works without quorum. It lists the nodes that did not respond.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// File to create, or - for standard output [default: steadfast-report-TIME.tar.gz]

@@ -557,7 +557,7 @@ fn describe_process(pid: i32) -> Option<String> {
         return None;
     }
     let cmdline = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let text = String::from_utf8_lossy(&cmdline).replace('\0', " ");
+    let text = model::SecretMask::mask_command_line(&cmdline);
     let text: String = text.trim().chars().filter(|c| !c.is_control()).take(120).collect();
     Some(if text.is_empty() { format!("process {pid} (exited)") } else { format!("process {pid} ({text})") })
 }

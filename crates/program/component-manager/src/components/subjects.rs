@@ -116,7 +116,8 @@ fn agent_subject(
         is_program.then(|| (key.clone(), text.clone()))
     };
     let parameters: BTreeMap<String, String> = resource.parameters.iter().filter_map(names_program).collect();
-    let named: Vec<&str> = parameters.values().map(String::as_str).collect();
+    // Every role can read the name of a subject.
+    let named = model::SecretMask::mask_arguments(&parameters.values().cloned().collect::<Vec<_>>());
     let subject = if named.is_empty() { kind.to_string() } else { format!("{kind} {}", named.join(" ")) };
     let (provider, name) = (provider.to_owned(), name.to_owned());
     (subject, vec![Root::Agent { provider, name, parameters }])

@@ -1,9 +1,11 @@
 //! Authentication and authorization of requests. Everything that no rule here allows is denied.
 //!
 //! Nodes and administrators are different kinds of callers. A node certificate grants access to the peer routes only.
-//! A local user or a credential grants access to the administrative routes only.
+//! A local user or a credential grants access to the administrative routes only. A credential grants more than
+//! the viewer role only after the node has confirmed that its list of credentials is current.
 
 use crate::http::ApiState;
+use crate::http::freshness::confirm_current;
 use crate::http::peer_endpoints::{INCARNATION, OPEN_TO_WITNESSES};
 use api::endpoint::RequestParts;
 use api::{Problem, ProblemKind};
@@ -47,8 +49,36 @@ pub(crate) fn role_of(state: &ClusterState, now: Timestamp, actor: &Actor) -> Op
     }
 }
 
-/// Rejects an actor whose role is lower than `needed`, and raises an event that names the request.
-pub(crate) fn require_role(
+/// Rejects an actor whose role is lower than `needed`, or whose credential may have been revoked without this node's
+/// knowledge. Viewers are served in that case, because monitoring must work during an outage.
+pub(crate) async fn require_role(
+    node: &LocalMember,
+    actor: &Actor,
+    needed: Role,
+    request: &str,
+) -> Result<(), Problem> {
+    require_recorded_role(node, actor, needed, request)?;
+    if needed == Role::Viewer || matches!(actor, Actor::Local { .. }) {
+        return Ok(());
+    }
+    confirm_current(node).await?;
+    require_recorded_role(node, actor, needed, request)
+}
+
+/// Whether a response to a viewer's route may include the parts of the configuration that are not harmless.
+pub(crate) async fn may_read_configuration(node: &LocalMember, actor: &Actor) -> bool {
+    let is_administrator = || role_of(&node.state(), clock::wall(), actor) == Some(Role::Administrator);
+    // A viewer's route does not wait for an election.
+    matches!(actor, Actor::Local { .. })
+        || (is_administrator()
+            && node.quorum().has
+            && confirm_current(node).await.is_ok()
+            && is_administrator())
+}
+
+/// Rejects an actor whose role in this node's database is lower than `needed`, and raises an event that names the
+/// request.
+pub(crate) fn require_recorded_role(
     node: &LocalMember,
     actor: &Actor,
     needed: Role,
@@ -101,14 +131,20 @@ fn connection_of(parts: &Parts) -> Result<Connection, ApiError> {
     Ok(parts.extensions.get::<Connection>().cloned().ok_or_else(unidentified)?)
 }
 
-fn authorize(node: &LocalMember, parts: &Parts, needed: Role) -> Result<Actor, ApiError> {
-    let actor = match connection_of(parts)? {
-        Connection::Local { uid } => authenticate_local(node, uid, parts)?,
+fn authenticate(node: &LocalMember, parts: &Parts) -> Result<Actor, ApiError> {
+    match connection_of(parts)? {
+        Connection::Local { uid } => authenticate_local(node, uid, parts),
         Connection::Tls { certificate, from } => {
-            authenticate_remote(node, certificate.as_deref(), from, parts)?
+            authenticate_remote(node, certificate.as_deref(), from, parts)
         }
-    };
-    require_role(node, &actor, needed, &format!("{} {}", parts.method, parts.uri.path()))?;
+    }
+}
+
+async fn authorize(node: &LocalMember, parts: &Parts, needed: Role) -> Result<Actor, ApiError> {
+    let actor = authenticate(node, parts)?;
+    require_role(node, &actor, needed, &format!("{} {}", parts.method, parts.uri.path())).await?;
+    // While the node caught up, the credential may have been replaced by another one with the same name.
+    authenticate(node, parts)?;
     if let Some(slot) = parts.extensions.get::<Arc<super::connection_limit::ConnectionSlot>>() {
         slot.mark_authenticated_user();
     }
@@ -122,7 +158,7 @@ macro_rules! extract_by_role {
         impl FromRequestParts<ApiState> for $role {
             type Rejection = ApiError;
             async fn from_request_parts(parts: &mut Parts, api: &ApiState) -> Result<Self, ApiError> {
-                authorize(&api.node, parts, Role::$role).map(Self)
+                authorize(&api.node, parts, Role::$role).await.map(Self)
             }
         }
     )* };

@@ -31,6 +31,9 @@ const CODES_MAX: usize = 64;
 /// The lifetime of the hand-off code in a link to another node. Open pages renew their codes every minute.
 const HAND_OFF_LIFETIME_MS: u64 = 30 * 60 * 1000;
 
+/// For this long after the sign-in, a session from root's link counts as root on the node that created the link.
+const LOCAL_ROOT_MS: u64 = 15 * 60 * 1000;
+
 /// The payload of a session cookie or a hand-off code.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Session {
@@ -100,6 +103,14 @@ impl Session {
             && self.epoch == state.session_epoch
             && self.credential_made == credential_created_at(state, &self.actor);
         role_of(state, now, &self.actor).filter(|_| is_open)
+    }
+
+    /// Whether root on `node` has just started this session. Only such a session is trusted without quorum, because the
+    /// other nodes may have terminated all sessions.
+    pub(super) fn is_recent_root_of(&self, node: &model::NodeName, now: Timestamp) -> bool {
+        let began_ms = self.expires_ms.saturating_sub(SESSION_LIFETIME_MS);
+        matches!(&self.actor, Actor::Local { node: origin, .. } if origin == node)
+            && now.unix_ms().abs_diff(began_ms) < LOCAL_ROOT_MS
     }
 
     pub(super) fn cookie(&self, state: &ClusterState, connection: &Connection) -> Option<HeaderValue> {
@@ -320,5 +331,17 @@ mod tests {
         let code = codes.create(root.clone());
         assert_eq!(codes.redeem("wrong"), None);
         assert_eq!((codes.redeem(&code), codes.redeem(&code)), (Some(root), None));
+    }
+
+    #[test]
+    fn only_a_recent_session_from_the_link_of_this_node_counts_as_local_root() {
+        let (n1, n2): (model::NodeName, model::NodeName) = ("n1".parse().unwrap(), "n2".parse().unwrap());
+        let at = |ms| Timestamp::from_unix_ms(1_000 + ms);
+        let begin =
+            |actor| Session::begin(&ClusterState::default(), at(0), actor, &Connection::Local { uid: 0 });
+        let root = begin(Actor::Local { node: n1.clone(), uid: 0 });
+        assert!(root.is_recent_root_of(&n1, at(LOCAL_ROOT_MS - 1)));
+        assert!(!root.is_recent_root_of(&n1, at(LOCAL_ROOT_MS)) && !root.is_recent_root_of(&n2, at(0)));
+        assert!(!begin(Actor::Credential("ops".parse().unwrap())).is_recent_root_of(&n1, at(0)));
     }
 }

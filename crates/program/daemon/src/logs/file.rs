@@ -4,8 +4,8 @@
 //! log is full. It copies the file's tail to the backup and truncates the file when a running program has filled it. A
 //! position identifies both cases by the inode and by a checksum of the preceding bytes.
 
-use super::masking::Masker;
 use super::{Excerpt, LINE_BYTES_MAX, Limits, Position};
+use model::SecretMask;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -71,11 +71,11 @@ impl FileTail {
 
     /// Returns the index at which the next read continues. It precedes an unterminated line that may end within a
     /// secret, whose two parts would not be recognized, or that is likely to be completed while the reader follows.
-    fn resume_index(&self, is_following: bool, masker: &Masker) -> usize {
+    fn resume_index(&self, is_following: bool, mask: &SecretMask) -> usize {
         let end = self.bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |newline| newline + 1);
         let rest = &self.bytes[end..];
         let is_growing = is_following && self.is_being_written && rest.len() < LINE_BYTES_MAX;
-        if is_growing || masker.may_end_within_secret(rest) { end } else { self.bytes.len() }
+        if is_growing || mask.incomplete_value_length(rest) > 0 { end } else { self.bytes.len() }
     }
 }
 
@@ -84,7 +84,7 @@ pub(super) fn read_log(
     path: &Path,
     after: Option<&Position>,
     limits: Limits,
-    masker: &Masker,
+    mask: &SecretMask,
 ) -> io::Result<Excerpt> {
     let after = match after {
         Some(Position::File(position)) => Some(*position),
@@ -104,14 +104,14 @@ pub(super) fn read_log(
         if was_truncated { backup.find_by_checksum(position) } else { backup.index_of(position) }
     });
     let start = resumed.unwrap_or(0);
-    let end = current.resume_index(after.is_some(), masker).max(start);
+    let end = current.resume_index(after.is_some(), mask).max(start);
     // The first read may be the only one, so it includes the unterminated line.
     let shown_end = if after.is_some() { end } else { current.bytes.len() };
     let parts = [&backup.bytes[resumed_in_backup.unwrap_or(0)..], &current.bytes[start..shown_end]];
     let lines = parts.into_iter().flat_map(|part| part.split_inclusive(|byte| *byte == b'\n'));
     // One line more than the limit shows that the limit was exceeded.
     let mut lines: Vec<_> =
-        lines.rev().take(limits.lines + 1).map(|line| (None, decode_line(line, masker))).collect();
+        lines.rev().take(limits.lines + 1).map(|line| (None, decode_line(line, mask))).collect();
     lines.reverse();
     let position = FilePosition(current.inode, current.start + end as u64, current.checksum_before(end));
     let is_position_lost = after.is_some() && resumed.is_none() && resumed_in_backup.is_none();
@@ -120,9 +120,9 @@ pub(super) fn read_log(
     Ok(excerpt)
 }
 
-fn decode_line(bytes: &[u8], masker: &Masker) -> String {
-    if !bytes.ends_with(b"\n") && masker.may_end_within_secret(bytes) {
-        return masker.mask_unterminated_line(bytes);
+fn decode_line(bytes: &[u8], mask: &SecretMask) -> String {
+    if !bytes.ends_with(b"\n") && mask.incomplete_value_length(bytes) > 0 {
+        return mask.apply_to_incomplete(bytes);
     }
     String::from_utf8_lossy(bytes).trim_end_matches(['\n', '\r']).to_owned()
 }
@@ -133,7 +133,6 @@ crate::golden::formats!("logs-file": FilePosition);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logs::masking::tests::masker_for;
     use std::io::Write as _;
     use std::path::PathBuf;
 
@@ -162,11 +161,10 @@ mod tests {
 
         /// Returns the new lines joined by `|`, after `gap:` if lines were skipped.
         fn read_new(&mut self) -> String {
-            let masker = masker_for(&serde_json::json!({ "password": "Swordfish-1234" }));
-            let excerpt = read_log(&self.path(""), self.position.as_ref(), LIMITS, &masker).unwrap();
+            let mask = SecretMask::without_secrets().with_arguments(&["password=Swordfish-1234".to_owned()]);
+            let excerpt = read_log(&self.path(""), self.position.as_ref(), LIMITS, &mask).unwrap();
             self.position = excerpt.position.or(self.position.take());
-            let lines: Vec<_> =
-                excerpt.lines.into_iter().map(|(_, text)| masker.mask_secrets(text)).collect();
+            let lines: Vec<_> = excerpt.lines.into_iter().map(|(_, text)| mask.apply(&text)).collect();
             format!("{}{}", if excerpt.has_gap { "gap:" } else { "" }, lines.join("|"))
         }
     }

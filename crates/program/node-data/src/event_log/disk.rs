@@ -126,7 +126,7 @@ pub(super) fn query(
     reader: &Option<Arc<Database>>,
     after: u64,
     limit: usize,
-    filter: impl Fn(&EventRecord) -> bool,
+    filter: impl Fn(&mut EventRecord) -> bool,
 ) -> Result<Vec<EventRecord>, redb::Error> {
     let Some(database) = reader else { return Ok(Vec::new()) };
     let events = database.begin_read()?.open_table(EVENTS)?;
@@ -136,8 +136,8 @@ pub(super) fn query(
             break;
         }
         let (_, bytes) = entry?;
-        if let Ok(record) = serde_json::from_slice::<EventRecord>(bytes.value())
-            && filter(&record)
+        if let Ok(mut record) = serde_json::from_slice::<EventRecord>(bytes.value())
+            && filter(&mut record)
         {
             found.push(record);
         }

@@ -3,6 +3,7 @@
 use super::{Drills, off_thread};
 use crate::drill_turns::{Activity, Claim, Urgency};
 use drill::{DrillError, Sandbox};
+use model::SecretMask;
 use node_data::clock;
 use resource_api::drill::{DrillPlan, DrillResult, DrillStep};
 use std::sync::Arc;
@@ -22,20 +23,25 @@ pub(super) async fn run_drill(
         plan.image_store = Some(wait_for_image_store(drills).await?);
     }
     let _request = (urgency == Urgency::Requested).then(|| Claim::new(&drills.turns, |it| &mut it.requests));
+    // The plan may come from a configuration that has not been applied yet.
+    let mut mask = SecretMask::clone(&drills.node.secret_mask());
     for step in &mut plan.steps {
-        if let DrillStep::Resource { instance, .. } = step {
-            *instance = drills.monitors.resolve_secrets(instance.clone());
+        match step {
+            DrillStep::Resource { instance, .. } => {
+                mask = mask.with_parameters(&instance.parameters);
+                *instance = drills.monitors.resolve_secrets(instance.clone());
+            }
+            DrillStep::Command(command) => mask = mask.with_arguments(command),
         }
     }
     let (sender, receiver) = oneshot::channel();
     // The task cleans up even if the caller has gone.
     scheduling::spawn(take_turn(drills.clone(), plan, urgency, sender));
     let mut result = receiver.await.unwrap_or(Err(DrillError::Interrupted))?;
-    result.output = drills.monitors.mask_secrets(&result.output);
-    result
-        .failure
-        .iter_mut()
-        .for_each(|failure| failure.reason = drills.monitors.mask_secrets(&failure.reason));
+    let reason = result.failure.as_mut().map(|failure| &mut failure.reason);
+    for text in reason.into_iter().chain(&mut result.hidden_obstacle).chain([&mut result.output]) {
+        *text = mask.apply(text);
+    }
     Ok(result)
 }
 

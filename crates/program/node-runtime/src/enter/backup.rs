@@ -10,8 +10,7 @@ use node_data::clock;
 use std::sync::Arc;
 
 /// The advice for a node that cannot verify that its database is current.
-const STALE_BACKUP_ADVICE: &str =
-    "use a node that has quorum; or, to back up this node's copy: steadfast backup FILE --allow-stale";
+const STALE_BACKUP_ADVICE: &str = "use a node that has quorum; or, to back up this node's copy, as root on it: steadfast backup FILE --allow-stale";
 
 /// Returns a backup that contains every change acknowledged before this call, unless `allow_stale` is set.
 ///

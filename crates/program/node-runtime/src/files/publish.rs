@@ -179,8 +179,7 @@ impl<'a> Coordinator<'a> {
         let (id, nodes) = (RequestId(clock::random()), self.split_nodes());
         let outcome = async {
             let unpublished = self.compare_owners(&contents.files, candidate.source, request).await?;
-            let mask =
-                |diff| model::SecretMask::new(&self.state.secrets).apply(&format!("{unpublished}{diff}"));
+            let mask = |diff| self.files.node.secret_mask().apply(&format!("{unpublished}{diff}"));
             self.result.diff = candidate.diff.map(mask);
             self.run_steps(id, &nodes, (actor.clone(), contents), request).await
         };

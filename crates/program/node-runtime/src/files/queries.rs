@@ -9,7 +9,7 @@ use execution::drill::ledger::is_possible_owner;
 use execution::files::published_files;
 use group_files::Archive;
 use model::stored::{ClusterState, FileVersion};
-use model::{ContentHash, GroupName, SecretMask, Timestamp};
+use model::{ContentHash, GroupName, Timestamp};
 use std::sync::Arc;
 
 /// Compares two versions, or the files of each node with the current version.
@@ -26,7 +26,7 @@ pub async fn compare(
         (None, None) => compare_nodes(files, &state, group).await?,
         (Some(_), None) => return Err(Problem::new(ProblemKind::BadRequest, "`from` requires `to`")),
     };
-    Ok(FileDiff { diff: SecretMask::new(&state.secrets).apply(&found.diff), ..found })
+    Ok(FileDiff { diff: files.node.secret_mask().apply(&found.diff), ..found })
 }
 
 /// The published files with a private key that the group had at the time `since`, or may have had. If a version cannot

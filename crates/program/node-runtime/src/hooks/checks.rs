@@ -125,7 +125,7 @@ impl CheckState {
 async fn run_check_loop(node_checks: Arc<NodeChecks>, check: CheckSpec) {
     let mut verdict = CheckState::default();
     loop {
-        let problem = find_problem(&check).await;
+        let problem = find_problem(&node_checks.node, &check).await;
         let (is_first, is_good) = (verdict.is_good.is_none(), problem.is_none());
         if verdict.record(is_good, if is_good { check.rise } else { check.fall }) {
             publish_result(
@@ -151,11 +151,11 @@ async fn run_check_loop(node_checks: Arc<NodeChecks>, check: CheckSpec) {
 }
 
 /// Runs a check once. Returns the description of its failure, or `None` if it passes.
-async fn find_problem(check: &CheckSpec) -> Option<String> {
+async fn find_problem(node: &LocalMember, check: &CheckSpec) -> Option<String> {
     let timeout = Duration::from_millis(check.timeout_ms);
     let Some(builtin) = check.builtin.clone() else {
         let run = async {
-            run_to_success(&build_job_as(&check.command, check.user.as_deref()).await?, timeout).await
+            run_to_success(node, &build_job_as(&check.command, check.user.as_deref()).await?, timeout).await
         };
         return run.await.err().map(|error| error.to_string());
     };

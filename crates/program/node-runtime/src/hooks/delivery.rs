@@ -54,35 +54,47 @@ pub(super) async fn deliver_event(
     channel: &Channel,
     event: &EventRecord,
 ) -> Result<(), HookError> {
-    let (cluster, secrets) = (cluster_name(&notifier.node), notifier.current_settings().secrets);
+    let node = &notifier.node;
+    let (cluster, secrets) = (cluster_name(node), notifier.current_settings().secrets);
     let about = event.fields.get("node").and_then(|name| name.as_str()).unwrap_or(event.node.as_str());
     let payload = serde_json::json!({
         "cluster": cluster, "event": event.id, "name": event.name, "level": event.level, "time": event.time.to_string(),
         "group": event.group().unwrap_or_default(), "node": about, "reporter": event.node, "text": event.text,
     });
     match channel {
-        Channel::Command(command) => run_command(command, &payload).await,
+        Channel::Command(command) => run_command(node, command, &payload).await,
         Channel::Mail(to) => {
             let (subject, body) = format_email(&cluster, event);
-            send_email(to, &subject, &body).await
+            send_email(node, to, &subject, &body).await
         }
-        Channel::Webhook(url) => webhook::post_json(&WebhookSpec::from_url(url), &secrets, &payload).await,
-        Channel::ExtendedWebhook(spec) => webhook::post_json(spec, &secrets, &payload).await,
+        Channel::Webhook(url) => {
+            webhook::post_json(node, &WebhookSpec::from_url(url), &secrets, &payload).await
+        }
+        Channel::ExtendedWebhook(spec) => webhook::post_json(node, spec, &secrets, &payload).await,
     }
 }
 
-async fn run_command(command: &[String], payload: &serde_json::Value) -> Result<(), HookError> {
+async fn run_command(
+    node: &LocalMember,
+    command: &[String],
+    payload: &serde_json::Value,
+) -> Result<(), HookError> {
     let mut job = build_job(command);
     for (name, value) in payload.as_object().into_iter().flatten() {
         let value = value.as_str().map_or_else(|| value.to_string(), |text| text.replace('\0', ""));
         job = job.env(format!("STEADFAST_{}", name.to_uppercase()), value);
     }
     job.input = Some(format!("{payload}\n").into_bytes());
-    run_to_success(&job, DELIVERY_TIMEOUT).await
+    run_to_success(node, &job, DELIVERY_TIMEOUT).await
 }
 
 /// Sends an email. The subject is reduced to printable ASCII, so that it cannot inject a header.
-pub(super) async fn send_email(to: &[String], subject: &str, body: &str) -> Result<(), HookError> {
+pub(super) async fn send_email(
+    node: &LocalMember,
+    to: &[String],
+    subject: &str,
+    body: &str,
+) -> Result<(), HookError> {
     let subject: String = subject.chars().filter(|char| (' '..='~').contains(char)).collect();
     let email = format!(
         "To: {}\nSubject: {subject}\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\n\
@@ -91,7 +103,7 @@ pub(super) async fn send_email(to: &[String], subject: &str, body: &str) -> Resu
     );
     let mut job = build_job(&[&["/usr/sbin/sendmail", "-i", "--"].map(str::to_owned)[..], to].concat());
     job.input = Some(email.into_bytes());
-    run_to_success(&job, DELIVERY_TIMEOUT).await
+    run_to_success(node, &job, DELIVERY_TIMEOUT).await
 }
 
 /// The subject and the body of the email for one event.

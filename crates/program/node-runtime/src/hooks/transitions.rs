@@ -173,7 +173,7 @@ async fn run_hook(
         .env("STEADFAST_GROUP", group.as_str())
         .env("STEADFAST_NODE", node.name().as_str())
         .env("STEADFAST_STATE", state.as_str());
-    run_to_success(&job, Duration::from_millis(hook.timeout_ms)).await
+    run_to_success(node, &job, Duration::from_millis(hook.timeout_ms)).await
 }
 
 fn states_path(node: &LocalMember) -> PathBuf {

@@ -2,7 +2,7 @@
 
 use super::delivery::DELIVERY_TIMEOUT;
 use super::{HookError, build_job, run_for_output};
-use model::SecretMask;
+use crate::member::LocalMember;
 use model::desired::WebhookSpec;
 use model::stored::Secrets;
 use std::time::Duration;
@@ -21,6 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 /// Succeeds only if the response has a 2xx status. A redirect is not followed: it could disclose the headers to
 /// another host, and most redirects turn the request into a GET without a body.
 pub(super) async fn post_json(
+    node: &LocalMember,
     spec: &WebhookSpec,
     secrets: &Secrets,
     body: &serde_json::Value,
@@ -30,18 +31,13 @@ pub(super) async fn post_json(
         job = job.with_proxy_variables();
     }
     job.input = Some(curl_options(spec, secrets, body)?.into_bytes());
-    match run_for_output(&job, DELIVERY_TIMEOUT).await {
+    match run_for_output(node, &job, DELIVERY_TIMEOUT).await {
         Ok(output) => check_response(&output),
         Err(HookError::Failed { program, termination, timeout, output }) => {
             // Without a response, curl prints the status 000 next to its error message.
             let message =
                 output.lines().rev().find_map(|line| line.get(line.find("curl: ")?..)).unwrap_or_default();
-            Err(HookError::Failed {
-                program,
-                termination,
-                timeout,
-                output: SecretMask::new(secrets).apply(message),
-            })
+            Err(HookError::Failed { program, termination, timeout, output: message.to_owned() })
         }
         Err(error) => Err(error),
     }
@@ -123,7 +119,7 @@ mod tests {
                     .unwrap();
             }
         });
-        let checked = check_response(&run_for_output(&job, DELIVERY_TIMEOUT).await.unwrap());
+        let checked = check_response(&process::run(&job, DELIVERY_TIMEOUT).await.unwrap().output);
         assert!(matches!(&checked, Err(HookError::Status(status)) if status == "302"), "{checked:?}");
     }
 

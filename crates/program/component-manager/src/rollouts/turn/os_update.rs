@@ -105,7 +105,8 @@ impl Turn {
         let (dir, boot_id) = (self.update_dir(), read_boot_id()?);
         let (attempt, status, output) =
             run_blocking(move || (dir.read_attempt(), dir.read_status(), dir.read_output())).await?;
-        let attempt = attempt?;
+        let mask = model::SecretMask::clone(&self.node.log.mask.current()).with_arguments(&update.command);
+        let (attempt, output) = (attempt?, mask.apply(&output));
         let facts = CommandFacts {
             attempt: attempt.as_ref(),
             is_running,

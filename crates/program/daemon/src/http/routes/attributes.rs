@@ -1,6 +1,6 @@
 //! Routes for the cluster attributes and node attributes that are set by command.
 
-use crate::http::caller::{Administrator, Viewer};
+use crate::http::caller::{Administrator, Viewer, may_read_configuration};
 use api::{Attribute, Changed, Problem, ProblemKind};
 use api_server::body::{Body, parse};
 use api_server::problem::ApiResult;
@@ -25,8 +25,17 @@ fn stored_attributes(state: &ClusterState) -> Vec<Attribute> {
     .collect()
 }
 
-pub async fn list_attributes(State(node): State<Arc<LocalMember>>, _: Viewer) -> ApiResult<Vec<Attribute>> {
-    Ok(Json(stored_attributes(&node.state())))
+pub async fn list_attributes(
+    State(node): State<Arc<LocalMember>>,
+    Viewer(actor): Viewer,
+) -> ApiResult<Vec<Attribute>> {
+    let is_restricted = !may_read_configuration(&node, &actor).await;
+    let state = node.state();
+    let mut attributes = stored_attributes(&state);
+    for Attribute { name, value, .. } in attributes.iter_mut().filter(|_| is_restricted) {
+        value.iter_mut().for_each(|value| state.spec.hide_attribute(name, value));
+    }
+    Ok(Json(attributes))
 }
 
 pub async fn set_attribute(

@@ -15,8 +15,9 @@ mod sign_in;
 mod verbs;
 mod versions;
 
-use crate::http::caller::{Administrator, Viewer, require_role};
+use crate::http::caller::{Administrator, Viewer, require_recorded_role};
 use crate::http::connection_limit::ConnectionSlot;
+use crate::http::freshness::confirm_current;
 use crate::http::session::Session;
 use crate::http::watcher::Watcher;
 use crate::http::{ApiState, compute};
@@ -195,8 +196,22 @@ impl Visitor {
         Viewer(self.session.actor.clone())
     }
 
-    fn as_administrator(&self, page: &str) -> Result<Administrator, Problem> {
-        require_role(&self.api.node, &self.session.actor, Role::Administrator, page)?;
+    /// Like [`crate::http::caller::require_role`]. A session from root's link can be terminated too, so it also needs
+    /// a current database, unless root on this node has just started it.
+    async fn require_role(&self, needed: Role, page: &str) -> Result<(), Problem> {
+        let node = &self.api.node;
+        require_recorded_role(node, &self.session.actor, needed, page)?;
+        if needed > Role::Viewer && !self.session.is_recent_root_of(node.name(), clock::wall()) {
+            confirm_current(node).await?;
+        }
+        match self.session.role(&node.state(), clock::wall()) >= Some(needed) {
+            true => Ok(()),
+            false => Err(Problem::new(ProblemKind::Unauthenticated, "The session has ended. Sign in again.")),
+        }
+    }
+
+    async fn as_administrator(&self, page: &str) -> Result<Administrator, Problem> {
+        self.require_role(Role::Administrator, page).await?;
         Ok(Administrator(self.session.actor.clone()))
     }
 

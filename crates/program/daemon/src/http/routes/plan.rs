@@ -1,6 +1,6 @@
 //! Routes for the current plan, the planner input and the plan history.
 
-use crate::http::caller::{Viewer, role_of};
+use crate::http::caller::{Viewer, may_read_configuration};
 use crate::http::state::PlanSources;
 use crate::http::{ApiState, peer_endpoints};
 use api::{
@@ -52,11 +52,18 @@ pub async fn inputs(
     Query(query): Query<PlanInputsQuery>,
 ) -> ApiResult<PlanInputs> {
     let mut inputs = inputs_at(&api, query).await?;
-    if role_of(&api.node.state(), node_data::clock::wall(), &actor) < Some(model::stored::Role::Administrator)
-    {
-        inputs.spec.remove_secrets();
+    if !may_read_configuration(&api.node, &actor).await {
+        restrict_to_harmless(&mut inputs);
     }
     Ok(inputs)
+}
+
+/// Removes the parts of the configuration that only administrators may read.
+pub(super) fn restrict_to_harmless(inputs: &mut PlanInputs) {
+    for (name, value) in inputs.view.nodes.iter_mut().flat_map(|node| &mut node.attributes) {
+        inputs.spec.hide_attribute(name, value);
+    }
+    inputs.spec = inputs.spec.for_viewers();
 }
 
 pub(super) async fn inputs_at(api: &ApiState, query: PlanInputsQuery) -> ApiResult<PlanInputs> {

@@ -33,7 +33,7 @@ pub async fn preview(
 ) -> ApiResult<Preview> {
     let entry = intent.verb.entry();
     if entry.role == Role::Administrator {
-        require_role(&api.node, &actor, entry.role, &api::json_name(intent.verb))?;
+        require_role(&api.node, &actor, entry.role, &api::json_name(intent.verb)).await?;
     }
     check_subject(&api.node, &intent)?;
     let inputs = leader_inputs(&api).await;

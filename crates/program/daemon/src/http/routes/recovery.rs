@@ -2,7 +2,7 @@
 
 use super::admin::require_local;
 use super::apply::complete_declaration;
-use crate::http::caller::Administrator;
+use crate::http::caller::{Administrator, require_recorded_role};
 use crate::http::{ApiState, compute};
 use api::{
     BackupQuery, DiscoverRequest, DiscoveredAddress, Problem, ProblemKind, RestoreResponse, backup_file,
@@ -15,6 +15,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use model::Endpoint;
+use model::stored::{Actor, Role};
 use node_runtime::enter::backup;
 use node_runtime::files::queries;
 use node_runtime::hello::discovery;
@@ -26,7 +27,10 @@ pub async fn download_backup(
     Administrator(actor): Administrator,
     Query(query): Query<BackupQuery>,
 ) -> Result<Response, ApiError> {
-    let backup = backup::take_backup(&node, &actor, query.allow_stale).await?;
+    // A credential gets a backup only of a current database that still lists it.
+    let is_root = matches!(actor, Actor::Local { .. });
+    let backup = backup::take_backup(&node, &actor, query.allow_stale && is_root).await?;
+    require_recorded_role(&node, &actor, Role::Administrator, "backup")?;
     let archives = queries::read_current_archives(&files, &backup.state, query.allow_stale).await?;
     let revision = backup.state.revision.0;
     let disposition = format!("attachment; filename=\"{}-{revision}.backup\"", backup.name);

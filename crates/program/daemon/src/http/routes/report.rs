@@ -1,8 +1,8 @@
 //! The support report: one archive with the state and the logs of all nodes.
 //!
 //! The report is built from an allowlist: API responses, the parsed node configuration, and logs. No file is copied from
-//! the data directory or `/etc`, and the cluster configuration appears only without its parameters and hooks. Every text
-//! is also masked. A part that cannot be retrieved is listed in `README.txt`, and never fails the report.
+//! the data directory or `/etc`, and the cluster configuration appears only as viewers may read it. Every text is also
+//! masked. A part that cannot be retrieved or masked is listed in `README.txt`, and never fails the report.
 
 mod archive;
 pub(in crate::http) mod node_report;
@@ -11,7 +11,6 @@ use super::logs::{call_for_large_json, describe_call_error, large_json};
 use super::{assessment, components, history, plan};
 use crate::http::caller::{Administrator, AnyIncarnation, Viewer};
 use crate::http::{ApiState, compute, peer_endpoints};
-use crate::logs::masking::Masker;
 use api::{ComponentsQuery, EventQuery, HistoryQuery, PlansQuery, ReportQuery};
 use api_server::body::{Body, Query};
 use api_server::problem::{ApiError, ApiResult};
@@ -21,6 +20,7 @@ use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use model::SecretMask;
 use model::stored::MemberHint;
 use node_data::clock;
 use node_report::{EVENTS_MAX, NodeReport};
@@ -28,6 +28,7 @@ use node_runtime::member::LocalMember;
 use node_runtime::problems::internal;
 use peer_network::CallError;
 use serde::Serialize;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time allowed for each part of the report. All parts are retrieved concurrently.
@@ -45,7 +46,7 @@ pub async fn create_report(
     let viewer = || Viewer(actor.clone());
     let inputs = async {
         let mut inputs = plan::leader_inputs(&api).await;
-        inputs.spec.remove_secrets();
+        plan::restrict_to_harmless(&mut inputs);
         Ok(Json(inputs))
     };
     let all_components = Query(ComponentsQuery::default());
@@ -57,11 +58,13 @@ pub async fn create_report(
         retrieve_part(components::list(api.extract(), Extension(manager.clone()), viewer(), all_components)),
         retrieve_part(history::outage_history(api.extract(), viewer(), Query(HistoryQuery::default()))),
     );
-    let (now, cluster_state, author) = (clock::wall(), api.node.state(), api.node.name().clone());
+    // After the database has closed, this node's mask lacks the newer secrets that other nodes may have printed.
+    let mask = api.node.engine().map_or_else(|| Arc::new(SecretMask::unknown()), |_| api.node.secret_mask());
+    let (now, author) = (clock::wall(), api.node.name().clone());
     let name = api::report_name(now);
     let disposition = format!("attachment; filename=\"{name}.tar.gz\"");
     let built = compute::run_long(move || {
-        let mut archive = Archive::new(name, now, Masker::for_state(&cluster_state));
+        let mut archive = Archive::new(name, now, mask);
         archive.add_part("plan-inputs.json", inputs)?;
         archive.add_part("plans.json", plans)?;
         archive.add_part("doctor.json", doctor)?;

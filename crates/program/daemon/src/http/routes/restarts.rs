@@ -153,7 +153,7 @@ pub(super) async fn require_successors(api: &ApiState, target: &NodeName) -> Res
 async fn restart_here(api: &ApiState) -> Result<(), Problem> {
     let mut trial = process::Job::new(process::installed_program());
     trial.args.push("--version".into());
-    let runs = node_runtime::hooks::run_to_success(&trial, REQUEST_TIMEOUT).await;
+    let runs = node_runtime::hooks::run_to_success(&api.node, &trial, REQUEST_TIMEOUT).await;
     runs.map_err(|why| {
         conflict(format!("cannot restart {} because its new program failed to run: {why}", api.node.name()))
     })?;

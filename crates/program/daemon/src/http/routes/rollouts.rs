@@ -63,7 +63,7 @@ pub(super) fn rollout_to_api(
     RolloutStatus {
         id: rollout.id.0,
         purpose: rollout.purpose.to_string(),
-        command: rollout.os_update().map(ToString::to_string),
+        command: rollout.os_update().map(model::stored::OsUpdate::masked_command),
         by: rollout.by.clone(),
         started: rollout.started.to_string(),
         state: word,
@@ -99,7 +99,7 @@ pub async fn start(
     let (target, purpose) = match &request.target {
         None => (None, RolloutPurpose::Repair),
         Some(install) => {
-            require_role(&node, &actor, model::stored::Role::Administrator, "baseline rollback")?;
+            require_role(&node, &actor, model::stored::Role::Administrator, "baseline rollback").await?;
             let signed = signed_baseline(&install.signed);
             let (signed, baseline) = check_signed(&components, &actor, signed, install.cluster_signs).await?;
             if !matches!(baseline.origin, BaselineOrigin::Rollback { .. }) {
@@ -125,7 +125,7 @@ pub async fn control(
         state.rollout.as_ref().is_some_and(|rollout| rollout.os_update().is_some() && !rollout.has_ended());
     if is_os_update && verb == "resume" {
         // Resuming runs the update command as root again, or on further nodes.
-        require_role(&node, &actor, model::stored::Role::Administrator, "rollout resume")?;
+        require_role(&node, &actor, model::stored::Role::Administrator, "rollout resume").await?;
     }
     let (control, text) = match verb.as_str() {
         "abort" if is_os_update => (

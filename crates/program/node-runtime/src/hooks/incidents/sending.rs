@@ -145,7 +145,7 @@ pub async fn deliver_message(
     match channel {
         Channel::Mail(to) => {
             let (subject, body) = message.to_email();
-            send_email(to, &subject, &body).await
+            send_email(&notifier.node, to, &subject, &body).await
         }
         Channel::ExtendedWebhook(spec) => post_message(notifier, spec, message).await,
         Channel::Command(_) | Channel::Webhook(_) => Err(HookError::NoIncidents),
@@ -156,7 +156,7 @@ async fn post_message(notifier: &Notifier, spec: &WebhookSpec, message: &Message
     let secrets = notifier.current_settings().secrets;
     let routing_key = spec.routing_key.as_ref().map(|key| key.resolve(&secrets)).unwrap_or_default();
     for body in message.to_requests(spec.format, &routing_key, notifier.node.last_known_state().version()) {
-        webhook::post_json(spec, &secrets, &body).await?;
+        webhook::post_json(&notifier.node, spec, &secrets, &body).await?;
     }
     Ok(())
 }

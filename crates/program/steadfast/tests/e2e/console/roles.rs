@@ -1,9 +1,9 @@
 //! The API that the console uses: role, origin and host checks on every route, previews, `if_revision`, assessments and
 //! metrics.
 
-use super::Browser;
-use crate::e2e::cluster::Node;
+use super::{Browser, sign_in_code};
 use crate::e2e::cluster::ask::{HttpResponse, exchange, request};
+use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::witness::{FILE, wait_online_on};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -115,6 +115,118 @@ fn every_route_checks_role_origin_host_and_revision() {
             assert_eq!(response.status == 403, rank < needed, "{role}: {path}: {response:?}");
         }
     }
+}
+
+/// `private` marks each value that is not harmless. Only the drill's password has a name by which it can be masked.
+const PRIVATE_VALUES: &str = r#"
+[cluster]
+name = "shop"
+initial_attributes = { site = "private-initial" }
+[[node]]
+name = "n1"
+attributes = { note = "private-attribute" }
+initial_attributes = { slot = "private-slot" }
+[[notify]]
+name = "pager"
+command = ["/bin/false", "private-notify"]
+[[check]]
+name = "login"
+command = ["/bin/false", "private-check"]
+[[group]]
+name = "web"
+drill = { command = ["/bin/sh", "-c", "echo denied $1; exit 1", "--password", "private-password", "private-drill"] }
+hook = [{ on = ["active"], command = ["/bin/false", "private-hook"] }]
+[[group.resource]]
+name = "app"
+type = "process"
+command = ["/bin/sh", "-c", "exec sleep 1000", "private-argument"]
+environment = ["MODE=private-variable"]
+[[group]]
+name = "broken"
+[[group.resource]]
+name = "app"
+type = "process"
+command = ["/bin/false", "private-failure"]
+"#;
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn viewer_reads_only_harmless_fields_on_every_route_and_page() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    n1.run_with("apply --file - --skip-validation", PRIVATE_VALUES).exited(0);
+    eventually("web is online", || n1.try_group("web").is_some_and(|it| it.state == api::GroupState::Online));
+    n1.wait_for_event(events::GroupHookFailed::ENTRY);
+    let drill = n1.run("drill web --node n1 --json");
+    assert!(drill.stdout.contains("denied (secret)") && !drill.stdout.contains("private-"), "{drill:?}");
+
+    let get = |token: &str, path: &str| {
+        send(n1, &request("GET", path, &format!("authorization: Bearer {}\r\n", token.trim()), ""))
+    };
+    let (viewer, administrator) =
+        (n1.ok("credential create wall --role viewer"), n1.ok("credential create ops"));
+    let recorded = format!("/v1/plan/inputs?at={}", {
+        let plans: api::PlanHistory = serde_json::from_str(&get(&viewer, "/v1/plans").body).unwrap();
+        plans.plans.last().unwrap().seq
+    });
+    let declared = routes().into_iter().filter(|(method, _)| method == "GET");
+    let declared = declared.map(|(_, path)| path.replace("/group", "/web").replace("nodes/name", "nodes/n1"));
+    for path in declared.chain([recorded.clone(), "/v1/preview?verb=restart&subject=web/app".to_owned()]) {
+        let body = get(&viewer, &path).body;
+        assert!(!body.contains("private-"), "{path}: {body}");
+    }
+    for (path, value) in [("/v1/plan/inputs", "drill"), (&recorded, "drill"), ("/v1/attributes", "initial")] {
+        assert!(get(&viewer, path).body.contains("(hidden)"), "{path}");
+        assert!(get(&administrator, path).body.contains(&format!("private-{value}")), "{path}");
+    }
+    let mut browser = Browser { node: n1, from: n1, cookie: String::new() };
+    browser.sign_in(viewer.trim());
+    for page in
+        ["", "group/web", "group/broken", "node/n1", "components", "rollout", "events", "history", "what-if"]
+    {
+        let body = browser.get(&format!("/console/{page}"));
+        assert!(!body.contains("private-"), "{page}: {body}");
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn node_without_quorum_gives_a_revoked_credential_no_more_than_a_viewer_gets() {
+    let cluster = formed!(3);
+    let nodes @ [n1, n2, n3] = cluster.all();
+    n1.apply(FILE).ok();
+    let token = n1.ok("credential create ops");
+    cluster.wait_until_settled(&nodes);
+    let bearer = format!("authorization: Bearer {}\r\n", token.trim());
+    let call = |method: &str, path: &str| send(n3, &request(method, path, &bearer, ""));
+    assert_eq!(call("GET", "/v1/backup?allow_stale=true").status, 200);
+    assert!(call("GET", "/v1/plan/inputs").body.contains("open-sesame"));
+    let browsers = [(token.trim().to_owned(), 503), (sign_in_code(n3), 200)].map(|(secret, status)| {
+        let mut browser = Browser { node: n3, from: n3, cookie: String::new() };
+        assert_eq!(browser.sign_in(&secret), 303);
+        (browser, status)
+    });
+
+    cluster.cut_between(n1, n3);
+    cluster.cut_between(n2, n3);
+    n3.until("quorum is lost", |status| status.quorum.present == 1);
+    cluster.wait_for_leader_among(&[n1, n2]);
+    n1.ok("credential revoke ops");
+    for (method, path) in routes() {
+        let response =
+            call(&method, &format!("{path}{}", if path == "/v1/backup" { "?allow_stale=true" } else { "" }));
+        let is_refused = response.status == 503 && response.body.contains("has not been revoked");
+        assert_eq!(is_refused, needed_role(&method, &path) > 0, "{method} {path}: {response:?}");
+        assert!(!response.body.contains("open-sesame"), "{path}");
+    }
+    for (browser, status) in browsers {
+        browser.get("/console/");
+        for page in ["configuration/text", "configuration/versions/1", "logs/web", "access"] {
+            assert_eq!(browser.send("GET", &format!("/console/{page}"), "").status, status, "{page}");
+        }
+        assert_eq!(browser.send("POST", "/console/configuration/backup", "allow_stale=true").status, status);
+    }
+    assert!(n3.ok("backup - --allow-stale").contains("open-sesame"));
 }
 
 #[test]

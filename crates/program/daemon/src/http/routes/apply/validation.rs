@@ -239,7 +239,10 @@ async fn call_validate(
         reserved: false,
     });
     let arguments = BTreeMap::from([(Verb::CANDIDATE_ARGUMENT.to_owned(), "true".to_owned())]);
-    monitors.call(&temporary.id, Verb::Validate, timeout, arguments).await
+    let mut outcome = monitors.call(&temporary.id, Verb::Validate, timeout, arguments).await;
+    // The supervisor has masked the secrets of the database, which lacks these parameters.
+    outcome.mask_secrets(&model::SecretMask::without_secrets().with_parameters(&spec.parameters));
+    outcome
 }
 
 /// Closes a resource when dropped, which also happens if the client disconnects.

@@ -12,7 +12,7 @@ use console::access::{Access, secret_page};
 const PAGE: &str = "Access";
 
 pub(super) async fn list(visitor: Visitor) -> Page {
-    let user = visitor.as_administrator(PAGE)?;
+    let user = visitor.as_administrator(PAGE).await?;
     let access = Access {
         credentials: credentials::list(visitor.state(), user.clone()).await?.0,
         tokens: admin::list_tokens(visitor.state(), user.clone()).await?.0,
@@ -39,7 +39,7 @@ pub(super) async fn create_credential(visitor: Visitor, Form(form): Form<NewCred
         ttl_s,
     };
     let Json(created) =
-        credentials::create(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
+        credentials::create(visitor.state(), visitor.as_administrator(PAGE).await?, Body(request)).await?;
     let usage = "Use this token to sign in to the console. API clients also need the cluster CA certificate:";
     let (title, token) = (format!("API token for {}", created.name), created.token.unwrap_or_default());
     Ok(html(StatusCode::OK, secret_page(&visitor.frame(), &title, &token, (usage, &created.ca_certificate))))
@@ -47,7 +47,7 @@ pub(super) async fn create_credential(visitor: Visitor, Form(form): Form<NewCred
 
 pub(super) async fn create_token(visitor: Visitor, Form(request): Form<TokenRequest>) -> Page {
     let Json(created) =
-        admin::create_token(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
+        admin::create_token(visitor.state(), visitor.as_administrator(PAGE).await?, Body(request)).await?;
     let usage = format!("Run this on the new machine before {}, and paste the token:", created.expires);
     let command = format!("steadfast join {} --token -", created.address);
     Ok(html(StatusCode::OK, secret_page(&visitor.frame(), "Join token", &created.token, (&usage, &command))))
@@ -55,11 +55,12 @@ pub(super) async fn create_token(visitor: Visitor, Form(request): Form<TokenRequ
 
 pub(super) async fn set_secret(visitor: Visitor, Form(request): Form<SecretRequest>) -> Page {
     let Json(_) =
-        secrets::set_secret(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
+        secrets::set_secret(visitor.state(), visitor.as_administrator(PAGE).await?, Body(request)).await?;
     Ok(redirect("/console/access"))
 }
 
 pub(super) async fn remove_secret(visitor: Visitor, name: Path<String>) -> Page {
-    let Json(_) = secrets::remove_secret(visitor.state(), visitor.as_administrator(PAGE)?, name).await?;
+    let Json(_) =
+        secrets::remove_secret(visitor.state(), visitor.as_administrator(PAGE).await?, name).await?;
     Ok(redirect("/console/access"))
 }

@@ -39,7 +39,7 @@ pub(super) fn bad_request(text: impl Into<String>) -> Problem {
 }
 
 pub(super) async fn list(visitor: Visitor, Query(filter): Query<GroupFilter>) -> Page {
-    visitor.as_administrator(PAGE)?;
+    visitor.as_administrator(PAGE).await?;
     visitor
         .render(move |frame, snapshot| {
             Ok(console::configuration::page(frame, snapshot, filter.groups.trim()))
@@ -66,7 +66,7 @@ async fn empty_fields(
     state: &ClusterState,
     target: &mut Target,
 ) -> Result<Vec<Field>, Problem> {
-    visitor.as_administrator(PAGE)?;
+    visitor.as_administrator(PAGE).await?;
     if target.section == SectionKind::Resource && !section_exists(state, Section::Group(&target.group)) {
         return Err(not_found(&format!("group {}", target.group)));
     }
@@ -161,7 +161,7 @@ fn edited_text(
 }
 
 pub(super) async fn text_form(visitor: Visitor) -> Page {
-    visitor.as_administrator(PAGE)?;
+    visitor.as_administrator(PAGE).await?;
     let (state, frame) = (visitor.api.node.state(), visitor.frame());
     let page = move || form::text_form(&frame, &current_text(&state), state.revision.0, None);
     Ok(html(StatusCode::OK, compute::run_short(page).await?))
@@ -176,7 +176,7 @@ pub(super) struct TextForm {
 }
 
 pub(super) async fn review_text(visitor: Visitor, Form(sent): Form<TextForm>) -> Page {
-    visitor.as_administrator(PAGE)?;
+    visitor.as_administrator(PAGE).await?;
     // Browsers send every line end as CR LF.
     let has_crlf = visitor.api.node.state().declaration.contains("\r\n");
     let text = if has_crlf { sent.text } else { sent.text.replace("\r\n", "\n") };
@@ -261,7 +261,7 @@ pub(super) async fn review_page(visitor: &Visitor, draft: &Draft) -> Page {
     let if_revision = Some(draft.revision);
     let request = ApplyRequest { text: text.clone(), dry_run: true, if_revision, skip_validation: false };
     let Json(response) =
-        applying::apply(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
+        applying::apply(visitor.state(), visitor.as_administrator(PAGE).await?, Body(request)).await?;
     let (inputs, frame) = (leader_inputs(&visitor.api).await, visitor.frame());
     let Draft { is_reapplied, after_apply, .. } = *draft;
     let page = move || {
@@ -307,7 +307,7 @@ fn file_effects(
 }
 
 pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page {
-    let user = visitor.as_administrator(PAGE)?;
+    let user = visitor.as_administrator(PAGE).await?;
     let text = URL_SAFE_NO_PAD.decode(&sent.text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let text =
         text.ok_or_else(|| bad_request("the form contains no valid text; reopen the Configuration page"))?;
@@ -330,12 +330,13 @@ pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page 
     let rollback_on_failure = sent.then == AfterApply::RollBack;
     let request = WaitRequest { revision: Some(response.revision), timeout_ms: None, rollback_on_failure };
     let Json(result) =
-        wait_for_change(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
+        wait_for_change(visitor.state(), visitor.as_administrator(PAGE).await?, Body(request)).await?;
     Ok(html(StatusCode::OK, console::configuration::versions::result_page(&visitor.frame(), &result)))
 }
 
 pub(super) async fn test_notification(visitor: Visitor, name: Path<String>) -> Page {
     let Json(sent) =
-        notifications::test_notification(visitor.state(), visitor.as_administrator(PAGE)?, name).await?;
+        notifications::test_notification(visitor.state(), visitor.as_administrator(PAGE).await?, name)
+            .await?;
     Ok(html(StatusCode::OK, console::configuration::test_sent_page(&visitor.frame(), &sent.text)))
 }

@@ -1,7 +1,6 @@
 //! The Logs page and the download of a support report.
 
 use super::{Page, Visitor, html};
-use crate::http::caller::require_role;
 use crate::http::compute;
 use crate::http::routes::{logs, report};
 use api::{LogQuery, ReportQuery};
@@ -16,7 +15,7 @@ pub(super) async fn logs_page(
     Query(mut query): Query<LogQuery>,
     Query(options): Query<PageOptions>,
 ) -> Page {
-    require_role(&visitor.api.node, &visitor.session.actor, Role::Operator, "GET /console/logs")?;
+    visitor.require_role(Role::Operator, "GET /console/logs").await?;
     // Browsers also submit empty form fields.
     for field in [&mut query.resource, &mut query.node] {
         field.take_if(|text| text.is_empty());
@@ -46,6 +45,6 @@ pub(super) struct PageOptions {
 }
 
 pub(super) async fn download_report(visitor: Visitor, query: Query<ReportQuery>) -> Page {
-    let administrator = visitor.as_administrator("GET /console/report")?;
+    let administrator = visitor.as_administrator("GET /console/report").await?;
     report::create_report(visitor.state(), visitor.manager(), administrator, query).await
 }

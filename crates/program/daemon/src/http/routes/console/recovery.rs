@@ -9,7 +9,7 @@ use axum::extract::Form;
 use axum::http::StatusCode;
 
 pub(super) async fn download_backup(visitor: Visitor, Form(query): Form<BackupQuery>) -> Page {
-    recovery::download_backup(visitor.state(), visitor.as_administrator("Backup")?, Query(query)).await
+    recovery::download_backup(visitor.state(), visitor.as_administrator("Backup").await?, Query(query)).await
 }
 
 #[derive(serde::Deserialize)]
@@ -19,7 +19,7 @@ pub(super) struct DiscoverForm {
 }
 
 pub(super) async fn discover_members(visitor: Visitor, Form(form): Form<DiscoverForm>) -> Page {
-    let user = visitor.as_administrator("Discover members")?;
+    let user = visitor.as_administrator("Discover members").await?;
     let addresses = form.addresses.replace(',', " ").split_whitespace().map(str::to_owned).collect();
     let Json(results) =
         recovery::discover_members(visitor.state(), user, Body(DiscoverRequest { addresses })).await?;

@@ -11,18 +11,18 @@ use axum::http::StatusCode;
 use console::configuration::service::{self, Service};
 use std::collections::BTreeMap;
 
-fn find_service(visitor: &Visitor, name: &str) -> Result<&'static Service, Problem> {
-    visitor.as_administrator(PAGE)?;
+async fn find_service(visitor: &Visitor, name: &str) -> Result<&'static Service, Problem> {
+    visitor.as_administrator(PAGE).await?;
     Service::find(name).ok_or_else(|| not_found(&format!("service {name}")))
 }
 
 pub(super) async fn list_services(visitor: Visitor) -> Page {
-    visitor.as_administrator(PAGE)?;
+    visitor.as_administrator(PAGE).await?;
     Ok(html(StatusCode::OK, service::choice_page(&visitor.frame())))
 }
 
 pub(super) async fn show_form(visitor: Visitor, Path(name): Path<String>) -> Page {
-    let service = find_service(&visitor, &name)?;
+    let service = find_service(&visitor, &name).await?;
     Ok(html(StatusCode::OK, service.form_page(&visitor.frame(), &BTreeMap::new(), None)))
 }
 
@@ -32,7 +32,7 @@ pub(super) async fn review_form(
     Path(name): Path<String>,
     Form(sent): Form<BTreeMap<String, String>>,
 ) -> Page {
-    let service = find_service(&visitor, &name)?;
+    let service = find_service(&visitor, &name).await?;
     let (state, values) = (visitor.api.node.state(), sent.clone());
     let revision = state.revision.0;
     let reviewed = async {

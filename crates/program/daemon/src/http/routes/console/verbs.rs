@@ -2,7 +2,7 @@
 //! executed by the same handlers that serve all other clients.
 
 use super::{Page, Visitor, html, redirect, status_of};
-use crate::http::caller::{Administrator, Operator, require_role};
+use crate::http::caller::{Administrator, Operator};
 use crate::http::routes::preview::{SOAK_S, baseline_draft, repair_request};
 use crate::http::routes::{
     baseline, cluster_stop, credentials, groups, nodes, preview as previews, promotion, resources, rollouts,
@@ -52,7 +52,7 @@ pub(super) async fn confirm(
     Form(form): Form<Confirmation>,
 ) -> Page {
     let (verb, revision) = (intent.verb, Revision(form.revision));
-    require_role(&visitor.api.node, &visitor.session.actor, verb.entry().role, &api::json_name(verb))?;
+    visitor.require_role(verb.entry().role, &api::json_name(verb)).await?;
     let intent = Intent { reason: form.reason.trim().to_owned(), ..intent };
     let conflict = |text: &str| Problem::new(ProblemKind::Conflict, text);
     let problem = if revision < visitor.api.node.state().requested {

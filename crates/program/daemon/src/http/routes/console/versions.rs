@@ -10,14 +10,15 @@ use axum::http::StatusCode;
 use console::configuration::versions;
 
 pub(super) async fn list_versions(visitor: Visitor) -> Page {
-    visitor.as_administrator(PAGE)?;
+    visitor.as_administrator(PAGE).await?;
     let Json(all) = config_versions::list_versions(visitor.state(), visitor.as_viewer()).await?;
     Ok(html(StatusCode::OK, versions::list_page(&visitor.frame(), &all)))
 }
 
 pub(super) async fn show_version(visitor: Visitor, version: Path<String>) -> Page {
     let Json(shown) =
-        config_versions::show_version(visitor.state(), visitor.as_administrator(PAGE)?, version).await?;
+        config_versions::show_version(visitor.state(), visitor.as_administrator(PAGE).await?, version)
+            .await?;
     let Json(all) = config_versions::list_versions(visitor.state(), visitor.as_viewer()).await?;
     let info = all.into_iter().find(|info| info.version == shown.version);
     let info = info.ok_or_else(|| not_found(&format!("version {}", shown.version)))?;
@@ -31,7 +32,7 @@ pub(super) async fn show_version(visitor: Visitor, version: Path<String>) -> Pag
 }
 
 pub(super) async fn review_rollback(visitor: Visitor, version: Path<String>) -> Page {
-    let user = visitor.as_administrator(PAGE)?;
+    let user = visitor.as_administrator(PAGE).await?;
     let revision = state_with_history(&visitor.api.node)?.revision.0;
     let Json(shown) = config_versions::show_version(visitor.state(), user, version).await?;
     Ok(review_draft(&visitor, Draft::new(shown.text, revision)).await)

@@ -1,17 +1,22 @@
-//! Writes the files of a support report into a compressed tar archive. Every file is masked as it is added.
+//! Writes the files of a support report into a compressed tar archive. Every file is masked as it is added. If the
+//! secrets are unknown, the archive takes only the parts that a node has masked itself.
 
-use crate::logs::masking::Masker;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use model::stored::SoftwareVersion;
-use model::{NodeName, Timestamp};
+use model::{NodeName, SecretMask, Timestamp};
 use serde::Serialize;
 use std::fmt::Write as _;
 use std::io;
+use std::sync::Arc;
+
+/// The reason why a part is omitted if the secrets are unknown.
+const WITHHELD: &str = "withheld, because secrets cannot be masked without the cluster database; create the report on \
+                        a node whose database is open";
 
 /// The description of the files, for `README.txt`.
 const CONTENTS: &str = "\
-plan-inputs.json         The configuration without parameters and hooks, and the planner's view of the cluster.
+plan-inputs.json         The configuration as viewers may read it, and the planner's view of the cluster.
 plans.json               The latest plans.
 history.json             The latest outages and the availability of each group.
 doctor.json              The known problems that match the cluster.
@@ -32,33 +37,43 @@ pub(super) struct Archive {
     tar: tar::Builder<GzEncoder<Vec<u8>>>,
     dir: String,
     created: Timestamp,
-    masker: Masker,
+    mask: Arc<SecretMask>,
     /// One line for each part that could not be retrieved.
     missing: String,
 }
 
 impl Archive {
-    pub(super) fn new(dir: String, created: Timestamp, masker: Masker) -> Self {
+    pub(super) fn new(dir: String, created: Timestamp, mask: Arc<SecretMask>) -> Self {
         let tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
-        Self { tar, dir, created, masker, missing: String::new() }
+        Self { tar, dir, created, mask, missing: String::new() }
     }
 
-    /// Adds a JSON file, or records why it is missing.
+    /// Whether the archive can mask a part that its node has not masked.
+    pub(super) fn can_mask(&self) -> bool {
+        self.mask.is_known()
+    }
+
+    /// Adds a JSON file that is not masked yet, or records why it is missing.
     pub(super) fn add_part(&mut self, path: &str, part: Result<impl Serialize, String>) -> io::Result<()> {
+        let part = part.and_then(|value| if self.can_mask() { Ok(value) } else { Err(WITHHELD.to_owned()) });
         let part = part.inspect_err(|why| self.record_missing(path, why));
         part.map_or(Ok(()), |value| self.add_json(path, &value))
     }
 
+    /// Adds a JSON file. Unless [`Self::can_mask`] holds, it must be masked already.
     pub(super) fn add_json(&mut self, path: &str, value: &impl Serialize) -> io::Result<()> {
         let mut value = serde_json::to_value(value)?;
-        self.masker.mask_json(&mut value);
+        if self.can_mask() {
+            self.mask.apply_to_json(&mut value);
+        }
         self.append_file(path, &format!("{value:#}\n"))
     }
 
-    /// Adds a text file. Control characters are escaped, because the reader may print the file on a terminal.
+    /// Like [`Self::add_json`], for text. Control characters are escaped, because the reader may print the file on a terminal.
     pub(super) fn add_text(&mut self, path: &str, text: String) -> io::Result<()> {
         let mut escaped = String::with_capacity(text.len());
-        for c in self.masker.mask_secrets(text).chars() {
+        let text = if self.can_mask() { self.mask.apply(&text) } else { text };
+        for c in text.chars() {
             match c.is_control() && !matches!(c, '\n' | '\t') {
                 true => escaped.extend(c.escape_unicode()),
                 false => escaped.push(c),
