@@ -16,6 +16,9 @@ const LAYERS: [&str; 5] =
 /// The crate that the rows of ARCHITECTURE.md do not list.
 const USED_EVERYWHERE: &str = "nonpoison";
 
+/// The same for the crates that are not pure.
+const USED_FOR_FILES: &str = "optional-fs";
+
 /// Crates of pure decisions: values in, values out.
 const PURE: [&str; 13] = [
     "articles",
@@ -134,7 +137,10 @@ fn a_crate_depends_only_on_what_its_row_lists() {
     for (path, name) in &workspace.names {
         let may = table.get(path).unwrap_or_else(|| panic!("ARCHITECTURE.md has no row for {path}"));
         let does = &workspace.normal[name];
-        let more: Vec<_> = does.difference(may).filter(|name| *name != USED_EVERYWHERE).collect();
+        let is_implied = |used: &str| {
+            used == USED_EVERYWHERE || (used == USED_FOR_FILES && !PURE.contains(&name.as_str()))
+        };
+        let more: Vec<_> = does.difference(may).filter(|used| !is_implied(used)).collect();
         assert!(
             more.is_empty(),
             "{path} depends on {more:?}, which its row in ARCHITECTURE.md does not list"

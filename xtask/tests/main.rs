@@ -2,6 +2,7 @@
 
 mod common;
 mod confined_paths;
+mod discarded_errors;
 mod edges;
 mod error_types;
 mod golden_files;

@@ -136,20 +136,20 @@ impl GuardDir {
         file_store::write_atomic(&notes.join(name), &Versioned::encode(note))
     }
 
-    /// Returns the pending notes, oldest first. Unreadable notes are removed, because they cannot be reported.
+    /// Returns the pending notes, oldest first. Invalid notes are removed, because they cannot be reported. A note that
+    /// cannot be read stays for the next call.
     pub fn notes(&self) -> Vec<(PathBuf, GuardNote)> {
         let entries = std::fs::read_dir(self.0.join("notes")).into_iter().flatten().flatten();
         let is_note = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "json");
         let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(is_note).collect();
         paths.sort();
-        let read_note =
-            |path: PathBuf| match read_limited(&path).ok().and_then(|bytes| Versioned::decode(&bytes).ok()) {
-                Some(note) => Some((path, note)),
-                None => {
-                    let _ = std::fs::remove_file(&path);
-                    None
-                }
-            };
+        let read_note = |path: PathBuf| match Versioned::decode(&read_limited(&path).ok()?).ok() {
+            Some(note) => Some((path, note)),
+            None => {
+                let _ = std::fs::remove_file(&path);
+                None
+            }
+        };
         paths.into_iter().filter_map(read_note).collect()
     }
 

@@ -120,7 +120,8 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
                 .get(&name)
                 .cloned(),
             PackageScheme::Rpm => {
-                latest_version(Rpm::find(root)?.installed_versions(&BTreeSet::from([name.as_str()])))
+                let versions = Rpm::find(root)?.installed_versions(&BTreeSet::from([name.as_str()]));
+                latest_version(versions.map_err(|error| problems.push(error.to_string())).ok()?)
             }
         });
         let files = opened.and_then(|(archive, mut file)| {

@@ -72,8 +72,8 @@ pub fn render_preferences(baseline: &Baseline, known: &BTreeMap<String, BTreeSet
 pub fn refresh(baseline: &Baseline) -> io::Result<Option<usize>> {
     let names =
         pinned_packages(baseline).into_iter().filter(|name| is_safe_token(name) && !name.starts_with('-'));
-    let output = Command::new("apt-cache").arg("madison").args(names).stdin(Stdio::null()).output()?;
-    let text = render_preferences(baseline, &parse_madison(&String::from_utf8_lossy(&output.stdout)));
+    let output = query_versions(Command::new("apt-cache").arg("madison").args(names))?;
+    let text = render_preferences(baseline, &parse_madison(&output));
     let path = Path::new(FILE);
     if std::fs::read_to_string(path).is_ok_and(|existing| existing == text) {
         return Ok(None);
@@ -81,6 +81,20 @@ pub fn refresh(baseline: &Baseline) -> io::Result<Option<usize>> {
     // World-readable, as apt requires, and replaced atomically, because apt may be reading it.
     file_store::write_unsynced(path, &text)?;
     Ok(Some(text.matches("Pin-Priority").count()))
+}
+
+/// Returns the output of `apt-cache`. That of a failed run is empty, and would remove all pins.
+fn query_versions(command: &mut Command) -> io::Result<String> {
+    let output = command.stdin(Stdio::null()).output()?;
+    if !output.status.success() {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        return Err(io::Error::other(format!(
+            "`apt-cache madison` failed ({}): {}",
+            output.status,
+            errors.trim()
+        )));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Returns whether `text` is safe to embed, so that apt cannot read it as another line or as a pattern.
@@ -103,5 +117,12 @@ mod tests {
         assert!(text.contains("Package: helper:any\nPin: version 3.0-1\nPin-Priority: -1\n"), "{text}");
         assert_eq!(text.matches("Pin-Priority").count(), 1, "{text}");
         assert_eq!(pinned_packages(&baseline()), ["helper"]);
+    }
+
+    #[test]
+    fn failed_query_is_not_an_empty_list_of_versions() {
+        let error = query_versions(Command::new("/bin/sh").args(["-c", "echo 'E: bad list' >&2; exit 100"]))
+            .unwrap_err();
+        assert!(error.to_string().ends_with("E: bad list"), "{error}");
     }
 }

@@ -27,7 +27,7 @@ pub struct FileOwner {
 /// Returns whether the system at `root` has a package database of this scheme, even a damaged one.
 pub fn has_database(root: &Path, scheme: PackageScheme) -> bool {
     match scheme {
-        PackageScheme::Dpkg => root.join("var/lib/dpkg/status").exists(),
+        PackageScheme::Dpkg => optional_fs::may_exist(root.join("var/lib/dpkg/status")),
         PackageScheme::Rpm => Rpm::find(root).is_some(),
     }
 }
@@ -129,5 +129,20 @@ impl Packages {
         let Some(dpkg) = &self.dpkg else { return BTreeMap::new() };
         let selected = dpkg.packages().iter().filter(|package| names.contains(package.name.as_str()));
         selected.filter_map(|package| Some((package.name.clone(), dpkg.unpack_time(package)?))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_database_is_not_a_missing_one() {
+        let root = tempfile::tempdir().unwrap();
+        let status = root.path().join("var/lib/dpkg/status");
+        std::fs::create_dir_all(status.parent().unwrap()).unwrap();
+        std::os::unix::fs::symlink(&status, &status).unwrap();
+        assert!(has_database(root.path(), PackageScheme::Dpkg));
+        assert_eq!(Packages::read(root.path()).1.len(), 1);
     }
 }

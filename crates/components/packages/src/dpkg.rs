@@ -61,7 +61,7 @@ impl Dpkg {
     pub fn read(root: &Path) -> Result<Option<Self>, DatabaseError> {
         let dir = root.join("var/lib/dpkg");
         let status = dir.join("status");
-        if !status.exists() {
+        if !optional_fs::may_exist(&status) {
             return Ok(None);
         }
         let mut tries = 0..READ_RETRIES_MAX;
@@ -259,7 +259,7 @@ fn read_packages(dir: &Path, status: &Path) -> Result<Vec<Package>, DatabaseErro
 
 fn list_updates(dir: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
     let path = dir.join("updates");
-    let entries = match std::fs::read_dir(&path) {
+    let entries = match std::fs::read_dir(&path).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(source) => return Err(DatabaseError::Unreadable { path, source }),
@@ -268,7 +268,7 @@ fn list_updates(dir: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
         let name = path.file_name().and_then(|name| name.to_str());
         name.is_some_and(|name| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit()))
     };
-    let mut found: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(is_number).collect();
+    let mut found: Vec<PathBuf> = entries.iter().map(std::fs::DirEntry::path).filter(is_number).collect();
     found.sort();
     Ok(found)
 }

@@ -109,18 +109,22 @@ impl Rpm {
     /// Returns the installed version of each named package. If the query fails, the result is empty, so no package
     /// counts as newer.
     pub fn installed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
-        self.installed_versions(names).into_iter().map(|package| (package.name.clone(), package)).collect()
+        self.installed_versions(names)
+            .unwrap_or_default()
+            .into_iter()
+            .map(|package| (package.name.clone(), package))
+            .collect()
     }
 
-    /// Like [`Self::installed`], but returns all versions of packages that are installed side by side.
-    pub fn installed_versions(&self, names: &BTreeSet<&str>) -> Vec<PackageVersion> {
+    /// Like [`Self::installed`], but returns all versions of packages that are installed side by side, and the error.
+    pub fn installed_versions(&self, names: &BTreeSet<&str>) -> Result<Vec<PackageVersion>, DatabaseError> {
         let plain: Vec<&&str> = names.iter().filter(|name| !name.starts_with('-')).collect();
         if plain.is_empty() {
-            return Vec::new();
+            return Ok(Vec::new());
         }
         let mut command = self.query_command();
         command.args(["--queryformat", PACKAGE_FORMAT, "--"]).args(plain);
-        run_query(command).unwrap_or_default().lines().filter_map(parse_package).collect()
+        Ok(run_query(command)?.lines().filter_map(parse_package).collect())
     }
 
     /// Returns whether a package file is installed alongside its other versions, as kernels and their modules are.
@@ -223,6 +227,7 @@ fn run_query(mut command: Command) -> Result<String, DatabaseError> {
     let broken = err.lines().find(|line| line.starts_with("error: ") && !line.contains("No such file"));
     match broken {
         Some(line) if !status.success() => Err(failed(line.trim_start_matches("error: ").to_owned())),
+        _ if status.code().is_none() => Err(failed(format!("ended with {status}"))),
         _ => Ok(out),
     }
 }
@@ -321,7 +326,7 @@ mod tests {
             assert!(rpm.is_side_by_side(&kernel));
             rpm.install(&[kernel], Duration::from_secs(60)).unwrap();
         }
-        let versions = rpm.installed_versions(&BTreeSet::from(["helper"]));
+        let versions = rpm.installed_versions(&BTreeSet::from(["helper"])).unwrap();
         let versions: BTreeSet<&str> = versions.iter().map(|package| package.version.as_str()).collect();
         assert_eq!(versions, BTreeSet::from(["2:6.1-1", "2:6.2-1"]));
         assert!(root.path().join("opt/6.1/lib").exists() && root.path().join("opt/6.2/lib").exists());
@@ -416,5 +421,12 @@ mod tests {
     #[test]
     fn system_without_database_is_detected() {
         assert!(Rpm::find(tempfile::tempdir().unwrap().path()).is_none());
+    }
+
+    #[test]
+    fn killed_query_is_not_an_empty_result() {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "kill -KILL $$"]);
+        assert!(run_query(command).is_err());
     }
 }

@@ -1,8 +1,9 @@
 //! Opens database files other than the cluster database. Damage to them must never prevent a node from starting.
 //!
-//! An unreadable file is renamed, so that it can be inspected, and a new file is created.
+//! A damaged file is renamed, so that it can be inspected, and a new file is created.
 
 use redb::{Database, WriteTransaction};
+use rustix::io::Errno;
 use std::path::Path;
 
 /// A damaged file that was renamed.
@@ -34,6 +35,19 @@ pub(crate) fn open(
         .unwrap_or_else(|_| Err(redb::Error::Corrupted("the database pages are inconsistent".to_owned())))
 }
 
+/// Whether the error concerns the file itself. After the other errors, a new file could not be opened either, or only
+/// by chance, and the records would be lost for no reason.
+fn is_damage(problem: &redb::Error) -> bool {
+    match problem {
+        redb::Error::DatabaseAlreadyOpen => false,
+        redb::Error::Io(error) => !matches!(
+            Errno::from_io_error(error),
+            Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::NOSPC | Errno::DQUOT | Errno::NOLCK)
+        ),
+        _ => true,
+    }
+}
+
 /// Opens a database. If the file is damaged, renames it and creates a new one.
 pub(crate) fn open_or_recreate(
     path: &Path,
@@ -41,7 +55,7 @@ pub(crate) fn open_or_recreate(
 ) -> Result<(Database, Option<DamagedFile>), redb::Error> {
     match open(path) {
         Ok(database) => Ok((database, None)),
-        Err(problem) if path.exists() && !matches!(problem, redb::Error::DatabaseAlreadyOpen) => {
+        Err(problem) if is_damage(&problem) && optional_fs::may_exist(path) => {
             let aside = path.with_extension(format!("damaged-{}", crate::clock::wall().unix_ms()));
             std::fs::rename(path, &aside).map_err(redb::Error::Io)?;
             let damage = DamagedFile {
@@ -52,5 +66,21 @@ pub(crate) fn open_or_recreate(
             Ok((open(path)?, Some(damage)))
         }
         Err(problem) => Err(problem),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lack_of_resources_does_not_replace_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("events.redb");
+        std::fs::write(&path, "records").unwrap();
+        for errno in [Errno::MFILE, Errno::NOSPC] {
+            assert!(open_or_recreate(&path, |_| Err(redb::Error::Io(errno.into()))).is_err());
+            assert!(path.exists(), "{errno}");
+        }
     }
 }

@@ -29,17 +29,24 @@ pub struct HistoryFile {
 }
 
 impl HistoryFile {
-    /// Reads the file. One that is missing, unreadable or from another cluster counts as empty.
+    /// Reads the file. One that is missing or from another cluster counts as empty. An unreadable one counts as
+    /// damaged, and is renamed so that the next write does not replace it.
     pub fn open(path: PathBuf, cluster: ClusterId) -> (Self, Vec<Observation>) {
         let header = FileHeader { cluster };
-        let bytes = fs::read(&path).unwrap_or_default();
+        let read = optional_fs::read_bytes(&path).inspect_err(|error| {
+            let aside = path.with_extension(format!("damaged-{}", crate::clock::wall().unix_ms()));
+            let renamed = fs::rename(&path, &aside);
+            tracing::warn!(%error, aside = %aside.display(), ?renamed, "could not read the outage history");
+        });
+        let (is_unreadable, bytes) =
+            read.map_or((true, Vec::new()), |bytes| (false, bytes.unwrap_or_default()));
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
         let is_ours = lines.next().is_some_and(|line| Versioned::decode(line).ok() == Some(header));
         let lines: Vec<&[u8]> = lines.filter(|_| is_ours).collect();
         let saved: Vec<Observation> =
             lines.iter().filter_map(|line| serde_json::from_slice(line).ok()).collect();
-        let is_damaged = saved.len() < lines.len();
-        if is_damaged {
+        let is_damaged = is_unreadable || saved.len() < lines.len();
+        if saved.len() < lines.len() {
             let skipped = lines.len() - saved.len();
             tracing::warn!(file = %path.display(), skipped, "skipped unreadable lines of the outage history");
         }
@@ -151,5 +158,16 @@ mod tests {
         file.rewrite_all(&[]).unwrap();
         fs::remove_file(&path).unwrap();
         assert!(file.append_lines(&[observation(1)]).is_err() && file.needs_rewrite());
+    }
+
+    #[test]
+    fn unreadable_file_is_damaged_and_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("history.jsonl");
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        let (mut file, _) = HistoryFile::open(path, cluster("1"));
+        assert!(file.is_damaged());
+        file.rewrite_all(&[]).unwrap();
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
     }
 }

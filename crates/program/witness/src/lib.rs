@@ -78,7 +78,7 @@ pub(crate) struct Witness {
 impl Witness {
     fn new(config: Config) -> Result<Arc<Self>, StartError> {
         let dir = DataDir::take(&config.data_dir)?;
-        if dir.identity().exists() {
+        if optional_fs::is_present(dir.identity())? {
             return Err(StartError::NodeDataDir(dir.path().to_owned()));
         }
         let join_identity = authority::generate_self_signed(&config.node)?;
@@ -122,7 +122,14 @@ impl Witness {
     fn restore_memberships(self: &Arc<Self>) -> Result<(), StartError> {
         for entry in std::fs::read_dir(self.dir.path())? {
             let path = entry?.path();
-            if !path.join("identity.json").is_file() {
+            let is_membership = match optional_fs::is_present(path.join("identity.json")) {
+                Ok(is_present) => is_present,
+                // The attempt below reports an unreadable directory. Only root may read `lost+found`.
+                Err(error) => {
+                    error.kind() != std::io::ErrorKind::NotADirectory && !path.ends_with("lost+found")
+                }
+            };
+            if !is_membership {
                 continue;
             }
             let restored = DataDir::take(&path).map_err(|error| error.to_string()).and_then(|dir| {

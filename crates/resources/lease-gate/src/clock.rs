@@ -21,8 +21,9 @@ pub fn time_until(deadline_boot_ns: u64) -> Duration {
 
 /// The `CLOCK_BOOTTIME` offset of this process's time namespace, formatted as seconds and nanoseconds, from
 /// `/proc/self/timens_offsets`. `None` if there is no offset.
-pub(crate) fn time_namespace_offset() -> Option<String> {
-    parse_boottime_offset(&std::fs::read_to_string("/proc/self/timens_offsets").ok()?)
+pub(crate) fn time_namespace_offset() -> std::io::Result<Option<String>> {
+    Ok(optional_fs::read_text("/proc/self/timens_offsets")?
+        .and_then(|offsets| parse_boottime_offset(&offsets)))
 }
 
 fn parse_boottime_offset(offsets: &str) -> Option<String> {
@@ -47,6 +48,10 @@ mod tests {
         );
         let text = "monotonic 5 0\nboottime -3600 20\n";
         assert_eq!(parse_boottime_offset(text), Some("-3600 s 20 ns".to_owned()));
-        assert_eq!(time_namespace_offset(), None, "the tests must run without a time namespace offset");
+        assert_eq!(
+            time_namespace_offset().unwrap(),
+            None,
+            "the tests must run without a time namespace offset"
+        );
     }
 }

@@ -68,11 +68,12 @@ pub fn probe() -> Probe {
     let environment = Environment::current();
     let explain = |error: &io::Error| environment.explain_error(error);
     let bpf = |try_out: fn() -> io::Result<()>| match clock::time_namespace_offset() {
-        Some(offset) => Err(ProbeError {
+        Err(error) => Err(ProbeError { reason: error.to_string(), remedy: None }),
+        Ok(Some(offset)) => Err(ProbeError {
             reason: format!("this process is in a time namespace with a clock offset of {offset}"),
             remedy: Some("run the daemon outside the time namespace".to_owned()),
         }),
-        None => try_out().map_err(|error| explain(&error)),
+        Ok(None) => try_out().map_err(|error| explain(&error)),
     };
     let cgroups = match cgroup_mount() {
         None => Err(ProbeError {

@@ -1,5 +1,6 @@
 //! Control groups (cgroup v2), used to track exactly the processes that a resource started.
 
+use optional_fs::kernel;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -64,9 +65,15 @@ impl Cgroup {
         Ok(Self(path))
     }
 
-    /// Opens an existing cgroup.
+    /// Refers to the cgroup at `path`, without any I/O. While it does not exist, it is empty.
+    pub fn from_path(path: PathBuf) -> Self {
+        Self(path)
+    }
+
+    /// Opens a cgroup, unless it is known not to exist.
     pub fn open(path: &Path) -> Option<Self> {
-        (path.is_absolute() && path.join("cgroup.procs").exists()).then(|| Self(path.to_owned()))
+        (path.is_absolute() && optional_fs::may_exist(path.join("cgroup.procs")))
+            .then(|| Self(path.to_owned()))
     }
 
     /// The cgroup's directory.
@@ -80,37 +87,40 @@ impl Cgroup {
         File::options().write(true).open(&path).map_err(|source| CgroupError { what: "open", path, source })
     }
 
-    /// The PIDs in the cgroup and its descendants. An unreadable cgroup is treated as empty.
-    pub fn pids(&self) -> Vec<i32> {
-        let mut found: Vec<i32> = fs::read_to_string(self.0.join("cgroup.procs"))
-            .unwrap_or_default()
-            .lines()
-            .filter_map(|line| line.parse().ok())
-            .collect();
-        for entry in fs::read_dir(&self.0).into_iter().flatten().flatten() {
-            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                found.extend(Self(entry.path()).pids());
-            }
+    /// The PIDs in the cgroup and its descendants. A cgroup that has been removed has none.
+    pub fn pids(&self) -> io::Result<Vec<i32>> {
+        let listed = match kernel::read_text(self.0.join("cgroup.procs")) {
+            // The processes of a threaded cgroup are listed in an ancestor, its thread root.
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => None,
+            listed => listed?,
+        };
+        let mut found: Vec<i32> =
+            listed.unwrap_or_default().lines().filter_map(|line| line.parse().ok()).collect();
+        for child in kernel::list_subdirs(&self.0)? {
+            found.extend(Self(child).pids()?);
         }
-        found
+        Ok(found)
     }
 
     /// Whether the cgroup contains no processes.
-    pub fn is_empty(&self) -> bool {
-        match fs::read_to_string(self.0.join("cgroup.events")) {
-            Ok(events) => events.lines().any(|line| line == "populated 0"),
-            Err(_) => self.pids().is_empty(),
+    pub fn is_empty(&self) -> io::Result<bool> {
+        match kernel::read_text(self.0.join("cgroup.events"))? {
+            Some(events) => Ok(events.lines().any(|line| line == "populated 0")),
+            None => Ok(self.pids()?.is_empty()),
         }
     }
 
-    /// Kills every process in the cgroup and waits until it is empty. Returns `false` on timeout.
+    /// Kills every process in the cgroup and waits until it is empty. Returns `false` if it is not known to be empty
+    /// after `timeout`; [`Self::is_empty`] then shows whether it is unreadable.
     pub async fn kill(&self, timeout: Duration) -> bool {
         let all_at_once = fs::write(self.0.join("cgroup.kill"), "1").is_ok();
         let until = tokio::time::Instant::now() + timeout;
-        while !self.is_empty() {
+        while !matches!(self.is_empty(), Ok(true)) {
             if !all_at_once {
                 // Kernels before 5.14 lack `cgroup.kill`. A process forked meanwhile is killed in the next iteration.
-                for pid in self.pids().into_iter().filter_map(rustix::process::Pid::from_raw) {
+                for pid in
+                    self.pids().unwrap_or_default().into_iter().filter_map(rustix::process::Pid::from_raw)
+                {
                     let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
                 }
             }
@@ -129,6 +139,25 @@ impl Cgroup {
                 Err(CgroupError { what: "remove the cgroup", path: self.0.clone(), source })
             }
             _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn unreadable_cgroup_is_not_empty_and_removed_one_is() {
+        let dir = tempfile::tempdir().unwrap();
+        let cgroup = Cgroup::from_path(dir.path().join("resource"));
+        assert!(cgroup.is_empty().unwrap() && cgroup.pids().unwrap().is_empty());
+        assert!(cgroup.kill(Duration::ZERO).await);
+        for file in ["child/cgroup.procs", "cgroup.events"] {
+            // Not even root can read a directory as a file.
+            fs::create_dir_all(cgroup.path().join(file)).unwrap();
+            assert!(cgroup.is_empty().unwrap_err().to_string().contains(file));
+            assert!(cgroup.pids().is_err() && !cgroup.kill(Duration::ZERO).await);
         }
     }
 }

@@ -242,6 +242,9 @@ pub enum SpawnError {
         /// The PID of the remaining process.
         pid: i32,
     },
+    /// It is unknown whether a previous incarnation of this process has left a run.
+    #[error("cannot determine whether a previous resource monitor has left the program running: {0}")]
+    OrphanUnknown(#[source] std::io::Error),
     /// The job's cgroup cannot be joined.
     #[error(transparent)]
     Cgroup(#[from] CgroupError),

@@ -11,11 +11,13 @@
 //! can track such a program.
 
 use crate::ProcessStat;
+use crate::stat::{list_pids, skip_foreign};
 use crate::watched::ProcessIdentity;
 use nonpoison::Mutex;
+use optional_fs::kernel;
 use rustix::process::Signal;
 use std::ffi::{OsStr, OsString};
-use std::fs;
+use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,32 +47,31 @@ impl EnvironmentMarker {
 
     /// Returns all running processes that have the marker, or had it in an earlier call. Reads one file for every process
     /// on the machine, which takes several milliseconds, so it is unsuitable for frequent checks.
-    pub fn find(&self) -> Vec<ProcessIdentity> {
-        let own_namespace = fs::read_link("/proc/self/ns/pid").ok();
-        let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let mut wait_left = EXEC_TIMEOUT;
-        let mut found: Vec<ProcessIdentity> = pids
-            .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-            .filter(|pid| {
-                read_environment(*pid, &mut wait_left).is_some_and(|found| self.matches_environment(&found))
-            })
-            .filter(|pid| fs::read_link(format!("/proc/{pid}/ns/pid")).ok() == own_namespace)
-            .filter_map(ProcessIdentity::from_pid)
-            .collect();
+    pub fn find(&self) -> io::Result<Vec<ProcessIdentity>> {
+        let own_namespace = kernel::link_target("/proc/self/ns/pid")?;
+        let (mut found, mut wait_left) = (Vec::new(), EXEC_TIMEOUT);
+        for pid in list_pids()? {
+            let environment = skip_foreign(read_environment(pid, &mut wait_left))?;
+            if environment.is_some_and(|environment| self.matches_environment(&environment))
+                && skip_foreign(kernel::link_target(format!("/proc/{pid}/ns/pid")))? == own_namespace
+            {
+                found.extend(ProcessIdentity::try_from_pid(pid)?);
+            }
+        }
         let mut known = self.known.lock();
-        known.retain(|it| !found.contains(it) && ProcessIdentity::from_pid(it.pid) == Some(*it));
+        known.retain(|it| !found.contains(it) && it.is_running().unwrap_or(true));
         known.append(&mut found);
-        known.clone()
+        Ok(known.clone())
     }
 
     /// Signals all processes that have the marker, and returns their number. Safe against PID reuse.
-    pub fn signal(&self, signal: Signal) -> usize {
-        let found = self.find();
+    pub fn signal(&self, signal: Signal) -> io::Result<usize> {
+        let found = self.find()?;
         for identity in &found {
             // A process that has exited in the meantime needs no signal.
             let _ = identity.signal(signal);
         }
-        found.len()
+        Ok(found.len())
     }
 
     fn matches_environment(&self, environment: &[u8]) -> bool {
@@ -83,13 +84,13 @@ impl EnvironmentMarker {
 }
 
 /// The environment of a process reads as empty during `execve`, so that is waited for.
-fn read_environment(pid: i32, wait_left: &mut Duration) -> Option<Vec<u8>> {
-    let read = || fs::read(format!("/proc/{pid}/environ")).ok();
+fn read_environment(pid: i32, wait_left: &mut Duration) -> io::Result<Option<Vec<u8>>> {
+    let read = || kernel::read_bytes(format!("/proc/{pid}/environ"));
     let environment = read()?;
-    if !environment.is_empty() {
-        return Some(environment);
+    if !environment.as_ref().is_some_and(Vec::is_empty) {
+        return Ok(environment);
     }
-    while !wait_left.is_zero() && ProcessStat::read(pid)?.is_loading() {
+    while !wait_left.is_zero() && ProcessStat::try_read(pid)?.is_some_and(|stat| stat.is_loading()) {
         std::thread::sleep(EXEC_POLL_INTERVAL);
         *wait_left = wait_left.saturating_sub(EXEC_POLL_INTERVAL);
     }
@@ -124,13 +125,13 @@ mod tests {
             .unwrap();
         let (mut input, mut output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
         output.read_exact(&mut [0]).unwrap();
-        let found = mark.find();
+        let found = mark.find().unwrap();
         assert_eq!(found.len(), 1);
         input.write_all(b"\nb").unwrap();
         output.read_exact(&mut [0]).unwrap();
-        assert_eq!(mark.find(), found);
+        assert_eq!(mark.find().unwrap(), found);
         drop(input);
         child.wait().unwrap();
-        assert_eq!(mark.find(), []);
+        assert_eq!(mark.find().unwrap(), []);
     }
 }

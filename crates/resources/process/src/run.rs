@@ -57,7 +57,7 @@ pub async fn run_until(job: &Job, until: Instant) -> Result<RunResult, SpawnErro
 
 async fn kill_orphan(job: &Job, timeout: Duration) -> Result<(), SpawnError> {
     let Some(record) = job.pid_file.as_deref().map(PidFile) else { return Ok(()) };
-    record.kill_orphan(timeout).await.map_err(|pid| SpawnError::OrphanStillRunning { pid })
+    record.kill_orphan(timeout).await
 }
 
 /// The time from which [`KILL_TIMEOUT`] is counted. Killing a process tree scans `/proc`, which can take longer than that.

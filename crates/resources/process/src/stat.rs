@@ -1,6 +1,7 @@
 //! Reads the state of processes from `/proc/PID/stat`.
 
-use std::fs;
+use optional_fs::kernel;
+use std::io;
 
 /// Fields of `/proc/PID/stat`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,17 +25,42 @@ pub struct ProcessStat {
     code_start: u64,
 }
 
+pub(crate) fn list_pids() -> io::Result<Vec<i32>> {
+    Ok(kernel::list_dir("/proc")?
+        .iter()
+        .filter_map(|path| path.file_name()?.to_str()?.parse().ok())
+        .collect())
+}
+
+/// Treats a process that this one may not inspect as absent. A scan of all processes always finds some, such as those
+/// of other users.
+pub(crate) fn skip_foreign<T>(result: io::Result<Option<T>>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(None),
+        other => other,
+    }
+}
+
 impl ProcessStat {
     /// Returns `None` if there is no such process. One that has exited exists until its parent reaps it.
-    pub fn read(pid: i32) -> Option<Self> {
-        Self::parse(pid, &fs::read(format!("/proc/{pid}/stat")).ok()?)
+    pub fn try_read(pid: i32) -> io::Result<Option<Self>> {
+        Ok(kernel::read_bytes(format!("/proc/{pid}/stat"))?.and_then(|bytes| Self::parse(pid, &bytes)))
     }
 
-    /// Lists the processes that have not exited.
+    /// Like [`Self::try_read`], but `None` does not prove that the process is gone.
+    pub fn read(pid: i32) -> Option<Self> {
+        Self::try_read(pid).ok().flatten()
+    }
+
+    /// Lists the processes that have not exited, and that this process may inspect.
+    pub fn try_list_running() -> io::Result<Vec<Self>> {
+        let all = list_pids()?.into_iter().filter_map(|pid| skip_foreign(Self::try_read(pid)).transpose());
+        all.filter(|stat| !stat.as_ref().is_ok_and(Self::has_exited)).collect()
+    }
+
+    /// Like [`Self::try_list_running`], but omits the processes that cannot be read.
     pub fn list_running() -> impl Iterator<Item = Self> {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let all = entries.filter_map(|entry| Self::read(entry.file_name().to_str()?.parse().ok()?));
-        all.filter(|stat| !stat.has_exited())
+        list_pids().unwrap_or_default().into_iter().filter_map(Self::read).filter(|stat| !stat.has_exited())
     }
 
     /// The command name, in parentheses, may contain any byte. The third field follows the last closing parenthesis.

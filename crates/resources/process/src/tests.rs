@@ -121,7 +121,11 @@ fn cgroup_tracks_process_that_leaves_process_group() {
             Cgroup::open_or_create(&base, &format!("steadfast-test-{}", std::process::id())).unwrap();
         let job = Job { cgroup: Some(cgroup.clone()), ..shell("setsid sleep 1000 & exit 0") };
         assert_eq!(run(&job, TEST_TIMEOUT).await.unwrap().termination, Termination::Exited(0));
-        assert!(!cgroup.is_empty() && cgroup.pids().len() == 1);
+        let threaded = Cgroup::open_or_create(cgroup.path(), "threads").unwrap();
+        std::fs::write(threaded.path().join("cgroup.type"), "threaded").unwrap();
+        let pids = cgroup.pids();
+        threaded.remove().unwrap();
+        assert!(!cgroup.is_empty().unwrap() && pids.unwrap().len() == 1);
         assert!(cgroup.remove().is_err(), "the cgroup is not empty");
         assert!(cgroup.kill(TEST_TIMEOUT).await);
         cgroup.remove().unwrap();
@@ -249,6 +253,42 @@ fn stale_pid_file_does_not_kill_unrelated_process() {
         other.signal(rustix::process::Signal::KILL);
         other.wait().await.unwrap();
     });
+}
+
+#[test]
+fn unreadable_pid_file_prevents_a_second_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let job = Job { pid_file: Some(dir.path().to_owned()), ..shell("exit 0") };
+    let error = with_runtime(run(&job, TEST_TIMEOUT)).unwrap_err();
+    assert!(matches!(error, crate::SpawnError::OrphanUnknown(_)), "{error}");
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn cgroups_and_processes_that_disappear_during_a_scan_are_not_errors() {
+    let Some(base) = Cgroup::writable_base() else {
+        let test = "cgroups_and_processes_that_disappear_during_a_scan_are_not_errors";
+        return lab::skip(test, "no writable cgroup v2 hierarchy");
+    };
+    let parent = Cgroup::open_or_create(&base, &format!("steadfast-race-{}", std::process::id())).unwrap();
+    let child = Cgroup::from_path(parent.path().join("child"));
+    let mark = crate::EnvironmentMarker::new([("STEADFAST_UNUSED".into(), "1".into())]);
+    let mut errors = Vec::new();
+    std::thread::scope(|scope| {
+        let cgroups = scope.spawn(|| {
+            (0..2_000)
+                .for_each(|_| Cgroup::open_or_create(parent.path(), "child").unwrap().remove().unwrap());
+        });
+        while !cgroups.is_finished() {
+            errors.extend(parent.pids().and_then(|_| child.is_empty()).err());
+        }
+        let processes = scope.spawn(|| (0..100).for_each(|_| drop(run_script("exit 0", TEST_TIMEOUT))));
+        while !processes.is_finished() {
+            errors.extend(mark.find().and_then(|_| crate::ProcessStat::try_list_running()).err());
+        }
+    });
+    parent.remove().unwrap();
+    assert!(errors.is_empty(), "{errors:?}");
 }
 
 #[test]

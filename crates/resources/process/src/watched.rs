@@ -16,6 +16,16 @@ pub struct ProcessIdentity {
 
 impl ProcessIdentity {
     /// Returns the identity of a running process.
+    pub fn try_from_pid(pid: i32) -> io::Result<Option<Self>> {
+        Ok(ProcessStat::try_read(pid)?.filter(|stat| !stat.has_exited()).map(Self::from))
+    }
+
+    /// Whether the process has not exited.
+    pub fn is_running(self) -> io::Result<bool> {
+        Ok(Self::try_from_pid(self.pid)? == Some(self))
+    }
+
+    /// Like [`Self::try_from_pid`], but `None` does not prove that the process has exited.
     pub fn from_pid(pid: i32) -> Option<Self> {
         ProcessStat::read(pid).filter(|stat| !stat.has_exited()).map(Self::from)
     }
@@ -45,7 +55,7 @@ pub struct WatchedProcess {
 }
 
 impl WatchedProcess {
-    /// Watches the process with this PID. Returns `None` if there is none.
+    /// Watches the process with this PID. Returns `None` if there is none, or if it cannot be watched.
     ///
     /// # Panics
     /// Panics if called outside a tokio runtime.
@@ -71,9 +81,9 @@ impl WatchedProcess {
         let _ = self.pidfd.readable().await;
     }
 
-    /// Whether the process has exited.
+    /// Whether the process is known to have exited.
     pub fn has_exited(&self) -> bool {
-        ProcessIdentity::from_pid(self.identity.pid) != Some(self.identity)
+        matches!(self.identity.is_running(), Ok(false))
     }
 
     /// Signals the process; safe against PID reuse.

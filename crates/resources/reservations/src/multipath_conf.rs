@@ -3,7 +3,6 @@
 //! With that setting, multipathd registers new and returning paths by itself, and with its own key. The files are read
 //! instead of asking the daemon, because they also apply if it is started later.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The values of `reservation_key` in one file.
@@ -16,27 +15,26 @@ struct Keys {
 }
 
 /// Returns the file below `etc` that sets a key for the disk `wwid`.
-pub(crate) fn find_reservation_key(etc: &Path, wwid: &str) -> Option<PathBuf> {
-    let extra = fs::read_dir(etc.join("multipath/conf.d")).into_iter().flatten().flatten();
-    let mut files: Vec<PathBuf> = extra
-        .map(|entry| entry.path())
-        .filter(|path| path.extension().is_some_and(|end| end == "conf"))
-        .collect();
+pub(crate) fn find_reservation_key(etc: &Path, wwid: &str) -> std::io::Result<Option<PathBuf>> {
+    let mut files = optional_fs::list_dir(etc.join("multipath/conf.d"))?;
+    files.retain(|path| path.extension().is_some_and(|end| end == "conf"));
     files.sort();
     files.insert(0, etc.join("multipath.conf"));
     // A later file overrides an earlier one, and the disk's subsection overrides the defaults.
     let (mut default, mut specific) = (None, None);
     for file in files {
-        let keys = parse(&String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()), wwid);
+        let keys = parse(&optional_fs::read_text(&file)?.unwrap_or_default(), wwid);
         default = keys.default.map(|key| (file.clone(), key)).or(default);
         specific = keys.specific.map(|key| (file, key)).or(specific);
     }
-    let (file, key) = specific.or(default)?;
+    let Some((file, key)) = specific.or(default) else { return Ok(None) };
     let is_set = match key.as_str() {
-        "file" => has_stored_key(&fs::read_to_string(etc.join("multipath/prkeys")).unwrap_or_default(), wwid),
+        "file" => {
+            has_stored_key(&optional_fs::read_text(etc.join("multipath/prkeys"))?.unwrap_or_default(), wwid)
+        }
         key => !is_zero(key),
     };
-    is_set.then_some(file)
+    Ok(is_set.then_some(file))
 }
 
 fn parse(text: &str, wwid: &str) -> Keys {
@@ -76,6 +74,7 @@ fn is_zero(key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     fn find(files: &[(&str, &str)]) -> Option<String> {
         let etc = tempfile::tempdir().unwrap();
@@ -83,7 +82,7 @@ mod tests {
         for (name, text) in files {
             fs::write(etc.path().join(name), text).unwrap();
         }
-        let file = find_reservation_key(etc.path(), "36001")?;
+        let file = find_reservation_key(etc.path(), "36001").unwrap()?;
         Some(file.strip_prefix(etc.path()).unwrap().display().to_string())
     }
 
@@ -114,5 +113,12 @@ mod tests {
         assert_eq!(find(&[from_file, ("multipath/prkeys", "#x0000000000000001 36001\n0x2 36002\n")]), None);
         assert_eq!(find(&[("multipath.conf", "defaults {\nreservation_key 0x1\n}"), from_file]), None);
         assert_eq!(find(&[("multipath/conf.d/fence.conf.old", "defaults {\nreservation_key 0x1\n}")]), None);
+    }
+
+    #[test]
+    fn unreadable_file_may_set_a_key() {
+        let etc = tempfile::tempdir().unwrap();
+        fs::create_dir(etc.path().join("multipath.conf")).unwrap();
+        assert!(find_reservation_key(etc.path(), "36001").is_err());
     }
 }

@@ -1,5 +1,6 @@
 //! Finds the disk that a block device belongs to, with its paths and partitions, using sysfs.
 
+use optional_fs::{is_present, kernel};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
@@ -30,7 +31,7 @@ pub struct LogicalUnit {
 #[derive(Debug, thiserror::Error)]
 pub enum LogicalUnitError {
     #[error("could not inspect the device: {0}")]
-    Unreadable(io::Error),
+    Unreadable(#[from] io::Error),
     #[error("the path is not a block device")]
     NotBlockDevice,
     #[error("the device is a logical volume, and `volume_group` is not set")]
@@ -54,20 +55,22 @@ impl LogicalUnit {
     }
 
     fn of_entry(entry: &Path) -> Result<Self, LogicalUnitError> {
-        if let Some(disk) = entry.parent().filter(|_| entry.join("partition").exists()) {
+        if let Some(disk) = entry.parent()
+            && is_present(entry.join("partition"))?
+        {
             return Self::of_entry(disk);
         }
-        let Some(uuid) = read_text(&entry.join("dm/uuid")) else {
+        let Some(uuid) = read_text(&entry.join("dm/uuid"))? else {
             return Ok(Self { device: device_path(entry), entry: entry.to_owned(), multipath_wwid: None });
         };
         if let Some(wwid) = uuid.strip_prefix("mpath-") {
-            let name = read_text(&entry.join("dm/name"));
+            let name = read_text(&entry.join("dm/name"))?;
             let device = name.map_or_else(|| device_path(entry), |name| Path::new("/dev/mapper").join(name));
             return Ok(Self { device, entry: entry.to_owned(), multipath_wwid: Some(wwid.to_owned()) });
         }
-        match linked_entries(&entry.join("slaves")).as_slice() {
-            [disk] if is_mapped_partition(entry) => Self::of_entry(disk),
-            _ if is_logical_volume(entry) => Err(LogicalUnitError::LogicalVolume),
+        match linked_entries(&entry.join("slaves"))?.as_slice() {
+            [disk] if is_mapped_partition(entry)? => Self::of_entry(disk),
+            _ if is_logical_volume(entry)? => Err(LogicalUnitError::LogicalVolume),
             _ => Err(LogicalUnitError::MappedVolume),
         }
     }
@@ -88,21 +91,26 @@ impl LogicalUnit {
     }
 
     /// The canonical device paths of the disk's partitions, except for an extended partition.
-    pub fn partitions(&self) -> Vec<PathBuf> {
-        let native = child_entries(&self.entry).filter(|entry| entry.join("partition").exists());
-        let mapped = linked_entries(&self.entry.join("holders"));
-        let all = native.chain(mapped.into_iter().filter(|entry| is_mapped_partition(entry)));
-        let is_extended = |entry: &PathBuf| {
+    pub fn partitions(&self) -> io::Result<Vec<PathBuf>> {
+        let mut all = Vec::new();
+        for entry in kernel::list_subdirs(&self.entry)? {
+            all.extend(is_present(entry.join("partition"))?.then_some(entry));
+        }
+        for entry in linked_entries(&self.entry.join("holders"))? {
+            all.extend(is_mapped_partition(&entry)?.then_some(entry));
+        }
+        let is_extended = |entry: &&PathBuf| {
             read_number(&entry.join("size")).is_ok_and(|size| size <= EXTENDED_PARTITION_SECTORS)
         };
         let sorted: BTreeSet<PathBuf> =
-            all.filter(|entry| !is_extended(entry)).map(|entry| device_path(&entry)).collect();
-        sorted.into_iter().collect()
+            all.iter().filter(|entry| !is_extended(entry)).map(|entry| device_path(entry)).collect();
+        Ok(sorted.into_iter().collect())
     }
 
     /// The configuration file that makes multipathd register a key on this disk, if there is one.
-    pub fn multipathd_key_file(&self) -> Option<PathBuf> {
-        crate::multipath_conf::find_reservation_key(Path::new("/etc"), self.multipath_wwid.as_deref()?)
+    pub fn multipathd_key_file(&self) -> io::Result<Option<PathBuf>> {
+        let Some(wwid) = &self.multipath_wwid else { return Ok(None) };
+        crate::multipath_conf::find_reservation_key(Path::new("/etc"), wwid)
     }
 
     /// The paths that accept commands. They include new ones that multipathd has not yet added to the map, so that these
@@ -116,6 +124,9 @@ impl LogicalUnit {
         if !self.is_multipath() {
             return vec![path(self.entry.clone())];
         }
+        // A path that is missed stays unregistered, so the disk rejects its writes.
+        let linked_entries = |dir: &Path| linked_entries(dir).unwrap_or_default();
+        let read_text = |path: &Path| read_text(path).unwrap_or_default();
         let wwid = |entry: &Path| read_text(&entry.join("device/wwid")).filter(|wwid| !wwid.is_empty());
         let mut entries: BTreeSet<PathBuf> = linked_entries(&self.entry.join("slaves")).into_iter().collect();
         if let Some(own) = entries.iter().find_map(|entry| wwid(entry)) {
@@ -137,24 +148,29 @@ pub(crate) fn is_nvme(device: &Path) -> bool {
 }
 
 /// Returns the canonical paths of the physical volumes to which an active logical volume is mapped.
-pub fn mapped_physical_volumes(volume: &Path) -> Vec<PathBuf> {
-    sysfs_entry(volume).map(|entry| physical_volumes_below(&entry)).unwrap_or_default()
-}
-
-fn physical_volumes_below(entry: &Path) -> Vec<PathBuf> {
-    if !is_logical_volume(entry) {
-        return vec![device_path(entry)];
+pub fn mapped_physical_volumes(volume: &Path) -> io::Result<Vec<PathBuf>> {
+    match sysfs_entry(volume) {
+        Ok(entry) => physical_volumes_below(&entry),
+        Err(LogicalUnitError::Unreadable(error)) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Err(_) => Ok(Vec::new()),
     }
-    linked_entries(&entry.join("slaves")).iter().flat_map(|lower| physical_volumes_below(lower)).collect()
 }
 
-fn is_logical_volume(entry: &Path) -> bool {
-    read_text(&entry.join("dm/uuid")).is_some_and(|uuid| uuid.starts_with("LVM-"))
+fn physical_volumes_below(entry: &Path) -> io::Result<Vec<PathBuf>> {
+    if !is_logical_volume(entry)? {
+        return Ok(vec![device_path(entry)]);
+    }
+    let lower = linked_entries(&entry.join("slaves"))?;
+    Ok(lower.iter().map(|lower| physical_volumes_below(lower)).collect::<io::Result<Vec<_>>>()?.concat())
+}
+
+fn is_logical_volume(entry: &Path) -> io::Result<bool> {
+    Ok(read_text(&entry.join("dm/uuid"))?.is_some_and(|uuid| uuid.starts_with("LVM-")))
 }
 
 /// Whether the device is a partition that `kpartx` has mapped, as it does for multipath devices.
-fn is_mapped_partition(entry: &Path) -> bool {
-    read_text(&entry.join("dm/uuid")).is_some_and(|uuid| uuid.starts_with("part"))
+fn is_mapped_partition(entry: &Path) -> io::Result<bool> {
+    Ok(read_text(&entry.join("dm/uuid"))?.is_some_and(|uuid| uuid.starts_with("part")))
 }
 
 /// The position, size and logical block size of a disk or partition.
@@ -174,7 +190,7 @@ pub(crate) fn disk_extent(device: &Path) -> Result<(LogicalUnit, Extent), String
 }
 
 fn read_extent(entry: &Path) -> Result<(LogicalUnit, Extent), String> {
-    let is_partition = entry.join("partition").exists();
+    let is_partition = is_present(entry.join("partition")).map_err(|error| error.to_string())?;
     // sysfs does not show the offset of a mapped partition.
     let unit = LogicalUnit::of_entry(entry).ok().filter(|unit| is_partition || unit.entry == entry);
     let unit = unit.ok_or("the device is a device-mapper volume, but not a whole multipath device")?;
@@ -184,7 +200,7 @@ fn read_extent(entry: &Path) -> Result<(LogicalUnit, Extent), String> {
         first_block: start * SECTOR_BYTES / block_bytes,
         block_bytes: usize::try_from(block_bytes).unwrap_or(usize::MAX),
         bytes: read_number(&entry.join("size"))? * SECTOR_BYTES,
-        has_siblings: is_partition && unit.partitions().len() > 1,
+        has_siblings: is_partition && unit.partitions().map_err(|error| error.to_string())?.len() > 1,
     };
     Ok((unit, extent))
 }
@@ -206,17 +222,16 @@ fn device_path(entry: &Path) -> PathBuf {
     Path::new("/dev").join(entry.file_name().unwrap_or_default().to_string_lossy().replace('!', "/"))
 }
 
-fn child_entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
-}
-
 /// The targets of the symbolic links in a directory.
-fn linked_entries(directory: &Path) -> Vec<PathBuf> {
-    child_entries(directory).filter_map(|link| fs::canonicalize(link).ok()).collect()
+fn linked_entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    kernel::list_dir(directory)?
+        .iter()
+        .filter_map(|link| optional_fs::canonical_path(link).transpose())
+        .collect()
 }
 
-fn read_text(path: &Path) -> Option<String> {
-    fs::read_to_string(path).ok().map(|text| text.trim().to_owned())
+fn read_text(path: &Path) -> io::Result<Option<String>> {
+    Ok(kernel::read_text(path)?.map(|text| text.trim().to_owned()))
 }
 
 fn read_number(path: &Path) -> Result<u64, String> {

@@ -102,7 +102,9 @@ fn notes_are_ordered_and_corrupt_ones_are_removed() {
     guard_dir.write_note(&note("apt")).unwrap();
     guard_dir.write_note(&note("dpkg")).unwrap();
     std::fs::write(guard_dir.path().join("notes/0.json"), b"cut").unwrap();
+    let unreadable = guard_dir.path().join("notes/1.json");
+    std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
     let installers: Vec<String> = guard_dir.notes().into_iter().map(|(_, note)| note.installer).collect();
     assert_eq!(installers, ["apt", "dpkg"]);
-    assert!(!guard_dir.path().join("notes/0.json").exists());
+    assert!(!guard_dir.path().join("notes/0.json").exists() && unreadable.is_symlink());
 }

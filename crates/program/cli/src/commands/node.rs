@@ -248,7 +248,11 @@ async fn change_availability(
 
 /// Fails if a resource that is in no group any more may still be running on the node.
 async fn check_no_unstopped_resource(name: &NodeName, context: &Context<'_>) -> Result<(), CliError> {
-    let Ok(status) = context.client()?.status().await else { return Ok(()) };
+    let status = context.client()?.status().await.map_err(|error| {
+        CliError::new(format!("cannot determine whether {name} is drained completely"))
+            .because(error)
+            .next("steadfast status")
+    })?;
     let mut alarms = status.alarms.iter().filter(|alarm| alarm.node == name.as_str());
     match alarms.find(|alarm| alarm.event == events::ResourceFailed::ENTRY.id) {
         Some(alarm) => Err(CliError::new(format!("{name} is not drained completely"))

@@ -16,19 +16,28 @@ fn journal_path(data_dir: &Path) -> PathBuf {
     data_dir.join("rollout.json")
 }
 
-fn read(data_dir: &Path) -> Option<RolloutJournal> {
-    Versioned::decode(&std::fs::read(journal_path(data_dir)).ok()?).ok()
+/// Reads a journal, if it exists. An unreadable one is an error, because it may be the only record of replaced files.
+pub(super) fn read_file(path: &Path) -> Result<Option<RolloutJournal>, String> {
+    let Some(bytes) = optional_fs::read_bytes(path).map_err(|error| error.to_string())? else {
+        return Ok(None);
+    };
+    Versioned::decode(&bytes).map(Some).map_err(|error| {
+        format!(
+            "cannot read {}: {error}; remove the file to continue without the files that it lists",
+            path.display()
+        )
+    })
 }
 
 /// Loads the journal of `rollout`; empty if the rollout has not replaced any files here yet.
-pub(super) fn load(data_dir: &Path, rollout: RolloutId) -> RolloutJournal {
-    let begun = read(data_dir).filter(|journal| journal.rollout == rollout);
-    begun.unwrap_or(RolloutJournal { rollout, files: BTreeMap::new(), packages: BTreeMap::new() })
+pub(super) fn load(data_dir: &Path, rollout: RolloutId) -> Result<RolloutJournal, String> {
+    let begun = read_file(&journal_path(data_dir))?.filter(|journal| journal.rollout == rollout);
+    Ok(begun.unwrap_or(RolloutJournal { rollout, files: BTreeMap::new(), packages: BTreeMap::new() }))
 }
 
 /// Returns the content hashes of the files that the last rollout replaced here.
-pub(super) fn retained_hashes(data_dir: &Path) -> Vec<ContentHash> {
-    read(data_dir).into_iter().flat_map(content_hashes).collect()
+pub(super) fn retained_hashes(data_dir: &Path) -> Result<Vec<ContentHash>, String> {
+    Ok(read_file(&journal_path(data_dir))?.into_iter().flat_map(content_hashes).collect())
 }
 
 /// Returns the content hashes of the files in a journal.
@@ -108,5 +117,24 @@ pub(super) fn to_file_state(before: &FileBefore) -> PathState {
     PathState {
         content: holds,
         access: Access { mode: before.mode, uid: before.uid, gid: before.gid, attributes },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_journal_is_not_one_without_replaced_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = journal_path(dir.path());
+        assert!(load(dir.path(), RolloutId(1)).unwrap().files.is_empty());
+        std::fs::write(&path, "{").unwrap();
+        assert!(load(dir.path(), RolloutId(1)).unwrap_err().contains("remove the file"));
+        std::fs::remove_file(&path).unwrap();
+        std::fs::create_dir(&path).unwrap();
+        assert!(load(dir.path(), RolloutId(1)).is_err() && retained_hashes(dir.path()).is_err());
+        std::fs::create_dir_all(dir.path().join("packages/helper.json")).unwrap();
+        assert!(super::super::replaced_files::retained_hashes(dir.path()).is_err());
     }
 }

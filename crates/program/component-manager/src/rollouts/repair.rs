@@ -25,7 +25,7 @@ pub(super) fn repair_files(
     repairs: &BTreeMap<AbsolutePath, FileRepair>,
 ) -> Result<BTreeSet<String>, String> {
     let (store, dir) = (open_store(node).map_err(|error| error.to_string())?, node.dir.path());
-    let mut journal = journal::load(dir, rollout);
+    let mut journal = journal::load(dir, rollout)?;
     journal::record_files(dir, &mut journal, &store, repairs.keys())?;
     let mut remarks =
         held.map(|held| dpkg::install_validated(node, held, &mut journal, repairs)).unwrap_or_default();
@@ -60,7 +60,7 @@ pub(super) fn restore_files(
     rollout: RolloutId,
 ) -> Result<BTreeSet<String>, String> {
     let store = open_store(node).map_err(|error| error.to_string())?;
-    let journal = journal::load(node.dir.path(), rollout);
+    let journal = journal::load(node.dir.path(), rollout)?;
     let mut remarks = held.map(|held| dpkg::install_previous(node, held, &journal)).unwrap_or_default();
     remarks.extend(rpm::install_previous(node, &journal));
     place_files(&store, journal.files.iter().map(|(path, before)| (path, journal::to_file_state(before))))?;

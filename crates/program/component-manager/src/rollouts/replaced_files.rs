@@ -16,11 +16,14 @@ fn journal_path(data_dir: &Path, package: &PackageVersion) -> PathBuf {
 }
 
 /// Returns all package journals with their paths.
-fn load_all(data_dir: &Path) -> impl Iterator<Item = (PathBuf, RolloutJournal)> {
-    let entries = std::fs::read_dir(package_files::package_dir(data_dir)).into_iter().flatten().flatten();
+fn load_all(data_dir: &Path) -> Result<Vec<(PathBuf, RolloutJournal)>, String> {
     let paths =
-        entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|ext| ext == "json"));
-    paths.filter_map(|path| Some((path.clone(), Versioned::decode(&std::fs::read(path).ok()?).ok()?)))
+        optional_fs::list_dir(package_files::package_dir(data_dir)).map_err(|error| error.to_string())?;
+    let mut all = Vec::new();
+    for path in paths.into_iter().filter(|path| path.extension().is_some_and(|ext| ext == "json")) {
+        all.extend(journal::read_file(&path)?.map(|recorded| (path, recorded)));
+    }
+    Ok(all)
 }
 
 /// Saves the files of a package as the rollout journal recorded them.
@@ -36,27 +39,32 @@ pub(super) fn save_package_files(
 }
 
 /// Loads the journal of a package, if it exists.
-pub(super) fn load_package(data_dir: &Path, package: &PackageVersion) -> Option<RolloutJournal> {
-    Versioned::decode(&std::fs::read(journal_path(data_dir, package)).ok()?).ok()
+pub(super) fn load_package(
+    data_dir: &Path,
+    package: &PackageVersion,
+) -> Result<Option<RolloutJournal>, String> {
+    journal::read_file(&journal_path(data_dir, package))
 }
 
 /// Loads the journals of all versions of a package.
-pub(super) fn all_versions(data_dir: &Path, name: &str) -> impl Iterator<Item = RolloutJournal> {
-    load_all(data_dir)
-        .map(|(_, recorded)| recorded)
-        .filter(move |recorded| recorded.packages.contains_key(name))
+pub(super) fn all_versions(
+    data_dir: &Path,
+    name: &str,
+) -> Result<impl Iterator<Item = RolloutJournal>, String> {
+    let all = load_all(data_dir)?.into_iter().map(|(_, recorded)| recorded);
+    Ok(all.filter(move |recorded| recorded.packages.contains_key(name)))
 }
 
 /// Returns the content hashes that the file store must retain for the package journals.
-pub(super) fn retained_hashes(data_dir: &Path) -> Vec<ContentHash> {
-    load_all(data_dir).flat_map(|(_, recorded)| journal::content_hashes(recorded)).collect()
+pub(super) fn retained_hashes(data_dir: &Path) -> Result<Vec<ContentHash>, String> {
+    Ok(load_all(data_dir)?.into_iter().flat_map(|(_, recorded)| journal::content_hashes(recorded)).collect())
 }
 
 /// Removes the journals of packages that belong to none of these baselines.
 pub(super) fn remove_others(data_dir: &Path, baselines: &[Baseline]) {
     let required: BTreeSet<PackageVersion> =
         baselines.iter().flat_map(package_files::packages_of_baseline).collect();
-    for (path, recorded) in load_all(data_dir) {
+    for (path, recorded) in load_all(data_dir).unwrap_or_default() {
         if !recorded.packages.values().flatten().any(|package| required.contains(package)) {
             let _ = std::fs::remove_file(path);
         }

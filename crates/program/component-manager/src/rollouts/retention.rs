@@ -49,17 +49,23 @@ pub async fn retain_files(node: Node) {
         let filled = fill_store(&node, &required).await;
         let (here, baselines) =
             (node.clone(), sets.iter().filter_map(|signed| signed.baseline().ok()).collect::<Vec<_>>());
+        // A baseline that cannot be decoded may need any file, so nothing is removed.
+        let is_complete = baselines.len() == sets.len();
         // A repair needs only the files. The packages are used to correct the package databases.
         let packages = move || {
             dpkg::repack_installed(&here, &baselines);
-            package_files::remove_others(here.dir.path(), &baselines);
-            replaced_files::remove_others(here.dir.path(), &baselines);
+            if is_complete {
+                package_files::remove_others(here.dir.path(), &baselines);
+                replaced_files::remove_others(here.dir.path(), &baselines);
+            }
         };
         let _ = scheduling::run_at_normal_priority(packages).await;
         match filled {
             Ok(()) => {
                 (retained, has_failed) = (Some(sets), false);
-                if node.state().rollout.as_ref().is_none_or(model::stored::RolloutRecord::has_ended) {
+                if is_complete
+                    && node.state().rollout.as_ref().is_none_or(model::stored::RolloutRecord::has_ended)
+                {
                     remove_unreferenced(&node, required).await;
                 }
             }
@@ -175,9 +181,10 @@ async fn remove_unreferenced(node: &Node, required: PathsByHash) {
     let node = node.clone();
     let done = scheduling::run_at_normal_priority(move || {
         let mut required: BTreeSet<ContentHash> = required.into_keys().collect();
-        required.extend(super::journal::retained_hashes(node.dir.path()));
-        required.extend(replaced_files::retained_hashes(node.dir.path()));
-        open_store(&node)?.retain_only(&required, UNREFERENCED_AGE_MAX)
+        required.extend(super::journal::retained_hashes(node.dir.path())?);
+        required.extend(replaced_files::retained_hashes(node.dir.path())?);
+        let removed = open_store(&node).and_then(|store| store.retain_only(&required, UNREFERENCED_AGE_MAX));
+        removed.map_err(|error| error.to_string())
     });
     if let Ok(Err(error)) = done.await {
         tracing::warn!(%error, "could not remove unreferenced components from the file store");

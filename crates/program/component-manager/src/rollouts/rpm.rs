@@ -61,13 +61,20 @@ pub(super) fn install_validated(
             node.name()
         )]);
     };
-    let mut required = resolve_packages(node, &rpm, packages);
+    let mut required = match resolve_packages(node, &rpm, packages) {
+        Ok(required) => required,
+        Err(why) => return not_run_remark(node, &why),
+    };
     required.retain(|entry| !entry.is_installed() || entry.file.is_some());
     match required.iter().try_for_each(|entry| prepare_package(node.dir.path(), &rpm, store, journal, entry))
     {
         Ok(()) => install_retained(node, &rpm, &required),
-        Err(why) => BTreeSet::from([format!("rpm was not run on {}: {why}", node.name())]),
+        Err(why) => not_run_remark(node, &why),
     }
+}
+
+fn not_run_remark(node: &Node, why: &str) -> BTreeSet<String> {
+    BTreeSet::from([format!("rpm was not run on {}: {why}", node.name())])
 }
 
 /// Reinstalls the versions from before the rollout with rpm, if their package files are retained.
@@ -75,13 +82,21 @@ pub(super) fn install_previous(node: &Node, journal: &RolloutJournal) -> BTreeSe
     let before = journal.packages.values().flatten().filter(|package| package.scheme == PackageScheme::Rpm);
     let before: BTreeSet<PackageVersion> = before.cloned().collect();
     let Some(rpm) = Rpm::find(Path::new("/")).filter(|_| !before.is_empty()) else { return BTreeSet::new() };
-    let mut required = resolve_packages(node, &rpm, before);
+    let mut required = match resolve_packages(node, &rpm, before) {
+        Ok(required) => required,
+        Err(why) => return not_run_remark(node, &why),
+    };
     required.retain(|entry| !entry.is_installed());
     install_retained(node, &rpm, &required)
 }
 
-fn resolve_packages(node: &Node, rpm: &Rpm, packages: BTreeSet<PackageVersion>) -> Vec<RequiredPackage> {
+fn resolve_packages(
+    node: &Node,
+    rpm: &Rpm,
+    packages: BTreeSet<PackageVersion>,
+) -> Result<Vec<RequiredPackage>, String> {
     let all = rpm.installed_versions(&packages.iter().map(|package| package.name.as_str()).collect());
+    let all = all.map_err(|error| error.to_string())?;
     let mut retained = package_files::retained_packages(node.dir.path());
     let resolve = |package: PackageVersion| {
         let file = retained.remove(&package);
@@ -97,7 +112,7 @@ fn resolve_packages(node: &Node, rpm: &Rpm, packages: BTreeSet<PackageVersion>) 
             .map(|version| (**version).clone());
         RequiredPackage { package, installed, file }
     };
-    packages.into_iter().map(resolve).collect()
+    Ok(packages.into_iter().map(resolve).collect())
 }
 
 /// Journals the files that will be replaced. Directly restores the files that no retained package file provides.
@@ -116,7 +131,7 @@ fn prepare_package(
         let replaced = affected_files(rpm, &package.name, file)?;
         journal::record_files(data_dir, journal, store, &replaced)?;
         if required.is_installed() {
-            let left = leftover_files(replaced_files::all_versions(data_dir, &package.name), &replaced)?;
+            let left = leftover_files(replaced_files::all_versions(data_dir, &package.name)?, &replaced)?;
             journal::record_files(data_dir, journal, store, &left)?;
             let nothing = || PathState { content: EntryContent::Absent, access: Access::default() };
             return repair::place_files(store, left.iter().map(|path| (path, nothing())));
@@ -128,7 +143,7 @@ fn prepare_package(
         }
         return Ok(());
     }
-    let Some(mut former) = replaced_files::load_package(data_dir, package) else {
+    let Some(mut former) = replaced_files::load_package(data_dir, package)? else {
         return journal::write(data_dir, journal);
     };
     // Configuration files may have been edited since then.
@@ -170,7 +185,9 @@ fn leftover_files(
     let files = former.flat_map(|former| former.files).filter(is_left);
     let mut left: BTreeSet<AbsolutePath> = files.map(|(path, _)| path).collect();
     let paths = left.iter().map(AbsolutePath::to_path_buf).collect();
-    let owners = Packages::read(Path::new("/")).0.file_owners(&paths).map_err(|error| error.to_string())?;
+    let (packages, problems) = Packages::read(Path::new("/"));
+    problems.first().map_or(Ok(()), |problem| Err(problem.to_string()))?;
+    let owners = packages.file_owners(&paths).map_err(|error| error.to_string())?;
     left.retain(|path| !owners.contains_key(path.as_path()));
     Ok(left)
 }

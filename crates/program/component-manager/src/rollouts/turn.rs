@@ -119,7 +119,7 @@ impl Turn {
             RolloutStage::Preparing => self.prepare().await,
             RolloutStage::Draining => Ok(self.drain()),
             RolloutStage::Applying => self.apply().await,
-            RolloutStage::Restarting => Ok(self.restart().await),
+            RolloutStage::Restarting => self.restart().await,
             RolloutStage::Probing => self.probe().await,
             RolloutStage::RollingBack => self.roll_back().await,
             RolloutStage::Soaking => Ok(StageResult::passed()),
@@ -270,7 +270,7 @@ impl Turn {
         if let Some(holder) = run_blocking(|| lock::find_rpm_holder(Path::new("/"))).await? {
             return Ok(Err(StageResult::Waiting(format!("waiting for {holder} to finish installing"))));
         }
-        if !Path::new("/var/lib/dpkg").exists() {
+        if !optional_fs::may_exist("/var/lib/dpkg") {
             return Ok(Ok(None));
         }
         let taken =
@@ -294,7 +294,7 @@ impl Turn {
             self.set_activity("scanning components");
             let repairs = self.pending_repairs(&target).await?;
             if repairs.is_empty() {
-                tries.extend(self.affected_groups(&target));
+                tries.extend(self.affected_groups(&target)?);
                 return Ok(StageResult::Passed { tries, remarks });
             }
             self.set_activity(match repairs.len() {
@@ -318,28 +318,29 @@ impl Turn {
     }
 
     /// Returns the groups that depend on files replaced here by this rollout, including by earlier incarnations.
-    fn affected_groups(&self, target: &VerifiedBaseline) -> BTreeSet<GroupName> {
-        let journal = journal::load(self.node.dir.path(), self.rollout.id);
-        let Some(known) = self.node.components.observation() else { return BTreeSet::new() };
+    fn affected_groups(&self, target: &VerifiedBaseline) -> Result<BTreeSet<GroupName>, String> {
+        let journal = journal::load(self.node.dir.path(), self.rollout.id)?;
+        let Some(known) = self.node.components.observation() else { return Ok(BTreeSet::new()) };
         let is_affected = |(_, subject): &(&String, &String)| {
             let subject = target.baseline.subjects.get(*subject);
             subject.is_some_and(|subject| subject.files.iter().any(|path| journal.files.contains_key(path)))
         };
         let resources = known.job.resources.iter().filter(is_affected);
-        resources.filter_map(|(path, _)| path.split_once('/')?.0.parse().ok()).collect()
+        Ok(resources.filter_map(|(path, _)| path.split_once('/')?.0.parse().ok()).collect())
     }
 
-    async fn restart(&self) -> StageResult {
+    async fn restart(&self) -> Result<StageResult, String> {
         let replaced: BTreeSet<AbsolutePath> =
-            journal::load(self.node.dir.path(), self.rollout.id).files.into_keys().collect();
+            journal::load(self.node.dir.path(), self.rollout.id)?.files.into_keys().collect();
         let paths = replaced.clone();
-        let Ok(found) = run_blocking(move || stale_processes::find(&paths)).await else {
-            return StageResult::passed();
-        };
+        let found = run_blocking(move || stale_processes::find(&paths)).await?;
         let own = self.node.replace_monitors(found.iter().map(|stale| stale.process).collect()).await;
         let others: Vec<inventory::StaleMapping> =
             found.into_iter().filter(|stale| !own.contains(&stale.process)).collect();
-        StageResult::Passed { tries: BTreeSet::new(), remarks: stale_processes::remarks(&self.node, &others) }
+        Ok(StageResult::Passed {
+            tries: BTreeSet::new(),
+            remarks: stale_processes::remarks(&self.node, &others),
+        })
     }
 
     async fn probe(&self) -> Result<StageResult, String> {

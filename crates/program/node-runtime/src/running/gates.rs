@@ -213,7 +213,9 @@ impl Gates {
             }
             if let (Target::Unit(id), Some(units)) = (target, &mut self.units) {
                 // A previous daemon may have gated an adopted cgroup, and that gate is about to close.
-                units.read_note(id);
+                if let Err(error) = units.read_note(id) {
+                    tracing::warn!(%id, %error, "could not determine the cgroup of a service");
+                }
             }
             self.set_deadline(target, to_boot_ns(until))?;
             self.deadlines.set(target, until);

@@ -26,9 +26,9 @@ use node_data::clock;
 use resource_api::{Note, ResourceId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use std::{fs, io};
 
 /// The timeout for sending notes to another node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -261,7 +261,13 @@ pub(super) fn restore(running: &LocalResources) {
 }
 
 fn apply_saved_notes(running: &LocalResources) {
-    let Ok(content) = fs::read(notes_path(&running.node)) else { return };
+    let content = match optional_fs::read_bytes(notes_path(&running.node)) {
+        Ok(Some(content)) => content,
+        Ok(None) => return,
+        Err(error) => {
+            return tracing::warn!(%error, "could not read the saved scores and attributes of agents");
+        }
+    };
     match serde_json::from_slice::<Vec<Note>>(&content) {
         Ok(notes) => notes.iter().for_each(|note| running.monitors.apply_note(note)),
         Err(error) => tracing::warn!(%error, "could not parse the saved scores and attributes of agents"),

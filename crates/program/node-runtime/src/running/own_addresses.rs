@@ -53,7 +53,7 @@ pub(super) struct OwnAddresses {
 impl OwnAddresses {
     pub(super) fn new(config: &Config) -> Self {
         let endpoints = config.endpoints.iter().map(|endpoint| endpoint.0.ip().to_canonical()).collect();
-        Self { endpoints, configured: Mutex::new(static_files::read(Path::new("/"))) }
+        Self { endpoints, configured: Mutex::new(static_files::read(Path::new("/"), &Default::default())) }
     }
 
     fn lock_configured(&self) -> MutexGuard<'_, StaticAddresses> {
@@ -129,8 +129,9 @@ fn remove_lifetime(address: IpAddr) -> io::Result<()> {
 
 /// Rereads the network configuration, and passes a change to the gate and the monitors.
 pub(super) async fn reload_files(running: &LocalResources) {
-    let Ok(mut configured) = scheduling::run_at_normal_priority(|| static_files::read(Path::new("/"))).await
-    else {
+    let before = running.own_addresses.lock_configured().clone();
+    let read = move || static_files::read(Path::new("/"), &before);
+    let Ok(mut configured) = scheduling::run_at_normal_priority(read).await else {
         return;
     };
     // An address that the cluster has started here remains a virtual IP until it is stopped, even if it is added to a

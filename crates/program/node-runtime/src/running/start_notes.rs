@@ -24,14 +24,14 @@ fn notes_dir(node: &LocalMember) -> PathBuf {
 
 /// The resources that earlier incarnations have started and not stopped since the machine booted.
 pub(super) fn read(node: &LocalMember) -> BTreeMap<ResourceId, ResourceSpec> {
-    let files = fs::read_dir(notes_dir(node)).into_iter().flatten().flatten();
-    let finished =
-        files.filter(|file| !file.file_name().to_string_lossy().ends_with(file_store::TEMP_SUFFIX));
+    let warn = |error: &io::Error| tracing::warn!(%error, "could not read the start parameters of resources");
+    let files = optional_fs::list_dir(notes_dir(node)).inspect_err(warn).unwrap_or_default().into_iter();
+    let finished = files.filter(|file| !file.to_string_lossy().ends_with(file_store::TEMP_SUFFIX));
     let notes = finished.filter_map(|file| {
-        let content = fs::read(file.path()).ok()?;
+        let content = optional_fs::read_bytes(&file).inspect_err(warn).ok()??;
         let note = serde_json::from_slice::<StartNote>(&content);
-        let note = note
-            .inspect_err(|error| tracing::warn!(file = %file.path().display(), %error, "invalid start note"));
+        let note =
+            note.inspect_err(|error| tracing::warn!(file = %file.display(), %error, "invalid start note"));
         note.ok().map(|note| (note.id, note.started_as))
     });
     notes.collect()

@@ -5,13 +5,14 @@
 //! type counts as shared. The mount table is read once a second; disks are scanned after a change, and once a minute.
 
 use model::stored::StorageReach;
+use optional_fs::kernel;
 use resource_api::reservation::{collect_disks, disk_identity};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 /// File system types that other machines cannot access.
 const LOCAL_FILE_SYSTEMS: [&str; 36] = [
@@ -90,20 +91,27 @@ impl StorageScanner {
     }
 
     fn scan_root(&mut self, root: &Path) {
-        let Ok(mounts) = fs::read_to_string(root.join("proc/self/mountinfo")) else {
-            // Without the mount table the storage is unknown, and other nodes must not assume that it is local.
-            self.reach = None;
-            return;
-        };
-        let disks = entry_names(&root.join("sys/block"));
+        if let Err(error) = self.try_scan(root) {
+            // The storage is unknown, and other nodes must not assume that it is local.
+            if self.reach.take().is_some() {
+                tracing::warn!(%error, "could not determine which storage is shared");
+            }
+            self.last_scan = None;
+        }
+    }
+
+    fn try_scan(&mut self, root: &Path) -> io::Result<()> {
+        let mounts = fs::read_to_string(root.join("proc/self/mountinfo"))?;
+        let disks = entry_names(&root.join("sys/block"))?;
         let is_known = self.last_scan.as_ref().is_some_and(|(scanned, known, at)| {
             *scanned == mounts && *known == disks && at.elapsed() < RESCAN_INTERVAL
         });
         if !is_known {
-            let swaps = fs::read_to_string(root.join("proc/swaps")).unwrap_or_default();
-            self.reach = Some(reach(root, &mounts, &swaps, &disks));
+            let swaps = kernel::read_text(root.join("proc/swaps"))?.unwrap_or_default();
+            self.reach = Some(reach(root, &mounts, &swaps, &disks)?);
             self.last_scan = Some((mounts, disks, Instant::now()));
         }
+        Ok(())
     }
 }
 
@@ -120,9 +128,11 @@ pub(super) fn with_lost_disks(
     reach
 }
 
-fn entry_names(dir: &Path) -> BTreeSet<String> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+fn entry_names(dir: &Path) -> io::Result<BTreeSet<String>> {
+    Ok(kernel::list_dir(dir)?
+        .iter()
+        .filter_map(|path| Some(path.file_name()?.to_str()?.to_owned()))
+        .collect())
 }
 
 /// A mounted file system, parsed from a line of `/proc/self/mountinfo`.
@@ -159,7 +169,7 @@ impl<'m> Mount<'m> {
     }
 }
 
-fn reach(root: &Path, mounts: &str, swaps: &str, disks: &BTreeSet<String>) -> StorageReach {
+fn reach(root: &Path, mounts: &str, swaps: &str, disks: &BTreeSet<String>) -> io::Result<StorageReach> {
     let mounts: Vec<Mount<'_>> = mounts.lines().filter_map(Mount::parse).collect();
     let shared = mounts.iter().filter(|mount| mount.is_shared());
     let mut reach = StorageReach {
@@ -178,15 +188,17 @@ fn reach(root: &Path, mounts: &str, swaps: &str, disks: &BTreeSet<String>) -> St
     // In a container or on a network-booted system, the mount table does not show all mounts of the machine.
     let is_on_disk = mounts.iter().any(|mount| mount.point == "/" && mount.source.starts_with("/dev/"));
     if !is_on_disk {
-        let devices = entry_names(&root.join("sys/class/block")).into_iter();
-        let claimed = devices.filter(|name| is_claimed(root, name));
-        claimed.for_each(|name| collect_disks(&root.join("sys/class/block").join(name), &mut in_use));
+        for name in entry_names(&root.join("sys/class/block"))? {
+            if is_claimed(root, &name)? {
+                collect_disks(&root.join("sys/class/block").join(name), &mut in_use);
+            }
+        }
     }
     for name in disks.iter().filter(|name| can_be_opened(root, name)) {
-        classify_disk(&root.join("sys/block").join(name), name, in_use.contains(name), &mut reach);
+        classify_disk(&root.join("sys/block").join(name), name, in_use.contains(name), &mut reach)?;
     }
     reach.shared = reach.shared.into_iter().take(SHARED_ENTRIES_MAX).collect();
-    reach
+    Ok(reach)
 }
 
 fn try_open_device(root: &Path, name: &str, flags: OFlags) -> Result<(), Errno> {
@@ -202,30 +214,31 @@ fn can_be_opened(root: &Path, name: &str) -> bool {
 }
 
 /// Whether a device is mounted or used as swap, as opposed to being only part of a volume.
-fn is_claimed(root: &Path, name: &str) -> bool {
+fn is_claimed(root: &Path, name: &str) -> io::Result<bool> {
     let dir = root.join("sys/class/block").join(name);
-    let has_partitions = || entry_names(&dir).iter().any(|part| dir.join(part).join("partition").exists());
-    entry_names(&dir.join("holders")).is_empty()
-        && !has_partitions()
-        && try_open_device(root, name, OFlags::EXCL) == Err(Errno::BUSY)
+    let is_partition = |entry: &std::path::PathBuf| optional_fs::may_exist(entry.join("partition"));
+    Ok(entry_names(&dir.join("holders"))?.is_empty()
+        && !kernel::list_subdirs(&dir)?.iter().any(is_partition)
+        && try_open_device(root, name, OFlags::EXCL) == Err(Errno::BUSY))
 }
 
 /// Classifies a disk as used, unused or shared. The text of a shared entry is stored and compared across versions.
-fn classify_disk(dir: &Path, name: &str, is_used: bool, reach: &mut StorageReach) {
-    let text = |file: &str| fs::read_to_string(dir.join(file)).unwrap_or_default().trim().to_owned();
+fn classify_disk(dir: &Path, name: &str, is_used: bool, reach: &mut StorageReach) -> io::Result<()> {
+    let text =
+        |file: &str| kernel::read_text(dir.join(file)).map(|text| text.unwrap_or_default().trim().to_owned());
     let is_kind = |kinds: &[&str]| {
         kinds.iter().any(|kind| {
             name.strip_prefix(kind).is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
         })
     };
-    let is_volume = !entry_names(&dir.join("slaves")).is_empty();
-    let is_empty = text("size").parse::<u64>().unwrap_or(0) == 0;
-    if is_kind(&VIRTUAL_DEVICES) || is_volume || is_empty || text("ro") == "1" {
-        return;
+    let is_volume = !entry_names(&dir.join("slaves"))?.is_empty();
+    let is_empty = text("size")?.parse::<u64>().unwrap_or(0) == 0;
+    if is_kind(&VIRTUAL_DEVICES) || is_volume || is_empty || text("ro")? == "1" {
+        return Ok(());
     }
     if is_kind(&REMOTE_DEVICES) {
         reach.shared.insert(format!("/dev/{name} (a disk of another machine)"));
-        return;
+        return Ok(());
     }
     match (disk_identity(dir), is_used) {
         (Some(identity), true) => drop(reach.used.insert(identity)),
@@ -234,6 +247,7 @@ fn classify_disk(dir: &Path, name: &str, is_used: bool, reach: &mut StorageReach
         (None, true) => {}
         (None, false) => drop(reach.shared.insert(format!("/dev/{name} (no serial number)"))),
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -327,5 +341,21 @@ mod tests {
         write(root.path().join("proc/self/mountinfo"), "22 1 254:1 / / rw - ext4 /dev/vda1 rw\n");
         storage.scan_root(root.path());
         assert!(!storage.reach().unwrap().shared.iter().any(|entry| entry.starts_with("/srv")));
+    }
+
+    #[test]
+    fn unreadable_disks_make_the_storage_unknown_instead_of_local() {
+        for name in ["sys/block", "sys/block/sdb/size"] {
+            let (root, mut storage) = (machine(&[("sdb", "lun", "2097152")]), StorageScanner::default());
+            let (path, kept) = (root.path().join(name), root.path().join("kept"));
+            fs::rename(&path, &kept).unwrap();
+            symlink(&path, &path).unwrap();
+            storage.scan_root(root.path());
+            assert_eq!(storage.reach(), None, "{name}");
+            fs::remove_file(&path).unwrap();
+            fs::rename(&kept, &path).unwrap();
+            storage.scan_root(root.path());
+            assert!(storage.reach().unwrap().unused.contains("lun"));
+        }
     }
 }

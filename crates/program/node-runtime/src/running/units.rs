@@ -77,17 +77,17 @@ impl Units {
     }
 
     /// Reads the monitor's note about a service, and tracks its cgroup for as long as that exists.
-    pub(super) fn read_note(&mut self, id: &ResourceId) -> Option<UnitNote> {
-        let content = std::fs::read_to_string(UnitNote::path(&self.run_dir, id)).ok();
+    pub(super) fn read_note(&mut self, id: &ResourceId) -> std::io::Result<Option<UnitNote>> {
+        let content = optional_fs::read_text(UnitNote::path(&self.run_dir, id))?;
         let note = content.as_deref().and_then(UnitNote::parse);
         if let Some(UnitNote::Adopted(path)) = &note {
             let cgroup = self.root.join(path.trim_start_matches('/'));
             self.adopted.entry(id.clone()).or_insert(Adopted { cgroup, is_gated: false });
         }
-        if self.adopted.get(id).is_some_and(|adopted| !adopted.cgroup.is_dir()) {
+        if self.adopted.get(id).is_some_and(|adopted| !optional_fs::may_exist(&adopted.cgroup)) {
             self.adopted.remove(id);
         }
-        note
+        Ok(note)
     }
 
     /// Determines which of these running services, each with the name of its unit, are behind a gate.
@@ -96,7 +96,9 @@ impl Units {
         self.socket_activated.clear();
         for (id, unit) in services {
             let is_in_slice = self.slice(&id).join(unit).is_dir();
-            if self.read_note(&id) == Some(UnitNote::SocketActivated) {
+            // A service whose note is unreadable is not known to be covered.
+            let Ok(note) = self.read_note(&id) else { continue };
+            if note == Some(UnitNote::SocketActivated) {
                 self.socket_activated.insert(id.to_string());
             } else if self.adopted.get(&id).map_or(is_in_slice, |adopted| adopted.is_gated) {
                 self.covered.insert(id.to_string());
@@ -110,7 +112,7 @@ impl Units {
         for group in &spec.groups {
             for resource in group.resources.iter().filter(|resource| needs_confirmation(resource)) {
                 let id = ResourceId { group: group.name.clone(), resource: resource.name.clone() };
-                if self.read_note(&id) == Some(UnitNote::ConfinedAgent) {
+                if matches!(self.read_note(&id), Ok(Some(UnitNote::ConfinedAgent))) {
                     self.covered.insert(id.to_string());
                 }
             }
@@ -149,5 +151,16 @@ mod tests {
         for bad in ["", "{", "/", "/system.slice"] {
             assert_eq!(scanned(bad, outside), (0, 0), "{bad}");
         }
+    }
+
+    #[test]
+    fn service_with_an_unreadable_note_is_not_covered() {
+        let dir = tempfile::tempdir().unwrap();
+        let id = ResourceId { group: "web".parse().unwrap(), resource: "proxy".parse().unwrap() };
+        let mut units = Units::new(dir.path(), dir.path().to_owned(), dir.path());
+        std::fs::create_dir_all(units.slice(&id).join("haproxy.service")).unwrap();
+        std::fs::create_dir_all(UnitNote::path(dir.path(), &id)).unwrap();
+        units.scan(vec![(id, "haproxy.service".to_owned())]);
+        assert!(units.covered.is_empty());
     }
 }

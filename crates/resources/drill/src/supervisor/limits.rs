@@ -23,7 +23,8 @@ pub(super) struct Limits<'a> {
 
 impl Limits<'_> {
     pub(super) fn check(&self) -> Result<(), DrillError> {
-        let pids = Cgroup::open(self.cgroup).map(|cgroup| cgroup.pids()).unwrap_or_default();
+        let pids = Cgroup::open(self.cgroup).map_or(Ok(Vec::new()), |cgroup| cgroup.pids());
+        let pids = pids.context("list the processes")?;
         let (mut tasks, mut used_kib) = (pids.len() as u64, 0);
         for pid in pids.iter().take_while(|_| pids.len() as u64 <= TASKS_MAX) {
             let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();

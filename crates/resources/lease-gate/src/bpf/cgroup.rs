@@ -126,7 +126,8 @@ impl CgroupGates {
     /// An empty cgroup is replaced, and its gate stays with its sockets. The gate of one that still has processes is
     /// detached, after the connections that may hold stale data have been destroyed.
     fn replace_or_detach(&self, path: &Path, deadline_boot_ns: u64) -> Result<(), GateError> {
-        let tree = CgroupTree::read(path);
+        let tree =
+            CgroupTree::read(path).map_err(system_error(format!("list the cgroup {}", path.display())))?;
         if tree.replace_if_empty().map_err(system_error(format!("replace the cgroup {}", path.display())))? {
             return Ok(());
         }
@@ -160,12 +161,13 @@ impl CgroupGates {
                     repaired +=
                         usize::from(ensure_attached(&dir, &self.name, &gated.program).unwrap_or(false));
                 }
+                Err(GateError::NoCgroup { source, .. }) if source.kind() != io::ErrorKind::NotFound => {}
                 _ => removed.push(path.clone()),
             }
         }
         removed.iter().for_each(|path| self.retire(path));
         let now = clock::boot_now_ns();
-        self.retired.retain(|(_, map)| map.get(&DEADLINE_KEY).is_ok_and(|deadline| deadline > Some(now)));
+        self.retired.retain(|(_, map)| !map.get(&DEADLINE_KEY).is_ok_and(|deadline| deadline <= Some(now)));
         repaired
     }
 }

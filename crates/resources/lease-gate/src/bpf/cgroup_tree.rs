@@ -4,6 +4,7 @@
 //! directory is removed. The sockets of the old cgroup thus stay behind its gate for as long as they exist, and nothing
 //! that is done at the path afterwards affects them.
 
+use optional_fs::kernel;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
@@ -20,29 +21,26 @@ pub(super) struct CgroupTree {
 
 impl CgroupTree {
     /// Lists the tree. A cgroup that is removed in the meantime may be missing.
-    pub(super) fn read(root: &Path) -> Self {
+    pub(super) fn read(root: &Path) -> io::Result<Self> {
         let mut tree = Self { root: root.to_owned(), dirs: Vec::new(), ids: BTreeSet::new() };
-        tree.add(root.to_owned());
-        tree
+        tree.add(root.to_owned())?;
+        Ok(tree)
     }
 
-    fn add(&mut self, dir: PathBuf) {
-        for entry in fs::read_dir(&dir).into_iter().flatten().flatten() {
-            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                self.add(entry.path());
-            }
-        }
-        self.ids.extend(fs::metadata(&dir).ok().map(|metadata| metadata.ino()));
+    fn add(&mut self, dir: PathBuf) -> io::Result<()> {
+        kernel::list_subdirs(&dir)?.into_iter().try_for_each(|child| self.add(child))?;
+        self.ids.extend(optional_fs::read_metadata(&dir)?.map(|metadata| metadata.ino()));
         self.dirs.push(dir);
+        Ok(())
     }
 
     /// Removes the tree and creates its root again. Returns `false` if the tree remains, because it has processes.
     pub(super) fn replace_if_empty(&self) -> io::Result<bool> {
-        let read = |file| fs::read_to_string(self.root.join(file)).unwrap_or_default();
-        if read("cgroup.events").lines().any(|line| line == "populated 1") {
+        let read = |file| kernel::read_text(self.root.join(file)).map(Option::unwrap_or_default);
+        if read("cgroup.events")?.lines().any(|line| line == "populated 1") {
             return Ok(false);
         }
-        let controllers = read("cgroup.subtree_control");
+        let controllers = read("cgroup.subtree_control")?;
         let remove =
             |dir| fs::remove_dir(dir).map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |()| true);
         if !self.dirs.iter().all(remove) {
@@ -54,5 +52,21 @@ impl CgroupTree {
             fs::write(self.root.join("cgroup.subtree_control"), format!("+{controller}"))?;
         }
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_tree_is_neither_complete_nor_empty() {
+        let root = std::env::temp_dir().join(format!("steadfast-cgroup-tree-{}", std::process::id()));
+        fs::create_dir_all(root.join("cgroup.events")).unwrap();
+        fs::write(root.join("file"), "").unwrap();
+        let (listed, replaced) =
+            (CgroupTree::read(&root.join("file")), CgroupTree::read(&root).unwrap().replace_if_empty());
+        fs::remove_dir_all(&root).unwrap();
+        assert!(listed.is_err() && replaced.is_err());
     }
 }

@@ -53,7 +53,10 @@ pub(super) struct Device {
 
 impl Device {
     pub(super) fn arm(path: &Path, timeout: Duration) -> Result<Self, WatchdogError> {
-        if is_nowayout(path, Path::new("/sys")) {
+        let unknown = |source| {
+            system_error(format!("determine whether the watchdog {} can be disarmed", path.display()), source)
+        };
+        if is_nowayout(path, Path::new("/sys")).map_err(unknown)? {
             return Err(WatchdogError::NoWayOut { path: path.to_owned() });
         }
         let file = File::options().write(true).open(path).map_err(|source| match source.kind() {
@@ -136,21 +139,17 @@ fn system_error(what: String, source: io::Error) -> WatchdogError {
 }
 
 /// Whether sysfs reports that the device cannot be disarmed. Such a device is never opened, because opening arms it.
-fn is_nowayout(path: &Path, sys: &Path) -> bool {
-    let Ok(device) = std::fs::metadata(path) else { return false };
-    if !device.file_type().is_char_device() {
-        return false;
-    }
-    let number = (major(device.rdev()), minor(device.rdev()));
-    read_nowayout(number, sys)
+fn is_nowayout(path: &Path, sys: &Path) -> io::Result<bool> {
+    let device = optional_fs::read_metadata(path)?.filter(|device| device.file_type().is_char_device());
+    device.map_or(Ok(false), |device| read_nowayout((major(device.rdev()), minor(device.rdev())), sys))
 }
 
-fn read_nowayout(number: (u32, u32), sys: &Path) -> bool {
+fn read_nowayout(number: (u32, u32), sys: &Path) -> io::Result<bool> {
     let dir = match number {
         LEGACY_DEVICE_NUMBER => sys.join("class/watchdog/watchdog0"),
         (major, minor) => sys.join(format!("dev/char/{major}:{minor}")),
     };
-    std::fs::read_to_string(dir.join("nowayout")).is_ok_and(|value| value.trim() == "1")
+    Ok(optional_fs::kernel::read_text(dir.join("nowayout"))?.is_some_and(|value| value.trim() == "1"))
 }
 
 #[cfg(test)]
@@ -164,9 +163,11 @@ mod tests {
             std::fs::create_dir_all(sys.join(dir)).unwrap();
             std::fs::write(sys.join(dir).join("nowayout"), value).unwrap();
         }
-        assert!(read_nowayout((10, 130), &sys), "/dev/watchdog is an alias of watchdog0");
-        assert!(!read_nowayout((248, 1), &sys));
-        assert!(!read_nowayout((248, 2), &sys), "older kernels have no such attribute");
+        assert!(read_nowayout((10, 130), &sys).unwrap(), "/dev/watchdog is an alias of watchdog0");
+        assert!(!read_nowayout((248, 1), &sys).unwrap());
+        assert!(!read_nowayout((248, 2), &sys).unwrap(), "older kernels have no such attribute");
+        std::fs::create_dir_all(sys.join("dev/char/248:3/nowayout")).unwrap();
+        assert!(read_nowayout((248, 3), &sys).is_err(), "an unreadable attribute may be set");
         std::fs::remove_dir_all(&sys).unwrap();
     }
 

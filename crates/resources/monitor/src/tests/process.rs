@@ -65,7 +65,7 @@ impl Drop for Fixture {
     /// Kills any process left by a failed test.
     fn drop(&mut self) {
         let mark = EnvironmentMarker::new([("STEADFAST_RUN_DIR".into(), self.dir.path().into())]);
-        mark.signal(Signal::KILL);
+        drop(mark.signal(Signal::KILL));
     }
 }
 
@@ -133,6 +133,38 @@ fn process_completes_lifecycle_with_cgroup() {
     let test = "process_completes_lifecycle_with_cgroup";
     let Some(fixture) = Fixture::with_cgroup(test, "life") else { return };
     check_lifecycle(&fixture);
+}
+
+#[test]
+fn unreadable_pid_file_is_not_a_stopped_program() {
+    let fixture = Fixture::new("unreadable");
+    fixture.with_monitor(async |mut daemon| {
+        let name = fixture.name.as_str();
+        daemon.open_with(name, "process", [script("exec sleep 1000")], NO_CHECKS).await;
+        std::fs::create_dir_all(fixture.dir.path().join("process").join(id(name).file_name())).unwrap();
+        for verb in [Verb::Probe, Verb::IsAlive] {
+            let outcome = daemon.call(name, verb).await;
+            assert!(failure(&outcome).is_some() && outcome.text.contains("cannot read"), "{outcome}");
+        }
+    });
+}
+
+#[test]
+fn unreadable_cgroup_fails_the_probe_and_the_stop() {
+    let mut fixture = Fixture::new("unknown");
+    fixture.cgroup = Some(fixture.dir.path().join("cgroups"));
+    let cgroup = fixture.dir.path().join("cgroups").join(id(&fixture.name).file_name());
+    std::fs::create_dir_all(cgroup.join("cgroup.procs")).unwrap();
+    fixture.with_monitor(async |mut daemon| {
+        let name = fixture.name.as_str();
+        daemon.open_with(name, "process", [script("exec sleep 1000")], NO_CHECKS).await;
+        for verb in [Verb::Probe, Verb::Terminate] {
+            let outcome = daemon.call(name, verb).await;
+            assert!(failure(&outcome).is_some() && outcome.text.contains("cgroup.procs"), "{outcome}");
+        }
+        std::fs::remove_dir_all(&cgroup).unwrap();
+        assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
+    });
 }
 
 fn check_lifecycle(fixture: &Fixture) {

@@ -208,7 +208,7 @@ impl ContainerResource {
             if let Some(pid) = self.podman.container_pid()
                 && self.podman.inspect_running().await
             {
-                if self.program.members().contains(&pid) {
+                if self.program.try_members().map_err(|error| failed(&error.to_string()))?.contains(&pid) {
                     return Ok(());
                 }
                 if process::ProcessIdentity::from_pid(pid).is_some() {
@@ -262,7 +262,7 @@ impl ContainerResource {
         }
         scheduling::spawn(async move {
             let _lock = self.lock.lock().await;
-            if self.program.members().is_empty()
+            if self.program.try_members().is_ok_and(|members| members.is_empty())
                 && let Err(why) = self.remove().await
             {
                 tracing::warn!(%why, "could not remove a stopped container");

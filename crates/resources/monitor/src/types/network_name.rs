@@ -120,7 +120,7 @@ impl NameResource {
 
     /// Checks the marker file and the local addresses, without querying DNS.
     fn check_local_state(&self) -> Result<Outcome, Outcome> {
-        if !self.online_marker.exists() {
+        if !optional_fs::is_present(&self.online_marker).map_err(|error| failed(error.to_string()))? {
             return Ok(Outcome::not_running());
         }
         match self.has_address()? {

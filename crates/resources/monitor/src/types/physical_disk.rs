@@ -60,12 +60,9 @@ use validation::Validation;
 
 /// Describes any remaining use of a disk on this node, for a disk that appears to be unmounted.
 pub(super) fn describe_remaining_use(device: &Path) -> Option<String> {
-    let device = Device::resolve(device).ok()?;
-    match holder::find(&device) {
+    match holder::find_by_name(device) {
         Ok(holder) => holder.map(|holder| holder.why),
-        Err(error) => {
-            Some(format!("cannot determine whether {} is in use: {error}", device.path().display()))
-        }
+        Err(error) => Some(format!("cannot determine whether {} is in use: {error}", device.display())),
     }
 }
 
@@ -180,11 +177,8 @@ impl Disk {
 
     /// Finds any use of the device other than a mount at the mount point.
     fn find_holder(&self) -> Result<Option<DiskHolder>, Outcome> {
-        // A missing device cannot be written to.
-        let Ok(device) = Device::resolve(&self.device) else { return Ok(None) };
-        holder::find(&device).map_err(|error| {
-            failed(format!("determine whether {} is in use", device.path().display()), error)
-        })
+        holder::find_by_name(&self.device)
+            .map_err(|error| failed(format!("determine whether {} is in use", self.device.display()), error))
     }
 
     /// Checks that the mount is usable as configured. The error is a phrase that follows the mount point.

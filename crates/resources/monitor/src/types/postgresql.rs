@@ -148,7 +148,7 @@ impl Database {
             Verb::Validate => self.validate_node().await.map(drop)?,
             Verb::Probe => return Ok(self.current_state()),
             Verb::LooksAlive | Verb::IsAlive => return Ok(self.check_health().await),
-            Verb::Online if self.role.read().is_some() => return Ok(self.current_state()),
+            Verb::Online if self.role.read()?.is_some() => return Ok(self.current_state()),
             Verb::Online => {
                 self.validate_node().await?;
                 self.role.write(Role::Replica)?;
@@ -176,7 +176,7 @@ impl Database {
 
     /// The instance in `slot`, with the current parameters. It is created on first use, also after a monitor restart.
     async fn supervised<'s>(&self, slot: &'s mut Option<Supervised>) -> Attempt<&'s mut Supervised> {
-        if self.role.read().is_none() {
+        if self.role.read()?.is_none() {
             return Err(Outcome::not_running());
         }
         let instance = match slot {
@@ -196,7 +196,11 @@ impl Database {
 
     /// The loop decides whether an exit of the server is a failure, unless no loop has run in this monitor.
     fn current_state(&self) -> Outcome {
-        let Some(role) = self.role.read() else {
+        let role = match self.role.read() {
+            Ok(role) => role,
+            Err(failure) => return failure,
+        };
+        let Some(role) = role else {
             let found = self.program.probe();
             return match found.verdict {
                 CallVerdict::NotRunning => found,
@@ -234,7 +238,7 @@ impl Database {
 
     /// Stops the server gracefully within `deadline`, or kills it.
     async fn stop_instance(&self, deadline: Option<Duration>) -> Outcome {
-        self.role.remove();
+        let removed = self.role.remove();
         self.context.set_streaming(&self.spec.id.group, false);
         // A server that has failed is hung or gone, and waiting for it would delay the failover.
         let has_failed = self.recorded_failure().is_some();
@@ -251,7 +255,7 @@ impl Database {
             instance.clean_up().await;
         }
         *self.recorded_failure() = None;
-        outcome
+        removed.err().filter(|_| outcome.is_success()).unwrap_or(outcome)
     }
 
     /// A killed process that waits for a hung disk can acknowledge nothing more, and no other node uses that disk. It
@@ -276,7 +280,7 @@ impl Database {
             let is_successor = |peer: &Peer| peer.is_up && view.record.in_sync.contains(&peer.id);
             match self.role.read() {
                 _ if view.is_frozen => false,
-                Some(Role::Primary) => view.is_primary() && view.peers.iter().any(is_successor),
+                Ok(Some(Role::Primary)) => view.is_primary() && view.peers.iter().any(is_successor),
                 _ => flush.has_missing_file(),
             }
         };
@@ -319,7 +323,7 @@ impl Database {
             drop(slot);
             match step {
                 Ok(pause) => pause.await,
-                Err(_) if self.role.read().is_none() => return std::future::pending().await,
+                Err(_) if self.role.read() == Ok(None) => return std::future::pending().await,
                 Err(failure) => return failure,
             }
         }

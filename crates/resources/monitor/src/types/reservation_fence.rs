@@ -104,10 +104,10 @@ impl ReservationFence {
 
     /// The lost nodes that only the reservation keeps from writing to this resource's disks. While there is one, the
     /// disks must be preempted before they are mounted, and must never be unreserved.
-    pub(super) fn former_owners(&self, disks: &[PathBuf]) -> Vec<String> {
-        let views = self.0.saved_view().into_iter().chain(self.0.view());
+    pub(super) fn former_owners(&self, disks: &[PathBuf]) -> Result<Vec<String>, String> {
+        let views = self.0.saved_view()?.into_iter().chain(self.0.view());
         let newest = views.max_by_key(|view| view.version).unwrap_or_default();
-        newest.former_owners_of(&self.0.id, &identities(disks))
+        Ok(newest.former_owners_of(&self.0.id, &identities(disks)))
     }
 
     fn set_reserved(&self, disks: BTreeSet<String>) {
@@ -150,8 +150,10 @@ impl Shared {
         Some(dir.join(format!("{}.{suffix}", self.id.file_name())))
     }
 
-    fn saved_view(&self) -> Option<ReservationView> {
-        ReservationView::from_json(&fs::read_to_string(self.path("view")?).ok()?)
+    fn saved_view(&self) -> Result<Option<ReservationView>, String> {
+        let Some(path) = self.path("view") else { return Ok(None) };
+        let text = optional_fs::read_text(path).map_err(|error| error.to_string())?;
+        Ok(text.and_then(|text| ReservationView::from_json(&text)))
     }
 
     fn save_view(&self, view: &ReservationView) -> Result<(), String> {
@@ -188,7 +190,7 @@ impl Shared {
     fn withdraw_if_tracked(&self, deadline: Instant) -> Result<(), String> {
         let is_tracked = match self.view() {
             Some(view) => !view.untracked.contains(&self.id.group),
-            None => self.saved_view().is_some(),
+            None => self.saved_view()?.is_some(),
         };
         if is_tracked {
             self.save_view(&self.withdraw(deadline)?)?;

@@ -93,7 +93,10 @@ fn mapped_partition_resolves_to_its_multipath_device() {
     assert!(unit.is_multipath() && unit.device() == Path::new("/dev/mapper/data"), "{unit:?}");
     assert_eq!(multipath().unit("dm-0").unwrap().multipath_wwid.as_deref(), Some("36001"));
     let sys = multipath();
-    assert_eq!(sys.unit("dm-0").unwrap().partitions(), ["/dev/dm-1", "/dev/dm-2"].map(PathBuf::from));
+    assert_eq!(
+        sys.unit("dm-0").unwrap().partitions().unwrap(),
+        ["/dev/dm-1", "/dev/dm-2"].map(PathBuf::from)
+    );
 }
 
 #[test]
@@ -109,7 +112,7 @@ fn other_mapped_devices_are_not_disks() {
     let sys = multipath();
     assert!(sys.unit("dm-4").unwrap_err().contains("`volume_group` is not set"));
     assert!(sys.unit("dm-5").unwrap_err().contains("other than a multipath device"));
-    assert_eq!(physical_volumes_below(&sys.entry("dm-4")), [PathBuf::from("/dev/dm-1")]);
+    assert_eq!(physical_volumes_below(&sys.entry("dm-4")).unwrap(), [PathBuf::from("/dev/dm-1")]);
 }
 
 #[test]
@@ -119,4 +122,13 @@ fn only_a_whole_multipath_device_has_an_extent() {
     for name in ["dm-1", "dm-4"] {
         assert!(read_extent(&sys.entry(name)).unwrap_err().contains("not a whole multipath device"));
     }
+}
+
+#[test]
+fn unreadable_map_is_neither_a_plain_disk_nor_an_absent_partition() {
+    let sys = multipath();
+    fs::remove_file(sys.entry("dm-2/dm/uuid")).unwrap();
+    fs::create_dir(sys.entry("dm-2/dm/uuid")).unwrap();
+    assert!(sys.unit("dm-2").unwrap_err().contains("cannot read"));
+    assert!(sys.unit("dm-0").unwrap().partitions().is_err());
 }

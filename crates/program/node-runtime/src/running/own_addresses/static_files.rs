@@ -2,7 +2,7 @@
 //! cloud-init generate files for one of these.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -50,20 +50,23 @@ fn is_ifcfg_file(name: &str) -> bool {
     name.starts_with("ifcfg-") && !is_backup(name)
 }
 
-/// Reads the network configuration below `root`. Files that are missing or unreadable are skipped.
-pub(super) fn read(root: &Path) -> StaticAddresses {
+/// Reads the network configuration below `root`. A file that is unreadable keeps its addresses from `known`.
+pub(super) fn read(root: &Path, known: &StaticAddresses) -> StaticAddresses {
     let mut found = StaticAddresses::new();
+    let known_below = |path: &Path| {
+        known.clone().into_iter().filter(|(_, source)| source.file.starts_with(path)).collect::<Vec<_>>()
+    };
     for (dir, is_in_effect, parse) in LOCATIONS {
-        for file in list_files(&root.join(dir), is_in_effect) {
-            // A drop-in of systemd-networkd continues the file that it belongs to.
-            let mut drop_in_dir = file.clone().into_os_string();
-            drop_in_dir.push(".d");
-            let is_drop_in = |name: &str| name.rsplit_once('.').is_some_and(|(_, suffix)| suffix == "conf");
-            let drop_ins = list_files(Path::new(&drop_in_dir), is_drop_in);
-            let drop_ins = drop_ins.iter().filter(|_| file.to_str().is_some_and(is_networkd_file));
-            let texts: Vec<String> =
-                [&file].into_iter().chain(drop_ins).filter_map(|path| read_text(path)).collect();
-            for (address, is_loopback) in parse(&texts.join("\n")) {
+        let Ok(files) = list_files(&root.join(dir), is_in_effect) else {
+            found.extend(known_below(&root.join(dir)));
+            continue;
+        };
+        for file in files {
+            let Ok(text) = read_with_drop_ins(&file) else {
+                found.extend(known_below(&file));
+                continue;
+            };
+            for (address, is_loopback) in parse(&text) {
                 // An address on another interface is protected in more cases, so that entry takes precedence.
                 if found.get(&address).is_none_or(|known| known.is_loopback) {
                     found.insert(address, Source { file: file.clone(), is_loopback });
@@ -74,17 +77,29 @@ pub(super) fn read(root: &Path) -> StaticAddresses {
     found
 }
 
-fn list_files(dir: &Path, is_selected: NameFilter) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let selected = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_selected));
-    let mut files: Vec<PathBuf> = selected.map(|entry| entry.path()).collect();
-    files.sort();
-    files
+/// A drop-in of systemd-networkd continues the file that it belongs to.
+fn read_with_drop_ins(file: &Path) -> io::Result<String> {
+    let mut files = vec![file.to_owned()];
+    if file.to_str().is_some_and(is_networkd_file) {
+        let is_drop_in = |name: &str| name.rsplit_once('.').is_some_and(|(_, suffix)| suffix == "conf");
+        files.extend(list_files(&file.with_added_extension("d"), is_drop_in)?);
+    }
+    let texts = files.iter().filter_map(|path| read_text(path).transpose());
+    Ok(texts.collect::<io::Result<Vec<_>>>()?.join("\n"))
 }
 
-fn read_text(file: &Path) -> Option<String> {
-    fs::metadata(file).ok().filter(|metadata| metadata.is_file() && metadata.len() <= FILE_BYTES_MAX)?;
-    Some(String::from_utf8_lossy(&fs::read(file).ok()?).into_owned())
+fn list_files(dir: &Path, is_selected: NameFilter) -> io::Result<Vec<PathBuf>> {
+    let mut files = optional_fs::list_dir(dir)?;
+    files.retain(|file| file.file_name().and_then(|name| name.to_str()).is_some_and(is_selected));
+    files.sort();
+    Ok(files)
+}
+
+fn read_text(file: &Path) -> io::Result<Option<String>> {
+    let metadata = optional_fs::read_metadata(file)?;
+    let is_configuration =
+        metadata.is_some_and(|metadata| metadata.is_file() && metadata.len() <= FILE_BYTES_MAX);
+    if is_configuration { optional_fs::read_text(file) } else { Ok(None) }
 }
 
 /// Parses an address that may be followed by a prefix length, a gateway or a comment.
@@ -169,6 +184,7 @@ fn parse_ifcfg(text: &str) -> Vec<(IpAddr, bool)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     /// The addresses in these files, with `@lo` after those on the loopback interface.
     fn find(files: &[(&str, &str)]) -> Vec<String> {
@@ -180,7 +196,7 @@ mod tests {
         }
         let describe =
             |(ip, source): (IpAddr, Source)| format!("{ip}{}", if source.is_loopback { "@lo" } else { "" });
-        read(root.path()).into_iter().map(describe).collect()
+        read(root.path(), &StaticAddresses::new()).into_iter().map(describe).collect()
     }
 
     #[test]
@@ -227,5 +243,19 @@ mod tests {
             ("etc/sysconfig/network/ifcfg-eth3", "STARTMODE='auto'\nIPADDR_1='10.0.0.3/24'"),
         ];
         assert_eq!(find(&files), ["10.0.0.1", "10.0.0.2", "10.0.0.3", "fd00::1", "fd00::2"]);
+    }
+
+    #[test]
+    fn unreadable_file_keeps_its_addresses_and_removed_one_does_not() {
+        let root = tempfile::tempdir().unwrap();
+        let file = root.path().join("etc/network/interfaces");
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(&file, "iface eth0 inet static\n  address 192.0.2.1/24\n").unwrap();
+        let known = read(root.path(), &StaticAddresses::new());
+        assert_eq!(known.len(), 1);
+        fs::remove_file(&file).unwrap();
+        assert!(read(root.path(), &known).is_empty());
+        std::os::unix::fs::symlink(&file, &file).unwrap();
+        assert_eq!(read(root.path(), &known), known);
     }
 }

@@ -73,6 +73,39 @@ fn bad_settings_leave_the_primary_running() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
+fn unreadable_pg_hba_conf_keeps_the_rules_of_a_running_server_and_fails_a_start() {
+    let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
+    let (primary, replica) = shop.wait_until_protected();
+    let file = format!("{}/pg_hba.conf", super::DATA_DIR);
+    let has_rule = || {
+        let sql = "SELECT count(*) FROM pg_hba_file_rules WHERE database = '{reports}'";
+        shop.query_node(replica, sql).as_deref() == Some("1")
+    };
+    replica.sh(&format!("echo 'host reports all 192.0.2.0/24 reject' >>{file}"));
+    eventually("the rule to be installed", has_rule);
+    let problem = format!("cannot read {file}");
+    let remedy = format!("chown postgres {file}; chmod u+r {file}");
+
+    replica.sh(&format!("chown root: {file}; chmod 640 {file}"));
+    shop.wait_for_text(&problem);
+    shop.wait_for_text(&remedy);
+    assert!(has_rule());
+    replica.sh(&remedy);
+    shop.wait_until_text_is_gone(&problem);
+
+    primary.ok("group offline db");
+    eventually("the replica to stop", || shop.query_node(replica, "SELECT 1").is_none());
+    replica.sh(&format!("chown root: {file}"));
+    primary.run("group online db");
+    eventually("the cause to be reported", || primary.run("status").stdout.contains(&problem));
+    assert_eq!(shop.query_node(replica, "SELECT 1"), None);
+    replica.sh(&remedy);
+    shop.wait_until_protected();
+    assert!(has_rule());
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
 fn alter_system_cannot_turn_off_synchronous_replication() {
     let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
     let (primary, _) = shop.wait_until_protected();

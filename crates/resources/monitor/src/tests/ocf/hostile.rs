@@ -404,7 +404,7 @@ fn server_that_a_successful_stop_leaves_running_is_ended() {
             assert_eq!(daemon.call(resource, Verb::Online).await, Outcome::done());
             assert_eq!(daemon.call(resource, Verb::Offline).await, Outcome::done());
             let cgroup = ::process::Cgroup::open(&parent.path().join(format!("g+{resource}")));
-            let is_running = cgroup.as_ref().is_some_and(|cgroup| !cgroup.is_empty());
+            let is_running = cgroup.as_ref().is_some_and(|cgroup| !cgroup.is_empty().unwrap());
             if let Some(cgroup) = cgroup {
                 assert!(cgroup.kill(std::time::Duration::from_secs(60)).await);
                 cgroup.remove().unwrap();

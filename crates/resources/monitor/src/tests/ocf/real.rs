@@ -190,7 +190,7 @@ fn agent_of_killed_monitor_is_killed_before_next_call() {
     let running = process::EnvironmentMarker::new([("STEADFAST_RUN".into(), run.into())]);
     let asleep = || {
         let line = |pid| std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        running.find().iter().any(|identity| line(identity.pid).ends_with(b"\x001000\0"))
+        running.find().unwrap().iter().any(|identity| line(identity.pid).ends_with(b"\x001000\0"))
     };
     let slow = [("startdelay", "1000"), ("stopdelay", "0"), ("mondelay", "0")];
     let (mut first, ours) = start();
@@ -210,7 +210,7 @@ fn agent_of_killed_monitor_is_killed_before_next_call() {
         open(&mut daemon, name, "ocf:heartbeat:Delay", &slow).await;
         // This agent records that it is running before it sleeps.
         assert_eq!(daemon.call(name, Verb::Probe).await.verdict, Outcome::running().verdict);
-        assert!(running.find().is_empty(), "the old agent is killed before the probe");
+        assert!(running.find().unwrap().is_empty(), "the old agent is killed before the probe");
         assert_eq!(daemon.call(name, Verb::Offline).await.verdict, CallVerdict::Done);
     });
     second.wait().unwrap();

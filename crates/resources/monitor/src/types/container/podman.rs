@@ -51,9 +51,9 @@ impl Podman {
         fs::read_to_string(self.pid_file()).ok()?.trim().parse().ok()
     }
 
-    /// Whether a container was created since the last removal in this boot.
+    /// Whether a container may have been created since the last removal in this boot.
     pub(super) fn was_created(&self) -> bool {
-        self.state_dir.join("id").exists() || self.pid_file().exists()
+        optional_fs::may_exist(self.state_dir.join("id")) || optional_fs::may_exist(self.pid_file())
     }
 
     pub(super) fn is_removed(&self) -> bool {
@@ -169,12 +169,14 @@ impl Podman {
         if self.is_removed() {
             return Ok(());
         }
-        let id = fs::read_to_string(self.state_dir.join("id")).unwrap_or_default();
+        let id = optional_fs::read_text(self.state_dir.join("id"));
         let job = || podman_job(&["rm", "--force", "--ignore", "--volumes", "--time=0", &self.name]);
         // If conmon was killed, the first attempt of Podman 5.1 to 5.5 only records the container's exit, and fails.
         if run(job()?).await.is_err() {
             run(job()?).await?;
         }
+        let id =
+            id.map_err(|error| Outcome::failed(Failure::Generic, error.to_string()))?.unwrap_or_default();
         if !id.trim().is_empty() && self.container_pid().is_none() {
             remove_nat_rules(id.trim(), ports).await?;
         }

@@ -327,6 +327,12 @@ impl AgentResource {
             gone = redis.kill_server(time_limit).await;
         }
         if !gone {
+            if let Some(Err(error)) = cgroup.as_ref().map(Cgroup::is_empty) {
+                return Outcome::failed(
+                    Failure::Generic,
+                    format!("processes of the resource may remain: {error}"),
+                );
+            }
             let text = format!(
                 "some processes were still running {} after SIGKILL",
                 model::HumanDuration(time_limit)
@@ -354,7 +360,7 @@ impl AgentResource {
     async fn kill_marked(&self, time_limit: Duration) -> bool {
         let (mark, until) = (process_mark(self.agent_instance()), Instant::now() + time_limit);
         // Processes that are forked in the meantime are killed in the next iteration.
-        while mark.signal(Signal::KILL) > 0 {
+        while !matches!(mark.signal(Signal::KILL), Ok(0)) {
             if Instant::now() >= until {
                 return false;
             }

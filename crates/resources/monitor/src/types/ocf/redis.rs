@@ -137,8 +137,9 @@ impl Redis {
         let is_stopped = outcome.verdict == CallVerdict::NotRunning
             || (matches!(verb, Verb::Offline | Verb::Terminate) && outcome.is_success());
         let is_confined = match self.server.find_process().await {
-            Some(pid) => Cgroup::open_or_create(dir, &self.id.file_name())
-                .is_ok_and(|cgroup| cgroup.pids().contains(&pid.as_raw_nonzero().get())),
+            Some(pid) => Cgroup::open_or_create(dir, &self.id.file_name()).is_ok_and(|cgroup| {
+                cgroup.pids().is_ok_and(|pids| pids.contains(&pid.as_raw_nonzero().get()))
+            }),
             None if is_stopped => true,
             None if outcome.is_success() => false,
             None => return,

@@ -23,8 +23,11 @@ const GRACE_PERIOD_MAX: Duration = Duration::from_secs(10);
 pub(super) async fn end(kind: &TypeName, cgroup: &Cgroup, until: Instant) -> Result<(), Outcome> {
     let is_confined =
         matches!(kind.facts().confinement, Confinement::Confined | Confinement::NeedsConfirmation);
-    if is_confined && !cgroup.is_empty() && !terminate(cgroup, until).await {
-        let text = "`stop` succeeded, but processes of the resource survive SIGKILL";
+    if is_confined && !matches!(cgroup.is_empty(), Ok(true)) && !terminate(cgroup, until).await {
+        let text = match cgroup.is_empty() {
+            Ok(_) => "`stop` succeeded, but processes of the resource survive SIGKILL".to_owned(),
+            Err(error) => format!("`stop` succeeded, but processes of the resource may remain: {error}"),
+        };
         return Err(Outcome::failed(Failure::Generic, text));
     }
     // Removal fails while the cgroup still contains processes.
@@ -32,15 +35,15 @@ pub(super) async fn end(kind: &TypeName, cgroup: &Cgroup, until: Instant) -> Res
     Ok(())
 }
 
-/// SIGTERM comes first, so that a database can save its data. Returns whether the cgroup is empty.
+/// SIGTERM comes first, so that a database can save its data. Returns whether the cgroup is known to be empty.
 async fn terminate(cgroup: &Cgroup, until: Instant) -> bool {
-    for pid in cgroup.pids().into_iter().filter_map(Pid::from_raw) {
+    for pid in cgroup.pids().unwrap_or_default().into_iter().filter_map(Pid::from_raw) {
         // The process may have exited since it was listed.
         let _ = kill_process(pid, Signal::TERM);
     }
     let time_left = || until.saturating_duration_since(Instant::now());
     let kill_at = Instant::now() + GRACE_PERIOD_MAX.min(time_left() / 2);
-    while !cgroup.is_empty() && Instant::now() < kill_at {
+    while !matches!(cgroup.is_empty(), Ok(true)) && Instant::now() < kill_at {
         sleep(POLL_INTERVAL).await;
     }
     cgroup.kill(time_left()).await

@@ -30,6 +30,20 @@ impl Device {
         }
     }
 
+    /// Like [`Self::resolve`], but returns `None` if the name certainly refers to no device, and otherwise the error.
+    pub(super) fn find_existing(name: &Path) -> io::Result<Option<Self>> {
+        let found = fs::canonicalize(name).and_then(|path| Ok((fs::metadata(&path)?.file_type(), path)));
+        match found {
+            Ok((kind, path)) if kind.is_block_device() => Ok(Some(Self::Block(path))),
+            Ok((kind, path)) => Ok(kind.is_file().then_some(Self::Image(path))),
+            // A mistyped name must fail only the start. A failed stop would get the node fenced.
+            Err(error) => match Errno::from_io_error(&error) {
+                Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NAMETOOLONG) | None => Ok(None),
+                Some(_) => Err(error),
+            },
+        }
+    }
+
     pub(super) fn path(&self) -> &Path {
         match self {
             Self::Block(path) | Self::Image(path) => path,
@@ -40,9 +54,11 @@ impl Device {
     fn device_numbers(&self) -> Vec<String> {
         match self {
             Self::Block(path) => device_number(path).into_iter().collect(),
-            Self::Image(path) => {
-                find_loop_devices(path).iter().filter_map(|found| device_number(found)).collect()
-            }
+            Self::Image(path) => find_loop_devices(path)
+                .unwrap_or_default()
+                .iter()
+                .filter_map(|found| device_number(found))
+                .collect(),
         }
     }
 
@@ -101,13 +117,15 @@ pub(super) fn is_claimed(path: &Path) -> rustix::io::Result<bool> {
 }
 
 /// Returns the loop devices whose backing file has this path. In a container, that may be a different file.
-pub(super) fn find_loop_devices(file: &Path) -> Vec<PathBuf> {
-    let all = fs::read_dir("/sys/block").into_iter().flatten().flatten();
-    let over = all.filter(|entry| {
-        let backing = fs::read_to_string(entry.path().join("loop/backing_file"));
-        backing.is_ok_and(|backing| Path::new(backing.trim_end_matches('\n')) == file)
-    });
-    over.map(|entry| Path::new("/dev").join(entry.file_name())).collect()
+pub(super) fn find_loop_devices(file: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in optional_fs::kernel::list_dir("/sys/block")? {
+        let backing = optional_fs::kernel::read_text(entry.join("loop/backing_file"))?;
+        if backing.is_some_and(|backing| Path::new(backing.trim_end_matches('\n')) == file) {
+            found.extend(entry.file_name().map(|name| Path::new("/dev").join(name)));
+        }
+    }
+    Ok(found)
 }
 
 /// Returns the `major:minor` number of a block device.

@@ -47,7 +47,7 @@ pub(super) fn find(device: &Device) -> io::Result<Option<DiskHolder>> {
     {
         return Ok(Some(holder).filter(|holder| !holder.users.is_empty() || !drbd::is_managed_primary(path)));
     }
-    for path in associated_loop_devices(device.path()) {
+    for path in associated_loop_devices(device.path())? {
         if let Some(holder) = find_block_device_holder(&path)? {
             return Ok(Some(holder));
         }
@@ -55,11 +55,16 @@ pub(super) fn find(device: &Device) -> io::Result<Option<DiskHolder>> {
     Ok(None)
 }
 
+/// Like [`find`], for a configured name. A missing device cannot be written to.
+pub(super) fn find_by_name(name: &Path) -> io::Result<Option<DiskHolder>> {
+    Device::find_existing(name)?.map_or(Ok(None), |device| find(&device))
+}
+
 /// Returns the loop devices that are backed by this file or device.
-fn associated_loop_devices(path: &Path) -> Vec<PathBuf> {
-    let named = find_loop_devices(path);
+fn associated_loop_devices(path: &Path) -> io::Result<Vec<PathBuf>> {
+    let named = find_loop_devices(path)?;
     if named.is_empty() {
-        return named;
+        return Ok(named);
     }
     // `losetup` compares the identity of the files, not only their paths.
     let file = path.as_os_str();
@@ -67,9 +72,9 @@ fn associated_loop_devices(path: &Path) -> Vec<PathBuf> {
     match Handle::current().block_on(run_system_program("losetup", arguments, LOSETUP_TIMEOUT)) {
         Ok(listed) if listed.termination == Termination::Exited(0) => {
             let listed: Vec<&str> = listed.output.lines().map(str::trim).collect();
-            named.into_iter().filter(|path| listed.iter().any(|name| path == Path::new(name))).collect()
+            Ok(named.into_iter().filter(|path| listed.iter().any(|name| path == Path::new(name))).collect())
         }
-        _ => named,
+        _ => Ok(named),
     }
 }
 
@@ -100,7 +105,10 @@ fn is_in_use(path: &Path) -> io::Result<bool> {
             above => above.iter().try_fold(false, |used, upper| Ok(used || is_in_use(Path::new(upper))?)),
         },
         Ok(false) => Ok(false),
-        Err(error @ (Errno::ACCESS | Errno::PERM)) => Err(error.into()),
+        // These errors precede the check of the claim.
+        Err(
+            error @ (Errno::ACCESS | Errno::PERM | Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::LOOP),
+        ) => Err(error.into()),
         // The kernel checks claims first, so there was none, and the device has failed or is missing.
         Err(_) => Ok(false),
     }
@@ -142,4 +150,25 @@ fn identify_holder(path: &Path) -> io::Result<DiskHolder> {
         }
     };
     Ok(DiskHolder { why, users })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn device_that_cannot_be_looked_up_is_not_unused() {
+        let dir = tempfile::tempdir().unwrap();
+        let cycle = dir.path().join("cycle");
+        std::os::unix::fs::symlink(&cycle, &cycle).unwrap();
+        assert!(is_in_use(&cycle).is_err());
+        assert!(!is_in_use(&dir.path().join("missing")).unwrap());
+    }
+
+    #[test]
+    fn mistyped_name_is_no_device() {
+        for name in ["/dev/null", "/dev/null/1", "/dev/no-such-disk", "/dev"] {
+            assert_eq!(Device::find_existing(Path::new(name)).unwrap(), None, "{name}");
+        }
+    }
 }

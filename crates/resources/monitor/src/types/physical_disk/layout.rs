@@ -4,10 +4,11 @@
 //! belong to the resource's group entirely.
 
 use model::GroupName;
-use reservations::LogicalUnit;
+use reservations::{LogicalUnit, LogicalUnitError};
 use resource_api::cluster::{DiskUser, RESERVATION_PREVENTED};
 use std::fmt;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// The disks of a resource.
@@ -51,26 +52,40 @@ impl Layout {
 
     /// Finds the disks of `volumes`, which are the canonical paths of a resource's device or of its physical volumes.
     /// `users` is `None` before protocol 3.
-    pub(super) fn inspect(volumes: &[PathBuf], group: &GroupName, users: Option<&[DiskUser]>) -> Self {
+    pub(super) fn inspect(
+        volumes: &[PathBuf],
+        group: &GroupName,
+        users: Option<&[DiskUser]>,
+    ) -> io::Result<Self> {
         let mut units: Vec<LogicalUnit> = Vec::new();
         for volume in volumes {
             match LogicalUnit::of(volume) {
                 Ok(unit) if units.contains(&unit) => {}
                 Ok(unit) => units.push(unit),
-                Err(error) => return Self::unsupported(error.to_string()),
+                // An unknown layout is no reason to mount without a reservation.
+                Err(LogicalUnitError::Unreadable(error)) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(error);
+                }
+                Err(error) => return Ok(Self::unsupported(error.to_string())),
             }
         }
-        let hindrance = match users {
-            None => units.iter().find_map(find_protocol_hindrance),
-            Some(users) => {
-                let users: Vec<ResolvedUser> = users.iter().filter_map(ResolvedUser::new).collect();
-                units.iter().find_map(|unit| {
-                    let shared = find_sharing(unit.device(), &unit.partitions(), volumes, group, &users);
-                    unit.multipathd_key_file().map(Hindrance::Multipathd).or(shared.map(Hindrance::Shared))
-                })
-            }
-        };
-        Self { tolerates_foreign_holder: units.iter().any(requires_protocol_3), units, hindrance }
+        let users: Option<Vec<ResolvedUser>> =
+            users.map(|users| users.iter().filter_map(ResolvedUser::new).collect());
+        let mut layout = Self::default();
+        for unit in &units {
+            let partitions = unit.partitions()?;
+            let requires_protocol_3 = unit.is_multipath() || unit.is_nvme() || partitions.len() > 1;
+            let hindrance = match &users {
+                None => requires_protocol_3.then(protocol_hindrance),
+                Some(users) => {
+                    let shared = find_sharing(unit.device(), &partitions, volumes, group, users);
+                    unit.multipathd_key_file()?.map(Hindrance::Multipathd).or(shared.map(Hindrance::Shared))
+                }
+            };
+            layout.hindrance = layout.hindrance.or(hindrance);
+            layout.tolerates_foreign_holder |= requires_protocol_3;
+        }
+        Ok(Self { units, ..layout })
     }
 
     pub(super) fn devices(&self) -> Vec<PathBuf> {
@@ -79,14 +94,10 @@ impl Layout {
 }
 
 /// A node with an earlier version cannot preempt a reservation on these disks, and would be locked out.
-fn find_protocol_hindrance(unit: &LogicalUnit) -> Option<Hindrance> {
+fn protocol_hindrance() -> Hindrance {
     let why = "reserving multipath devices, NVMe and disks with several partitions requires protocol 3; run `steadfast \
                cluster upgrade`";
-    requires_protocol_3(unit).then(|| Hindrance::Unsupported(why.to_owned()))
-}
-
-fn requires_protocol_3(unit: &LogicalUnit) -> bool {
-    unit.is_multipath() || unit.is_nvme() || unit.partitions().len() > 1
+    Hindrance::Unsupported(why.to_owned())
 }
 
 /// A user of a device that exists on this node.

@@ -18,7 +18,8 @@ pub(in crate::types) fn find_openers(path: &Path) -> Vec<Opener> {
     let name = path.display();
     let processes =
         users::raw_openers(path).into_iter().map(|user| format!("process {user} has {name} open"));
-    let loop_devices = find_loop_devices(path).into_iter().map(|upper| upper.display().to_string());
+    let loop_devices =
+        find_loop_devices(path).unwrap_or_default().into_iter().map(|upper| upper.display().to_string());
     let devices = holder::stacked_devices(path).into_iter().chain(loop_devices);
     let devices = devices.map(|upper| format!("{upper} is active on {name}"));
     let all = processes.chain(devices).map(|description| Opener { key: description.clone(), description });

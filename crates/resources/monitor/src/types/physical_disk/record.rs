@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io;
+
 use std::path::{Path, PathBuf};
 
 /// The contents of a record.
@@ -43,26 +43,27 @@ impl Record {
         Self { path: directory.join(name), directory }
     }
 
-    pub(super) fn read(&self) -> Holdings {
-        Holdings::parse(&fs::read_to_string(&self.path).unwrap_or_default())
+    pub(super) fn read(&self) -> Result<Holdings, String> {
+        Ok(Holdings::parse(&read_record(&self.path)?.unwrap_or_default()))
     }
 
     /// Whether the resource has reserved `disk`. Version 0.2.0 wrote an empty record for its only disk.
-    pub(super) fn has_disk(&self, disk: &Path) -> bool {
-        fs::read_to_string(&self.path)
-            .is_ok_and(|text| text.is_empty() || Holdings::parse(&text).disks.contains(disk))
+    pub(super) fn has_disk(&self, disk: &Path) -> Result<bool, String> {
+        Ok(read_record(&self.path)?
+            .is_some_and(|text| text.is_empty() || Holdings::parse(&text).disks.contains(disk)))
     }
 
     /// The holdings of all other resources.
-    pub(super) fn others(&self) -> Holdings {
-        let paths = fs::read_dir(&self.directory).into_iter().flatten().flatten().map(|entry| entry.path());
-        let texts = paths.filter(|path| *path != self.path).filter_map(|path| fs::read_to_string(path).ok());
-        Holdings::parse(&texts.collect::<String>())
+    pub(super) fn others(&self) -> Result<Holdings, String> {
+        let paths = optional_fs::list_dir(&self.directory).map_err(|error| error.to_string())?;
+        let texts =
+            paths.iter().filter(|path| **path != self.path).filter_map(|path| read_record(path).transpose());
+        Ok(Holdings::parse(&texts.collect::<Result<String, String>>()?))
     }
 
     /// Changes the record, and removes it if it becomes empty.
     pub(super) fn update(&self, change: impl FnOnce(&mut Holdings)) -> Result<(), String> {
-        let before = self.read();
+        let before = self.read()?;
         let mut after = before.clone();
         change(&mut after);
         if after == before {
@@ -77,13 +78,12 @@ impl Record {
     }
 
     pub(super) fn remove(&self) -> Result<(), String> {
-        match fs::remove_file(&self.path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(format!("cannot remove {}: {error}", self.path.display()))
-            }
-            _ => Ok(()),
-        }
+        optional_fs::remove_if_present(&self.path).map_err(|error| error.to_string())
     }
+}
+
+fn read_record(path: &Path) -> Result<Option<String>, String> {
+    optional_fs::read_text(path).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -96,11 +96,24 @@ mod tests {
         let [data, logs] = ["data", "logs"].map(|name| Record::new(run_dir.path(), name));
         let held = Holdings { disks: ["/dev/sdb".into()].into(), volume_groups: ["shop".to_owned()].into() };
         data.update(|holdings| *holdings = held.clone()).unwrap();
-        assert!(data.has_disk(Path::new("/dev/sdb")) && !data.has_disk(Path::new("/dev/sdc")));
-        assert_eq!((logs.others(), data.others()), (held, Holdings::default()));
+        assert!(
+            data.has_disk(Path::new("/dev/sdb")).unwrap() && !data.has_disk(Path::new("/dev/sdc")).unwrap()
+        );
+        assert_eq!((logs.others().unwrap(), data.others().unwrap()), (held, Holdings::default()));
         data.remove().unwrap();
-        assert!(logs.others() == Holdings::default() && !data.has_disk(Path::new("/dev/sdb")));
+        assert!(
+            logs.others().unwrap() == Holdings::default() && !data.has_disk(Path::new("/dev/sdb")).unwrap()
+        );
         fs::write(&data.path, "").unwrap();
-        assert!(data.has_disk(Path::new("/dev/sdb")), "the record of an earlier version");
+        assert!(data.has_disk(Path::new("/dev/sdb")).unwrap(), "the record of an earlier version");
+    }
+
+    #[test]
+    fn unreadable_record_is_not_one_without_holdings() {
+        let run_dir = tempfile::tempdir().unwrap();
+        let [data, logs] = ["data", "logs"].map(|name| Record::new(run_dir.path(), name));
+        fs::create_dir_all(&data.path).unwrap();
+        assert!(data.has_disk(Path::new("/dev/sdb")).is_err() && logs.others().is_err());
+        assert!(data.update(|holdings| holdings.disks.clear()).is_err());
     }
 }

@@ -109,13 +109,13 @@ impl Reservation {
                 }
             },
         };
-        if let Some(former) = self.fence.former_owners(&devices).first() {
+        if let Some(former) = self.fence.former_owners(&devices)?.first() {
             return Err(format!(
                 "{former} may still write to the disk, which cannot be reserved: {why}; power {former} off and run \
                  `steadfast node confirm-down {former}`"
             ));
         }
-        let in_use = self.record.others().disks;
+        let in_use = self.record.others()?.disks;
         for unit in layout.units.iter().filter(|unit| may_be_held && !in_use.contains(unit.device())) {
             self.remove_reservation(&member, unit, &why)?;
         }
@@ -148,10 +148,10 @@ impl Reservation {
         layout: &Layout,
         is_mounted: bool,
     ) -> Result<ReservationState, String> {
-        let others = self.record.others().disks;
+        let others = self.record.others()?.disks;
         for unit in &layout.units {
             let (disk, device) = (SharedDisk::new(unit), unit.device());
-            let is_recorded = others.contains(device) || self.record.has_disk(device);
+            let is_recorded = others.contains(device) || self.record.has_disk(device)?;
             if is_mounted || is_recorded {
                 let found = disk.registrations().map_err(|error| error.to_string())?;
                 if let RegistrationStatus::Lost(why) = member.evaluate_registrations(&found, is_recorded) {
@@ -213,7 +213,8 @@ impl Reservation {
 
     /// Makes a takeover wait for the watchdog or a fence device again, because the successor would not reserve the disks.
     fn withdraw_fence(&self) {
-        let was_fence = !self.record.read().disks.is_empty() && !self.memory().is_fence_withdrawn;
+        let has_no_disks = self.record.read().is_ok_and(|held| held.disks.is_empty());
+        let was_fence = !has_no_disks && !self.memory().is_fence_withdrawn;
         if was_fence && self.with_fence_withdrawn(|| ()).is_ok() {
             self.memory().is_fence_withdrawn = true;
         }
@@ -230,7 +231,10 @@ impl Reservation {
     fn check_disks(&self, member: &Member, layout: &Layout) -> Result<ReservationState, String> {
         let (mut unreserved, mut is_free, mut is_contested) = (None, false, false);
         for unit in &layout.units {
-            let (device, is_recorded) = (unit.device(), self.record.has_disk(unit.device()));
+            let (device, is_recorded) = match self.record.has_disk(unit.device()) {
+                Ok(is_recorded) => (unit.device(), is_recorded),
+                Err(why) => return Ok(ReservationState::Unknown(why)),
+            };
             let found = match SharedDisk::new(unit).registrations() {
                 Ok(found) => found,
                 Err(ReservationError::Unsupported { why, .. }) => {
@@ -276,7 +280,7 @@ impl Reservation {
     fn lacks_path(&self, member: &Member, unit: &LogicalUnit) -> bool {
         let mut memory = self.memory();
         let paths = memory.paths.entry(unit.device().to_owned()).or_default();
-        self.record.has_disk(unit.device())
+        self.record.has_disk(unit.device()) == Ok(true)
             && SharedDisk::new(unit).has_unregistered_path(member.own_key, paths)
     }
 
@@ -332,10 +336,10 @@ impl Reservation {
     pub(super) fn release(&self, layout: &Layout) -> Result<(), String> {
         self.forget()?;
         let Some(member) = self.member() else { return Ok(()) };
-        if let Some(former) = self.fence.former_owners(&layout.devices()).first() {
+        if let Some(former) = self.fence.former_owners(&layout.devices())?.first() {
             return Err(format!("{former} is not known to have stopped"));
         }
-        let (in_use, mut result) = (self.record.others().disks, Ok(()));
+        let (in_use, mut result) = (self.record.others()?.disks, Ok(()));
         for unit in layout.units.iter().filter(|unit| !in_use.contains(unit.device())) {
             match SharedDisk::new(unit).release(member.own_key) {
                 Ok(()) | Err(ReservationError::Unsupported { .. }) => {}

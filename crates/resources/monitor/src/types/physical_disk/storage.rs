@@ -71,9 +71,11 @@ impl Storage {
         self.volume_group.is_some()
     }
 
-    /// Whether the device is a logical volume that is not active on this node.
+    /// Whether the device is a logical volume that is known not to be active on this node.
     pub(super) fn is_inactive_volume(&self) -> bool {
-        self.volume_group.as_ref().is_some_and(|volumes| !volumes.is_active(Scope::Volume))
+        self.volume_group
+            .as_ref()
+            .is_some_and(|volumes| matches!(volumes.is_active(Scope::Volume), Ok(false)))
     }
 
     /// Reserves the disks, and then activates the logical volume. After an error, nothing must be mounted.
@@ -81,7 +83,7 @@ impl Storage {
         let _lock = self.lock();
         if let Some(volumes) = &self.volume_group {
             // A volume that was activated at boot may have outdated metadata.
-            volumes.deactivate(self.unused_scope(volumes))?;
+            volumes.deactivate(self.unused_scope(volumes)?)?;
             volumes.list_physical_volumes()?;
         }
         let state = self.reservation.acquire(&self.layout()?).map_err(generic_failure)?;
@@ -112,6 +114,7 @@ impl Storage {
         self.reservation
             .record
             .read()
+            .unwrap_or_default()
             .disks
             .into_iter()
             .filter(|disk| disk.starts_with("/dev/mapper"))
@@ -134,8 +137,9 @@ impl Storage {
     /// Checks that an unmounted resource has left nothing active.
     pub(super) fn check_stopped(&self) -> Result<(), String> {
         let _lock = self.lock();
+        let is_active = |volumes: &VolumeGroup| volumes.is_active(self.unused_scope(volumes)?);
         match &self.volume_group {
-            Some(volumes) if volumes.is_active(self.unused_scope(volumes)) => Err(format!(
+            Some(volumes) if is_active(volumes).map_err(|failure| failure.text)? => Err(format!(
                 "the volume group {0} is active, but {1} is not mounted; if it was activated at boot, run `vgchange \
                  --setautoactivation n {0}`",
                 volumes.name,
@@ -152,7 +156,7 @@ impl Storage {
     pub(super) fn deactivate(&self) -> Result<(), Outcome> {
         let _lock = self.lock();
         if let Some(volumes) = &self.volume_group {
-            volumes.deactivate(self.unused_scope(volumes))?;
+            volumes.deactivate(self.unused_scope(volumes)?)?;
             // Resources stop concurrently, and the last one must see that the others are done.
             let recorded = self.reservation.record.update(|held| held.volume_groups.clear());
             recorded.map_err(generic_failure)?;
@@ -189,12 +193,13 @@ impl Storage {
     }
 
     /// The volumes that may be deactivated without affecting the other resources of the group.
-    fn unused_scope(&self, volumes: &VolumeGroup) -> Scope {
-        let is_shared = self.reservation.record.others().volume_groups.contains(&volumes.name);
-        if is_shared { Scope::Volume } else { Scope::WholeGroup }
+    fn unused_scope(&self, volumes: &VolumeGroup) -> Result<Scope, Outcome> {
+        let others = self.reservation.record.others().map_err(generic_failure)?;
+        Ok(if others.volume_groups.contains(&volumes.name) { Scope::Volume } else { Scope::WholeGroup })
     }
 
     fn layout(&self) -> Result<Layout, Outcome> {
+        let unknown = |error| super::failed(format!("find the disks of {}", self.device.display()), error);
         let device = Device::resolve(&self.device);
         let volumes = match (&self.volume_group, device) {
             (Some(group), device) => {
@@ -203,9 +208,9 @@ impl Storage {
                     volumes = group.list_physical_volumes()?;
                 }
                 // The volume may have been extended to a new physical volume since.
-                volumes.extend(
-                    device.iter().flat_map(|device| reservations::mapped_physical_volumes(device.path())),
-                );
+                if let Ok(device) = device {
+                    volumes.extend(reservations::mapped_physical_volumes(device.path()).map_err(unknown)?);
+                }
                 volumes
             }
             (None, Ok(Device::Block(path))) => vec![path],
@@ -215,7 +220,7 @@ impl Storage {
             (None, Err(why)) => return Err(Outcome::failed(Failure::Arguments, why)),
         };
         let users = self.context.cluster_facts().cluster.disk_users.clone();
-        let mut layout = Layout::inspect(&volumes, &self.group, users.as_deref());
+        let mut layout = Layout::inspect(&volumes, &self.group, users.as_deref()).map_err(unknown)?;
         layout.tolerates_foreign_holder &= self.volume_group.is_none();
         Ok(layout)
     }

@@ -7,6 +7,7 @@
 
 use super::online::run_system_program;
 use nonpoison::Mutex;
+use optional_fs::kernel;
 use process::{RunResult, Termination};
 use resource_api::{Failure, Outcome};
 use std::ffi::OsStr;
@@ -80,7 +81,7 @@ impl VolumeGroup {
     pub(super) fn activate(&self) -> Result<(), Outcome> {
         let volume = format!("{}/{}", self.name, self.volume);
         let ended = run("lvm", ["lvchange", "--activate=y", "--activationmode=complete", volume.as_str()])?;
-        if ended.termination == Termination::Exited(0) && self.is_active(Scope::Volume) {
+        if ended.termination == Termination::Exited(0) && self.is_active(Scope::Volume)? {
             return Ok(());
         }
         let why = format!("cannot activate {volume}; see `lvs {volume}`, and `volume_list` in lvm.conf");
@@ -88,7 +89,7 @@ impl VolumeGroup {
     }
 
     pub(super) fn deactivate(&self, scope: Scope) -> Result<(), Outcome> {
-        if !self.is_active(scope) {
+        if !self.is_active(scope)? {
             return Ok(());
         }
         let (command, target) = match scope {
@@ -97,12 +98,12 @@ impl VolumeGroup {
         };
         let ended = run("lvm", [command, "--activate=n", target.as_str()])?;
         // LVM does nothing if it cannot read the disks. Each pass removes one layer, and never an open device.
-        let mut left = self.active_maps(scope);
+        let mut left = self.active_maps(scope)?;
         while !left.is_empty() {
             for map in &left {
                 run("dmsetup", ["remove", map.as_str()])?;
             }
-            let before = std::mem::replace(&mut left, self.active_maps(scope));
+            let before = std::mem::replace(&mut left, self.active_maps(scope)?);
             if left.len() >= before.len() {
                 let why = format!("cannot deactivate {target}: {} is in use; see `lsblk`", left.join(", "));
                 return Err(Outcome::failed(Failure::Generic, why).with_output(&ended.output));
@@ -111,18 +112,17 @@ impl VolumeGroup {
         Ok(())
     }
 
-    pub(super) fn is_active(&self, scope: Scope) -> bool {
-        !self.active_maps(scope).is_empty()
+    pub(super) fn is_active(&self, scope: Scope) -> Result<bool, Outcome> {
+        Ok(!self.active_maps(scope)?.is_empty())
     }
 
     /// The names of the device-mapper devices of the active volumes.
-    fn active_maps(&self, scope: Scope) -> Vec<String> {
-        let entries = fs::read_dir("/sys/block").into_iter().flatten().flatten().map(|entry| entry.path());
-        let volumes = entries.filter(|entry| {
-            fs::read_to_string(entry.join("dm/uuid")).is_ok_and(|uuid| uuid.starts_with("LVM-"))
-        });
-        let names = volumes.filter_map(|entry| fs::read_to_string(entry.join("dm/name")).ok());
-        names.map(|name| name.trim_end().to_owned()).filter(|name| self.owns_map(name, scope)).collect()
+    fn active_maps(&self, scope: Scope) -> Result<Vec<String>, Outcome> {
+        let mut maps = list_lvm_maps(Path::new("/sys/block")).map_err(|error| {
+            super::failed(format!("determine whether the volume group {} is active", self.name), error)
+        })?;
+        maps.retain(|name| self.owns_map(name, scope));
+        Ok(maps)
     }
 
     /// LVM joins both names with a hyphen, and doubles the hyphens within them.
@@ -147,6 +147,25 @@ fn parse_physical_volumes(output: &str) -> Option<Vec<PathBuf>> {
     paths.filter(|paths| !paths.is_empty())
 }
 
+/// The names of all device-mapper devices that belong to LVM.
+fn list_lvm_maps(sys_block: &Path) -> std::io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in kernel::list_dir(sys_block)? {
+        if read_map_attribute(&entry, "uuid")?.is_some_and(|uuid| uuid.starts_with("LVM-")) {
+            names.extend(read_map_attribute(&entry, "name")?);
+        }
+    }
+    Ok(names)
+}
+
+fn read_map_attribute(entry: &Path, name: &str) -> std::io::Result<Option<String>> {
+    match kernel::read_text(entry.join("dm").join(name)) {
+        // Device-mapper returns `EINVAL` for a device that is being removed.
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => Ok(None),
+        text => Ok(text?.map(|text| text.trim_end().to_owned())),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -169,5 +188,18 @@ mod tests {
         assert_eq!(scopes("my--shop-db--1"), [true, true]);
         assert_eq!(scopes("my--shop-pool-tpool"), [false, true]);
         assert_eq!(scopes("my--shop--2-db--1"), [false, false]);
+    }
+
+    #[test]
+    fn unreadable_map_is_not_an_inactive_volume() {
+        let sys = tempfile::tempdir().unwrap();
+        for dir in ["sda", "dm-0/dm"] {
+            fs::create_dir_all(sys.path().join(dir)).unwrap();
+        }
+        fs::write(sys.path().join("dm-0/dm/uuid"), "LVM-1\n").unwrap();
+        fs::write(sys.path().join("dm-0/dm/name"), "shop-data\n").unwrap();
+        assert_eq!(list_lvm_maps(sys.path()).unwrap(), ["shop-data"]);
+        fs::create_dir_all(sys.path().join("dm-1/dm/uuid")).unwrap();
+        assert!(list_lvm_maps(sys.path()).is_err());
     }
 }

@@ -91,7 +91,7 @@ impl Supervised {
         let announced = self.announced_offset(view, &lineage);
         self.host
             .with_data_dir(move |dir| {
-                let known = Progress::read(dir).and_then(|known| common_offset(&lineage, known.position));
+                let known = Progress::read(dir)?.and_then(|known| common_offset(&lineage, known.position));
                 // A primary of an older version announces nothing.
                 let Some(offset) = known.max(announced) else { return Ok(u64::MAX) };
                 archive_files::settle_marks(dir, offset, settings.segment_bytes)?;
@@ -107,7 +107,7 @@ impl Supervised {
         let (me, segment_bytes) = (view.me, control.segment_bytes);
         let current = control.reached.offset - control.reached.offset % segment_bytes;
         let read = move |dir: &Path| {
-            let Some(mut own) = Progress::read(dir).filter(|known| known.archiver == Some(me)) else {
+            let Some(mut own) = Progress::read(dir)?.filter(|known| known.archiver == Some(me)) else {
                 return Ok(None);
             };
             let waiting = archive_files::settle_marks(dir, 0, segment_bytes)?;
@@ -135,7 +135,7 @@ impl Supervised {
                 Progress::remove(dir)?;
                 return Ok((archive_files::settle_marks(dir, 0, segment_bytes)?, false));
             }
-            let known = Progress::read(dir);
+            let known = Progress::read(dir)?;
             let archived = known.and_then(|known| common_offset(&own_lineage, known.position)).max(announced);
             let is_inheriting = known.is_none_or(|known| known.archiver != Some(me));
             if let Some(offset) = archived.filter(|_| is_inheriting) {
@@ -208,11 +208,11 @@ impl Supervised {
         waiting: Option<u64>,
         flushed: u64,
     ) -> Attempt<Option<String>> {
-        let (gap_file, failed_file) =
-            (archive_files::gap_file(&self.host.data_dir), settings.failed_file.clone());
-        let path = gap_file.clone();
+        let gap_file = archive_files::gap_file(&self.host.data_dir);
+        let (path, failed_file) = (gap_file.clone(), settings.failed_file.clone());
         let inspect = move |dir: &Path| {
-            Ok((path.exists(), failed_file.filter(|name| archive_files::is_ready(dir, name))))
+            let has_gap = optional_fs::is_present(path)?;
+            Ok((has_gap, failed_file.filter(|name| archive_files::is_ready(dir, name))))
         };
         let (has_gap, failed_file) = self.host.with_data_dir(inspect).await?;
         let skipped = settings.failed_file.clone().filter(|_| failed_file.is_none());
@@ -254,5 +254,5 @@ impl Supervised {
 
 /// Records that the instance is about to stream, so that its marks are no longer true.
 pub(super) fn give_up_archiving(dir: &Path) -> std::io::Result<()> {
-    Progress::read(dir).map_or(Ok(()), |known| Progress { archiver: None, ..known }.save(dir))
+    Progress::read(dir)?.map_or(Ok(()), |known| Progress { archiver: None, ..known }.save(dir))
 }

@@ -3,10 +3,10 @@
 //! The server archives the files that are marked `.ready`. A standby marks everything `.done`, so after a promotion it
 //! would omit what the former primary had not archived yet. [`Progress`] records from where on those marks are untrue.
 
-use super::data_dir::ignore_missing;
 use super::timelines::{segment_name, segment_offset, sorted_file_names};
 use model::NodeId;
 use model::stored::{Lineage, LogPosition};
+use optional_fs::ignore_missing;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -22,15 +22,15 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn read(dir: &Path) -> Option<Self> {
-        let text = fs::read_to_string(dir.join(PROGRESS_FILE)).ok()?;
+    pub(super) fn read(dir: &Path) -> io::Result<Option<Self>> {
+        let text = optional_fs::read_text(dir.join(PROGRESS_FILE))?.unwrap_or_default();
         let archiver = text.split_whitespace().nth(2).and_then(|id| id.parse().ok()).map(NodeId);
-        Some(Self { position: parse_position(&text)?, archiver })
+        Ok(parse_position(&text).map(|position| Self { position, archiver }))
     }
 
     /// Writes the file, unless it is current.
     pub(super) fn save(self, dir: &Path) -> io::Result<()> {
-        if Self::read(dir) == Some(self) {
+        if Self::read(dir)? == Some(self) {
             return Ok(());
         }
         let archiver = self.archiver.map(|id| format!(" {id}")).unwrap_or_default();
@@ -69,7 +69,7 @@ pub(super) fn has_mark(dir: &Path, name: &str) -> bool {
 }
 
 pub(super) fn is_ready(dir: &Path, name: &str) -> bool {
-    mark_path(dir, name, "ready").exists()
+    optional_fs::may_exist(mark_path(dir, name, "ready"))
 }
 
 /// Makes the server archive these files. The marks are durable when this returns.
@@ -118,7 +118,7 @@ pub(super) fn inherit_segments(
     let (present, missing): (Vec<String>, Vec<String>) = inherited_segments(lineage, offset, segment_bytes)
         .partition(|name| dir.join("pg_wal").join(name).exists());
     if !missing.is_empty() {
-        let earlier = fs::read_to_string(gap_file(dir)).unwrap_or_default();
+        let earlier = optional_fs::read_text(gap_file(dir))?.unwrap_or_default();
         file_store::write_atomic(&gap_file(dir), (earlier + &missing.join("\n") + "\n").as_bytes())?;
     }
     mark_ready(dir, &present)
@@ -174,11 +174,11 @@ mod tests {
         for archiver in [None, Some(NodeId(3))] {
             let progress = Progress { position: LogPosition { timeline: 2, offset: SEGMENT }, archiver };
             progress.save(dir.path()).unwrap();
-            assert_eq!(Progress::read(dir.path()), Some(progress));
+            assert_eq!(Progress::read(dir.path()).unwrap(), Some(progress));
         }
         for text in ["", "2", "2 x", "-1 5"] {
             fs::write(dir.path().join(PROGRESS_FILE), text).unwrap();
-            assert_eq!(Progress::read(dir.path()), None);
+            assert_eq!(Progress::read(dir.path()).unwrap(), None);
         }
     }
 }

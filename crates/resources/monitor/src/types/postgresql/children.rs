@@ -113,9 +113,9 @@ impl StartupWatch {
 pub(super) fn are_all_killed(program: &Program) -> bool {
     let members = program.members();
     !members.is_empty()
-        && members.into_iter().all(|pid| match fs::read_to_string(format!("/proc/{pid}/status")) {
-            Ok(status) => has_pending_kill(&status),
-            Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+        && members.into_iter().all(|pid| {
+            let status = optional_fs::kernel::read_text(format!("/proc/{pid}/status"));
+            status.is_ok_and(|status| status.is_none_or(|status| has_pending_kill(&status)))
         })
 }
 

@@ -171,8 +171,10 @@ pub(super) fn update_file(host: &Host, name: &str, text: &str) -> Attempt<bool> 
 }
 
 /// The value of `synchronous_standby_names` in the file.
-pub(super) fn read_standby_names(host: &Host) -> Option<String> {
-    Some(read_file(host, "replication.conf")?.split('\'').nth(1)?.to_owned())
+pub(super) fn read_standby_names(host: &Host) -> Attempt<Option<String>> {
+    let text = read_config_file(&host.files_dir.join("replication.conf"))
+        .map_err(|error| failed(error.to_string()))?;
+    Ok(text.split('\'').nth(1).map(str::to_owned))
 }
 
 /// The settings that nothing may override. They are passed on the command line. The main file repeats them, because
@@ -266,13 +268,30 @@ fn resolve_includes(text: &str, dir: &Path) -> String {
     text.split_inclusive('\n').map(resolve_line).collect()
 }
 
+/// Reads the administrator's `pg_hba.conf` and `pg_ident.conf` as the server's user. A missing file has no records.
+pub(super) async fn read_access_files(host: &Host) -> Attempt<(String, String)> {
+    let (dir, user) = (host.config_dir().to_owned(), host.account.name.clone());
+    let read = move |name: &str| -> Attempt<String> {
+        let path = dir.join(name);
+        let text = read_config_file(&path).map_err(|error| {
+            let remedy = match error.kind() {
+                io::ErrorKind::PermissionDenied => {
+                    format!("; run `chown {user} {0}; chmod u+r {0}`", path.display())
+                }
+                _ => String::new(),
+            };
+            failed(format!("user `{user}` {error}{remedy}"))
+        })?;
+        Ok(resolve_includes(&text, &dir))
+    };
+    let (hba, ident) = host.with_data_dir(move |_| Ok((read("pg_hba.conf"), read("pg_ident.conf")))).await?;
+    Ok((hba?, ident?))
+}
+
 /// Writes `pg_hba.conf` and `pg_ident.conf`: the cluster's records, then the administrator's. Returns whether either
 /// has changed.
 pub(super) async fn write_access_files(spec: &Spec, host: &Host, user: &UserConfig) -> Attempt<bool> {
-    let dir = host.config_dir().to_owned();
-    let read = move |name: &str| resolve_includes(&read_config_file(&dir.join(name)), &dir);
-    let (base_hba, base_ident) =
-        host.with_data_dir(move |_| Ok((read("pg_hba.conf"), read("pg_ident.conf")))).await?;
+    let (base_hba, base_ident) = read_access_files(host).await?;
     let (name, records) = (&spec.user, user.0.lines().filter_map(|line| line.strip_prefix(HBA_PREFIX)));
     let hba = format!(
         "local postgres,replication \"{name}\" peer map=steadfast\n\

@@ -5,6 +5,7 @@
 
 use super::preflight::find_postmaster;
 use super::{start_guard, timelines};
+use optional_fs::ignore_missing;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -97,11 +98,6 @@ fn rewind_marker(dir: &Path) -> PathBuf {
     dir.with_added_extension("rewinding")
 }
 
-/// Treats a missing file as removed.
-pub(super) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
-}
-
 /// Makes the entry of `path` in its parent directory durable.
 pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(path.parent().unwrap_or(path))?.sync_all()
@@ -164,7 +160,7 @@ pub(super) fn set_aside(dir: &Path) -> io::Result<PathBuf> {
 
 /// Lets anyone start the server, but only as a standby.
 pub(super) fn mark_standby(dir: &Path) -> io::Result<()> {
-    if !dir.join("PG_VERSION").exists() {
+    if !optional_fs::is_present(dir.join("PG_VERSION"))? {
         return Ok(());
     }
     Marker::StandbySignal.set(dir, true)?;
@@ -175,12 +171,12 @@ pub(super) fn mark_standby(dir: &Path) -> io::Result<()> {
 pub(super) fn prepare_start(dir: &Path) -> io::Result<()> {
     // After a reboot, another process may have the PID, and the server would refuse to start.
     let pid_file = dir.join("postmaster.pid");
-    let pid = fs::read_to_string(&pid_file)
+    let pid = optional_fs::read_text(&pid_file)?
         .unwrap_or_default()
         .lines()
         .next()
         .and_then(|pid| pid.parse::<u32>().ok());
-    if pid.is_none_or(|pid| Path::new(&format!("/proc/{pid}")).exists()) && find_postmaster(dir).is_none() {
+    if pid.is_none_or(|pid| Path::new(&format!("/proc/{pid}")).exists()) && find_postmaster(dir)?.is_none() {
         ignore_missing(fs::remove_file(pid_file))?;
     }
     timelines::remove_trailing_placeholders(&dir.join("pg_wal"))
@@ -204,16 +200,16 @@ pub(super) fn remove_overrides(dir: &Path, is_forbidden: impl Fn(&str) -> bool) 
 /// `ALTER SYSTEM` writes in the encoding of the database.
 pub(super) fn edit_overrides(dir: &Path, edit: impl Fn(&str) -> Option<String>) -> io::Result<()> {
     let path = dir.join("postgresql.auto.conf");
-    let before = fs::read(&path).unwrap_or_default();
+    let before = optional_fs::read_bytes(&path)?.unwrap_or_default();
     let edit_line =
         |line: &[u8]| edit(&String::from_utf8_lossy(line)).map_or_else(|| line.to_vec(), String::into_bytes);
     let after: Vec<u8> = before.split_inclusive(|byte| *byte == b'\n').flat_map(edit_line).collect();
     if after == before { Ok(()) } else { file_store::write_atomic(&path, &after) }
 }
 
-/// The text of a configuration file in any encoding; empty if it cannot be read.
-pub(super) fn read_config_file(path: &Path) -> String {
-    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+/// The text of a configuration file in any encoding; empty if it is missing.
+pub(super) fn read_config_file(path: &Path) -> io::Result<String> {
+    Ok(optional_fs::read_text(path)?.unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -252,5 +248,29 @@ mod tests {
         .unwrap();
         remove_replication_overrides(dir.path()).unwrap();
         assert_eq!(fs::read(path).unwrap(), b"search_path = 'caf\xe9'\n");
+    }
+
+    #[test]
+    fn unreadable_files_are_not_treated_as_missing() {
+        type Operation = fn(&Path) -> io::Result<()>;
+        let cases: [(&str, Operation); 7] = [
+            ("pg_hba.conf", |dir| read_config_file(&dir.join("pg_hba.conf")).map(drop)),
+            ("postgresql.auto.conf", remove_replication_overrides),
+            ("PG_VERSION", mark_standby),
+            ("postmaster.pid", prepare_start),
+            ("pg_wal/00000002.history", prepare_start),
+            ("pg_wal/00000002.history", |dir| timelines::reserve_timeline(&dir.join("pg_wal"), 2, 4)),
+            ("pg_wal/00000003.history", |dir| timelines::reserve_timeline(&dir.join("pg_wal"), 2, 4)),
+        ];
+        for (name, operation) in cases {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join(name);
+            fs::create_dir(dir.path().join("pg_wal")).unwrap();
+            // Not even root can read a link to itself.
+            std::os::unix::fs::symlink(&path, &path).unwrap();
+            assert!(operation(dir.path()).expect_err(name).to_string().contains(name));
+            fs::remove_file(path).unwrap();
+            operation(dir.path()).unwrap();
+        }
     }
 }

@@ -234,7 +234,7 @@ fn inspect_layout(dir: &Path) -> (Option<u32>, PathBuf, Option<PathBuf>) {
     let children =
         |parent: PathBuf| fs::read_dir(parent).into_iter().flatten().flatten().map(|entry| entry.path());
     let is_cluster_of_dir = |cluster: &PathBuf| {
-        let config = super::data_dir::read_config_file(&cluster.join("postgresql.conf"));
+        let config = super::data_dir::read_config_file(&cluster.join("postgresql.conf")).unwrap_or_default();
         let mut values =
             config.lines().filter_map(|line| line.trim().strip_prefix("data_directory")?.split('\'').nth(1));
         values.next_back().is_some_and(|value| Path::new(value) == dir || Path::new(value) == resolved)

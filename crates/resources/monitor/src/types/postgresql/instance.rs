@@ -51,8 +51,9 @@ impl RoleFile {
         Self(context.place.run_dir.join("postgresql-role").join(id.file_name()))
     }
 
-    pub(super) fn read(&self) -> Option<Role> {
-        Some(if fs::read(&self.0).ok()? == b"primary" { Role::Primary } else { Role::Replica })
+    pub(super) fn read(&self) -> Attempt<Option<Role>> {
+        let text = optional_fs::read_text(&self.0).map_err(|error| failed(error.to_string()))?;
+        Ok(text.map(|text| if text == "primary" { Role::Primary } else { Role::Replica }))
     }
 
     pub(super) fn write(&self, role: Role) -> Attempt<()> {
@@ -64,8 +65,8 @@ impl RoleFile {
         written.map_err(|error| failed(format!("cannot write {}: {error}", self.0.display())))
     }
 
-    pub(super) fn remove(&self) {
-        drop(fs::remove_file(&self.0));
+    pub(super) fn remove(&self) -> Attempt<()> {
+        optional_fs::remove_if_present(&self.0).map_err(|error| failed(error.to_string()))
     }
 }
 
@@ -197,7 +198,7 @@ impl Supervised {
 
     /// Runs one step, and returns the pause before the next. An error is a failure of the resource.
     pub(super) async fn run_step(&mut self) -> Attempt<impl Future<Output = ()> + use<>> {
-        let is_primary = self.role.read() == Some(Role::Primary);
+        let is_primary = self.role.read()? == Some(Role::Primary);
         self.check_process().await?;
         self.check_for_shutdown().await?;
         if self.phase == Phase::Stopped && is_primary {
@@ -263,7 +264,7 @@ impl Supervised {
     }
 
     pub(super) async fn mark_ready(&mut self) -> Attempt<()> {
-        let is_primary = self.role.read() == Some(Role::Primary);
+        let is_primary = self.role.read()? == Some(Role::Primary);
         let prepare = move |dir: &std::path::Path| {
             // This must be durable before the server can be promoted.
             Marker::Rewound.set(dir, false)?;
@@ -408,5 +409,19 @@ impl Supervised {
                 .await,
         );
         drop(fs::remove_dir_all(&self.host.files_dir));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_role_file_is_not_an_offline_resource() {
+        let dir = tempfile::tempdir().unwrap();
+        let role = RoleFile(dir.path().join("role"));
+        assert_eq!(role.read(), Ok(None));
+        fs::create_dir(&role.0).unwrap();
+        assert!(role.read().is_err() && role.remove().is_err());
     }
 }

@@ -4,8 +4,9 @@
 //! A tablespace's directory may be a mount point, so its files are staged and kept in subdirectories. The WAL directory
 //! has siblings for that, like the data directory. Two data directories never link to the same files.
 
-use super::data_dir::{self, Contents, ignore_missing, sync_parent, unused_sibling};
+use super::data_dir::{self, Contents, sync_parent, unused_sibling};
 use super::timelines::sorted_file_names;
+use optional_fs::{canonical_path, ignore_missing, is_present, link_target, list_dir};
 use rustix::fs::{CWD, RenameFlags};
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
@@ -21,14 +22,19 @@ pub(super) fn tablespace_staging(location: &Path) -> PathBuf {
 }
 
 /// Each link in `pg_tblspc`, with its target.
-fn tablespace_links(dir: &Path) -> impl Iterator<Item = (PathBuf, PathBuf)> {
-    let entries = fs::read_dir(dir.join("pg_tblspc")).into_iter().flatten().flatten();
-    entries.filter_map(|link| Some((link.path(), fs::read_link(link.path()).ok()?)))
+fn tablespace_links(dir: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+    let mut links = Vec::new();
+    for link in list_dir(dir.join("pg_tblspc"))? {
+        links.extend(link_target(&link)?.map(|target| (link, target)));
+    }
+    Ok(links)
 }
 
 /// The subdirectory with the files of this major version. Other versions may share the tablespace's directory.
-fn find_version_dir(location: &Path, major: u32) -> Option<String> {
-    sorted_file_names(location).ok()?.into_iter().find(|name| name.starts_with(&format!("PG_{major}_")))
+fn find_version_dir(location: &Path, major: u32) -> io::Result<Option<String>> {
+    let entries = list_dir(location)?;
+    let names = entries.iter().filter_map(|path| path.file_name()?.to_str());
+    Ok(names.filter(|name| name.starts_with(&format!("PG_{major}_"))).min().map(str::to_owned))
 }
 
 fn replace_link(dir: &Path, link: &Path, target: &Path) -> io::Result<()> {
@@ -40,10 +46,12 @@ fn replace_link(dir: &Path, link: &Path, target: &Path) -> io::Result<()> {
     sync_parent(link)
 }
 
-fn links_to(dir: &Path, wal_dir: &Path) -> bool {
+fn links_to(dir: &Path, wal_dir: &Path) -> io::Result<bool> {
     let link = dir.join("pg_wal");
-    fs::read_link(&link).is_ok_and(|target| target == wal_dir)
-        || fs::canonicalize(link).is_ok_and(|own| fs::canonicalize(wal_dir).is_ok_and(|wanted| own == wanted))
+    if link_target(&link)?.is_some_and(|target| target == wal_dir) {
+        return Ok(true);
+    }
+    Ok(canonical_path(link)?.zip(canonical_path(wal_dir)?).is_some_and(|(own, wanted)| own == wanted))
 }
 
 fn is_empty(dir: &Path) -> io::Result<bool> {
@@ -52,7 +60,7 @@ fn is_empty(dir: &Path) -> io::Result<bool> {
 
 /// The reason why a server cannot start with these directories.
 pub(super) fn find_problem(dir: &Path, wal_dir: Option<&Path>) -> io::Result<Option<String>> {
-    if let Some((_, missing)) = tablespace_links(dir).find(|(link, _)| !link.is_dir()) {
+    if let Some((_, missing)) = tablespace_links(dir)?.into_iter().find(|(link, _)| !link.is_dir()) {
         return Ok(Some(format!(
             "the tablespace directory {} is missing; mount or restore it",
             missing.display()
@@ -60,8 +68,8 @@ pub(super) fn find_problem(dir: &Path, wal_dir: Option<&Path>) -> io::Result<Opt
     }
     let Some(wal_dir) = wal_dir else { return Ok(None) };
     let path = wal_dir.display();
-    Ok(match (links_to(dir, wal_dir), is_empty(wal_dir)?) {
-        (true, true) if !data_dir::staging_dir(wal_dir).exists() => {
+    Ok(match (links_to(dir, wal_dir)?, is_empty(wal_dir)?) {
+        (true, true) if !is_present(data_dir::staging_dir(wal_dir))? => {
             Some(format!("the WAL directory {path} is missing or empty; mount or restore it"))
         }
         (false, false) => {
@@ -77,26 +85,31 @@ pub(super) fn discard_staging(locations: &[PathBuf]) -> io::Result<()> {
 
 /// Removes what `clone_command` has restored. [`prepare_clone`] must have found no problem just before it ran.
 pub(super) fn discard_restored(locations: &[PathBuf], major: u32) -> io::Result<()> {
-    let mut restored =
-        locations.iter().filter_map(|location| Some(location.join(find_version_dir(location, major)?)));
-    restored.try_for_each(fs::remove_dir_all)
+    locations.iter().try_for_each(|location| {
+        find_version_dir(location, major)?.map_or(Ok(()), |name| fs::remove_dir_all(location.join(name)))
+    })
 }
 
 /// Removes what an interrupted clone has left, and creates missing directories. Returns the reason why these tablespaces
 /// cannot be cloned, if any.
 pub(super) fn prepare_clone(locations: &[PathBuf], major: u32) -> io::Result<Option<String>> {
-    let describe = |location: &PathBuf| match find_version_dir(location, major) {
-        Some(name) => Some(format!(
-            "{} holds a tablespace of an earlier data directory; move it away",
-            location.join(name).display()
-        )),
-        None if fs::DirBuilder::new().recursive(true).mode(0o700).create(location).is_err() => Some(format!(
-            "the tablespace directory {} is missing; mount it, or create it for the server's user",
-            location.display()
-        )),
-        None => None,
+    let describe = |location: &PathBuf| {
+        Ok(match find_version_dir(location, major)? {
+            Some(name) => Some(format!(
+                "{} holds a tablespace of an earlier data directory; move it away",
+                location.join(name).display()
+            )),
+            None if fs::DirBuilder::new().recursive(true).mode(0o700).create(location).is_err() => {
+                Some(format!(
+                    "the tablespace directory {} is missing; mount it, or create it for the server's user",
+                    location.display()
+                ))
+            }
+            None => None,
+        })
     };
-    discard_staging(locations).map(|()| locations.iter().find_map(describe))
+    discard_staging(locations)?;
+    locations.iter().find_map(|location| describe(location).transpose()).transpose()
 }
 
 /// Moves the tablespaces of a new clone, and the WAL, to their places. No server may be running. An interrupted call is
@@ -105,7 +118,7 @@ pub(super) fn prepare_start(dir: &Path, wal_dir: Option<&Path>) -> io::Result<()
     // The thread of a cancelled call may still be running. Closing the file releases the lock.
     let lock = fs::File::open(dir)?;
     wal_dir.map(|_| lock.lock()).transpose()?;
-    for (link, staging) in tablespace_links(dir) {
+    for (link, staging) in tablespace_links(dir)? {
         let Some(location) = staging.parent().filter(|parent| tablespace_staging(parent) == staging) else {
             continue;
         };
@@ -123,7 +136,7 @@ pub(super) fn prepare_start(dir: &Path, wal_dir: Option<&Path>) -> io::Result<()
 /// The link is made once the copy is complete, and before the copy gets its name.
 fn move_wal(dir: &Path, wal_dir: &Path) -> io::Result<()> {
     let staging = data_dir::staging_dir(wal_dir);
-    if !links_to(dir, wal_dir) {
+    if !links_to(dir, wal_dir)? {
         data_dir::discard_staging(wal_dir)?;
         copy_tree(&dir.join("pg_wal"), &staging).inspect_err(|_| drop(fs::remove_dir_all(&staging)))?;
         sync_parent(&staging)?;
@@ -150,15 +163,18 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Makes room for a clone, and leaves the data directory whole: its links lead to the renamed directories.
 pub(super) fn set_aside(dir: &Path, major: u32, wal_dir: Option<&Path>) -> io::Result<()> {
-    for (link, location) in tablespace_links(dir) {
-        let Some(name) = find_version_dir(&location, major) else { continue };
+    for (link, location) in tablespace_links(dir)? {
+        let Some(name) = find_version_dir(&location, major)? else { continue };
         let kept = unused_sibling(&location.join(TABLESPACE_STEM), "replaced");
         fs::DirBuilder::new().mode(0o700).create(&kept)?;
         replace_link(dir, &link, &kept)?;
         fs::rename(location.join(&name), kept.join(&name))?;
         sync_parent(&kept)?;
     }
-    if let Some(wal_dir) = wal_dir.filter(|wal_dir| links_to(dir, wal_dir) && wal_dir.exists()) {
+    if let Some(wal_dir) = wal_dir
+        && links_to(dir, wal_dir)?
+        && is_present(wal_dir)?
+    {
         let kept = unused_sibling(wal_dir, "replaced");
         replace_link(dir, &dir.join("pg_wal"), &kept)?;
         fs::rename(wal_dir, &kept)?;
@@ -169,7 +185,8 @@ pub(super) fn set_aside(dir: &Path, major: u32, wal_dir: Option<&Path>) -> io::R
 
 /// The directories that [`set_aside`] has made for the data directory that is now `kept`.
 pub(super) fn kept_targets(kept: &Path) -> Vec<PathBuf> {
-    let targets = tablespace_links(kept).map(|(_, target)| target).chain(fs::read_link(kept.join("pg_wal")));
+    let links = tablespace_links(kept).unwrap_or_default();
+    let targets = links.into_iter().map(|(_, target)| target).chain(fs::read_link(kept.join("pg_wal")));
     targets
         .filter(|target| target.extension().is_some_and(|it| it.as_encoded_bytes().starts_with(b"replaced-")))
         .collect()
@@ -232,5 +249,18 @@ mod tests {
         assert_eq!(sorted_file_names(&dir.join("pg_wal")).unwrap(), ["segment"]);
         fs::remove_dir_all(&wal_dir).unwrap();
         assert!(find_problem(&dir, Some(&wal_dir)).unwrap().unwrap().contains("mount or restore"));
+    }
+
+    #[test]
+    fn unreadable_link_neither_discards_the_staged_wal_nor_hides_a_tablespace() {
+        let root = tempfile::tempdir().unwrap();
+        let [dir, wal_dir] = ["data", "wal"].map(|name| root.path().join(name));
+        let segment = data_dir::staging_dir(&wal_dir).join("segment");
+        create_file(&segment);
+        fs::create_dir(&dir).unwrap();
+        symlink("pg_wal", dir.join("pg_wal")).unwrap();
+        assert!(prepare_start(&dir, Some(&wal_dir)).is_err() && segment.exists());
+        symlink("pg_tblspc", dir.join("pg_tblspc")).unwrap();
+        assert!(find_problem(&dir, None).is_err() && set_aside(&dir, 15, None).is_err());
     }
 }

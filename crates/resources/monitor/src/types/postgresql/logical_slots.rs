@@ -6,10 +6,9 @@
 
 use super::instance::Supervised;
 use super::slots::RETENTION_SLOT;
-use super::{Attempt, config, data_dir};
+use super::{Attempt, config};
 use model::NodeId;
 use resource_api::replication::{Peer, ReplicationMessage, ReplicationView};
-use std::fs;
 use std::path::Path;
 
 /// The first version that synchronizes slots.
@@ -105,7 +104,7 @@ impl Supervised {
     /// The slots with `failover` have the names that their copies need. Through `hot_standby_feedback`, the others would
     /// keep the primary from vacuuming its catalogs.
     async fn drop_slots_of_former_primary(&mut self) -> Attempt<()> {
-        let read = |dir: &Path| Ok(fs::read_to_string(dir.join(PRIMARY_SLOTS_FILE)).unwrap_or_default());
+        let read = |dir: &Path| Ok(optional_fs::read_text(dir.join(PRIMARY_SLOTS_FILE))?.unwrap_or_default());
         let mut names = self.host.with_data_dir(read).await?;
         names.retain(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | ','));
         let sql = format!(
@@ -113,9 +112,7 @@ impl Supervised {
              AND NOT synced AND NOT active AND (failover OR slot_name::text = ANY (string_to_array('{names}', ',')))"
         );
         self.query_rows(&sql).await?;
-        self.host
-            .with_data_dir(|dir| data_dir::ignore_missing(fs::remove_file(dir.join(PRIMARY_SLOTS_FILE))))
-            .await
+        self.host.with_data_dir(|dir| optional_fs::remove_if_present(dir.join(PRIMARY_SLOTS_FILE))).await
     }
 
     /// On a standby: lists the copies that are complete, and decides whether the server must copy slots.

@@ -3,14 +3,14 @@
 use super::data_dir::{self, Marker};
 use super::host::Host;
 use super::spec::Spec;
-use super::{Attempt, failed, linked_dirs};
+use super::{Attempt, config, failed, linked_dirs};
 use crate::types::port;
 use crate::types::process::Program;
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// The free space below which the server is not started or promoted: four WAL segments. It stops when one does not fit.
 const FREE_SPACE_MIN_BYTES: u64 = 64 << 20;
@@ -24,7 +24,8 @@ pub(super) async fn check_node(spec: &Spec, host: &Host, program: &Program) -> A
     if program.check_running().is_success() {
         return Ok(());
     }
-    if let Some(pid) = host.with_data_dir(|dir| Ok(find_postmaster(dir))).await? {
+    config::read_access_files(host).await?;
+    if let Some(pid) = host.with_data_dir(find_postmaster).await? {
         let dir = host.data_dir.display();
         return Err(failed(format!(
             "a server that the cluster did not start (process {pid}) uses {dir}; stop it with `pg_ctl -D {dir} stop`"
@@ -57,7 +58,7 @@ async fn check_debian_cluster(host: &Host) -> Attempt<()> {
     let Some(dir) = host.debian_dir.clone() else { return Ok(()) };
     let file = dir.join("start.conf");
     let path = file.clone();
-    let text = host.with_data_dir(move |_| Ok(data_dir::read_config_file(&path))).await?;
+    let text = host.with_data_dir(move |_| data_dir::read_config_file(&path)).await?;
     let mode =
         text.lines().filter_map(|line| line.split('#').next()).map(str::trim).find(|word| !word.is_empty());
     if matches!(mode, Some("manual" | "disabled")) {
@@ -164,7 +165,7 @@ pub(super) async fn check_space_for_clone(host: &Host, needs: Vec<(PathBuf, u64)
 /// Fails if a database that is about to be adopted has rows in unlogged tables, which the start as a standby discards.
 pub(super) async fn check_unlogged_tables(host: &Host) -> Attempt<()> {
     let count =
-        |dir: &Path| Ok(if Marker::DiscardUnlogged.exists(dir)? { 0 } else { count_unlogged_tables(dir) });
+        |dir: &Path| Ok(if Marker::DiscardUnlogged.exists(dir)? { 0 } else { count_unlogged_tables(dir)? });
     match host.with_data_dir(count).await? {
         0 => Ok(()),
         _ => Err(failed(format!(
@@ -176,16 +177,25 @@ pub(super) async fn check_unlogged_tables(host: &Host) -> Attempt<()> {
 }
 
 /// An unlogged table has an empty initialization fork, unlike an index or a sequence.
-fn count_unlogged_tables(dir: &Path) -> usize {
-    let children = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    let size = |path: &Path| path.metadata().map_or(0, |file| file.len());
-    let has_rows = |fork: &PathBuf| {
-        fork.to_str()
-            .and_then(|fork| fork.strip_suffix("_init"))
-            .is_some_and(|main| size(fork) == 0 && size(main.as_ref()) > 0)
-    };
-    let tablespaces = children(dir.join("pg_tblspc")).flat_map(children).chain([dir.join("base")]);
-    tablespaces.flat_map(children).flat_map(children).filter(has_rows).count()
+fn count_unlogged_tables(dir: &Path) -> io::Result<usize> {
+    // Other entries, such as `lost+found`, may belong to root.
+    let is_oid = |name: &str| name.bytes().all(|byte| byte.is_ascii_digit());
+    let tablespaces = list_children(&[dir.join("pg_tblspc")], is_oid)?;
+    let mut parents = list_children(&tablespaces, |name| name.starts_with("PG_"))?;
+    parents.push(dir.join("base"));
+    let size = |path: &Path| optional_fs::read_metadata(path).map(|file| file.map_or(0, |file| file.len()));
+    let mut count = 0;
+    for fork in list_children(&list_children(&parents, is_oid)?, |name| name.ends_with("_init"))? {
+        let main = fork.to_str().and_then(|fork| fork.strip_suffix("_init")).unwrap_or_default();
+        count += usize::from(size(&fork)? == 0 && size(main.as_ref())? > 0);
+    }
+    Ok(count)
+}
+
+fn list_children(dirs: &[PathBuf], is_selected: fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
+    let mut children = dirs.iter().map(optional_fs::list_dir).collect::<io::Result<Vec<_>>>()?.concat();
+    children.retain(|path| path.file_name().and_then(|name| name.to_str()).is_some_and(is_selected));
+    Ok(children)
 }
 
 /// Whether `postmaster.pid` shows that the server shuts down.
@@ -194,9 +204,32 @@ pub(super) fn is_stopping(dir: &Path) -> bool {
 }
 
 /// The process that `postmaster.pid` names, if it is running with this data directory as its working directory.
-pub(super) fn find_postmaster(dir: &Path) -> Option<u32> {
-    let pid: u32 =
-        fs::read_to_string(dir.join("postmaster.pid")).ok()?.lines().next()?.trim().parse().ok()?;
-    let (own, theirs) = (fs::metadata(dir).ok()?, fs::metadata(format!("/proc/{pid}/cwd")).ok()?);
-    ((own.dev(), own.ino()) == (theirs.dev(), theirs.ino())).then_some(pid)
+pub(super) fn find_postmaster(dir: &Path) -> io::Result<Option<u32>> {
+    let text = optional_fs::read_text(dir.join("postmaster.pid"))?.unwrap_or_default();
+    let Some(pid) = text.lines().next().and_then(|line| line.trim().parse::<u32>().ok()) else {
+        return Ok(None);
+    };
+    let own = fs::metadata(dir)?;
+    // The data directory is accessible, so a working directory that is not must be another one.
+    let theirs = fs::metadata(format!("/proc/{pid}/cwd"));
+    Ok(theirs.is_ok_and(|theirs| (own.dev(), own.ino()) == (theirs.dev(), theirs.ino())).then_some(pid))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_database_directory_is_not_one_without_unlogged_tables() {
+        let dir = tempfile::tempdir().unwrap();
+        for database in ["base/5", "pg_tblspc/9/PG_15_1/5"].map(|name| dir.path().join(name)) {
+            fs::create_dir_all(&database).unwrap();
+            fs::write(database.join("7_init"), "").unwrap();
+            fs::write(database.join("7"), "row").unwrap();
+        }
+        std::os::unix::fs::symlink("lost+found", dir.path().join("pg_tblspc/9/lost+found")).unwrap();
+        assert_eq!(count_unlogged_tables(dir.path()).unwrap(), 2);
+        std::os::unix::fs::symlink("6", dir.path().join("base/6")).unwrap();
+        assert!(count_unlogged_tables(dir.path()).is_err());
+    }
 }

@@ -118,7 +118,7 @@ impl Supervised {
         Ok(Status {
             flushed: own.number_at(0).ok_or_else(|| failed("the server reported no WAL position"))?,
             inserted: own.number_at(1).unwrap_or(0),
-            configured: config::read_standby_names(&self.host).unwrap_or_else(|| BLOCKED_NAME.to_owned()),
+            configured: config::read_standby_names(&self.host)?.unwrap_or_else(|| BLOCKED_NAME.to_owned()),
             applied: own.text_at(2).to_owned(),
             replicas: view.peers.iter().filter_map(|peer| flushed_by(peer.id)).collect(),
             senders,

@@ -28,7 +28,7 @@ const START_ATTEMPTS: u32 = 3;
 impl Supervised {
     /// Makes the server the primary. It acknowledges no write until the next steps have configured its replicas.
     pub(super) async fn promote_server(&mut self, deadline: Duration) -> Attempt<()> {
-        if self.role.read() == Some(Role::Primary) {
+        if self.role.read()? == Some(Role::Primary) {
             return Ok(());
         }
         let mut own = self.prepare_promotion(deadline).await?;
@@ -222,7 +222,7 @@ impl Supervised {
 
     /// Shuts the primary down, so that its replicas receive all WAL. The next step starts it as a standby.
     pub(super) async fn demote_server(&mut self, deadline: Duration) -> Attempt<()> {
-        if self.role.read() == Some(Role::Primary) {
+        if self.role.read()? == Some(Role::Primary) {
             self.role.write(Role::Replica)?;
             self.channel.send_report(self.create_report(ReplicationState::Recovering));
             self.hand_over_wal(deadline).await?;

@@ -46,11 +46,11 @@ enum Recovery {
 
 /// A target in `postgresql.conf` counts only with `recovery.signal`, because it stays there after the recovery.
 fn find_request(dir: &Path, config_dir: &Path) -> io::Result<Option<Recovery>> {
-    let has_target = |path: &Path| sets_target(&data_dir::read_config_file(path));
+    let has_target = |path: &Path| data_dir::read_config_file(path).map(|text| sets_target(&text));
     let is_signalled = Marker::RecoverySignal.exists(dir)?;
-    let is_targeted = (is_signalled && has_target(&config_dir.join("postgresql.conf")))
-        || ((is_signalled || dir.join("backup_label").exists())
-            && has_target(&dir.join("postgresql.auto.conf")));
+    let is_targeted = (is_signalled && has_target(&config_dir.join("postgresql.conf"))?)
+        || ((is_signalled || optional_fs::is_present(dir.join("backup_label"))?)
+            && has_target(&dir.join("postgresql.auto.conf"))?);
     Ok(if is_targeted { Some(Recovery::ToTarget) } else { is_signalled.then_some(Recovery::Complete) })
 }
 
@@ -138,5 +138,13 @@ mod tests {
             request_after("postgresql.auto.conf", "recovery_target_xid = '7'"),
             Some(Recovery::ToTarget)
         );
+    }
+
+    #[test]
+    fn unreadable_configuration_does_not_drop_the_recovery_target() {
+        let dir = tempfile::tempdir().unwrap();
+        Marker::RecoverySignal.set(dir.path(), true).unwrap();
+        std::fs::create_dir(dir.path().join("postgresql.auto.conf")).unwrap();
+        assert!(find_request(dir.path(), dir.path()).is_err());
     }
 }

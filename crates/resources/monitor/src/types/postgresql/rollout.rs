@@ -118,7 +118,7 @@ impl Supervised {
     /// A database that has never run under the cluster worked without any parameters.
     async fn read_config(&self, name: &'static str) -> Attempt<UserConfig> {
         let read =
-            move |dir: &std::path::Path| Ok(std::fs::read_to_string(dir.join(name)).unwrap_or_default());
+            move |dir: &std::path::Path| Ok(optional_fs::read_text(dir.join(name))?.unwrap_or_default());
         self.host.with_data_dir(read).await.map(UserConfig)
     }
 
@@ -222,6 +222,8 @@ impl Supervised {
         }
         let mut wanted = self.rollout.config_to_start(&self.spec);
         if config::read_file(&self.host, "parameters").as_ref() != Some(&wanted.0) {
+            // An unreadable file is no reason to reject the parameters.
+            config::read_access_files(&self.host).await?;
             if let Err(error) = self.install_config(&wanted).await {
                 self.reject_settings(self.read_config(WORKING_CONFIG_FILE).await?, &error.text, true);
                 wanted = self.rollout.config_to_start(&self.spec);

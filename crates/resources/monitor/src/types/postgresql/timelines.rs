@@ -38,10 +38,13 @@ pub(super) fn read_lineage(wal_dir: &Path, timeline: u64) -> io::Result<Lineage>
 /// Creates the missing history files below `epoch`, for data on `timeline`. That includes its ancestors: a clone lacks
 /// their files, but a replica on an older timeline requests every one.
 pub(super) fn reserve_timeline(wal_dir: &Path, timeline: u64, epoch: u64) -> io::Result<()> {
-    let history = fs::read_to_string(history_path(wal_dir, timeline)).unwrap_or_default();
+    let history = optional_fs::read_text(history_path(wal_dir, timeline))?.unwrap_or_default();
     let forks = || history.lines().filter_map(|line| Some((parse_fork(line)?.timeline, line)));
     let oldest = forks().rev().take(FORKS_MAX).last().map_or(timeline, |(oldest, _)| oldest);
-    for missing in (oldest + 1..epoch).filter(|other| !history_path(wal_dir, *other).exists()) {
+    for missing in oldest + 1..epoch {
+        if optional_fs::is_present(history_path(wal_dir, missing))? {
+            continue;
+        }
         let ancestors: Vec<&str> =
             forks().filter(|(older, _)| *older < missing).map(|(_, line)| line).collect();
         let is_ancestor = forks().any(|(own, _)| own == missing);
@@ -52,8 +55,10 @@ pub(super) fn reserve_timeline(wal_dir: &Path, timeline: u64, epoch: u64) -> io:
 }
 
 pub(super) fn sorted_file_names(dir: &Path) -> io::Result<Vec<String>> {
-    let mut names: Vec<String> =
-        fs::read_dir(dir)?.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        names.extend(entry?.file_name().into_string());
+    }
     names.sort_unstable();
     Ok(names)
 }
@@ -61,8 +66,13 @@ pub(super) fn sorted_file_names(dir: &Path) -> io::Result<Vec<String>> {
 /// Removes the placeholders of a promotion that did not finish. A standby would try to follow the latest one.
 pub(super) fn remove_trailing_placeholders(wal_dir: &Path) -> io::Result<()> {
     let histories = sorted_file_names(wal_dir)?.into_iter().rev().filter(|name| name.ends_with(".history"));
-    let is_placeholder = |path: &PathBuf| fs::read_to_string(path).is_ok_and(|text| text == PLACEHOLDER);
-    histories.map(|name| wal_dir.join(name)).take_while(is_placeholder).try_for_each(fs::remove_file)
+    for path in histories.map(|name| wal_dir.join(name)) {
+        if optional_fs::read_text(&path)?.as_deref() != Some(PLACEHOLDER) {
+            break;
+        }
+        fs::remove_file(path)?;
+    }
+    Ok(())
 }
 
 /// The file name of the WAL segment that contains `offset`.

@@ -17,11 +17,9 @@ impl IdentityFile {
     }
 
     /// Reads the identity. Returns `None` if the file is missing, incomplete or from an earlier boot.
-    pub(super) fn read(&self) -> Option<ProcessIdentity> {
-        let text = fs::read_to_string(&self.0).ok()?;
-        let mut words = text.split_whitespace();
-        let (pid, started) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-        (words.next() == Some(boot_id()?.as_str())).then_some(ProcessIdentity { pid, start_ticks: started })
+    pub(super) fn read(&self) -> io::Result<Option<ProcessIdentity>> {
+        let Some(text) = optional_fs::read_text(&self.0)? else { return Ok(None) };
+        Ok(parse_identity(&text, &boot_id()?))
     }
 
     /// Writes the identity atomically.
@@ -29,21 +27,24 @@ impl IdentityFile {
         if let Some(dir) = self.0.parent() {
             fs::create_dir_all(dir)?;
         }
-        let boot = boot_id().unwrap_or_default();
+        let boot = boot_id()?;
         file_store::write_unsynced(&self.0, format!("{} {} {boot}\n", identity.pid, identity.start_ticks))
     }
 
     /// Removes the file, if it exists.
     pub(super) fn remove(&self) -> io::Result<()> {
-        match fs::remove_file(&self.0) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        optional_fs::ignore_missing(fs::remove_file(&self.0))
     }
 }
 
-fn boot_id() -> Option<String> {
-    fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().map(|text| text.trim().to_owned())
+fn parse_identity(text: &str, boot_id: &str) -> Option<ProcessIdentity> {
+    let mut words = text.split_whitespace();
+    let (pid, started) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    (words.next() == Some(boot_id)).then_some(ProcessIdentity { pid, start_ticks: started })
+}
+
+fn boot_id() -> io::Result<String> {
+    Ok(optional_fs::read_text("/proc/sys/kernel/random/boot_id")?.unwrap_or_default().trim().to_owned())
 }
 
 #[cfg(test)]
@@ -55,14 +56,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("process/g+a");
         let file = IdentityFile::new(path.clone());
-        assert!(file.read().is_none());
+        assert!(file.read().unwrap().is_none());
         file.remove().unwrap();
         let identity = ProcessIdentity { pid: 7, start_ticks: 9 };
         file.write(identity).unwrap();
-        assert_eq!(file.read(), Some(identity));
+        assert_eq!(file.read().unwrap(), Some(identity));
         for broken in ["", "7", "7 9", "7 9 another-boot", "x 9", "\u{0}"] {
             fs::write(&path, broken).unwrap();
-            assert!(file.read().is_none(), "{broken:?}");
+            assert!(file.read().unwrap().is_none(), "{broken:?}");
         }
         file.remove().unwrap();
         assert!(!path.exists());

@@ -4,8 +4,8 @@ use process::{Cgroup, CgroupError, EnvironmentMarker, Job, ProcessIdentity, Proc
 use resource_api::ResourceId;
 use resource_api::message::MonitorEnvironment;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use std::fs;
 use std::path::PathBuf;
+use std::{fs, io};
 
 /// The set of all processes that a resource has started.
 #[derive(Debug, Clone)]
@@ -40,65 +40,63 @@ impl ProcessSet {
 
     /// Returns the PIDs in the set. `main` is the main process, if known. Without a cgroup, this scans all processes
     /// of the machine.
-    pub(super) fn members(&self, main: Option<ProcessIdentity>) -> Vec<i32> {
-        match self.existing_cgroup() {
-            Some(cgroup) if cgroup.is_empty() => Vec::new(),
+    pub(super) fn members(&self, main: Option<ProcessIdentity>) -> io::Result<Vec<i32>> {
+        match self.own_cgroup() {
+            Some(cgroup) if cgroup.is_empty()? => Ok(Vec::new()),
             Some(cgroup) => cgroup.pids(),
-            None if self.cgroup.is_some() => Vec::new(),
             None => {
                 // A program loses the mark if it overwrites its environment with a title, as nginx does, and a
                 // process can leave the process group. Hardly any program does both.
-                let marked = self.mark.find().into_iter().map(|identity| identity.pid);
-                let group = main.map(process_group_members).unwrap_or_default();
+                let marked = self.mark.find()?.into_iter().map(|identity| identity.pid);
+                let group = main.map_or(Ok(Vec::new()), process_group_members)?;
                 let mut found: Vec<i32> = marked.chain(group).collect();
                 found.sort_unstable();
                 found.dedup();
-                found
+                Ok(found)
             }
         }
     }
 
     /// Whether the last thread has exited. A cgroup stops listing a process before its threads have closed its files.
-    pub(super) fn is_empty(&self, main: Option<ProcessIdentity>) -> bool {
-        self.existing_cgroup().map_or_else(|| self.members(main).is_empty(), |cgroup| cgroup.is_empty())
+    pub(super) fn is_empty(&self, main: Option<ProcessIdentity>) -> io::Result<bool> {
+        self.own_cgroup().map_or_else(|| Ok(self.members(main)?.is_empty()), |cgroup| cgroup.is_empty())
     }
 
-    /// Signals all processes that are currently in the set.
+    /// Signals the processes of the set that can be found. Only [`Self::is_empty`] shows that none was missed.
     pub(super) fn signal(&self, main: Option<ProcessIdentity>, signal: Signal) {
-        match self.existing_cgroup() {
+        match self.own_cgroup() {
             Some(cgroup) if signal == Signal::KILL && kill_all(&cgroup) => {}
             // A PID can be reused between listing and signalling only if the machine creates tens of thousands of
             // processes in that time.
             Some(cgroup) => {
-                for pid in cgroup.pids().into_iter().filter_map(Pid::from_raw) {
+                for pid in cgroup.pids().unwrap_or_default().into_iter().filter_map(Pid::from_raw) {
                     let _ = kill_process(pid, signal);
                 }
             }
-            None if self.cgroup.is_some() => {}
+
             None => {
                 if let Some(main) = main
-                    && !process_group_members(main).is_empty()
+                    && process_group_members(main).is_ok_and(|members| !members.is_empty())
                     && let Some(pid) = Pid::from_raw(main.pid)
                 {
                     let _ = kill_process_group(pid, signal);
                 }
-                self.mark.signal(signal);
+                let _ = self.mark.signal(signal);
             }
         }
     }
 
     /// Removes the cgroup. Call this when the set is empty.
     pub(super) fn remove_cgroup(&self) {
-        if let Some(cgroup) = self.existing_cgroup() {
+        if let Some(cgroup) = self.own_cgroup() {
             // If a process has just entered the cgroup, the next probe finds it.
             let _ = cgroup.remove();
         }
     }
 
-    /// Returns the cgroup if it exists.
-    fn existing_cgroup(&self) -> Option<Cgroup> {
-        let (dir, name) = self.cgroup.as_ref()?;
-        dir.join(name).is_dir().then(|| Cgroup::open_or_create(dir, name).ok()).flatten()
+    /// The cgroup, which may not exist; `None` if cgroups are unavailable.
+    fn own_cgroup(&self) -> Option<Cgroup> {
+        self.cgroup.as_ref().map(|(dir, name)| Cgroup::from_path(dir.join(name)))
     }
 }
 
@@ -109,9 +107,10 @@ fn kill_all(cgroup: &Cgroup) -> bool {
 
 /// Returns the running members of the process group that `leader` leads or led. The kernel does not reuse the ID
 /// while the group has members.
-fn process_group_members(leader: ProcessIdentity) -> Vec<i32> {
-    if ProcessIdentity::from_pid(leader.pid).is_some_and(|now| now != leader) {
-        return Vec::new();
+fn process_group_members(leader: ProcessIdentity) -> io::Result<Vec<i32>> {
+    if ProcessIdentity::try_from_pid(leader.pid)?.is_some_and(|now| now != leader) {
+        return Ok(Vec::new());
     }
-    ProcessStat::list_running().filter(|stat| stat.group == leader.pid).map(|stat| stat.pid).collect()
+    let running = ProcessStat::try_list_running()?.into_iter();
+    Ok(running.filter(|stat| stat.group == leader.pid).map(|stat| stat.pid).collect())
 }

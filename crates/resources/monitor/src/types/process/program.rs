@@ -43,6 +43,9 @@ const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
 /// Interval between checks for remaining processes after the main process has exited.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// The delay before another attempt to watch the main process, for example after a lack of file descriptors.
+const WATCH_RETRY_DELAY: Duration = Duration::from_millis(100);
+
 /// Receives a description of the exit status of a program that is a child of this monitor.
 type ExitReceiver = watch::Receiver<Option<String>>;
 
@@ -106,9 +109,10 @@ impl Program {
     pub(in crate::types) fn probe(&self) -> Outcome {
         match self.check_running() {
             running if running.is_success() => running,
-            other => match self.members() {
-                none if none.is_empty() => other,
-                left => failed(format!("{}; {} that it started are still running", other, Pids(&left))),
+            other => match self.try_members() {
+                Ok(none) if none.is_empty() => other,
+                Ok(left) => failed(format!("{}; {} that it started are still running", other, Pids(&left))),
+                Err(error) => unknown_state(&error),
             },
         }
     }
@@ -116,11 +120,14 @@ impl Program {
     /// Checks whether the main process is running. Cheap: reads two small files.
     pub(in crate::types) fn check_running(&self) -> Outcome {
         self.log.enforce_size_limit();
-        match self.identity.read() {
-            None => Outcome::not_running(),
-            Some(identity) if ProcessIdentity::from_pid(identity.pid) == Some(identity) => Outcome::running(),
-            Some(identity) => self.exit_outcome(identity),
-        }
+        let check = || -> io::Result<Outcome> {
+            Ok(match self.identity.read()? {
+                None => Outcome::not_running(),
+                Some(identity) if identity.is_running()? => Outcome::running(),
+                Some(identity) => self.exit_outcome(identity),
+            })
+        };
+        check().unwrap_or_else(|error| unknown_state(&error))
     }
 
     /// Starts the program unless it is running. Dropping the future before it completes kills the program.
@@ -174,7 +181,7 @@ impl Program {
         } else {
             self.signal(Signal::TERM);
         }
-        while Instant::now() < until && !self.processes.is_empty(self.identity.read()) {
+        while Instant::now() < until && !matches!(self.is_stopped(), Ok(true)) {
             sleep(EXIT_POLL_INTERVAL).await;
         }
         self.kill().await
@@ -199,14 +206,13 @@ impl Program {
 
     /// Waits until the main process exits, and limits the size of its log in the meantime.
     pub(in crate::types) async fn changed(&self) -> Outcome {
-        let Some(identity) = self.identity.read() else {
-            // A program that has not been started cannot change state by itself.
-            return pending().await;
+        let identity = loop {
+            match self.wait_for_main_exit().await {
+                Ok(Some(identity)) => break identity,
+                // An unknown state is not an exit. The health check reports it.
+                Ok(None) | Err(_) => sleep(WATCH_RETRY_DELAY).await,
+            }
         };
-        if let Some(watched) = WatchedProcess::from_identity(identity) {
-            let mut ended = std::pin::pin!(watched.wait_for_exit());
-            while timeout(self.log.enforce_size_limit(), &mut ended).await.is_err() {}
-        }
         if let Some(mut ending) = self.children.exit_receiver(&self.id, identity) {
             // The exit status arrives shortly after the event that ended the wait above.
             let _ = timeout(EARLY_EXIT_TIMEOUT, ending.wait_for(Option::is_some)).await;
@@ -214,9 +220,23 @@ impl Program {
         self.exit_outcome(identity)
     }
 
-    /// Returns a pidfd for the main process, if it is running.
+    /// Returns the main process once it has exited, or `None` if it cannot be watched.
+    async fn wait_for_main_exit(&self) -> io::Result<Option<ProcessIdentity>> {
+        let Some(identity) = self.identity.read()? else {
+            // A program that has not been started cannot change state by itself.
+            return pending().await;
+        };
+        let Some(watched) = WatchedProcess::from_identity(identity) else {
+            return Ok((!identity.is_running()?).then_some(identity));
+        };
+        let mut ended = std::pin::pin!(watched.wait_for_exit());
+        while timeout(self.log.enforce_size_limit(), &mut ended).await.is_err() {}
+        Ok(Some(identity))
+    }
+
+    /// Returns a pidfd for the main process, if it is running and can be watched.
     pub(in crate::types) fn main_process(&self) -> Option<WatchedProcess> {
-        WatchedProcess::from_identity(self.identity.read()?)
+        WatchedProcess::from_identity(self.identity.read().ok()??)
     }
 
     /// Returns a guard that kills the program when dropped, for a start with more steps than [`Program::start`].
@@ -237,7 +257,8 @@ impl Program {
         let (exit_sender, ending) = watch::channel(None);
         // A process that has already exited has no start time. Its PID cannot be reused before it is reaped, which
         // happens below.
-        let identity = ProcessIdentity::from_pid(pid).unwrap_or(ProcessIdentity { pid, start_ticks: 0 });
+        let identity = ProcessIdentity::try_from_pid(pid).map_err(|error| unknown_state(&error))?;
+        let identity = identity.unwrap_or(ProcessIdentity { pid, start_ticks: 0 });
         self.children.set(&self.id, Some((identity, ending)));
         scheduling::spawn(async move {
             let exit_text = started.wait().await.map_or_else(|error| error.to_string(), describe_exit);
@@ -260,12 +281,23 @@ impl Program {
     }
 
     /// Returns the PIDs of the program and of all its running descendants.
+    pub(in crate::types) fn try_members(&self) -> io::Result<Vec<i32>> {
+        self.processes.members(self.identity.read()?)
+    }
+
+    /// Like [`Self::try_members`], but an empty list does not prove that the program has stopped.
     pub(in crate::types) fn members(&self) -> Vec<i32> {
-        self.processes.members(self.identity.read())
+        self.try_members().unwrap_or_default()
+    }
+
+    /// Whether the main process and all other processes have exited.
+    fn is_stopped(&self) -> io::Result<bool> {
+        let main = self.identity.read()?;
+        Ok(!main.map_or(Ok(false), ProcessIdentity::is_running)? && self.processes.is_empty(main)?)
     }
 
     fn signal(&self, signal: Signal) {
-        self.processes.signal(self.identity.read(), signal);
+        self.processes.signal(self.identity.read().unwrap_or_default(), signal);
     }
 
     /// Kills all processes, waits for them to exit, and removes the identity file.
@@ -276,8 +308,13 @@ impl Program {
             self.signal(Signal::KILL);
             let _ = tokio::time::timeout_at(until, watched.wait_for_exit()).await;
         }
-        while !self.processes.is_empty(self.identity.read()) || self.main_process().is_some() {
+        loop {
+            let is_stopped = self.is_stopped();
+            if matches!(is_stopped, Ok(true)) {
+                break;
+            }
             if Instant::now() >= until {
+                is_stopped.map_err(|error| unknown_state(&error))?;
                 let left = self.members();
                 let left = if left.is_empty() {
                     "the remaining threads".to_owned()
@@ -339,6 +376,10 @@ impl std::fmt::Display for Pids<'_> {
 
 fn failed(text: String) -> Outcome {
     Outcome::failed(Failure::Generic, text)
+}
+
+fn unknown_state(error: &io::Error) -> Outcome {
+    failed(format!("cannot determine whether the program is running: {error}"))
 }
 
 fn describe_exit(status: ExitStatus) -> String {

@@ -88,9 +88,17 @@ async fn older_view_of_a_restarted_daemon_hides_neither_the_record_nor_a_former_
     let (context, restarted) = monitor(dir.path(), None);
     assert!(restarted.begin_within(SHORT).is_err());
     show(&context, Some(view(3, 1)));
-    assert_eq!(restarted.former_owners(&[]), ["n2"]);
+    assert_eq!(restarted.former_owners(&[]).unwrap(), ["n2"]);
     show(&context, Some(view(5, 1)));
-    assert!(restarted.former_owners(&[]).is_empty());
+    assert!(restarted.former_owners(&[]).unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn unreadable_view_hides_neither_the_record_nor_a_former_owner() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_context, fence) = monitor(dir.path(), None);
+    fs::create_dir_all(fence.0.path("view").unwrap()).unwrap();
+    assert!(fence.begin_within(SHORT).is_err() && fence.former_owners(&[]).is_err());
 }
 
 #[test]

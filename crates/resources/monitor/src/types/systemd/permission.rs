@@ -78,9 +78,8 @@ impl StartPermission {
     }
 
     /// Prevents the unit from starting.
-    pub(super) fn revoke(&self) {
-        // The file may not exist.
-        let _ = fs::remove_file(self.condition_file());
+    pub(super) fn revoke(&self) -> io::Result<()> {
+        optional_fs::remove_if_present(self.condition_file())
     }
 
     fn drop_in_path(&self, dirs: &[String]) -> PathBuf {
@@ -121,7 +120,8 @@ impl StartPermission {
 
     /// Removes the permission and the drop-in. Returns whether systemd must be reloaded.
     pub(super) fn remove_drop_in(&self, dirs: &[String]) -> bool {
-        self.revoke();
+        // Without the drop-in, a permission that remains has no effect.
+        let _ = self.revoke();
         self.remove_note();
         let path = self.drop_in_path(dirs);
         let removed = fs::remove_file(&path).is_ok();

@@ -93,8 +93,7 @@ impl Service {
         let granted = if self.wait_until_settled(&mut watch).await?.is_running() {
             permission.grant()
         } else {
-            permission.revoke();
-            Ok(())
+            permission.revoke()
         };
         let refused = |error| self.classify_error(error);
         let (bus, path) = (&watch.connection, &watch.path);
@@ -160,9 +159,14 @@ impl Service {
         })
     }
 
-    fn revoke_permission(&self) {
-        if let Some(permission) = &self.permission {
-            permission.revoke();
+    /// Returns the outcome of a stop that succeeds otherwise: with the permission, any program could start the unit again.
+    fn revoke_permission(&self) -> Outcome {
+        match self.permission.as_ref().map_or(Ok(()), StartPermission::revoke) {
+            Ok(()) => Outcome::done(),
+            Err(error) => Outcome::failed(
+                Failure::Generic,
+                format!("{} can still be started on this node: {error}", self.unit),
+            ),
         }
     }
 
@@ -382,10 +386,10 @@ impl Service {
     async fn offline(&self) -> Result<Outcome, UnitError> {
         let mut watch = self.watch_unit().await?;
         let _turn = self.transition_lock.lock().await;
-        self.revoke_permission();
+        let stopped = self.revoke_permission();
         let before = self.read_state(&watch).await?;
         if before.is_stopped() {
-            return Ok(Outcome::done());
+            return Ok(stopped);
         }
         let result = self.run_job(&mut watch, "StopUnit").await?;
         let state = self.wait_until_settled(&mut watch).await?;
@@ -393,17 +397,17 @@ impl Service {
             let why = format!("the stop job finished with result `{result}`, and {}", state.describe());
             return Ok(Outcome::failed(Failure::Generic, why));
         }
-        Ok(Outcome::done())
+        Ok(stopped)
     }
 
     async fn terminate(&self) -> Result<Outcome, UnitError> {
         let mut watch = self.watch_unit().await?;
         let _turn = self.transition_lock.lock().await;
-        self.revoke_permission();
+        let stopped = self.revoke_permission();
         loop {
             let state = self.read_state(&watch).await?;
             if state.is_stopped() {
-                return Ok(Outcome::done());
+                return Ok(stopped);
             }
             // Request the stop first, so that systemd does not restart the killed unit.
             self.enqueue_job(&watch, "StopUnit").await.map_err(|error| self.classify_error(error))?;
@@ -573,7 +577,7 @@ impl Resource for Service {
     fn kill_processes(self: Arc<Self>) -> Future<()> {
         Box::pin(async move {
             // Without the permission, `Restart=` does not start the unit again.
-            self.revoke_permission();
+            drop(self.revoke_permission());
             if let Ok(connection) = self.bus.connect().await {
                 self.kill_unit(&connection).await;
             }

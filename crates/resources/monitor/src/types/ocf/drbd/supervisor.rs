@@ -123,7 +123,7 @@ impl Supervisor {
     ) -> T {
         let settings = self.settings.lock().clone();
         let (resource, node) = (self.utilities.resource.as_str(), self.context.place.node.as_str());
-        let has_split_brain = socket::split_brain_path(resource).exists();
+        let has_split_brain = optional_fs::may_exist(socket::split_brain_path(resource));
         read(&Assessment { resource, node, view, status, settings: &settings, has_split_brain })
     }
 
