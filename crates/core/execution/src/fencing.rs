@@ -12,13 +12,18 @@
 //! Groups are released only after a device has confirmed the fence and the node's heartbeats have stopped, and only for
 //! the incarnation that was recorded before the device was used. Leases and watchdogs work independently of fencing, so
 //! a failing device does not delay a takeover.
+//!
+//! A running agent is [cancelled](Effect::Cancel) when its cause ends, and then counts for nothing. [`power_watch`]
+//! handles the command that it may have sent.
 
 mod cause;
+pub mod power_watch;
 
 pub use cause::{Cause, has_purpose, lost_cause, stop_failed_cause};
 
 use model::{AbsolutePath, Incarnation, Moment, NodeId};
-use std::collections::{BTreeMap, VecDeque};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
 use std::time::Duration;
 
@@ -40,11 +45,12 @@ const STOP_FAILED_FENCE_INTERVAL: Duration = Duration::from_secs(3600);
 
 const FENCE_RETRY_DELAY: Duration = Duration::from_secs(30);
 
-const PURPOSE_RECHECK_DELAY: Duration = Duration::from_secs(2);
+/// The interval at which the purpose of a deferred or running fence is checked.
+pub const PURPOSE_RECHECK_DELAY: Duration = Duration::from_secs(2);
 
-/// After a power failure, nodes boot at different speeds. A node from which this daemon has never received a heartbeat
-/// is not fenced until this long after the first poll.
-const COLD_START_GRACE_PERIOD: Duration = Duration::from_secs(300);
+/// After a power failure, nodes boot at different speeds. A node from which this machine has received no heartbeat since
+/// it booted is not fenced until this long after the first poll in that boot.
+pub const COLD_START_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
 /// A longer gap between two polls means that this process stalled, so other nodes may only appear to be lost.
 const STALL_THRESHOLD: Duration = POLL_INTERVAL.saturating_mul(3);
@@ -84,6 +90,8 @@ pub enum Outcome {
     Succeeded,
     /// A storage fence has cut the node off and released its groups. The node keeps running.
     StorageFenced,
+    /// The caller has ended a `Fence` operation, because the fence no longer has a purpose or was cancelled.
+    Cancelled,
     /// The operation failed, or its result is unknown.
     Failed,
 }
@@ -93,6 +101,8 @@ pub enum Outcome {
 pub enum Effect {
     /// Start an operation.
     Run(Operation),
+    /// End the running `Fence` operation, whose cause has ended. Its outcome is still due, and is ignored.
+    Cancel,
     /// The node to fence is the leader itself. Transfer leadership, so that the next leader fences it.
     HandOver(Cause),
     /// Log that the node is not fenced, because no other node would start its groups.
@@ -110,12 +120,23 @@ pub enum FencingObstacle {
     NoPurpose,
     /// Every device has failed in the last attempt.
     DevicesFailed,
+    /// The node may still be booting after a cold start.
+    ColdStart,
+}
+
+/// What distinguishes a cold start from a restart of the daemon. The caller keeps it until the machine reboots.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ColdStart {
+    /// The time of the first poll, on the boot clock.
+    since_ms: Option<u64>,
+    /// The nodes that have been seen since then.
+    seen: BTreeSet<NodeId>,
 }
 
 /// The fencing attempts of one daemon.
 #[derive(Debug, Default)]
 pub struct Fencer {
-    first_poll: Option<Moment>,
+    cold_start: ColdStart,
     last_poll: Option<Moment>,
     nodes: BTreeMap<NodeId, NodeFencing>,
 }
@@ -146,6 +167,7 @@ struct Attempt {
 enum Phase {
     CheckingPurpose,
     Fencing(AbsolutePath),
+    Cancelling,
     AwaitingSilence {
         device: AbsolutePath,
         deadline: Moment,
@@ -157,15 +179,27 @@ enum Phase {
 }
 
 impl Fencer {
-    /// Advances every attempt, and starts those that are due. An attempt continues after this node loses leadership, so
-    /// that a node that was powered off is powered on again, but it tries no further device.
+    /// Continues with the [`Self::cold_start`] of an earlier daemon in the same boot.
+    pub fn resume(cold_start: ColdStart) -> Self {
+        Self { cold_start, ..Self::default() }
+    }
+
+    /// The state to pass to the next daemon in this boot.
+    pub fn cold_start(&self) -> &ColdStart {
+        &self.cold_start
+    }
+
+    /// Advances every attempt, and starts those that are due. An attempt that a device has confirmed continues after
+    /// this node loses leadership, so that the node is powered on again.
     pub fn poll(
         &mut self,
         now: Moment,
         me: NodeId,
         targets: &BTreeMap<NodeId, Target>,
     ) -> Vec<(NodeId, Effect)> {
-        let is_warm = now.since(*self.first_poll.get_or_insert(now)) > COLD_START_GRACE_PERIOD;
+        let first_poll = Moment::from_ms(*self.cold_start.since_ms.get_or_insert(whole_ms(now)));
+        let is_warm = now.since(first_poll) > COLD_START_GRACE_PERIOD;
+        self.cold_start.seen.extend(targets.iter().filter(|(_, target)| target.was_seen).map(|(id, _)| *id));
         let was_stalled = self.last_poll.replace(now).is_some_and(|last| now.since(last) > STALL_THRESHOLD);
         self.nodes.retain(|id, progress| targets.contains_key(id) || progress.attempt.is_some());
         for id in targets.keys() {
@@ -176,11 +210,11 @@ impl Fencer {
         let mut effects = Vec::new();
         for (id, progress) in &mut self.nodes {
             let target = targets.get(id).unwrap_or(&removed);
-            progress.update_cause(
-                now,
-                target.cause.as_ref().filter(|_| target.was_seen || is_warm),
-                was_stalled,
-            );
+            let may_be_booting = !is_warm && !self.cold_start.seen.contains(id);
+            progress.update_cause(now, target.cause.as_ref().filter(|_| !may_be_booting), was_stalled);
+            if may_be_booting && target.cause.is_some() {
+                progress.obstacle = Some(FencingObstacle::ColdStart);
+            }
             effects.extend(progress.advance(now, target, *id == me).into_iter().map(|effect| (*id, effect)));
         }
         effects
@@ -197,6 +231,18 @@ impl Fencer {
     pub fn obstacles(&self) -> BTreeMap<NodeId, FencingObstacle> {
         self.nodes.iter().filter_map(|(id, progress)| Some((*id, progress.obstacle?))).collect()
     }
+
+    /// The nodes that are being fenced, or will be at the next retry.
+    pub fn wanted_off(&self) -> BTreeSet<NodeId> {
+        let is_wanted = |progress: &NodeFencing| {
+            progress.cause.is_some() && progress.obstacle != Some(FencingObstacle::NoPurpose)
+        };
+        self.nodes.iter().filter(|(_, progress)| is_wanted(progress)).map(|(id, _)| *id).collect()
+    }
+}
+
+fn whole_ms(moment: Moment) -> u64 {
+    u64::try_from(moment.0.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl NodeFencing {
@@ -227,10 +273,8 @@ impl NodeFencing {
             (Phase::AwaitingSilence { device, deadline }, _) => {
                 self.await_silence(attempt, target, device, now > deadline)
             }
-            (_, None) => {
-                self.attempt = Some(attempt);
-                Vec::new()
-            }
+            (_, None) => self.continue_or_cancel(now, attempt, target),
+            (Phase::Cancelling, Some(_)) | (Phase::Fencing(_), Some(Outcome::Cancelled)) => Vec::new(),
             (Phase::CheckingPurpose, Some(Outcome::Failed)) => {
                 self.retry_at = now.plus(PURPOSE_RECHECK_DELAY);
                 let is_new =
@@ -267,6 +311,25 @@ impl NodeFencing {
         }
     }
 
+    /// Lets the running operation continue, unless it is a fence whose cause has ended or whose device was removed.
+    fn continue_or_cancel(&mut self, now: Moment, mut attempt: Attempt, target: &Target) -> Vec<Effect> {
+        let has_cause = match (&attempt.cause, &self.cause) {
+            (_, None) | (Cause::Lost { .. }, Some((Cause::StopFailed { .. }, _))) => false,
+            // A node with a failed stop is lost as soon as the device cuts its power.
+            (_, Some(_)) => true,
+        };
+        let is_obsolete = matches!(&attempt.phase, Phase::Fencing(device) if !has_cause || !target.devices.contains(device));
+        if is_obsolete {
+            attempt.phase = Phase::Cancelling;
+            // The device has probably cut the power, so the limit on reboots applies.
+            if matches!(attempt.cause, Cause::StopFailed { .. }) && target.heard.is_none() {
+                self.stop_failed_retry_at = now.plus(STOP_FAILED_FENCE_INTERVAL);
+            }
+        }
+        self.attempt = Some(attempt);
+        is_obsolete.then_some(Effect::Cancel).into_iter().collect()
+    }
+
     /// Checks the purpose before each device is used, because the previous device may have taken minutes.
     fn check_purpose(&mut self, now: Moment, untried: VecDeque<AbsolutePath>) -> Vec<Effect> {
         let Some(cause) = self.due_cause(now) else { return Vec::new() };
@@ -297,6 +360,7 @@ impl NodeFencing {
         if self.due_cause(now).is_none_or(|cause| discriminant(&cause) != discriminant(&attempt.cause)) {
             return Vec::new();
         }
+        attempt.untried.retain(|device| target.devices.contains(device));
         let Some(device) = attempt.untried.pop_front() else { return Vec::new() };
         (attempt.recorded, attempt.heard) = (target.recorded, target.heard);
         self.start_operation(attempt, Phase::Fencing(device.clone()), Operation::Fence(device))
@@ -326,6 +390,9 @@ impl NodeFencing {
         std::iter::once(effect).chain(self.start_operation(attempt, phase, operation)).collect()
     }
 }
+
+#[cfg(test)]
+crate::golden::formats!("fencing": ColdStart);
 
 #[cfg(test)]
 mod tests;

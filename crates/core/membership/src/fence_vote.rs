@@ -8,8 +8,12 @@
 //!   changes that the peer committed alone. After a power failure, both nodes therefore wait for each other.
 //! * The vote ends on any contact with the peer, before any request from the peer is processed.
 //!
-//! The leader fences first. The follower waits until the full timeouts of the leader's fence devices have passed, so
-//! that a network partition does not power off both nodes.
+//! Three more rules keep a network partition from powering off both nodes:
+//!
+//! * The leader fences first. The follower waits until the full timeouts of the leader's fence devices have passed.
+//! * `off` is sent only to a device that has just responded to a status query, and the delays restart when a device
+//!   responds again. Otherwise the agents of both nodes would be waiting when a failed switch returns.
+//! * A running agent is cancelled as soon as its reason ends ([`FenceVote::recheck`]).
 
 use crate::Moment;
 use crate::timers::Timers;
@@ -31,7 +35,7 @@ pub struct FenceDelays {
     pub leader: Duration,
     /// The delay of a node that is not the leader. Longer than the fence devices can take.
     pub follower: Duration,
-    /// The delay between a failed attempt and the next one.
+    /// The delay between a failed attempt and the next one, and between two status queries.
     pub retry: Duration,
     /// A longer gap between two polls means that this machine stalled, and the peer may only appear to be lost.
     pub stall: Duration,
@@ -39,6 +43,10 @@ pub struct FenceDelays {
 
 /// Added to the follower's delay, because the two nodes do not detect a partition at the same time.
 const FOLLOWER_MARGIN: Duration = Duration::from_secs(4);
+
+/// After this many failed status queries in a row, the peer is assumed to have lost its fence devices too. One failure
+/// is not enough, or an unreliable device would restart the follower's delay forever.
+const OUTAGE_PROBES_MIN: u32 = 2;
 
 impl Default for FenceDelays {
     fn default() -> Self {
@@ -88,11 +96,20 @@ pub struct FenceVoteView {
     pub is_incarnation_known: bool,
 }
 
+impl FenceVoteView {
+    /// Whether this node needs the vote, and may obtain it.
+    fn permits_fence(&self) -> bool {
+        !self.peer_is_up && !self.votes_alone && self.is_voter && self.is_incarnation_known
+    }
+}
+
 /// The next action of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FenceVoteAction {
     /// Do nothing.
     Wait,
+    /// Query the status of the peer's devices, and report the result to [`FenceVote::finish_probe`].
+    Probe(Attempt),
     /// Power off the peer, and report the result to [`FenceVote::finish_attempt`].
     PowerOff(Attempt),
     /// Release the peer's groups, call [`FenceVote::end`], and power the peer on again.
@@ -111,6 +128,11 @@ pub struct FenceVote {
     record: Option<Vec<u8>>,
     contacts: u64,
     due: Option<Moment>,
+    /// This node's turn when it lost the peer. The roles may change later, and both nodes could then get the same turn.
+    turn: Option<u32>,
+    /// The time of the next status query. `None` means at once.
+    probe_at: Option<Moment>,
+    failed_probes: u32,
     last_poll: Option<Moment>,
     is_missing: bool,
 }
@@ -162,6 +184,7 @@ impl FenceVote {
     pub fn end(&mut self) {
         self.contacts += 1;
         (self.record, self.due, self.is_missing) = (None, None, false);
+        (self.turn, self.probe_at, self.failed_probes) = (None, None, 0);
     }
 
     /// Advances the state machine, and returns the next action.
@@ -177,16 +200,50 @@ impl FenceVote {
         }
         self.is_missing = !view.votes_alone;
         let has_stalled = view.now.since(last) > self.delays.stall;
-        if view.votes_alone || !view.is_voter || !view.is_incarnation_known || has_stalled {
-            self.due = None;
+        if !view.permits_fence() || has_stalled {
+            (self.due, self.probe_at) = (None, None);
             return FenceVoteAction::Wait;
         }
-        let wait =
-            if view.turn == 0 { self.delays.leader } else { self.delays.follower.saturating_mul(view.turn) };
-        if *self.due.get_or_insert(view.now.plus(wait)) > view.now {
+        let wait = match *self.turn.get_or_insert(view.turn) {
+            0 => self.delays.leader,
+            turn => self.delays.follower.saturating_mul(turn),
+        };
+        let due = *self.due.get_or_insert(view.now.plus(wait));
+        if self.probe_at.is_none_or(|at| at <= view.now) {
+            return FenceVoteAction::Probe(Attempt(self.contacts));
+        }
+        if due > view.now || self.failed_probes > 0 {
             return FenceVoteAction::Wait;
         }
         FenceVoteAction::PowerOff(Attempt(self.contacts))
+    }
+
+    /// Returns whether the reason for a running probe or power-off still holds. If not, the caller must kill the agent,
+    /// and the attempt can no longer succeed.
+    pub fn recheck(&mut self, attempt: Attempt, view: &FenceVoteView) -> bool {
+        if attempt == Attempt(self.contacts) && !view.permits_fence() {
+            self.end();
+        }
+        attempt == Attempt(self.contacts)
+    }
+
+    /// Records whether one of the peer's devices has responded to a status query.
+    pub fn finish_probe(&mut self, now: Moment, attempt: Attempt, has_responded: bool) {
+        let started = self.last_poll.replace(now).unwrap_or(now);
+        if attempt != Attempt(self.contacts) {
+            return;
+        }
+        self.probe_at = Some(now.plus(self.delays.retry));
+        if !has_responded {
+            self.failed_probes = self.failed_probes.saturating_add(1);
+            return;
+        }
+        match std::mem::take(&mut self.failed_probes) {
+            OUTAGE_PROBES_MIN.. => self.due = None,
+            0 if now.since(started) < self.delays.retry / 2 => {}
+            // The network may just have returned, and the peer's heartbeats with it.
+            _ => self.due = self.due.max(Some(now.plus(self.delays.leader))),
+        }
     }
 
     /// Records the result of an attempt. `record` is the voter's initial record if the peer is confirmed off, or `None`
@@ -223,7 +280,13 @@ mod tests {
         until: u64,
     ) -> Option<(u64, Attempt)> {
         (from..until).step_by(200).find_map(|ms| {
-            match vote.step(&FenceVoteView { now: Moment::from_ms(ms), ..view }) {
+            let view = FenceVoteView { now: Moment::from_ms(ms), ..view };
+            let mut action = vote.step(&view);
+            if let FenceVoteAction::Probe(attempt) = action {
+                vote.finish_probe(view.now, attempt, true);
+                action = vote.step(&view);
+            }
+            match action {
                 FenceVoteAction::PowerOff(attempt) => Some((ms, attempt)),
                 _ => None,
             }
@@ -273,6 +336,37 @@ mod tests {
         vote.end();
         vote.finish_attempt(Moment::from_ms(5_000), attempt, Some(vec![1]));
         assert_eq!(vote.record(), None);
+    }
+
+    #[test]
+    fn attempt_is_cancelled_when_its_reason_ends_and_never_gives_the_vote() {
+        for view in [
+            FenceVoteView { peer_is_up: true, ..LOST },
+            FenceVoteView { votes_alone: true, ..LOST },
+            FenceVoteView { is_voter: false, ..LOST },
+        ] {
+            let mut vote = FenceVote::default();
+            let (_, attempt) = first_attempt(&mut vote, LOST, 0, 2_000).unwrap();
+            assert!(vote.recheck(attempt, &LOST));
+            assert!(!vote.recheck(attempt, &view) && !vote.recheck(attempt, &LOST), "{view:?}");
+            vote.finish_attempt(Moment::from_ms(5_000), attempt, Some(vec![1]));
+            assert_eq!(vote.record(), None);
+        }
+    }
+
+    #[test]
+    fn no_off_is_sent_to_a_silent_device_and_the_delay_restarts_when_it_responds() {
+        for (turn, expected_ms) in [(0, 181_000), (1, 335_000)] {
+            let mut vote = FenceVote::with_delays(FenceDelays::for_devices(Duration::from_secs(150)));
+            for now in (0..180_000).step_by(200).map(Moment::from_ms) {
+                match vote.step(&FenceVoteView { now, turn, ..LOST }) {
+                    FenceVoteAction::Probe(attempt) => vote.finish_probe(now, attempt, false),
+                    action => assert_eq!(action, FenceVoteAction::Wait),
+                }
+            }
+            let roles_changed = FenceVoteView { turn: 2, ..LOST };
+            assert_eq!(first_attempt(&mut vote, roles_changed, 180_000, 400_000).unwrap().0, expected_ms);
+        }
     }
 
     #[test]

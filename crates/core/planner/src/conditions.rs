@@ -31,6 +31,9 @@ pub struct FailoverConditions {
     pub full_disks: BTreeSet<NodeName>,
     /// The nodes that have fence devices, none of which works.
     pub unusable_fences: BTreeSet<NodeName>,
+    /// The nodes that cannot be fenced after a power cut, because their working fence devices would lose power too.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub fences_sharing_power: BTreeMap<NodeName, SharedPower>,
     /// For each node whose loss suspends quorum for longer than a lease: the length of that gap in milliseconds. The
     /// survivors stop their groups meanwhile.
     pub quorum_gaps_ms: BTreeMap<NodeName, u64>,
@@ -38,7 +41,32 @@ pub struct FailoverConditions {
     pub takeover_waits_ms: BTreeMap<GroupName, BTreeMap<NodeName, u64>>,
 }
 
+/// Which fence devices of a node lose power together with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SharedPower {
+    /// No device is known to have its own power supply.
+    AllDevices,
+    /// A device has its own power supply, but does not work.
+    WorkingDevices,
+}
+
 impl FailoverConditions {
+    /// Records that `node` cannot be fenced after a power cut. If the fence devices are the tiebreaker, the other
+    /// `members` then cannot get its vote.
+    pub fn add_shared_power<'n>(
+        &mut self,
+        node: &NodeName,
+        shared: SharedPower,
+        members: impl Iterator<Item = &'n NodeName>,
+    ) {
+        self.fences_sharing_power.insert(node.clone(), shared);
+        if self.fences_vote {
+            self.quorum_gaps_ms.remove(node);
+            self.without_tiebreaker.extend(members.filter(|member| *member != node).cloned());
+        }
+    }
+
     /// Whether no condition is known.
     pub fn is_unknown(&self) -> bool {
         *self == Self::default()
@@ -51,4 +79,4 @@ impl FailoverConditions {
 }
 
 #[cfg(test)]
-crate::golden::formats!("conditions": FailoverConditions);
+crate::golden::formats!("conditions": FailoverConditions, SharedPower);

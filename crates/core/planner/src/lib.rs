@@ -44,7 +44,7 @@ mod sequence;
 pub mod verdicts;
 mod view;
 
-pub use conditions::FailoverConditions;
+pub use conditions::{FailoverConditions, SharedPower};
 pub use migration::Migration;
 pub use plan::{Action, Plan, Step};
 pub use report::{GroupReport, NodeEvaluation, Outcome, PlaceReport, Report};

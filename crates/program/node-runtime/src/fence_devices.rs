@@ -2,9 +2,15 @@
 //! device, or one that controls the wrong machine, is detected before it is needed.
 //!
 //! * `power`: powering a node off and on with one device.
+//! * `pending`: undoing an `off` that was cancelled or has failed.
+//! * `outlets`: devices of different nodes that switch the same outlet.
+//! * `notes`: the state that outlasts a restart of the daemon.
 //! * `records`: the devices' state in the database, and the alarms that follow from it.
 
 pub(crate) mod error;
+pub(crate) mod notes;
+mod outlets;
+pub(crate) mod pending;
 pub(crate) mod power;
 pub(crate) mod records;
 
@@ -18,9 +24,11 @@ use model::stored::{
 };
 use model::{AbsolutePath, Incarnation, NodeId, NodeName};
 use nonpoison::Mutex;
+use outlets::KnownOutlets;
+use planner::SharedPower;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);
@@ -30,6 +38,9 @@ const FAILED_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The delay after startup or a device change, by which the other nodes are up and have unfenced themselves.
 const FIRST_CHECK_DELAY: Duration = Duration::from_secs(4);
+
+/// The interval at which the device files are examined for changes.
+const FILE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) const WRONG_OUTLET: &str =
     "the device reports \"off\" although the node is up; it may be configured for the wrong outlet";
@@ -41,6 +52,9 @@ type DeviceKey = (NodeId, AbsolutePath);
 pub struct FenceDevices {
     node: Arc<LocalMember>,
     state: Mutex<DeviceState>,
+    pending: Mutex<pending::SavedWatch>,
+    /// Shared by the agents that run `on`, so that a node that must stay off can wait for them.
+    powering_on: tokio::sync::RwLock<()>,
 }
 
 #[derive(Debug, Default)]
@@ -50,8 +64,10 @@ pub(crate) struct DeviceState {
     unusable: BTreeMap<DeviceKey, (NodeName, String)>,
     /// The devices that reported "off" while their node was up, until they report "on".
     wrong_outlet: BTreeSet<DeviceKey>,
-    /// The nodes whose devices all lose their power together with the node.
-    sharing_power: BTreeSet<NodeName>,
+    /// Whether a device loses power together with its node, according to its file on this node.
+    shares_power: BTreeMap<DeviceKey, bool>,
+    /// The nodes that this node is fencing as the leader.
+    pub(crate) wanted_off: BTreeSet<NodeId>,
     /// The nodes that are down. Their recorded checks do not count.
     pub(crate) down: BTreeSet<NodeId>,
     /// Stands in for [`ClusterState::fencing`] below protocol 3.
@@ -60,7 +76,12 @@ pub(crate) struct DeviceState {
 
 impl FenceDevices {
     pub(crate) fn new(node: &Arc<LocalMember>) -> Arc<Self> {
-        Arc::new(Self { node: node.clone(), state: Mutex::default() })
+        Arc::new(Self {
+            node: node.clone(),
+            state: Mutex::default(),
+            pending: Mutex::default(),
+            powering_on: tokio::sync::RwLock::default(),
+        })
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, DeviceState> {
@@ -69,7 +90,15 @@ impl FenceDevices {
 
     /// Whether a lost node is about to be fenced: no attempt has failed yet, and fencing is not known to be useless.
     pub fn will_fence(&self, state: &ClusterState, id: NodeId) -> bool {
-        state.has_fence_device(id) && !self.lock().obstacles.contains_key(&id)
+        let obstacle = self.lock().obstacles.get(&id).copied();
+        state.has_fence_device(id) && obstacle.is_none_or(|obstacle| obstacle == FencingObstacle::ColdStart)
+    }
+
+    /// The lost nodes that are not fenced yet, because they may be booting after a cold start.
+    pub(crate) fn awaited_boots(&self) -> BTreeSet<NodeId> {
+        let known = self.lock();
+        let awaited = known.obstacles.iter().filter(|(_, obstacle)| **obstacle == FencingObstacle::ColdStart);
+        awaited.map(|(id, _)| *id).collect()
     }
 
     /// Whether a node has at least one device that is not known to be unusable, distrusted or failing. From protocol 3
@@ -79,16 +108,18 @@ impl FenceDevices {
         !has_failed && self.first_usable(state, id).is_some()
     }
 
-    /// The record of the first device of a node that has no known problem.
-    pub(crate) fn first_usable(&self, state: &ClusterState, id: NodeId) -> Option<FenceDeviceRecord> {
-        state.spec.fence_devices(&state.nodes.get(&id)?.name).iter().find_map(|path| {
-            let device = self.device_record(state, id, path);
-            let (known, key) = (self.lock(), (id, path.clone()));
-            let fails =
-                device.checks.iter().any(|(by, check)| check.problem.is_some() && !known.down.contains(by));
-            let fails_here = known.unusable.contains_key(&key) || known.wrong_outlet.contains(&key);
-            (!fails && !fails_here && device.distrusted.is_none()).then_some(device)
-        })
+    /// The first device of a node that has no known problem.
+    pub(crate) fn first_usable<'s>(&self, state: &'s ClusterState, id: NodeId) -> Option<&'s AbsolutePath> {
+        device_paths(state, id).iter().find(|path| self.has_no_problem(state, id, path))
+    }
+
+    fn has_no_problem(&self, state: &ClusterState, id: NodeId, path: &AbsolutePath) -> bool {
+        let device = self.device_record(state, id, path);
+        let (known, key) = (self.lock(), (id, path.clone()));
+        let fails =
+            device.checks.iter().any(|(by, check)| check.problem.is_some() && !known.down.contains(by));
+        let fails_here = known.unusable.contains_key(&key) || known.wrong_outlet.contains(&key);
+        !fails && !fails_here && device.distrusted.is_none()
     }
 
     /// The devices whose last check by this node failed: each with its node and the reason.
@@ -96,14 +127,36 @@ impl FenceDevices {
         self.lock().unusable.values().cloned().collect()
     }
 
-    /// The nodes that cannot be fenced after a power loss, because all their devices lose power with them.
-    pub fn sharing_power(&self) -> Vec<NodeName> {
-        self.lock().sharing_power.iter().cloned().collect()
+    /// Whether a power cut of a node disables this device, according to any copy of its file. `None` if no copy is known.
+    pub(crate) fn shares_power(&self, state: &ClusterState, id: NodeId, path: &AbsolutePath) -> Option<bool> {
+        let checks = self.device_record(state, id, path).checks;
+        let local = self.lock().shares_power.get(&(id, path.clone())).copied();
+        let by_others = checks.iter().filter(|(by, _)| Some(**by) != self.node.id());
+        by_others.filter_map(|(_, check)| check.shares_power).chain(local).max()
+    }
+
+    /// Why a node could not be fenced after a power cut, if it has devices and could not.
+    pub(crate) fn shared_power(&self, state: &ClusterState, id: NodeId) -> Option<SharedPower> {
+        // Below protocol 5, a node may never learn about its own devices.
+        let default = state.supports_protocol(5) || Some(id) != self.node.id();
+        let (mut shared, mut independent) = (Vec::new(), Vec::new());
+        for path in device_paths(state, id) {
+            let is_usable = self.has_no_problem(state, id, path);
+            // An unreadable file is a fault, and says nothing about the design.
+            match self.shares_power(state, id, path).unwrap_or(default && is_usable) {
+                true => shared.push(is_usable),
+                false => independent.push(is_usable),
+            }
+        }
+        match (independent.is_empty(), independent.contains(&true)) {
+            (true, _) => (!shared.is_empty()).then_some(SharedPower::AllDevices),
+            (false, true) => None,
+            (false, false) => shared.contains(&true).then_some(SharedPower::WorkingDevices),
+        }
     }
 
     /// The longest time that all devices of a node can take, one after the other.
     pub(crate) fn total_timeout(&self, state: &ClusterState, id: NodeId) -> Duration {
-        let paths = state.nodes.get(&id).map_or(&[][..], |record| state.spec.fence_devices(&record.name));
         let timeout = |path| {
             let reported = self
                 .device_record(state, id, path)
@@ -113,7 +166,7 @@ impl FenceDevices {
                 .max();
             reported.map_or(fencing::DEFAULT_TIMEOUT, Duration::from_millis)
         };
-        paths.iter().map(timeout).sum()
+        device_paths(state, id).iter().map(timeout).sum()
     }
 
     pub(crate) fn device_record(
@@ -156,6 +209,28 @@ impl FenceDevices {
     }
 }
 
+pub(crate) fn device_paths(state: &ClusterState, id: NodeId) -> &[AbsolutePath] {
+    state.nodes.get(&id).map_or(&[][..], |record| state.spec.fence_devices(&record.name))
+}
+
+/// Whether this node's file at `path` describes a device of node `id`. If the path is also listed for another node, it
+/// describes that node's device and not this node's own.
+fn describes(state: &ClusterState, me: Option<NodeId>, id: NodeId, path: &AbsolutePath) -> bool {
+    Some(id) != me
+        || !state.nodes.keys().any(|other| *other != id && device_paths(state, *other).contains(path))
+}
+
+/// The modification times of the device files.
+async fn file_versions(state: &ClusterState) -> Vec<Option<SystemTime>> {
+    let paths: Vec<_> = state.nodes.keys().flat_map(|id| device_paths(state, *id)).cloned().collect();
+    if paths.is_empty() {
+        return Vec::new();
+    }
+    let modified =
+        |path: &AbsolutePath| std::fs::metadata(path.as_path()).and_then(|file| file.modified()).ok();
+    scheduling::spawn_blocking(move || paths.iter().map(modified).collect()).await.unwrap_or_default()
+}
+
 /// Checks the devices of all other nodes: periodically, and soon after a change that may affect the result. Never
 /// returns.
 pub async fn run_device_checks(fences: Arc<FenceDevices>) {
@@ -169,6 +244,7 @@ pub async fn run_device_checks(fences: Arc<FenceDevices>) {
         if checked.cluster.is_none() || checked.awaits_old_nodes() {
             continue;
         }
+        let (files, mut files_at) = (file_versions(&checked).await, Instant::now());
         let interval =
             if check_all(&fences, &checked).await { CHECK_INTERVAL } else { FAILED_CHECK_INTERVAL };
         let due = Instant::now() + interval - FIRST_CHECK_DELAY;
@@ -179,6 +255,15 @@ pub async fn run_device_checks(fences: Arc<FenceDevices>) {
             if is_changed || sbd(&state) != sbd(&checked) || !down.is_subset(&down_now) {
                 break;
             }
+            if files_at.elapsed() > FILE_POLL_INTERVAL {
+                let outlets = |state| KnownOutlets::recorded(state, fences.node.id());
+                let has_new_outlets =
+                    state.revision != checked.revision && outlets(&*state) != outlets(&*checked);
+                if has_new_outlets || file_versions(&state).await != files {
+                    break;
+                }
+                files_at = Instant::now();
+            }
             down = down_now;
             node_data::clock::next_tick(Duration::from_secs(1)).await;
         }
@@ -187,29 +272,50 @@ pub async fn run_device_checks(fences: Arc<FenceDevices>) {
 
 /// Returns whether all checks have passed and are recorded.
 async fn check_all(fences: &FenceDevices, state: &ClusterState) -> bool {
-    let others = state.nodes.iter().filter(|(id, _)| Some(**id) != fences.node.id());
-    let checks = others.map(|(id, record)| async move {
-        let (mut is_healthy, mut shares_power) = (true, Vec::new());
-        for path in state.spec.fence_devices(&record.name) {
-            let device = Device::read(path.as_path()).await;
-            let timeout_ms =
-                device.as_ref().ok().and_then(|opened| u64::try_from(opened.timeout().as_millis()).ok());
-            let checked = async { check_device(fences, *id, path, device?).await }.await;
-            shares_power.extend(checked.as_ref().map(Device::shares_power));
+    let me = fences.node.id();
+    let known_outlets = &KnownOutlets::gather(state, me).await;
+    let checks = state.nodes.keys().map(|id| async move {
+        let mut is_healthy = true;
+        for path in device_paths(state, *id).iter().filter(|path| describes(state, me, *id, path)) {
+            let device = read_device(fences, *id, path).await;
+            if Some(*id) == me {
+                continue;
+            }
+            let mut check = match &device {
+                Ok(device) => describe_device(state, device).await,
+                Err(_) => FenceDeviceCheck::default(),
+            };
+            let checked = async { check_device(fences, known_outlets, *id, path, device?).await }.await;
             is_healthy &= checked.is_ok();
-            let problem = checked.err().map(|error| error.to_string());
-            is_healthy &= record_check(fences, *id, path, FenceDeviceCheck { timeout_ms, problem }).await;
+            check.problem = checked.err().map(|error| error.to_string());
+            is_healthy &= record_check(fences, *id, path, check).await;
         }
-        let is_dependent = !shares_power.is_empty() && shares_power.iter().all(|shares| *shares);
-        (is_healthy, is_dependent.then(|| record.name.clone()))
+        is_healthy
     });
     let results = futures::future::join_all(checks).await;
-    let mut known = fences.lock();
-    known.unusable.retain(|(id, path), (name, _)| {
-        state.nodes.contains_key(id) && state.spec.fence_devices(name).contains(path)
-    });
-    known.sharing_power = results.iter().filter_map(|(_, name)| name.clone()).collect();
-    results.iter().all(|(is_healthy, _)| *is_healthy)
+    fences.lock().unusable.retain(|(id, path), _| device_paths(state, *id).contains(path));
+    !results.contains(&false)
+}
+
+/// Reads the file of a device, and notes its power supply.
+async fn read_device(fences: &FenceDevices, id: NodeId, path: &AbsolutePath) -> Result<Device, FencingError> {
+    let key = (id, path.clone());
+    let device =
+        Device::read(path.as_path()).await.inspect_err(|_| _ = fences.lock().shares_power.remove(&key))?;
+    let shares_power = device.shares_power() && !device.needs_unfencing().await;
+    fences.lock().shares_power.insert(key, shares_power);
+    Ok(device)
+}
+
+/// The part of a check that follows from the device's file.
+async fn describe_device(state: &ClusterState, device: &Device) -> FenceDeviceCheck {
+    let timeout_ms = u64::try_from(device.timeout().as_millis()).ok();
+    let mut check = FenceDeviceCheck { timeout_ms, ..FenceDeviceCheck::default() };
+    if state.supports_protocol(5) {
+        check.shares_power = Some(device.shares_power() && !device.needs_unfencing().await);
+        check.outlets = outlets::identifiers(device);
+    }
+    check
 }
 
 /// Records the result of a check locally and in the database. Returns whether the database is up to date.
@@ -232,8 +338,9 @@ pub(crate) async fn record_check(
         }
     }
     // Digits are ignored, because agent messages contain timestamps that would otherwise cause a write each time.
-    let normalize = |check: &FenceDeviceCheck| {
-        (check.timeout_ms, check.problem.as_ref().map(|text| text.replace(|c: char| c.is_ascii_digit(), "")))
+    let normalize = |check: &FenceDeviceCheck| FenceDeviceCheck {
+        problem: check.problem.as_ref().map(|text| text.replace(|c: char| c.is_ascii_digit(), "")),
+        ..check.clone()
     };
     let recorded = fences.device_record(&state, id, path).checks.remove(&me).unwrap_or_default();
     normalize(&recorded) == normalize(&check)
@@ -248,20 +355,17 @@ pub(crate) async fn load_and_check(
     of: &NodeName,
     path: &AbsolutePath,
 ) -> Result<Device, FencingError> {
-    let id = fences
-        .node
-        .state()
-        .node_named(of)
-        .map(|(id, _)| id)
-        .ok_or_else(|| FencingError::UnknownNode(of.clone()))?;
-    let device = Device::read(path.as_path()).await?;
-    check_device(fences, id, path, device).await
+    let state = fences.node.state();
+    let id = state.node_named(of).map(|(id, _)| id).ok_or_else(|| FencingError::UnknownNode(of.clone()))?;
+    let device = read_device(fences, id, path).await?;
+    check_device(fences, &KnownOutlets::gather(&state, fences.node.id()).await, id, path, device).await
 }
 
 /// Queries the power state. A device that reports "off" for a node that keeps sending heartbeats controls another
 /// machine.
 async fn check_device(
     fences: &FenceDevices,
+    known_outlets: &KnownOutlets,
     id: NodeId,
     path: &AbsolutePath,
     device: Device,
@@ -271,6 +375,7 @@ async fn check_device(
     if let Some(reason) = state.nodes.get(&id).and_then(|record| missing_sbd(record, &device)) {
         return Err(FencingError::MissingSbd { path: path.clone(), reason });
     }
+    known_outlets.require_unique(id, path, &device)?;
     let agent_error = |source| FencingError::Agent { path: path.clone(), source };
     let options = device.check_options().await;
     // If the query fails, an invalid option is reported in preference, as the more likely cause.

@@ -172,8 +172,12 @@ async fn power_off_all(
     if let Some((_, name)) = lost.iter().find(|(id, _)| !state.has_fence_device(*id)) {
         return Err(refusal(name, "it has no fence device"));
     }
-    for (_, name) in lost {
-        if power_off_permanently(tiebreaker, state, name).await.is_none() {
+    for (id, name) in lost {
+        let Some(is_off) = power_off_permanently(tiebreaker, state, *id, name).await else {
+            let text = format!("quorum was not forced: node {name} or the quorum returned during the fence");
+            return Err(Problem::new(ProblemKind::Conflict, text).next("steadfast status"));
+        };
+        if !is_off {
             return Err(refusal(name, "no fence device confirmed the power-off (event 20919)"));
         }
     }

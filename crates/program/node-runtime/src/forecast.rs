@@ -20,12 +20,13 @@ use api::Alarm;
 use execution::forecast::alarms::{Condition, GroupAlarms, ProtectionHistory, Transition};
 use execution::forecast::paths::PathTable;
 use execution::forecast::{self, Forecast, Inputs, VoterFindings};
+use fencing::Device;
 use model::desired::ClusterSpec;
 use model::stored::ClusterState;
-use model::{GroupName, Moment, NodeId, Revision};
+use model::{AbsolutePath, GroupName, Moment, NodeId, Revision};
 use node_data::clock;
 use nonpoison::Mutex;
-use planner::{FailoverConditions, View};
+use planner::{FailoverConditions, SharedPower, View};
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -146,6 +147,15 @@ fn gather_conditions(forecaster: &Forecaster, state: &ClusterState) -> FailoverC
         &findings,
     );
     add_fence_vote(&forecaster.tiebreaker, state, &mut conditions);
+    for (id, member) in &state.nodes {
+        if let Some(shared) = forecaster.fences.shared_power(state, *id) {
+            conditions.add_shared_power(
+                &member.name,
+                shared,
+                state.nodes.values().map(|member| &member.name),
+            );
+        }
+    }
     conditions
 }
 
@@ -175,7 +185,21 @@ pub fn inputs_for_hypotheses(forecaster: &Forecaster) -> (Arc<ClusterState>, Vie
 }
 
 /// The forecast for a new configuration. `view` is the leader's.
-pub fn after_apply(state: &ClusterState, view: View, spec: &ClusterSpec) -> Forecast {
+pub fn after_apply(state: &ClusterState, mut view: View, spec: &ClusterSpec) -> Forecast {
+    let names = || state.nodes.values().map(|member| &member.name);
+    // No node has checked the new fence devices yet, so their power supply is taken from the files on this node.
+    for name in names().filter(|name| spec.fence_devices(name) != state.spec.fence_devices(name)) {
+        let (conditions, paths) = (&mut view.conditions, spec.fence_devices(name));
+        if conditions.fences_sharing_power.remove(name).is_some() && conditions.fences_vote {
+            conditions.without_tiebreaker.retain(|survivor| survivor == name);
+        }
+        let shares_power = |path: &AbsolutePath| {
+            Device::read_blocking(path.as_path()).is_ok_and(|device| device.shares_power())
+        };
+        if !paths.is_empty() && paths.iter().all(shares_power) {
+            conditions.add_shared_power(name, SharedPower::AllDevices, names());
+        }
+    }
     forecast::forecast_after_apply(state, view, spec)
 }
 

@@ -33,6 +33,7 @@ pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("planning", &all.executor, leading::run);
     tasks.keep_running("fencing", &all.node_fencing, leading::fencing::run);
     tasks.keep_running("fence devices", &all.fences, fence_devices::run_device_checks);
+    tasks.keep_running("incomplete fences", &all.fences, fence_devices::pending::run);
     tasks.keep_running("unreachable nodes", &all.node, liveness::watch_unreachable_nodes);
     tasks.keep_running("tiebreaker updates", &all.node, liveness::update_record);
     tasks.keep_running("fence verification", &all.fences, fence_devices::records::maintain_boot_id);

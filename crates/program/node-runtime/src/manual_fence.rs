@@ -3,7 +3,8 @@
 //! The node that receives the request runs the agent, so it cannot be the target. The groups are moved before the
 //! fence, so the node is never confirmed down and a device that falsely reports success cannot harm them.
 
-use crate::fence_devices::power::{self, AfterFence};
+use crate::fence_devices::error::FencingError;
+use crate::fence_devices::power::{self, AfterFence, PoweredOff};
 use crate::fence_devices::{self, FenceDevices, STORAGE_ONLY, live_incarnation, records};
 use crate::member::LocalMember;
 use crate::peer_endpoints;
@@ -13,9 +14,8 @@ use crate::status::groups::cluster_groups;
 use crate::vote_state::is_fence;
 use api::{Changed, GroupState, Problem, ProblemKind};
 use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
-use fencing::Device;
 use model::stored::{Actor, ClusterState, Command, FencingChange, NodeIntent, Rejection};
-use model::{AbsolutePath, NodeId, NodeName};
+use model::{AbsolutePath, Incarnation, NodeId, NodeName};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -51,7 +51,6 @@ pub struct ManualFence {
     id: NodeId,
     name: NodeName,
     path: AbsolutePath,
-    device: Device,
     /// The node's intent before the drain.
     intent: NodeIntent,
     /// The groups that were online before the drain.
@@ -141,7 +140,7 @@ impl ManualFence {
                 format!("steadfast node fence {name} --device FILE"),
             ));
         }
-        Ok(Self { id, name, path, device, intent: record.intent, online: Vec::new() })
+        Ok(Self { id, name, path, intent: record.intent, online: Vec::new() })
     }
 
     /// Moves the leadership away from the node, and starts its drain.
@@ -166,7 +165,13 @@ impl ManualFence {
     ) -> Result<Changed, Problem> {
         let node = &fence_tests.node;
         let result = self.drain_and_fence(fence_tests, &actor, boot_timeout).await;
-        let resumed = match node.is_up(self.id) {
+        // An administrator may have resumed or paused the node in the meantime.
+        let is_draining = node
+            .last_known_state()
+            .nodes
+            .get(&self.id)
+            .is_some_and(|record| record.intent == NodeIntent::Draining);
+        let resumed = match is_draining && node.is_up(self.id) {
             true => self.set_intent(node, actor, self.intent).await,
             false => Ok(()),
         };
@@ -251,6 +256,40 @@ impl ManualFence {
         Err(conflict_problem(text, "steadfast status"))
     }
 
+    /// Cuts the power while the node stays drained and no other member is lost. Returns the incarnation before that.
+    async fn power_off(
+        &self,
+        fence_tests: &FenceTests,
+    ) -> Result<(Option<Incarnation>, PoweredOff), Problem> {
+        let (node, fences, Self { id, name, path, .. }) = (&fence_tests.node, &fence_tests.fences, self);
+        let failed = |problem: FencingError| {
+            node.log.raise(events::FenceFailed { node: name.clone(), problem: problem.to_string() });
+            conflict_problem(format!("{name} was not fenced: {problem}"), self.retry_advice())
+        };
+        // The drain may have taken an hour, so the device is checked again.
+        choose_device(&node.state(), name, Some(path.clone()))?;
+        let device = fence_devices::load_and_check(fences, name, path).await.map_err(failed)?;
+        self.require_ready(node).await?;
+        let before = live_incarnation(node, *id);
+        let mut others = node.other_members();
+        others.retain(|member| member.id != *id && node.is_up(member.id));
+        let is_wanted = || {
+            let state = node.last_known_state();
+            state.nodes.get(id).is_some_and(|record| record.intent == NodeIntent::Draining)
+                && others.iter().all(|member| node.is_up(member.id))
+        };
+        let fence = power::power_off(fences, *id, path, device, AfterFence::Boot);
+        let Some(fenced) = power::run_while(is_wanted, fence).await else {
+            let reason = "the node was resumed, or another member was lost";
+            node.log.raise(events::FenceCancelled { node: name.clone(), reason: reason.to_owned() });
+            return Err(conflict_problem(
+                format!("the fence of {name} was cancelled: {reason}"),
+                "steadfast status",
+            ));
+        };
+        Ok((before, fenced.map_err(failed)?))
+    }
+
     async fn drain_and_fence(
         &self,
         fence_tests: &Arc<FenceTests>,
@@ -260,14 +299,7 @@ impl ManualFence {
         let node = &fence_tests.node;
         let Self { id, name, path, .. } = self;
         self.wait_for_drain(fence_tests).await?;
-        self.require_ready(node).await?;
-        let before = live_incarnation(node, *id);
-        let off = power::power_off(node, *id, path, self.device.clone(), AfterFence::Boot).await.map_err(
-            |problem| {
-                node.log.raise(events::FenceFailed { node: name.clone(), problem: problem.to_string() });
-                conflict_problem(format!("{name} was not fenced: {problem}"), self.retry_advice())
-            },
-        )?;
+        let (before, off) = self.power_off(fence_tests).await?;
         let has_ended = wait_until(POWER_OFF_CONFIRM_TIMEOUT, || live_incarnation(node, *id) != before).await;
         if has_ended {
             off.log_fenced(node, &format!("requested by {actor}"));

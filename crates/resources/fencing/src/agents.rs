@@ -28,6 +28,22 @@ const ONBOARD_CONTROLLERS: [&str; 22] = [
     "fence_rsb",
 ];
 
+/// Agents for devices that keep working when the node loses power, without the prefix `fence_`.
+const INDEPENDENT_DEVICES: [&str; 5] = [
+    // Switched PDUs.
+    "apc apc_snmp baytech cyberpower_ssh eaton_snmp eaton_ssh emerson eps epsr2 ipdu netio powerman raritan \
+     raritan_px3 tripplite_snmp wti",
+    // Chassis managers.
+    "bladecenter cisco_ucs hds_cb hpblade ibmblade ilo_moonshot intelmodular",
+    // Hypervisors.
+    "docker ibmz kubevirt ldom lpar nutanix_ahv ovirt pve rhevm vbox virsh virt vmware vmware_rest vmware_soap \
+     vmware_vcloud xenapi xvm zvm zvmip",
+    // Clouds.
+    "aliyun aws aws_vpc aws_vpc_net azure_arm compute gce hetzner_cloud ibm_powervs ibm_vpc oci openstack ovh",
+    // A node that does not read its poison pill counts as reset by its watchdog.
+    "sbd",
+];
+
 /// Storage fencing agents, which leave the node running. Their metadata also shows this, but a failed metadata query
 /// must not cause them to be treated as power switches.
 const STORAGE_FENCES: [&str; 6] =
@@ -36,8 +52,14 @@ const STORAGE_FENCES: [&str; 6] =
 /// Agents that replace the security groups of an instance. The first is the former name of the second.
 const SECURITY_GROUP_FENCES: [&str; 2] = ["fence_aws_vpc", "fence_aws_vpc_net"];
 
-pub(crate) fn shares_power(agent: &str) -> bool {
+pub(crate) fn is_onboard_controller(agent: &str) -> bool {
     ONBOARD_CONTROLLERS.contains(&agent)
+}
+
+/// Whether the agent's devices are known to survive a power cut of the node. Those of an unknown agent are not.
+pub(crate) fn has_independent_power(agent: &str) -> bool {
+    let mut names = INDEPENDENT_DEVICES.iter().flat_map(|kind| kind.split(' '));
+    fences_storage(agent) || names.any(|name| agent.strip_prefix("fence_") == Some(name))
 }
 
 pub(crate) fn fences_storage(agent: &str) -> bool {

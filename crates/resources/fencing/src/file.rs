@@ -60,6 +60,11 @@ pub(crate) fn parse(text: &str, agent_dir: &Path) -> Result<Device, String> {
                     Duration::from_secs(parse_number(name, value.trim_end_matches('s'), 1..=3600)?.into());
             }
             ("pcmk_off_retries", Some(outlet)) => outlet.off_retries = parse_number(name, value, 0..=10)?,
+            ("independent_power", Some(outlet)) => {
+                let parsed = value.trim().parse();
+                outlet.has_independent_power =
+                    parsed.map_err(|_| "`independent_power` must be `true` or `false`".to_owned())?;
+            }
             ("pcmk_reboot_action", Some(_)) => {
                 stays_off = match value.trim() {
                     "off" => true,
@@ -80,7 +85,7 @@ pub(crate) fn parse(text: &str, agent_dir: &Path) -> Result<Device, String> {
         return Err(NO_AGENT_MESSAGE.to_owned());
     }
     outlets.iter().try_for_each(agents::check_stops_node)?;
-    Ok(Device { agent_dir: agent_dir.to_owned(), outlets, stays_off, modified: None })
+    Ok(Device { agent_dir: agent_dir.to_owned(), outlets, stays_off, modified: None, pid_file: None })
 }
 
 const MISSING_FILE_MESSAGE: &str = "the file does not exist on this node; it is required on every node except the one that the device fences";
@@ -93,8 +98,16 @@ fn new_outlet(agent: &str) -> Result<Outlet, String> {
     if !agent.starts_with("fence_") || !is_plain {
         return Err(format!("`{agent}` is not a fence agent; the name of a fence agent starts with fence_"));
     }
+    let has_independent_power = agents::has_independent_power(agent);
     let (agent, options, metadata) = (agent.to_owned(), String::new(), OnceCell::new());
-    Ok(Outlet { agent, options, power_timeout: POWER_TIMEOUT, off_retries: 0, metadata })
+    Ok(Outlet {
+        agent,
+        options,
+        power_timeout: POWER_TIMEOUT,
+        off_retries: 0,
+        has_independent_power,
+        metadata,
+    })
 }
 
 fn parse_number(name: &str, value: &str, range: RangeInclusive<u32>) -> Result<u32, String> {

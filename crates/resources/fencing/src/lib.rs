@@ -10,7 +10,10 @@
 
 mod agents;
 mod file;
+mod identity;
 mod metadata;
+
+pub use identity::OutletIdentity;
 
 use metadata::Metadata;
 use nonpoison::Mutex;
@@ -82,6 +85,8 @@ pub struct Device {
     stays_off: bool,
     /// The modification time of the file, if the device was read from one.
     modified: Option<SystemTime>,
+    /// The PID file of an agent that cuts the power.
+    pid_file: Option<PathBuf>,
 }
 
 /// One power outlet or management controller of a device.
@@ -94,6 +99,8 @@ struct Outlet {
     power_timeout: Duration,
     /// Number of immediate retries after a failed `off` or `reboot`.
     off_retries: u32,
+    /// Whether the outlet can still be switched and queried after the node has lost power.
+    has_independent_power: bool,
     metadata: OnceCell<Option<Metadata>>,
 }
 
@@ -101,8 +108,19 @@ impl Device {
     /// Reads a device file on a blocking thread, so that a slow disk does not delay heartbeats.
     pub async fn read(path: &Path) -> Result<Self, FenceError> {
         let owned = path.to_owned();
-        let read = tokio::task::spawn_blocking(move || file::read_device(&owned, Path::new(AGENT_DIR))).await;
+        let read = tokio::task::spawn_blocking(move || Self::read_blocking(&owned)).await;
         read.map_err(|error| FenceError::File { path: path.to_owned(), problem: error.to_string() })?
+    }
+
+    /// Reads a device file on the calling thread.
+    pub fn read_blocking(path: &Path) -> Result<Self, FenceError> {
+        file::read_device(path, Path::new(AGENT_DIR))
+    }
+
+    /// Records the PID of each agent that runs `off` or `reboot` in `path`, for [`kill_orphaned_agent`].
+    #[must_use]
+    pub fn with_pid_file(self, path: PathBuf) -> Self {
+        Self { pid_file: Some(path), ..self }
     }
 
     /// Parses the contents of a device file.
@@ -134,6 +152,13 @@ impl Device {
     /// Whether a fenced node stays off until an administrator starts it.
     pub fn stays_off(&self) -> bool {
         self.stays_off || self.outlets.iter().any(|outlet| agents::cannot_power_on(&outlet.agent))
+    }
+
+    /// Whether [`Self::switch_on`] undoes a fence by restoring power, and does nothing else.
+    pub async fn can_power_on(&self) -> bool {
+        !self.needs_sbd()
+            && !self.outlets.iter().any(|outlet| agents::cannot_power_on(&outlet.agent))
+            && !self.needs_unfencing().await
     }
 
     /// The outlet to reset instead of powering it off. `fence_sbd` cannot power a node on: after `off`, its `on` only
@@ -277,14 +302,32 @@ impl Device {
         Ok(power)
     }
 
+    /// Whether any outlet is off. An outlet that does not respond is an error only if all others are on.
+    pub async fn has_outlet_off(&self) -> Result<bool, FenceError> {
+        let mut result = Ok(false);
+        for outlet in &self.outlets {
+            match self.query_outlet_power(outlet).await {
+                Ok(Power::Off) => return Ok(true),
+                Ok(Power::On) => {}
+                Err(error) => result = Err(error),
+            }
+        }
+        result
+    }
+
+    /// What the outlets switch, as far as their options show it.
+    pub fn outlet_identities(&self) -> Vec<OutletIdentity> {
+        self.outlets.iter().filter_map(identity::identify).collect()
+    }
+
     /// The name of the first outlet's agent.
     pub fn agent(&self) -> &str {
         self.outlets.first().map_or("", |outlet| &outlet.agent)
     }
 
-    /// Whether the device loses power together with the node, and so cannot fence a node that has lost power.
+    /// Whether the device must be assumed to lose power together with the node, which it then cannot fence.
     pub fn shares_power(&self) -> bool {
-        self.outlets.iter().any(|outlet| agents::shares_power(&outlet.agent))
+        self.outlets.iter().any(|outlet| !outlet.has_independent_power)
     }
 
     async fn query_outlet_power(&self, outlet: &Outlet) -> Result<Power, FenceError> {
@@ -322,7 +365,8 @@ impl Device {
             // `method=onoff` would leave the node off.
             input.push_str("method=cycle\n");
         }
-        let job = self.build_job(outlet, format!("{input}action={action}\n"));
+        let mut job = self.build_job(outlet, format!("{input}action={action}\n"));
+        job.pid_file = self.pid_file.clone().filter(|_| matches!(action, "off" | "reboot"));
         let ended = process::run(&job, timeout).await;
         ended.map_err(|error| outlet.agent_error(action, format!("could not be started: {error}")))
     }
@@ -342,6 +386,11 @@ impl Outlet {
         let problem = model::SecretMask::without_secrets().with_arguments(&options).apply(&problem);
         FenceError::Agent { agent: self.agent.clone(), action, problem }
     }
+}
+
+/// Kills the agent that a former daemon has left running under this [PID file](Device::with_pid_file).
+pub async fn kill_orphaned_agent(pid_file: PathBuf) -> Result<(), process::SpawnError> {
+    process::kill_orphan(&Job { pid_file: Some(pid_file), ..Job::new(AGENT_DIR) }, QUERY_TIMEOUT).await
 }
 
 fn describe_exit(ended: &RunResult) -> String {

@@ -59,8 +59,23 @@ async fn node_with_two_outlets_is_off_only_when_both_are() {
         Ok(Power::On),
         "the node must not be left on one power supply"
     );
-    assert!(!both.shares_power());
-    assert!(parse("agent=fence_ipmilan", dir.path()).unwrap().shares_power());
+    assert_eq!(both.has_outlet_off().await, Ok(false));
+    first_outlet.switch_off().await.unwrap();
+    assert_eq!((both.query_power().await, both.has_outlet_off().await), (Ok(Power::On), Ok(true)));
+}
+
+#[test]
+fn device_shares_power_unless_its_agent_or_its_file_rules_that_out() {
+    let shares =
+        |text: &str| Device::parse(&format!("agent=fence_{text}")).map(|device| device.shares_power());
+    for text in ["ipmilan", "custom", "virsh\nindependent_power=false", "apc\nagent=fence_ipmilan"] {
+        assert_eq!(shares(text), Ok(true), "{text}");
+    }
+    for text in ["apc", "vmware_rest", "aws", "sbd", "scsi", "ipmilan\nindependent_power = true"] {
+        assert_eq!(shares(text), Ok(false), "{text}");
+    }
+    assert!(shares("apc\nindependent_power=maybe").unwrap_err().to_string().contains("`true` or `false`"));
+    assert_eq!(Device::parse("agent=fence_a\nindependent_power=true").unwrap().outlets[0].options, "");
 }
 
 #[tokio::test]

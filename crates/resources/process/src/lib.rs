@@ -39,7 +39,7 @@ pub use job::{ChildProcess, Job, SpawnError, User};
 pub use marker::EnvironmentMarker;
 pub use output::Output;
 pub use own_program::{installed_program, is_program_replaced};
-pub use run::{KILL_TIMEOUT, RunResult, Termination, run, run_until};
+pub use run::{KILL_TIMEOUT, RunResult, Termination, kill_orphan, run, run_until};
 pub use stat::ProcessStat;
 pub use watched::{ProcessIdentity, WatchedProcess};
 

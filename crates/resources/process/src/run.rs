@@ -55,7 +55,8 @@ pub async fn run_until(job: &Job, until: Instant) -> Result<RunResult, SpawnErro
     start_and_wait(job, until, KillTimeoutStart::AtDeadline).await
 }
 
-async fn kill_orphan(job: &Job, timeout: Duration) -> Result<(), SpawnError> {
+/// Kills the run that an earlier process has left behind under the job's [PID file](Job::pid_file), if there is one.
+pub async fn kill_orphan(job: &Job, timeout: Duration) -> Result<(), SpawnError> {
     let Some(record) = job.pid_file.as_deref().map(PidFile) else { return Ok(()) };
     record.kill_orphan(timeout).await
 }

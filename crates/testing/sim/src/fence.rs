@@ -112,9 +112,14 @@ pub(crate) async fn drive_fence_vote(simulation: Simulation, node: NodeId, proce
                 || simulation.mutation == Some(Mutation::FenceByUnknownIncarnation),
             ..fence_vote_view(&process, &status, voter, other)
         };
-        let step = process.fence.vote().step(&view);
+        let mut step = process.fence.vote().step(&view);
+        // These devices respond to every status query at once. `tests::fence_agents` has slow and unreachable ones.
+        if let FenceVoteAction::Probe(attempt) = step {
+            process.fence.vote().finish_probe(view.now, attempt, true);
+            step = process.fence.vote().step(&view);
+        }
         match step {
-            FenceVoteAction::Wait => {}
+            FenceVoteAction::Wait | FenceVoteAction::Probe(_) => {}
             FenceVoteAction::PowerOff(attempt) => {
                 let is_off = power_off(&simulation, other).await;
                 let record = is_off.then(|| first_vote_record(place));

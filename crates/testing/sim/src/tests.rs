@@ -13,6 +13,7 @@
 
 mod cluster;
 mod determinism;
+mod fence_agents;
 mod mutations;
 mod one_seed;
 mod seed_range;

@@ -1,4 +1,5 @@
-//! Events about group ownership, desired state, failures, watchdogs and fencing. Native ids 20900 to 20959.
+//! Events about group ownership, desired state, failures, watchdogs and fencing. Native ids 20900 to 20959, and
+//! 20980 to 20989.
 
 use model::{GroupName, NodeName, ResourceName};
 
@@ -488,6 +489,27 @@ catalogue! {
     cause: "The node is back, and reports a different boot ID than before it was fenced.",
     remedy: "No action is needed. If the device was distrusted, it is used again, and `steadfast status` no longer \
              shows an alarm for it.";
+
+    20980 FenceCancelled "FENCE_CANCELLED" Warning {
+        /// the node
+        node: NodeName,
+        /// why the fence is no longer needed
+        reason: String,
+    } => "The fence of node {node} was cancelled, because {reason}."
+    cause: "The reason for the fence ended while its agent was running. The agent was killed, but the device may still \
+            execute a command that it has received. The same holds for an agent that has failed or timed out.",
+    remedy: "No action is needed. Until the agent's timeout has passed, the node keeps its groups and receives no new \
+             ones, and it is powered on again if its outlet is switched off (event 20981).";
+
+    20981 PowerRestored "POWER_RESTORED" Warning {
+        /// the node
+        node: NodeName,
+        /// the device's configuration file
+        device: String,
+    } => "Node {node} was powered on again, because {device} reported an outlet as off after an incomplete fence."
+    cause: "The device executed the `off` of a fence agent that was cancelled, failed, or was interrupted by a restart \
+            of the daemon.",
+    remedy: "No action is needed. `steadfast status` shows when the node is back.";
 
     20921 StorageFenced "STORAGE_FENCED" Warning {
         /// the node

@@ -171,7 +171,56 @@ fn grace_period_restarts_after_stall_and_is_longer_after_cold_start() {
     let mut rig = Rig::new();
     rig.lose(A);
     rig.target(A).was_seen = false;
+    rig.poll();
+    assert_eq!(rig.fencer.obstacles(), [(A, FencingObstacle::ColdStart)].into());
     assert_eq!(rig.wait_ms(), Some(301_200));
+    assert!(rig.fencer.obstacles().is_empty());
+}
+
+#[test]
+fn restart_of_the_daemon_is_no_cold_start() {
+    for (was_seen, expected_ms) in [(true, 1_000), (false, 201_200)] {
+        let mut rig = Rig::new();
+        rig.target(A).was_seen = was_seen;
+        rig.poll();
+        (rig.fencer, rig.now_ms) = (Fencer::resume(rig.fencer.cold_start().clone()), 100_000);
+        rig.lose(A);
+        rig.target(A).was_seen = false;
+        assert_eq!(rig.wait_ms(), Some(expected_ms));
+    }
+}
+
+#[test]
+fn running_fence_is_cancelled_when_its_cause_ends_and_releases_nothing() {
+    let endings: [fn(&mut Target); 4] = [
+        |target| (target.heard, target.cause) = (Some(FIRST), None),
+        |target| (target.heard, target.cause) = (Some(FIRST), Some(stop_failed())),
+        // This node has lost the leadership.
+        |target| target.cause = None,
+        |target| target.devices = vec![device(2)],
+    ];
+    for end in endings {
+        let mut rig = Rig::new();
+        rig.lose(A);
+        rig.wait();
+        assert_eq!(rig.finish(A, Outcome::Succeeded), [fence(1)]);
+        end(rig.target(A));
+        assert_eq!(rig.poll(), [(A, Effect::Cancel)]);
+        rig.lose(A);
+        assert_eq!(rig.finish(A, Outcome::Succeeded), [], "the agent finished before it was killed");
+        assert_eq!(rig.wait().unwrap().1, [Effect::Run(Operation::CheckPurpose(lost()))]);
+    }
+}
+
+#[test]
+fn fence_for_failed_stop_is_not_cancelled_by_its_own_effect() {
+    let mut rig = Rig::new();
+    rig.target(A).cause = Some(stop_failed());
+    rig.wait();
+    rig.finish(A, Outcome::Succeeded);
+    rig.lose(A);
+    assert_eq!(rig.poll(), []);
+    assert_eq!(rig.finish(A, Outcome::Succeeded)[0], Effect::Fenced(stop_failed()));
 }
 
 /// Independent bookkeeping of one node in a random run.
@@ -183,6 +232,7 @@ struct Ledger {
     recorded_before_fence: Option<Incarnation>,
     /// The device that has powered the node off, until it is asked to restore power.
     off_by: Option<AbsolutePath>,
+    is_cancelled: bool,
     confirmations: u32,
 }
 
@@ -209,7 +259,9 @@ impl Ledger {
         let succeeded = random.below(3) > 0;
         match operation {
             Operation::CheckPurpose(_) => self.has_purpose = succeeded,
-            Operation::Fence(device) => self.off_by = succeeded.then_some(device),
+            Operation::Fence(device) => {
+                self.off_by = (!std::mem::take(&mut self.is_cancelled) && succeeded).then_some(device);
+            }
             Operation::ConfirmDown(_) | Operation::PowerOn(_) => {}
         }
         Some(if succeeded { Outcome::Succeeded } else { Outcome::Failed })
@@ -248,6 +300,9 @@ fn groups_are_released_only_after_a_confirmed_fence_and_the_power_always_returns
                 }
             }
             for (id, effect) in rig.poll() {
+                if effect == Effect::Cancel {
+                    ledgers.get_mut(&id).unwrap().is_cancelled = true;
+                }
                 let Effect::Run(operation) = effect else { continue };
                 let duration_ms = if random.below(10) == 0 { 60_000 } else { random.below(3_000) };
                 ledgers.get_mut(&id).unwrap().start(operation, &rig.targets[&id], rig.now_ms + duration_ms);

@@ -8,7 +8,7 @@ use model::desired::{CheckSpec, ClusterSpec, Effect, GroupSpec};
 use model::stored::ClusterState;
 use planner::foresight::fully_settled;
 use planner::impact::Baseline;
-use planner::{FailoverConditions, NodeAvailability, NodeView, View};
+use planner::{FailoverConditions, NodeAvailability, NodeView, SharedPower, View};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -79,6 +79,19 @@ impl<'a> Design<'a> {
         })
     }
 
+    /// The conditions that are not faults: fence devices that lose power with their nodes.
+    fn equipment_limits(&self) -> FailoverConditions {
+        let live = &self.live.conditions;
+        let mut limits =
+            FailoverConditions { fences_vote: live.fences_vote, ..FailoverConditions::default() };
+        for (node, shared) in &live.fences_sharing_power {
+            if *shared == SharedPower::AllDevices {
+                limits.add_shared_power(node, *shared, self.live.nodes.iter().map(|member| &member.name));
+            }
+        }
+        limits
+    }
+
     fn without_faults(&self) -> View {
         let network = || BTreeMap::from([("1".to_owned(), IpAddr::V4(Ipv4Addr::UNSPECIFIED))]);
         let members = self.live.nodes.iter().filter(|node| node.availability != NodeAvailability::Joining);
@@ -92,7 +105,7 @@ impl<'a> Design<'a> {
             nodes: members.map(healthy).collect(),
             witness: if has_tiebreaker { network() } else { BTreeMap::new() },
             only_voter: self.live.only_voter.clone().filter(|_| !has_tiebreaker),
-            conditions: FailoverConditions::default(),
+            conditions: self.equipment_limits(),
             unconfirmed_old_nodes: Vec::new(),
             ..self.live.clone()
         };

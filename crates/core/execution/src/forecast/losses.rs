@@ -1,6 +1,6 @@
 //! The loss of each node, and its outcome for each group.
 
-use super::terms::{TakeoverTerms, Terms, has_other_owner};
+use super::terms::{TakeoverTerms, Terms, describe_shared_power, has_other_owner};
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
 use model::{GroupName, HumanDuration, NodeName};
@@ -199,12 +199,17 @@ impl Scenario<'_> {
         let tiebreaker = conditions.without_tiebreaker.iter().find(|node| survives(node));
         let impaired = conditions.impaired.iter().find(|node| survives(node));
         let full_disk = conditions.full_disks.iter().find(|node| survives(node));
+        let (shared_power, second_device) =
+            describe_shared_power(conditions, self.node).filter(|_| conditions.fences_vote).unzip();
         let cause = match (full_disk, link, tiebreaker, impaired) {
             (Some(node), ..) => {
                 format!(" (the disk of {node} is full or not writable, or lacks its data files)")
             }
             (_, Some((from, to)), ..) => format!(" ({from} cannot reach {to})"),
-            (_, _, Some(node), _) => format!(" ({node} cannot get the tiebreaker's vote)"),
+            (_, _, Some(node), _) => match shared_power {
+                Some(problem) => format!(" ({problem}, so {node} cannot get the tiebreaker's vote)"),
+                None => format!(" ({node} cannot get the tiebreaker's vote)"),
+            },
             (.., Some(node)) => format!(" ({node} is partly unreachable)"),
             _ => String::new(),
         };
@@ -213,7 +218,11 @@ impl Scenario<'_> {
             next_command: conditions
                 .fences_vote
                 .then(|| format!("steadfast node confirm-down {}", self.node)),
-            remedy: needs_witness.then(|| "a witness (`steadfast token create --witness`)".to_owned()),
+            remedy: second_device
+                .map(|device| format!("{device}, or another tiebreaker (`steadfast quorum set PLACE`)"))
+                .or_else(|| {
+                    needs_witness.then(|| "a witness (`steadfast token create --witness`)".to_owned())
+                }),
             ..self.new_loss(
                 LossOutcome::Down,
                 &format!("the group stays down because the cluster loses quorum{cause}"),

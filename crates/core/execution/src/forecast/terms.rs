@@ -6,7 +6,7 @@ use lease::{Bound, Wait};
 use model::desired::{GroupSpec, ResourceSpec};
 use model::stored::{ClusterState, NeedRecord, OwnershipRecord, OwnershipStage};
 use model::{Generation, GroupName, NodeId, NodeName, Timestamp};
-use planner::{FailoverConditions, View};
+use planner::{FailoverConditions, SharedPower, View};
 use std::collections::BTreeMap;
 
 /// The bound that the leader would wait for. During a change of profile, the longer profile applies.
@@ -45,7 +45,10 @@ impl TakeoverTerms {
         let (wait, decisive) = (bound.takeover_wait(), bound.decisive_resource());
         let (is_endless, has_fence) =
             (matches!(wait, Wait::Never(_)), !state.spec.fence_devices(node).is_empty());
-        let is_fenced = is_endless && has_fence && !conditions.unusable_fences.contains(node);
+        let needs_fence = is_endless && has_fence;
+        let is_unusable = conditions.unusable_fences.contains(node);
+        let shared_power = describe_shared_power(conditions, node).filter(|_| needs_fence);
+        let is_fenced = needs_fence && !is_unusable && shared_power.is_none();
         let mut reason = match (decisive, wait) {
             (None, _) => "the group tolerates running on two nodes at once".to_owned(),
             (Some(bound), Wait::For(_)) => format!("{}: {}", bound.resource, bound.protection),
@@ -54,7 +57,11 @@ impl TakeoverTerms {
                 None => format!("{}: {lack}", bound.resource),
             },
         };
-        if is_endless && has_fence && !is_fenced {
+        let mut remedy = decisive.and_then(|bound| bound.remedies.first()).map(ToString::to_string);
+        if let Some((problem, cure)) = shared_power {
+            reason += &format!("; {problem}");
+            remedy = Some(cure);
+        } else if needs_fence && is_unusable {
             reason += &format!("; {node} has no working fence device");
         }
         Self {
@@ -62,7 +69,7 @@ impl TakeoverTerms {
             wait,
             is_fenced,
             reason,
-            remedy: decisive.and_then(|bound| bound.remedies.first()).map(ToString::to_string),
+            remedy,
             next_command: (is_endless && !is_fenced).then(|| format!("steadfast node confirm-down {node}")),
         }
     }
@@ -78,6 +85,28 @@ impl TakeoverTerms {
             next_command: Some(format!("steadfast group move {} --to NODE", group.name)),
         }
     }
+}
+
+/// Why a node with a working fence device could not be fenced after a power cut, and the remedy.
+pub(super) fn describe_shared_power(
+    conditions: &FailoverConditions,
+    node: &NodeName,
+) -> Option<(String, String)> {
+    let shared =
+        conditions.fences_sharing_power.get(node).filter(|_| !conditions.unusable_fences.contains(node))?;
+    Some(match shared {
+        SharedPower::AllDevices => (
+            format!("a power cut of {node} would also disable its fence device"),
+            format!(
+                "a second fence device for {node} with its own power supply, such as a switched PDU \
+                 (`independent_power=true` in a device file declares one)"
+            ),
+        ),
+        SharedPower::WorkingDevices => (
+            format!("a power cut of {node} would also disable its remaining fence device"),
+            format!("repairing the other fence device of {node} (see `steadfast status`)"),
+        ),
+    })
 }
 
 /// The ownerships for which terms are computed.

@@ -1,6 +1,7 @@
 //! Tests of forecasts for small clusters, each with one fault.
 
 mod alarms;
+mod fence_devices;
 mod instability;
 mod replicas;
 

@@ -25,6 +25,10 @@ pub struct Observations {
     pub heartbeat_networks: BTreeMap<NodeId, BTreeSet<usize>>,
     /// The leader's verdicts. A node without an entry is reachable.
     pub reach: BTreeMap<NodeId, Reach>,
+    /// The nodes that an unconfirmed `off` of a fence agent may still power off.
+    pub endangered: BTreeSet<NodeId>,
+    /// The lost nodes that are not fenced yet, because they may be booting after a cold start.
+    pub awaited_boots: BTreeSet<NodeId>,
 }
 
 impl Observations {
@@ -52,10 +56,20 @@ impl Observations {
             _ if state.rollout.as_ref().is_some_and(|rollout| rollout.drains(id)) => {
                 NodeAvailability::Draining
             }
+            NodeIntent::Active if self.is_avoided(state, reports, id) => NodeAvailability::Paused,
             NodeIntent::Active => NodeAvailability::Up,
             NodeIntent::Paused => NodeAvailability::Paused,
             NodeIntent::Draining => NodeAvailability::Draining,
         }
+    }
+
+    /// Whether a node gets no new groups because it may lose power. The last nodes that could run groups still do.
+    fn is_avoided(&self, state: &ClusterState, reports: &Reports, id: NodeId) -> bool {
+        let is_alternative = |(other, record): (&NodeId, &NodeRecord)| {
+            !self.endangered.contains(other)
+                && self.node_availability(state, reports, *other, record) == NodeAvailability::Up
+        };
+        self.endangered.contains(&id) && state.nodes.iter().any(is_alternative)
     }
 
     pub(crate) fn impaired_nodes(&self) -> Vec<NodeId> {
@@ -134,6 +148,10 @@ impl Inputs<'_> {
                 return Takeover::Now;
             }
             match self.earliest_takeover(group, owner) {
+                Takeover::Never(why) if observed.awaited_boots.contains(&owner) => Takeover::Never(format!(
+                    "{why}; the node is fenced unless it boots within {} of the cold start",
+                    model::HumanDuration(crate::fencing::COLD_START_GRACE_PERIOD)
+                )),
                 Takeover::Never(why) if environment.will_fence(state, owner) => {
                     Takeover::Never(format!("{why}; the node is being fenced"))
                 }

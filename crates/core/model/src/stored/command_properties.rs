@@ -1,6 +1,6 @@
 //! The protocol version and the verb of each command.
 
-use super::{Command, Role, RolloutChange, RolloutPurpose};
+use super::{Command, FencingChange, Role, RolloutChange, RolloutPurpose};
 use crate::desired::Profile;
 
 impl Command {
@@ -42,6 +42,12 @@ impl Command {
             | Self::SetVotePlace { .. }
             | Self::NumberVotePlace { .. }
             | Self::Sealed { .. } => 2,
+            Self::UpdateFencing { change: FencingChange::PendingOff { .. }, .. } => 5,
+            Self::UpdateFencing { change: FencingChange::Checked { check, .. }, .. }
+                if check.shares_power.is_some() || !check.outlets.is_empty() =>
+            {
+                5
+            }
             Self::UpdateFencing { .. }
             | Self::ChangeReplicas { .. }
             | Self::AllowPromotion { .. }

@@ -2,7 +2,7 @@
 
 use crate::{AbsolutePath, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The fencing state of one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +17,9 @@ pub struct FencingRecord {
     /// The devices that fence this node, by their files.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub devices: BTreeMap<AbsolutePath, FenceDeviceRecord>,
+    /// The nodes that have sent an `off` for this node that may still take effect. Since protocol 5.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub pending_offs: BTreeSet<NodeId>,
 }
 
 /// A daemon process and the boot of the machine in which it runs.
@@ -60,6 +63,12 @@ pub struct FenceDeviceCheck {
     /// Why the checking node cannot use the device.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// Whether a power cut of the node also disables the device, if its file could be read. Since protocol 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shares_power: Option<bool>,
+    /// Opaque identifiers of the outlets that the device switches. Since protocol 5.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub outlets: BTreeSet<String>,
 }
 
 /// A change to a [`FencingRecord`].
@@ -100,6 +109,13 @@ pub enum FencingChange {
         device: AbsolutePath,
         /// The agent's error.
         problem: String,
+    },
+    /// Whether an `off` that a node has sent may still take effect. Since protocol 5.
+    PendingOff {
+        /// The node that ran the agent.
+        by: NodeId,
+        /// False once the `off` is confirmed, or the agent's timeout has passed.
+        is_pending: bool,
     },
     /// The node kept sending heartbeats after a device had confirmed that it is off.
     StillRunning {

@@ -20,14 +20,18 @@ impl Samples for BootRecord {
 
 impl Samples for FenceDeviceCheck {
     fn samples() -> Vec<Self> {
-        vec![Self::default(), Self { timeout_ms: Some(150_000), problem: Some("no route".to_owned()) }]
+        let failed =
+            Self { timeout_ms: Some(150_000), problem: Some("no route".to_owned()), ..Self::default() };
+        let described =
+            Self { shares_power: Some(true), outlets: ["net:5f5f".to_owned()].into(), ..Self::default() };
+        vec![Self::default(), failed, described]
     }
 }
 
 impl Samples for FenceDeviceRecord {
     fn samples() -> Vec<Self> {
         let full = Self {
-            checks: (2..).map(NodeId).zip(FenceDeviceCheck::samples()).collect(),
+            checks: (2..).map(NodeId).zip(FenceDeviceCheck::samples()).take(2).collect(),
             last_duration_ms: Some(3_000),
             unverified: Some(boot()),
             distrusted: Some("the node kept running".to_owned()),
@@ -40,7 +44,12 @@ impl Samples for FenceDeviceRecord {
 impl Samples for FencingRecord {
     fn samples() -> Vec<Self> {
         let devices = [(device(), FenceDeviceRecord::samples().remove(1))].into();
-        vec![Self::default(), Self { boot: Some(boot()), unfencing: true, devices }]
+        let pending = Self { pending_offs: [NodeId(2)].into(), ..Self::default() };
+        vec![
+            Self::default(),
+            Self { boot: Some(boot()), unfencing: true, devices, ..Self::default() },
+            pending,
+        ]
     }
 }
 
@@ -53,6 +62,7 @@ impl Samples for FencingChange {
             Self::PoweredOff { device: device(), boot: boot(), duration_ms: 3_000 },
             Self::PowerOnFailed { device: device(), problem: "no route".to_owned() },
             Self::StillRunning { device: device() },
+            Self::PendingOff { by: NodeId(2), is_pending: true },
         ]
     }
 }

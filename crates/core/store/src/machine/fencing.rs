@@ -45,6 +45,8 @@ pub fn apply_fencing_change(
             );
         }
         FencingChange::Unfencing { in_progress } => record.unfencing = *in_progress,
+        FencingChange::PendingOff { by, is_pending: true } => drop(record.pending_offs.insert(*by)),
+        FencingChange::PendingOff { by, is_pending: false } => drop(record.pending_offs.remove(by)),
         FencingChange::Checked { device, by, check } => {
             record.devices.entry(device.clone()).or_default().checks.insert(*by, check.clone());
         }

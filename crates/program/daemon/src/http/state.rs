@@ -5,7 +5,6 @@ use monitor_supervisor::Monitors;
 use node_data::PlanRecord;
 use node_runtime::drills::Drills;
 use node_runtime::enter::Bootstrap;
-use node_runtime::fence_devices::FenceDevices;
 use node_runtime::files::GroupFiles;
 use node_runtime::force::QuorumForcing;
 use node_runtime::forecast::Forecaster;
@@ -65,7 +64,6 @@ api_state! {
     shutdown: ShutdownProgress,
     hellos: Hellos,
     bootstrap: Bootstrap,
-    fences: FenceDevices,
     tiebreaker: Tiebreaker,
     forcing: QuorumForcing,
     type_directory: TypeDirectory,
@@ -115,7 +113,6 @@ partial_state! {
     /// Gathers the planner's input.
     pub(crate) PlanSources from ApiState, ConfigState, WatchedState => {
         node: LocalMember,
-        fences: FenceDevices,
         forecaster: Forecaster,
     }
 }
@@ -124,7 +121,6 @@ partial_state! {
     /// Validates and applies a cluster configuration, and follows its progress.
     pub ConfigState from ApiState => {
         node: LocalMember,
-        fences: FenceDevices,
         forecaster: Forecaster,
         leading: LeaderState,
         planning: Planning,
@@ -139,7 +135,6 @@ partial_state! {
     /// Provides the data of the console's pages.
     pub(crate) WatchedState from ApiState => {
         node: LocalMember,
-        fences: FenceDevices,
         forecaster: Forecaster,
         outages: OutageHistory,
         overview: StatusSources,

@@ -27,6 +27,11 @@ pub(crate) enum FencingError {
         "{path}: {node} is not registered with its storage; it needs a copy of this file to unfence itself"
     )]
     NotRegistered { path: AbsolutePath, node: String },
+    #[error(
+        "{path} names the same BMC or outlet as {other}, the fence device of {node}, and could power off the wrong \
+         node; correct `ip` or `plug` in one of the files, on every node"
+    )]
+    SharedOutlet { path: AbsolutePath, node: NodeName, other: AbsolutePath },
     #[error("{0} is not a member")]
     UnknownNode(NodeName),
     #[error("the node is no longer a member")]

@@ -1,6 +1,8 @@
 //! Powers a node off and on again with one power fence device.
 
 use super::error::FencingError;
+use super::outlets::KnownOutlets;
+use super::pending::SentOff;
 use super::{FenceDevices, records};
 use crate::fence_devices;
 use crate::member::LocalMember;
@@ -8,6 +10,7 @@ use fencing::{Device, FenceError};
 use model::stored::{BootRecord, FencingChange};
 use model::{AbsolutePath, NodeId, NodeName};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -20,9 +23,23 @@ pub(crate) enum AfterFence {
     Off,
 }
 
-/// A fence that a device has confirmed.
-#[derive(Debug)]
+/// The interval at which the reason for a running agent is checked.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Runs `action` while `holds` is true. Otherwise drops it, which kills its agent, and returns `None`. The condition is
+/// also checked whenever the action is about to continue, and so before each agent starts.
+pub(crate) async fn run_while<T>(holds: impl Fn() -> bool, action: impl Future<Output = T>) -> Option<T> {
+    let (mut action, mut ticks) = (Box::pin(action), tokio::time::interval(RECHECK_INTERVAL));
+    std::future::poll_fn(move |context| {
+        while ticks.poll_tick(context).is_ready() {}
+        if holds() { action.as_mut().poll(context).map(Some) } else { Poll::Ready(None) }
+    })
+    .await
+}
+
+/// A fence that a device has confirmed. If it is dropped, the power is restored in the background.
 pub(crate) struct PoweredOff {
+    sent: SentOff,
     id: NodeId,
     name: NodeName,
     path: AbsolutePath,
@@ -46,7 +63,7 @@ pub(crate) fn require_trust(
 
 /// Fences a node with the device that was read from `path`.
 pub(crate) async fn power_off(
-    node: &LocalMember,
+    fences: &Arc<FenceDevices>,
     id: NodeId,
     path: &AbsolutePath,
     device: Device,
@@ -55,20 +72,27 @@ pub(crate) async fn power_off(
     if device.needs_unfencing().await {
         return Err(FencingError::StorageOnly(path.clone()));
     }
-    let state = node.state();
+    let state = fences.node.state();
     let record = state.nodes.get(&id).ok_or(FencingError::Evicted)?;
     if let Some(reason) = fence_devices::missing_sbd(record, &device) {
         return Err(FencingError::MissingSbd { path: path.clone(), reason });
     }
+    KnownOutlets::gather(&state, fences.node.id()).await.require_unique(id, path, &device)?;
     let boot_id = state.fencing.get(&id).and_then(|fencing| fencing.boot.as_ref()?.boot_id.clone());
     let boot = record.incarnation.map(|incarnation| BootRecord { incarnation, boot_id });
+    let (sent, device) = SentOff::begin(fences, id, path, device).await;
     let started = Instant::now();
     let result = match after {
         AfterFence::Boot => device.fence().await,
-        AfterFence::Off => device.switch_off().await,
+        AfterFence::Off => {
+            // An `on` that is already running must not take effect after this `off`.
+            drop(fences.powering_on.write().await);
+            device.switch_off().await
+        }
     };
     result.map_err(|source| FencingError::Agent { path: path.clone(), source })?;
     Ok(PoweredOff {
+        sent,
         id,
         name: record.name.clone(),
         path: path.clone(),
@@ -94,9 +118,16 @@ impl PoweredOff {
         self.device.stays_off()
     }
 
-    /// Powers the node on. A failure raises an alarm.
+    /// Powers the node on. A failure raises an alarm, and is retried in the background.
     pub(crate) async fn restore_power(self, fences: &Arc<FenceDevices>) -> Result<(), FenceError> {
-        let Err(error) = self.device.restore_power().await else { return Ok(()) };
+        let restored = {
+            let _guard = fences.powering_on.read().await;
+            self.device.restore_power().await
+        };
+        let Err(error) = restored else {
+            self.sent.settle();
+            return Ok(());
+        };
         let change = FencingChange::PowerOnFailed { device: self.path, problem: error.to_string() };
         records::record_eventually(fences, self.id, change);
         Err(error)

@@ -109,12 +109,17 @@ fn awaits_return(record: &FencingRecord) -> bool {
 /// The alarms about fence devices, except for the failed checks of this node.
 pub(crate) fn fence_device_alarms(fences: &FenceDevices, state: &ClusterState) -> Vec<Alarm> {
     let node = &fences.node;
-    let mut alarms = Vec::new();
+    let (mut alarms, endangered) = (Vec::new(), fences.endangered(state));
     for (id, member) in &state.nodes {
         let name = &member.name;
         let mut alarm = |entry: &events::Entry, text| {
             alarms.push(Alarm { event: entry.id, node: name.to_string(), text });
         };
+        if endangered.contains(id) && node.is_up(*id) {
+            let text = "a fence device may still execute an `off` for this node, which is therefore paused until the \
+                        agent's timeout has passed";
+            alarm(events::FenceCancelled::ENTRY, text.to_owned());
+        }
         for path in state.spec.fence_devices(name) {
             let device = fences.device_record(state, *id, path);
             if let Some(reason) = &device.distrusted {

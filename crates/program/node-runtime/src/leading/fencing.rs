@@ -4,25 +4,28 @@
 
 mod storage;
 
-use crate::fence_devices::error::FencingError;
+use crate::fence_devices::error::{FencingError, StorageFenceError};
 use crate::fence_devices::power::{self, AfterFence, PoweredOff};
-use crate::fence_devices::{FenceDevices, confirm_down, live_incarnation, records};
+use crate::fence_devices::{FenceDevices, confirm_down, live_incarnation, notes, records};
 use crate::leader_state::LeaderState;
 use crate::leases::Leases;
 use crate::member::LocalMember;
 use crate::planning::{Planning, view};
 use execution::fencing::{
-    Cause, Effect, Fencer, Operation, Outcome, POLL_INTERVAL, Target, has_purpose, lost_cause,
-    stop_failed_cause,
+    Cause, ColdStart, Effect, Fencer, Operation, Outcome, POLL_INTERVAL, PURPOSE_RECHECK_DELAY, Target,
+    has_purpose, lost_cause, stop_failed_cause,
 };
 use fencing::Device;
 use model::stored::{ClusterState, FencingChange, NodeRecord};
-use model::{AbsolutePath, NodeId, NodeName};
+use model::{AbsolutePath, ClusterId, NodeId, NodeName};
 use node_data::clock;
 use node_data::idle::IDLE_POLL_INTERVAL;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::task::JoinSet;
+
+const COLD_START_FILE: &str = "fence-cold-start";
 
 /// Fences lost nodes while this node leads.
 pub struct NodeFencing {
@@ -58,6 +61,8 @@ pub async fn run(node_fencing: Arc<NodeFencing>) {
         fencer: Fencer::default(),
         operations: JoinSet::new(),
         powered_off: BTreeMap::new(),
+        attempts: BTreeMap::new(),
+        saved: None,
         has_cause: false,
     };
     loop {
@@ -67,7 +72,9 @@ pub async fn run(node_fencing: Arc<NodeFencing>) {
             () = driver.node_fencing.node.idle.next_poll_or(POLL_INTERVAL, idle_interval) => {}
             Some(finished) = driver.operations.join_next() => match finished {
                 Ok((id, outcome, powered_off)) => {
-                    driver.powered_off.extend(powered_off.map(|powered_off| (id, powered_off)));
+                    // If the agent has finished just before its cancellation, dropping the result restores power.
+                    let is_wanted = driver.attempts.get(&id).is_some_and(|attempt| attempt.is_wanted());
+                    driver.powered_off.extend(powered_off.filter(|_| is_wanted).map(|off| (id, off)));
                     driver.fencer.finish(id, outcome);
                 }
                 // The operation would never finish, so the fencing task is restarted.
@@ -79,40 +86,84 @@ pub async fn run(node_fencing: Arc<NodeFencing>) {
     }
 }
 
+/// What the operations of one attempt share with the driver.
+struct Attempt {
+    cause: Cause,
+    is_cancelled: AtomicBool,
+}
+
+impl Attempt {
+    fn is_wanted(&self) -> bool {
+        !self.is_cancelled.load(Ordering::Relaxed)
+    }
+}
+
 struct FencingDriver {
     node_fencing: Arc<NodeFencing>,
     fencer: Fencer,
     operations: JoinSet<(NodeId, Outcome, Option<PoweredOff>)>,
     /// The nodes that are powered off and not yet powered on again.
     powered_off: BTreeMap<NodeId, PoweredOff>,
+    /// The latest attempt for each node.
+    attempts: BTreeMap<NodeId, Arc<Attempt>>,
+    /// The membership to which the state machine belongs, and the state that is saved for the next daemon.
+    saved: Option<((ClusterId, NodeId), ColdStart)>,
     /// Whether a node needed fencing at the last poll.
     has_cause: bool,
 }
 
 impl FencingDriver {
     fn poll(&mut self) {
-        let Some(me) = self.node_fencing.node.id() else { return };
-        let targets = fence_targets(&self.node_fencing, &self.node_fencing.node.last_known_state());
+        let node = self.node_fencing.node.clone();
+        let Some(membership @ (_, me)) = node.membership() else {
+            self.attempts.values().for_each(|attempt| attempt.is_cancelled.store(true, Ordering::Relaxed));
+            return;
+        };
+        if self.saved.as_ref().is_none_or(|(known, _)| *known != membership) {
+            self.operations = JoinSet::new();
+            self.powered_off.clear();
+            self.fencer = Fencer::resume(notes::load(&node, COLD_START_FILE));
+            self.saved = Some((membership, self.fencer.cold_start().clone()));
+        }
+        let targets = fence_targets(&self.node_fencing, &node.last_known_state());
         self.has_cause = targets.values().any(|target| target.cause.is_some());
-        for (id, effect) in self.fencer.poll(clock::moment(), me, &targets) {
+        let effects = self.fencer.poll(clock::moment(), me, &targets);
+        if let Some((_, saved)) = self.saved.as_mut().filter(|(_, saved)| saved != self.fencer.cold_start()) {
+            saved.clone_from(self.fencer.cold_start());
+            notes::save(&node, COLD_START_FILE, &*saved);
+        }
+        for (id, effect) in effects {
             self.apply_effect(id, effect);
         }
+        self.node_fencing.fences.lock().wanted_off = self.fencer.wanted_off();
         if self.node_fencing.fences.set_obstacles(self.fencer.obstacles()) {
             self.node_fencing.leading.request_replan();
         }
     }
 
+    fn start_operation(&mut self, id: NodeId, operation: Operation) {
+        if let Operation::CheckPurpose(cause) = &operation {
+            self.attempts.insert(id, Arc::new(Attempt { cause: cause.clone(), is_cancelled: false.into() }));
+        }
+        let (node_fencing, attempt) = (self.node_fencing.clone(), self.attempts.get(&id).cloned());
+        let is_power_on = matches!(operation, Operation::PowerOn(_));
+        let powered_off = is_power_on.then(|| self.powered_off.remove(&id)).flatten();
+        self.operations.spawn(async move {
+            let Some(attempt) = attempt else { return (id, Outcome::Failed, None) };
+            let (outcome, powered_off) =
+                run_operation(&node_fencing, id, &attempt, operation, powered_off).await;
+            (id, outcome, powered_off)
+        });
+    }
+
     fn apply_effect(&mut self, id: NodeId, effect: Effect) {
         let node_fencing = self.node_fencing.clone();
         match effect {
-            Effect::Run(operation) => {
-                let is_power_on = matches!(operation, Operation::PowerOn(_));
-                let powered_off = is_power_on.then(|| self.powered_off.remove(&id)).flatten();
-                self.operations.spawn(async move {
-                    let (outcome, powered_off) =
-                        run_operation(&node_fencing, id, operation, powered_off).await;
-                    (id, outcome, powered_off)
-                });
+            Effect::Run(operation) => self.start_operation(id, operation),
+            Effect::Cancel => {
+                if let Some(attempt) = self.attempts.get(&id) {
+                    attempt.is_cancelled.store(true, Ordering::Relaxed);
+                }
             }
             Effect::HandOver(cause) => {
                 scheduling::spawn(async move { node_fencing.node.hand_over(&cause.to_string()).await });
@@ -166,6 +217,7 @@ fn fence_targets(node_fencing: &NodeFencing, state: &ClusterState) -> BTreeMap<N
 async fn run_operation(
     node_fencing: &Arc<NodeFencing>,
     id: NodeId,
+    attempt: &Attempt,
     operation: Operation,
     powered_off: Option<PoweredOff>,
 ) -> (Outcome, Option<PoweredOff>) {
@@ -175,12 +227,7 @@ async fn run_operation(
     };
     let succeeded = match operation {
         Operation::CheckPurpose(cause) => check_purpose(node_fencing.clone(), id, cause).await,
-        Operation::Fence(path) => {
-            return fence_with_device(node_fencing, id, &name, &path).await.unwrap_or_else(|error| {
-                node.log.raise(events::FenceFailed { node: name, problem: error.to_string() });
-                (Outcome::Failed, None)
-            });
-        }
+        Operation::Fence(path) => return fence_while_needed(node_fencing, id, name, attempt, &path).await,
         Operation::ConfirmDown(incarnation) => confirm_down(node, name, incarnation).await,
         Operation::PowerOn(_) => match powered_off {
             Some(powered_off) => powered_off.restore_power(&node_fencing.fences).await.is_ok(),
@@ -188,6 +235,47 @@ async fn run_operation(
         },
     };
     (if succeeded { Outcome::Succeeded } else { Outcome::Failed }, None)
+}
+
+/// Runs a device until it has finished, the state machine cancels the attempt, or the fence has lost its purpose.
+async fn fence_while_needed(
+    node_fencing: &Arc<NodeFencing>,
+    id: NodeId,
+    name: NodeName,
+    attempt: &Attempt,
+    path: &AbsolutePath,
+) -> (Outcome, Option<PoweredOff>) {
+    let node = &node_fencing.node;
+    let purpose_ends = async {
+        loop {
+            tokio::time::sleep(PURPOSE_RECHECK_DELAY).await;
+            if !check_purpose(node_fencing.clone(), id, attempt.cause.clone()).await {
+                return;
+            }
+        }
+    };
+    let fence = power::run_while(|| attempt.is_wanted(), fence_with_device(node_fencing, id, &name, path));
+    let fenced = tokio::select! { fenced = fence => Some(fenced), () = purpose_ends => None };
+    let fail = |error: FencingError| {
+        node.log.raise(events::FenceFailed { node: name.clone(), problem: error.to_string() });
+        (Outcome::Failed, None)
+    };
+    let reason = match fenced {
+        Some(Some(Ok(Confirmed::Power(powered_off)))) => return (Outcome::Succeeded, Some(*powered_off)),
+        // The release ends the cause, so it is not subject to cancellation.
+        Some(Some(Ok(Confirmed::Storage(ownerships)))) => {
+            let released = storage::release(node_fencing, id, ownerships).await;
+            return released
+                .map_or_else(|error| fail(storage_error(path, error)), |()| (Outcome::StorageFenced, None));
+        }
+        Some(Some(Err(error))) => return fail(error),
+        None => "no other node would start its groups",
+        Some(None) if !node.is_leader() => "this node is no longer the leader",
+        Some(None) if node.is_up(id) => "the node is up and no longer needs fencing",
+        Some(None) => "no group waits for this device any longer",
+    };
+    node.log.raise(events::FenceCancelled { node: name, reason: reason.to_owned() });
+    (Outcome::Cancelled, None)
 }
 
 /// Whether fencing the node would help. Plans on another thread, so that a large cluster does not delay heartbeats.
@@ -201,22 +289,28 @@ async fn check_purpose(node_fencing: Arc<NodeFencing>, id: NodeId, cause: Cause)
     checked.await.unwrap_or(false)
 }
 
+/// A fence that a device has confirmed.
+enum Confirmed {
+    Power(Box<PoweredOff>),
+    Storage(storage::Ownerships),
+}
+
 async fn fence_with_device(
     node_fencing: &NodeFencing,
     id: NodeId,
     name: &NodeName,
     path: &AbsolutePath,
-) -> Result<(Outcome, Option<PoweredOff>), FencingError> {
+) -> Result<Confirmed, FencingError> {
     let device = Device::read(path.as_path()).await?;
     if device.needs_unfencing().await {
-        storage::fence_storage(node_fencing, id, name, &device)
-            .await
-            .map_err(|source| FencingError::Storage { path: path.clone(), source: Box::new(source) })?;
-        return Ok((Outcome::StorageFenced, None));
+        let fenced = storage::fence_storage(node_fencing, id, name, path, device).await;
+        return fenced.map(Confirmed::Storage).map_err(|source| storage_error(path, source));
     }
     power::require_trust(&node_fencing.fences, id, path)?;
-    Ok((
-        Outcome::Succeeded,
-        Some(power::power_off(&node_fencing.node, id, path, device, AfterFence::Boot).await?),
-    ))
+    let powered_off = power::power_off(&node_fencing.fences, id, path, device, AfterFence::Boot).await?;
+    Ok(Confirmed::Power(Box::new(powered_off)))
+}
+
+fn storage_error(path: &AbsolutePath, source: StorageFenceError) -> FencingError {
+    FencingError::Storage { path: path.clone(), source: Box::new(source) }
 }

@@ -25,7 +25,15 @@ pub fn current_observations(planning: &Planning, state: &ClusterState) -> Observ
     });
     let reach = planning.leading.reachability().verdicts();
     let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
-    Observations { me, has_quorum: node.quorum().has, voters, heartbeat_networks: reachable.collect(), reach }
+    Observations {
+        me,
+        has_quorum: node.quorum().has,
+        voters,
+        heartbeat_networks: reachable.collect(),
+        reach,
+        endangered: planning.fences.endangered(state),
+        awaited_boots: planning.fences.awaited_boots(),
+    }
 }
 
 impl Environment for Planning {

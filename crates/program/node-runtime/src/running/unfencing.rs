@@ -79,7 +79,7 @@ pub(crate) async fn maintain_unfenced(running: Arc<LocalResources>) {
                     &running.fences,
                     me,
                     path,
-                    FenceDeviceCheck { timeout_ms: None, problem },
+                    FenceDeviceCheck { problem, ..FenceDeviceCheck::default() },
                 )
                 .await;
             }

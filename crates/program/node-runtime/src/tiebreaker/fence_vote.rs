@@ -3,15 +3,16 @@
 //! `membership::fence_vote` makes the decisions, and documents why they are safe.
 
 use super::Tiebreaker;
+use crate::fence_devices::error::FencingError;
 use crate::fence_devices::power::{self, AfterFence, PoweredOff};
 use crate::fence_devices::{self, FenceDevices, confirm_down, records};
 use crate::member::LocalMember;
 use crate::vote_state::is_fence;
 use api::{Problem, ProblemKind};
 use fencing::Device;
-use membership::fence_vote::{FenceDelays, FenceVoteAction, FenceVoteView};
+use membership::fence_vote::{Attempt, FenceDelays, FenceVoteAction, FenceVoteView};
 use model::stored::{ClusterState, NodeRecord};
-use model::{NodeId, NodeName};
+use model::{AbsolutePath, NodeId, NodeName};
 use node_data::clock;
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +64,24 @@ pub(super) fn problem(fences: &FenceDevices, state: &ClusterState) -> Option<Str
     ))
 }
 
+/// A clause that warns of the nodes whose devices are known to lose power with them.
+pub(super) fn power_cut_warning(fences: &FenceDevices, state: &ClusterState) -> Option<String> {
+    let shares_power = |id: NodeId| {
+        fence_devices::device_paths(state, id)
+            .iter()
+            .all(|path| fences.shares_power(state, id, path) == Some(true))
+    };
+    let nodes = state.nodes.iter().filter(|(id, _)| shares_power(**id));
+    let names: Vec<&str> = nodes.map(|(_, record)| record.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            ", but a power cut of {} would also disable its fence device, and stop all groups until `steadfast node \
+             confirm-down`; `steadfast status` shows the remedy",
+            names.join(" or ")
+        )
+    })
+}
+
 /// The effect of losing one of two nodes on the groups of the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Interruption {
@@ -90,14 +109,17 @@ pub fn predict_interruption(
         .raft_status()
         .filter(|raft| raft.voters.contains(&voter) && raft.voters.contains(&lost))?;
     let survivor = *state.nodes.keys().find(|id| **id != lost)?;
-    let Some(device) = tiebreaker.fences.first_usable(state, lost) else {
+    let Some(path) = tiebreaker.fences.first_usable(state, lost) else {
         return Some(Interruption::UntilConfirmed);
     };
     let (delays, survivor_leads) =
         (fence_delays(&tiebreaker.fences, state, survivor), survivor_availability.leader == Some(survivor));
     let with = |device_time| delays.interruption(&tiebreaker.node.timers(), survivor_leads, device_time);
+    // After a power cut, a device that has lost power too must time out before the next one is used.
+    let last_duration_ms = tiebreaker.fences.device_record(state, lost, path).last_duration_ms;
+    let survives = tiebreaker.fences.shares_power(state, lost, path) != Some(true);
     Some(Interruption::UntilFenced {
-        expected: device.last_duration_ms.map(Duration::from_millis).map(with),
+        expected: last_duration_ms.filter(|_| survives).map(Duration::from_millis).map(with),
         at_most: with(tiebreaker.fences.total_timeout(state, lost)),
     })
 }
@@ -106,9 +128,15 @@ pub fn predict_interruption(
 pub async fn run(tiebreaker: Arc<Tiebreaker>) {
     let node = &tiebreaker.node;
     let vote = &node.vote.locations.fence;
-    let mut powered_off: Option<PoweredOff> = None;
+    let mut powered_off: Option<(NodeId, PoweredOff)> = None;
+    // The first device that has responded to the latest probe.
+    let mut first_device = 0;
     loop {
         node.idle.next_poll(POLL_INTERVAL).await;
+        // The vote is no longer held: this node is the only voter, or contact with the other node voided the fence.
+        if let Some((id, powered_off)) = powered_off.take_if(|_| !vote.is_held()) {
+            scheduling::spawn(restore_power(tiebreaker.clone(), id, powered_off));
+        }
         let Some(engine) = node.engine() else { continue };
         let state = engine.state();
         let place = state.vote_place().filter(|(_, place)| is_fence(place));
@@ -118,20 +146,26 @@ pub async fn run(tiebreaker: Arc<Tiebreaker>) {
         };
         // `is_up` locks the vote, so it must be called before the vote is locked here.
         let raft_status = engine.raft_status();
-        let (observations, delays) = (
-            gather_observations(node, &state, &raft_status, voter, other),
-            fence_delays(&tiebreaker.fences, &state, raft_status.node),
-        );
+        let observations = gather_observations(node, &state, &raft_status, voter, other);
+        let delays = fence_delays(&tiebreaker.fences, &state, raft_status.node);
         vote.lock().set_delays(delays);
-        let step = vote.lock().step(&observations);
+        let (step, paths) = (vote.lock().step(&observations), state.spec.fence_devices(&record.name));
         match step {
             FenceVoteAction::Wait => {}
+            FenceVoteAction::Probe(attempt) => {
+                let probe = find_responsive_device(&tiebreaker, other, &record.name, paths);
+                let found = power::run_while(|| is_still_needed(node, attempt), probe).await.flatten();
+                first_device = found.unwrap_or(0);
+                vote.lock().finish_probe(clock::moment(), attempt, found.is_some());
+            }
             FenceVoteAction::PowerOff(attempt) => {
-                powered_off = tokio::select! {
-                    powered_off = fence_with_any_device(&tiebreaker, &state, other, AfterFence::Boot) => powered_off,
-                    // An administrator has confirmed the node as down. The agent must not fence it after it returns.
-                    () = wait_until_held(vote) => None,
-                };
+                let paths = paths.get(first_device..).unwrap_or(paths);
+                let fence = fence_with_any_device(&tiebreaker, other, &record.name, paths, AfterFence::Boot);
+                let fenced = power::run_while(|| is_still_needed(node, attempt), fence).await;
+                if fenced.is_none() {
+                    log_cancellation(node, &record.name);
+                }
+                powered_off = fenced.flatten().map(|powered_off| (other, powered_off));
                 let first = powered_off.as_ref().map(|_| first_vote_record(place));
                 vote.lock().finish_attempt(clock::moment(), attempt, first);
             }
@@ -141,11 +175,51 @@ pub async fn run(tiebreaker: Arc<Tiebreaker>) {
                 }
             }
         }
-        // The vote is no longer held: this node is the only voter, or contact with the other node voided the fence.
-        if let Some(powered_off) = powered_off.take_if(|_| !vote.is_held()) {
-            scheduling::spawn(restore_power(tiebreaker.clone(), other, powered_off));
+    }
+}
+
+/// Whether the reason for a running probe or power-off still holds.
+fn is_still_needed(node: &LocalMember, attempt: Attempt) -> bool {
+    let observations = node.engine().and_then(|engine| {
+        let state = engine.state();
+        let (voter, _) = state.vote_place().filter(|(_, place)| is_fence(place))?;
+        Some(gather_observations(node, &state, &engine.raft_status(), voter, other_node(node, &state)?.0))
+    });
+    observations.is_some_and(|observations| node.vote.locations.fence.lock().recheck(attempt, &observations))
+}
+
+fn log_cancellation(node: &LocalMember, name: &NodeName) {
+    let reason = match node.vote.locations.fence.is_held() {
+        true => "an administrator has confirmed that it is down",
+        false => "the node has made contact, or the vote of the fence devices is no longer needed",
+    };
+    node.log.raise(events::FenceCancelled { node: name.clone(), reason: reason.to_owned() });
+}
+
+/// The index of the first trusted device that responds to a status query.
+async fn find_responsive_device(
+    tiebreaker: &Tiebreaker,
+    id: NodeId,
+    name: &NodeName,
+    paths: &[AbsolutePath],
+) -> Option<usize> {
+    for (index, path) in paths.iter().enumerate() {
+        let query = async {
+            power::require_trust(&tiebreaker.fences, id, path)?;
+            let power = Device::read(path.as_path()).await?.query_power().await;
+            power.map_err(|source| FencingError::Agent { path: path.clone(), source })
+        };
+        match query.await {
+            Ok(_) => return Some(index),
+            Err(error) => {
+                tiebreaker
+                    .node
+                    .log
+                    .raise(events::FenceFailed { node: name.clone(), problem: error.to_string() });
+            }
         }
     }
+    None
 }
 
 async fn restore_power(tiebreaker: Arc<Tiebreaker>, id: NodeId, powered_off: PoweredOff) {
@@ -158,28 +232,39 @@ async fn restore_power(tiebreaker: Arc<Tiebreaker>, id: NodeId, powered_off: Pow
     let _ = powered_off.restore_power(&tiebreaker.fences).await;
 }
 
-/// Powers a node off with the first of its devices that succeeds, and leaves it off.
+/// Powers a node off with the first of its devices that succeeds, and leaves it off. Returns whether a device has
+/// confirmed that, or `None` if the fence was cancelled because the node or the quorum has returned.
 pub(crate) async fn power_off_permanently(
     tiebreaker: &Tiebreaker,
     state: &ClusterState,
+    id: NodeId,
     name: &NodeName,
-) -> Option<PoweredOff> {
-    fence_with_any_device(tiebreaker, state, state.node_named(name)?.0, AfterFence::Off).await
+) -> Option<bool> {
+    let node = &tiebreaker.node;
+    let fence = fence_with_any_device(tiebreaker, id, name, state.spec.fence_devices(name), AfterFence::Off);
+    let Some(fenced) = power::run_while(|| !node.is_up(id) && !node.quorum().has, fence).await else {
+        let reason = "the node is up again, or the cluster has regained quorum".to_owned();
+        node.log.raise(events::FenceCancelled { node: name.clone(), reason });
+        return None;
+    };
+    // Also after a failure, because the administrator then powers the node off manually.
+    tiebreaker.fences.with_watch(|watch| watch.forget(id));
+    Some(fenced.is_some())
 }
 
 async fn fence_with_any_device(
     tiebreaker: &Tiebreaker,
-    state: &ClusterState,
     id: NodeId,
+    name: &NodeName,
+    paths: &[AbsolutePath],
     after: AfterFence,
 ) -> Option<PoweredOff> {
     let node = &tiebreaker.node;
-    let name = &state.nodes.get(&id)?.name;
-    for path in state.spec.fence_devices(name) {
+    for path in paths {
         let attempt = async {
             power::require_trust(&tiebreaker.fences, id, path)?;
             let device = Device::read(path.as_path()).await?;
-            power::power_off(node, id, path, device, after).await
+            power::power_off(&tiebreaker.fences, id, path, device, after).await
         };
         match attempt.await {
             Ok(powered_off) => {
@@ -218,10 +303,4 @@ pub async fn confirm_off(node: &LocalMember, name: &NodeName) -> Result<(), Prob
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
-}
-
-async fn wait_until_held(vote: &crate::vote_state::SharedVote) {
-    while !vote.is_held() {
-        clock::next_tick(POLL_INTERVAL).await;
-    }
 }

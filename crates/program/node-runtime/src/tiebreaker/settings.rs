@@ -84,7 +84,8 @@ async fn set_fence(
         return Ok((state.revision, "the fence devices are already the tiebreaker".to_owned()));
     }
     let written = tiebreaker.node.write(actor, Command::SetVotePlace { place }).await?;
-    Ok((written.revision, "the fence devices are now the tiebreaker".to_owned()))
+    let warning = super::fence_vote::power_cut_warning(&tiebreaker.fences, state).unwrap_or_default();
+    Ok((written.revision, format!("the fence devices are now the tiebreaker{warning}")))
 }
 
 fn new_location(

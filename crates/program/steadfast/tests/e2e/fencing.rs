@@ -34,8 +34,9 @@ pub(super) fn install_fence_devices(cluster: &Cluster, have_files: bool) {
             node.write_file(&format!("/usr/sbin/{agent}"), script);
         }
         if have_files {
-            node.write_file("/root/plug", "agent=fence_lab\nplug=3\n");
-            node.write_file("/root/liar", "agent=fence_liar\n");
+            node.write_file("/root/plug", "agent=fence_lab\nplug=3\nindependent_power=true\n");
+            // After this device has failed, its node is paused until the timeout has passed.
+            node.write_file("/root/liar", "agent=fence_liar\npcmk_off_timeout=5\n");
         }
         let modes =
             "chmod 755 /usr/sbin/fence_lab /usr/sbin/fence_liar; chmod -f 600 /root/plug /root/liar; true";
@@ -195,7 +196,7 @@ pub(super) const PAIR: &str = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n1
                     exclusive = \"process\"\n";
 
 /// Makes the fence devices the tiebreaker of a two-node cluster. Returns the leader and the other node.
-fn set_up_fence_tiebreaker(cluster: &Cluster) -> [Node<'_>; 2] {
+pub(super) fn set_up_fence_tiebreaker(cluster: &Cluster) -> [Node<'_>; 2] {
     install_fence_devices(cluster, true);
     let [n1, n2] = cluster.all();
     n1.run("quorum set fence").refused(&["has no fence device", "fence = ["]);

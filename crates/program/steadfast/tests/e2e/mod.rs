@@ -42,6 +42,7 @@ mod examples;
 mod exclusive_things;
 mod failover;
 mod failover_badly;
+mod fence_cancellation;
 mod fence_trust;
 mod fencing;
 mod file_servers;

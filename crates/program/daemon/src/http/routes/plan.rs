@@ -140,7 +140,9 @@ pub(crate) fn own_inputs(sources: impl Into<PlanSources>) -> PlanInputs {
     let api = sources.into();
     let (state, view) = node_runtime::forecast::inputs_for_hypotheses(&api.forecaster);
     let gaps = view.conditions.quorum_gaps_ms.iter().map(|(lost, ms)| quorum_gap_remark(lost, *ms));
-    let remarks = api.fences.sharing_power().iter().map(shared_power_remark).chain(gaps).collect();
+    let shared = view.conditions.fences_sharing_power.keys();
+    let remarks =
+        shared.map(|node| shared_power_remark(node, view.conditions.fences_vote)).chain(gaps).collect();
     PlanInputs {
         made: None,
         node: api.node.name().to_string(),
@@ -160,10 +162,15 @@ fn quorum_gap_remark(lost: &NodeName, ms: u64) -> String {
     )
 }
 
-fn shared_power_remark(node: &NodeName) -> String {
+fn shared_power_remark(node: &NodeName, fences_vote: bool) -> String {
+    let (groups, alternative) = if fences_vote {
+        ("all groups", "Another tiebreaker")
+    } else {
+        ("groups that require fencing", "A watchdog")
+    };
     format!(
-        "if {node} loses power, so does its fence device, and groups that require fencing wait for `steadfast node \
-         confirm-down {node}`. A watchdog or a second device in `fence`, such as a switched outlet, prevents that"
+        "if {node} loses power, so does its fence device, and {groups} wait for `steadfast node confirm-down {node}`. \
+         {alternative} or a second device in `fence`, such as a switched PDU, prevents that"
     )
 }
 

@@ -12,6 +12,7 @@
 
 use super::NodeFencing;
 use crate::fence_devices::error::StorageFenceError;
+use crate::fence_devices::pending::SentOff;
 use crate::planning::view;
 use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
 use execution::takeover_wait::bound_for_profile;
@@ -21,17 +22,32 @@ use lease::bound::Protection;
 use membership::timers::Timers;
 use model::desired::Exclusive;
 use model::stored::{Actor, ClusterState, Command, OwnershipRecord};
-use model::{Generation, GroupName, NodeId, NodeName};
+use model::{AbsolutePath, Generation, GroupName, NodeId, NodeName};
 use planner::Takeover;
 use tokio::time::Instant;
 
-/// Cuts a lost node off from its storage, and releases its groups.
+/// Ownerships of one node.
+pub(super) type Ownerships = Vec<(GroupName, Generation)>;
+
+/// Releases the ownerships that [`fence_storage`] has returned.
+pub(super) async fn release(
+    node_fencing: &NodeFencing,
+    id: NodeId,
+    ownerships: Ownerships,
+) -> Result<(), StorageFenceError> {
+    let node = &node_fencing.node;
+    node.write(Actor::Node(node.name().clone()), Command::Release { node: id, ownerships }).await?;
+    Ok(())
+}
+
+/// Cuts a lost node off from its storage. Returns the ownerships that may then be released.
 pub(super) async fn fence_storage(
     node_fencing: &NodeFencing,
     id: NodeId,
     name: &NodeName,
-    device: &Device,
-) -> Result<(), StorageFenceError> {
+    path: &AbsolutePath,
+    device: Device,
+) -> Result<Ownerships, StorageFenceError> {
     let node = &node_fencing.node;
     let ownerships = wait_for_expired_ownerships(node_fencing, id).await?;
     let state = node.state();
@@ -45,17 +61,18 @@ pub(super) async fn fence_storage(
     if device.query_power().await? == Power::Off {
         return Err(StorageFenceError::NotRegistered);
     }
+    let (sent, device) = SentOff::begin(&node_fencing.fences, id, path, device).await;
     device.switch_off().await?;
+    sent.settle();
     node.log.raise(events::StorageFenced { node: name.clone(), agent: device.agent().to_owned() });
-    node.write(Actor::Node(node.name().clone()), Command::Release { node: id, ownerships }).await?;
-    Ok(())
+    Ok(ownerships)
 }
 
 /// Waits until the gates of all ownerships of a lost node have closed. Returns these ownerships.
 async fn wait_for_expired_ownerships(
     node_fencing: &NodeFencing,
     id: NodeId,
-) -> Result<Vec<(GroupName, Generation)>, StorageFenceError> {
+) -> Result<Ownerships, StorageFenceError> {
     let node = &node_fencing.node;
     let deadline = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
     while !view::current_observations(&node_fencing.planning, &node.state()).is_available(id)

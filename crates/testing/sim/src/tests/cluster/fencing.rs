@@ -2,7 +2,8 @@
 //! after fencing.
 //!
 //! Devices are slow, fail, lose their responses and hang. Several leaders may fence at once, and a leader may freeze or
-//! die during a fence operation. Not simulated: storage fencing, and the records that mark a device as untrusted.
+//! die during a fence operation. A cancelled agent still cuts the power and reports success, which must release no group.
+//! Not simulated: storage fencing, and the records that mark a device as untrusted.
 
 use crate::tests::cluster::daemon::incarnation_id;
 use crate::tests::cluster::mutations::Mutation;
@@ -66,6 +67,15 @@ impl World {
             (self.now(node), self.with_inputs(node, |inputs| self.fence_targets(node, inputs)));
         for (target, effect) in self.daemons[node].leading.fencer.poll(now, id(node), &targets) {
             self.log(node, || format!("fencing {target}: {effect:?}"));
+            let cancelled = &mut self.daemons[node].leading.cancelled_fences;
+            match effect {
+                Effect::Cancel => _ = cancelled.insert(target),
+                Effect::Run(Operation::Fence(_)) => _ = cancelled.remove(&target),
+                Effect::Fenced(_) | Effect::Run(Operation::ConfirmDown(_)) => {
+                    assert!(!cancelled.contains(&target), "a cancelled fence of {target} counts");
+                }
+                _ => {}
+            }
             if let Effect::Run(operation) = effect {
                 self.start_operation(node, target, operation);
             }

@@ -24,6 +24,8 @@ pub(crate) struct LeaderState {
     grantor: Grantor,
     pub(crate) reachability: Reachability,
     pub(crate) fencer: execution::fencing::Fencer,
+    /// The nodes whose latest fence by this daemon was cancelled.
+    pub(crate) cancelled_fences: std::collections::BTreeSet<NodeId>,
     inbox: Inbox,
     leader: Leader,
     /// The true time of the earliest poll that is scheduled.
@@ -233,6 +235,7 @@ impl World {
             voters: self.voters(node),
             heartbeat_networks: daemon.peers.up_nodes().map(|peer| (peer, networks(peer))).collect(),
             reach: daemon.leading.reachability.verdicts(),
+            ..Observations::default()
         };
         let environment = &NodeEnvironment { world: self, node };
         let reports = &daemon.leading.inbox.reports.clone().with_configured_names(&daemon.state);
