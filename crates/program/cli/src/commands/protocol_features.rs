@@ -1,7 +1,7 @@
 //! What each protocol version enables, as `steadfast cluster upgrade` reports it.
 
 /// The main features of each protocol version after the first, in ascending order.
-const FEATURES: [(u32, &[&str]); 3] = [
+const FEATURES: [(u32, &[&str]); 4] = [
     (2, &["witnesses and other tiebreakers", "fence devices, notifications and node checks"]),
     (
         3,
@@ -24,6 +24,7 @@ const FEATURES: [(u32, &[&str]); 3] = [
             "`steadfast cluster rotate-keys`",
         ],
     ),
+    (5, &["the checks that keep proving what the forecast assumes"]),
 ];
 
 /// The lines that list what an upgrade from protocol `before` to `after` has enabled.

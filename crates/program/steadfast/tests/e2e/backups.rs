@@ -195,7 +195,7 @@ fn backup_without_quorum_needs_an_option_and_a_large_backup_reaches_new_members(
 fn backup_of_a_cluster_with_the_previous_protocol_is_restored() {
     let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(2);
-    restore_backup_taken_before_upgrade(&cluster, &released, 3);
+    restore_backup_taken_before_upgrade(&cluster, &released, 4);
 }
 
 #[test]

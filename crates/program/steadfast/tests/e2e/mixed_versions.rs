@@ -25,9 +25,14 @@ pub(crate) struct Released {
 }
 
 impl Released {
-    /// The latest release, 0.3.0. Skips the test if `STEADFAST_RELEASED` is not set.
+    /// The latest release, 0.4.0. Skips the test if `STEADFAST_RELEASED` is not set.
     pub(crate) fn find(test: &str) -> Option<Self> {
         Self::from_variable(test, "STEADFAST_RELEASED")
+    }
+
+    /// Version 0.3.0. Skips the test if `STEADFAST_THIRD_RELEASE` is not set.
+    pub(crate) fn find_third(test: &str) -> Option<Self> {
+        Self::from_variable(test, "STEADFAST_THIRD_RELEASE")
     }
 
     /// Version 0.2.0. Skips the test if `STEADFAST_SECOND_RELEASE` is not set.
@@ -280,7 +285,7 @@ fn finish_upgrade(node: Node<'_>) {
     let upgraded = wait_for("all members report their protocol", || {
         Some(node.run("cluster upgrade")).filter(|ran| ran.code == Some(0))
     });
-    for text in ["the cluster now uses protocol 4", "new in protocol 4:"] {
+    for text in ["the cluster now uses protocol 5", "new in protocol 5:"] {
         assert!(upgraded.stderr.contains(text), "{}", upgraded.stderr);
     }
     assert_eq!(ownership(), Some(before));
@@ -289,7 +294,7 @@ fn finish_upgrade(node: Node<'_>) {
 #[test]
 #[ignore = "cargo xtask test"]
 fn upgrade_removes_the_watchdog_requirement_of_existing_network_checks() {
-    let Some(released) = Released::find(test_name!()) else { return };
+    let Some(released) = Released::find_third(test_name!()) else { return };
     let cluster = hosts!(1);
     let n1 = cluster.node(1);
     let server = n1.within(|| std::net::TcpListener::bind("127.0.0.1:8080").unwrap());
@@ -352,7 +357,7 @@ fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_fo
     n2.start();
     wait_for_three_votes([n1, n2]);
     eventually("only the witness is outdated", || {
-        n1.run("cluster upgrade").exited(1).stderr.contains("protocol 3: n3 must be upgraded first")
+        n1.run("cluster upgrade").exited(1).stderr.contains("protocol 4: n3 must be upgraded first")
     });
     fail_over(n1, n2);
     n1.start();

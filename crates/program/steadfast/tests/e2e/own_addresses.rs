@@ -121,9 +121,9 @@ fn node_that_joins_with_a_virtual_ip_keeps_its_address() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn own_address_that_the_previous_release_started_is_kept() {
-    let test = "own_address_that_the_previous_release_started_is_kept";
-    let Some(released) = Released::find(test) else { return };
+fn own_address_that_version_0_3_started_is_kept() {
+    let test = "own_address_that_version_0_3_started_is_kept";
+    let Some(released) = Released::find_third(test) else { return };
     let Some(cluster) = crate::e2e::cluster::Cluster::prepare_or_skip(test, 2) else { return };
     let [n1, client] = cluster.all();
     let address = n1.host().ipv4(Network::Second);

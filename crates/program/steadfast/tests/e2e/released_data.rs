@@ -7,8 +7,8 @@ use crate::e2e::backups::restore_on;
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::wait_until_group_on;
 use crate::released::{
-    NODES, PROTOCOL_1, PROTOCOL_2, PROTOCOL_2_WITH_WITNESS, PROTOCOL_3, PROTOCOL_3_WITH_WITNESS,
-    read_response, unpack,
+    NODES, PROTOCOL_1, PROTOCOL_2, PROTOCOL_2_WITH_WITNESS, PROTOCOL_3, PROTOCOL_3_WITH_WITNESS, PROTOCOL_4,
+    PROTOCOL_4_WITH_WITNESS, read_response, unpack,
 };
 use api::{CredentialInfo, NodeState, Status, TokenInfo, Upgraded};
 use events::ClusterUpgraded;
@@ -126,7 +126,7 @@ fn json_of(node: Node<'_>, command: &str) -> Value {
     serde_json::from_str(&node.ok(&format!("{command} --json"))).unwrap()
 }
 
-/// Whether the process of the group `vault` runs on `node`, with the secret that 0.3.0 stored.
+/// Whether a process runs on `node` with the secret that the release stored.
 fn has_secret(node: Node<'_>) -> bool {
     node.try_sh("grep -qzxs WORD=kept-secret /proc/[0-9]*/environ").code == Some(0)
 }
@@ -135,8 +135,30 @@ fn has_secret(node: Node<'_>) -> bool {
 #[ignore = "cargo xtask test"]
 fn daemons_start_on_data_of_protocol_3_and_keep_it_through_the_upgrade() {
     let cluster = hosts!(3);
-    assert_finds_everything(&cluster, PROTOCOL_3, &["ci", "eyes"]);
-    let released = unpack(PROTOCOL_3);
+    assert_keeps_records_through_the_upgrade(&cluster, PROTOCOL_3, 3);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn daemons_start_on_data_of_protocol_4_and_keep_it_through_the_upgrade() {
+    let cluster = hosts!(3);
+    let [h1, h2, _] = cluster.all();
+    for node in [h1, h2] {
+        node.sh("mkdir -p /etc/papers; echo two > /etc/papers/a; chmod 600 /etc/papers/a");
+    }
+    assert_keeps_records_through_the_upgrade(&cluster, PROTOCOL_4, 4);
+    eventually("both nodes have the second version", || {
+        [h1, h2].iter().all(|node| node.try_sh("grep -qx two /etc/papers/a").code == Some(0))
+    });
+    h1.ok("files rollback papers");
+    eventually("both nodes have the first version", || {
+        [h1, h2].iter().all(|node| node.try_sh("grep -qx one /etc/papers/a").code == Some(0))
+    });
+}
+
+fn assert_keeps_records_through_the_upgrade(cluster: &Cluster, archive: &[u8], protocol: u32) {
+    assert_finds_everything(cluster, archive, &["ci", "eyes"]);
+    let released = unpack(archive);
     let versions: Value = read_response(released.path(), "versions.json");
     let history: Value = read_response(released.path(), "history.json");
     let assert_has_records = || {
@@ -154,7 +176,7 @@ fn daemons_start_on_data_of_protocol_3_and_keep_it_through_the_upgrade() {
     };
     assert_has_records();
     let upgraded = wait_for("all members report their protocol", || upgrade(cluster.node(1)));
-    assert_eq!((upgraded.before, upgraded.version), (3, PROTOCOL.max));
+    assert_eq!((upgraded.before, upgraded.version), (protocol, PROTOCOL.max));
     assert_has_records();
 }
 
@@ -162,8 +184,19 @@ fn daemons_start_on_data_of_protocol_3_and_keep_it_through_the_upgrade() {
 #[ignore = "cargo xtask test"]
 fn backup_of_protocol_3_is_restored_and_its_groups_start() {
     let cluster = hosts!(1);
+    restore_and_start(&cluster, PROTOCOL_3);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn backup_of_protocol_4_is_restored_and_its_groups_start() {
+    let cluster = hosts!(1);
+    restore_and_start(&cluster, PROTOCOL_4);
+}
+
+fn restore_and_start(cluster: &Cluster, archive: &[u8]) {
     let [h1] = cluster.all();
-    let released = unpack(PROTOCOL_3);
+    let released = unpack(archive);
     let read = |file| fs::read_to_string(released.path().join(file)).unwrap();
     configure(h1, released.path(), "h1");
     let restored = restore_on(h1, &read("backup"));
@@ -187,6 +220,13 @@ fn backup_of_protocol_3_is_restored_and_its_groups_start() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn two_nodes_and_a_witness_on_released_data_are_upgraded_and_fail_over() {
+    let cluster = hosts!(3);
+    upgrade_pair_and_fail_over(&cluster, PROTOCOL_4_WITH_WITNESS, 4);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn two_nodes_and_a_witness_on_data_of_protocol_3_are_upgraded_and_fail_over() {
     let cluster = hosts!(3);
     upgrade_pair_and_fail_over(&cluster, PROTOCOL_3_WITH_WITNESS, 3);
 }

@@ -38,6 +38,13 @@ pub(crate) const PROTOCOL_3: &[u8] = include_bytes!("77c55b5.tar.xz");
 /// Stored by 0.3.0: the same configuration on `h1` and `h2`, and their witness `h3`.
 pub(crate) const PROTOCOL_3_WITH_WITNESS: &[u8] = include_bytes!("77c55b5-witness.tar.xz");
 
+/// The cluster of three nodes, stored by 0.4.0 (commit 6efc695, protocol 4). It adds two versions of the files of the
+/// group `papers`, the rename of `vault` to `safe`, and a rotation of the keys.
+pub(crate) const PROTOCOL_4: &[u8] = include_bytes!("6efc695.tar.xz");
+
+/// Stored by 0.4.0: the same configuration on `h1` and `h2`, and their witness `h3`.
+pub(crate) const PROTOCOL_4_WITH_WITNESS: &[u8] = include_bytes!("6efc695-witness.tar.xz");
+
 /// The node names, in the order of their IDs, starting at 1.
 pub(crate) const NODES: [&str; 3] = ["h1", "h2", "h3"];
 
@@ -168,7 +175,7 @@ async fn data_of_protocol_2_is_read_completely() {
     }
 }
 
-/// The state in the backup that 0.3.0 took after its last change, as that release wrote it.
+/// The state in the backup that a release took after its last change, as that release wrote it.
 fn backed_up_state(archive: &[u8]) -> Value {
     let file = fs::read_to_string(unpack(archive).path().join("backup")).unwrap();
     let (_header, body) = file.split_once('\n').unwrap();
@@ -177,9 +184,18 @@ fn backed_up_state(archive: &[u8]) -> Value {
 
 #[tokio::test]
 async fn data_of_protocol_3_is_read_completely() {
-    let expected = backed_up_state(PROTOCOL_3);
-    for state in open_nodes(PROTOCOL_3, 3).await {
-        assert_eq!(state.version(), 3);
+    assert_state_equals_backup(PROTOCOL_3, 3).await;
+}
+
+#[tokio::test]
+async fn data_of_protocol_4_is_read_completely() {
+    assert_state_equals_backup(PROTOCOL_4, 4).await;
+}
+
+async fn assert_state_equals_backup(archive: &[u8], protocol: u32) {
+    let expected = backed_up_state(archive);
+    for state in open_nodes(archive, 3).await {
+        assert_eq!(state.version(), protocol);
         assert_has_common_changes(&state);
         assert_eq!(credentials(&state), [("ci", Role::Administrator), ("eyes", Role::Viewer)]);
         let backup = Backup::of_state(&state, Timestamp::default(), String::new()).unwrap();
@@ -188,10 +204,12 @@ async fn data_of_protocol_3_is_read_completely() {
 }
 
 #[test]
-fn backups_of_protocol_3_are_read_completely() {
-    for archive in [PROTOCOL_3, PROTOCOL_3_WITH_WITNESS] {
+fn backups_of_releases_are_read_completely() {
+    for (archive, protocol) in
+        [(PROTOCOL_3, 3), (PROTOCOL_3_WITH_WITNESS, 3), (PROTOCOL_4, 4), (PROTOCOL_4_WITH_WITNESS, 4)]
+    {
         let backup = backup_file::decode(&fs::read(unpack(archive).path().join("backup")).unwrap()).unwrap();
-        assert_eq!((backup.software.0.as_str(), backup.protocol), ("0.3.0", 3));
+        assert_eq!((backup.software.0, backup.protocol), (format!("0.{protocol}.0"), protocol));
         let state = serde_json::to_value(backup.state).unwrap();
         assert!(state == backed_up_state(archive), "a field was lost or changed");
     }
@@ -199,7 +217,9 @@ fn backups_of_protocol_3_are_read_completely() {
 
 #[tokio::test]
 async fn data_of_two_nodes_with_a_witness_is_read_completely() {
-    for (archive, protocol) in [(PROTOCOL_2_WITH_WITNESS, 2), (PROTOCOL_3_WITH_WITNESS, 3)] {
+    for (archive, protocol) in
+        [(PROTOCOL_2_WITH_WITNESS, 2), (PROTOCOL_3_WITH_WITNESS, 3), (PROTOCOL_4_WITH_WITNESS, 4)]
+    {
         for state in open_nodes(archive, 2).await {
             let witness = &state.witnesses[&NodeId(3)];
             assert_eq!((state.version(), witness.name.as_str(), witness.confirmed), (protocol, "h3", true));

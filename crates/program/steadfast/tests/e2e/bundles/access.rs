@@ -104,7 +104,7 @@ fn access_survives_abort_repair_and_rollback() {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn bundles_are_compatible_with_the_released_version() {
-    let Some(released) = Released::find(test_name!()) else { return };
+    let Some(released) = Released::find_third(test_name!()) else { return };
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = hosts!(3);
     let nodes @ [n1, n2, n3] = cluster.all();

@@ -152,7 +152,7 @@ fn container_fails_over_if_its_forwarding_cannot_be_restored() {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn container_of_the_released_version_keeps_running_and_is_repaired() {
-    let Some(released) = Released::find(test_name!()) else { return };
+    let Some(released) = Released::find_third(test_name!()) else { return };
     let cluster = hosts!(2);
     let [n1, client] = cluster.all();
     install(&[n1]);
