@@ -14,4 +14,5 @@ mod specification;
 mod subsystems;
 mod tidy;
 mod type_names;
+mod unknown_state;
 mod vocabulary;

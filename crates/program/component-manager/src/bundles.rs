@@ -50,7 +50,7 @@ fn conflict(text: impl Into<String>) -> RequestError {
 
 /// Returns the current baseline, or a conflict if none exists.
 fn current_baseline(node: &Node) -> Result<Baseline, RequestError> {
-    let state = node.state();
+    let state = node.state()?;
     let last = state.baselines.last().and_then(|signed| signed.baseline().ok());
     last.ok_or_else(|| {
         conflict("cannot install a bundle before a baseline has been captured")
@@ -95,7 +95,7 @@ pub async fn receive_bundle(
     let before = current_baseline(node)?;
     let maker = Provenance {
         // After a restore, the current baseline still has the ID of the old cluster.
-        cluster: node.state().cluster.as_ref().map_or(before.cluster, |cluster| cluster.id),
+        cluster: node.state()?.cluster.as_ref().map_or(before.cluster, |cluster| cluster.id),
         made: clock::wall(),
         by: actor.to_string(),
         reason: None,
@@ -119,13 +119,18 @@ pub async fn receive_bundle(
             text: signed.text,
             signatures: signed.signatures.into_iter().map(signature).collect(),
         },
-        draft: draft(node, &before, &next, &resolved),
+        draft: draft(&*node.state()?, &before, &next, &resolved),
     })
 }
 
 /// Describes the baseline that results from a bundle, and the signatures that it requires.
-fn draft(node: &Node, before: &Baseline, next: &Baseline, resolved: &AccessByPath) -> api::BaselineDraft {
-    let may_sign = valid_signers(&node.state(), clock::wall());
+fn draft(
+    state: &model::stored::ClusterState,
+    before: &Baseline,
+    next: &Baseline,
+    resolved: &AccessByPath,
+) -> api::BaselineDraft {
+    let may_sign = valid_signers(state, clock::wall());
     let needed = baselines::change::required_approval(Some(before), next, may_sign.len(), next.made);
     let mut changes = changed_components(&before.components, &next.components);
     access::describe(resolved, &mut changes);
@@ -184,7 +189,7 @@ fn bundle_rejection(error: &BundleError) -> RequestError {
 fn store_bundle(node: &Node, from: impl Read) -> Result<StoredBundle, RequestError> {
     let opened = read::open(from).map_err(|error| bundle_rejection(&error))?;
     // Expired signers are passed too, so that the error can report the expiry.
-    let known = opened.verified_manifest(&node.state().signers, clock::wall());
+    let known = opened.verified_manifest(&node.state()?.signers, clock::wall());
     let (bundle, signers) = known.map_err(|error| bundle_rejection(&error))?;
     check_applicable(node, &bundle)?;
     let size: u64 = bundle.blobs().iter().map(|(_, size)| size).sum();
@@ -291,7 +296,7 @@ pub async fn install(
     };
     let signatures = request.bundle.signatures.iter().map(signature).collect();
     let signed = SignedBundle { text: request.bundle.text.clone(), signatures };
-    let known = baselines::signature::verify_bundle(&signed, &node.state().signers, clock::wall());
+    let known = baselines::signature::verify_bundle(&signed, &node.state()?.signers, clock::wall());
     let (bundle, signers) = known.map_err(|error| bundle_rejection(&error.into()))?;
     bundle::check::check(&bundle).map_err(|error| bundle_rejection(&error.into()))?;
     let draft = signed_baseline(&request.target.signed);

@@ -27,6 +27,9 @@ pub enum RequestError {
     /// This node is not a member of a cluster. Contains the reason.
     #[error("{0}")]
     NoCluster(String),
+    /// The cluster database is not open on this node.
+    #[error(transparent)]
+    Closed(#[from] DatabaseClosed),
     /// The cluster database did not accept a change.
     #[error(transparent)]
     Write(#[from] WriteError),
@@ -43,7 +46,9 @@ impl From<RequestError> for Problem {
             }
             RequestError::NotFound { next, .. } => Self::new(ProblemKind::NotFound, text).next(next),
             RequestError::NoCluster(_) => Self::new(ProblemKind::NoCluster, text),
-            RequestError::Write(error) => error.0,
+            RequestError::Closed(DatabaseClosed(problem)) | RequestError::Write(WriteError(problem)) => {
+                problem
+            }
         }
     }
 }
@@ -60,6 +65,17 @@ impl RequestError {
             Self::Conflict { text, .. } => Self::Conflict { text, next: Some(command.into()) },
             other => other,
         }
+    }
+}
+
+/// The state of the cluster is unknown on this node.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{0}")]
+pub struct DatabaseClosed(pub Problem);
+
+impl From<DatabaseClosed> for Problem {
+    fn from(error: DatabaseClosed) -> Self {
+        error.0
     }
 }
 

@@ -28,11 +28,13 @@ pub async fn sync_guard(node: Node) {
     let mut notes = NoteForwarder::new(dir.clone());
     let (mut written, mut write_failed): (Option<Option<GuardPolicy>>, bool) = (None, false);
     loop {
-        let state = node.state();
-        let desired = current_policy(&node, &state);
         // The policy stays in force while the database is not open, as at a start or after a disk failure.
-        let is_known = state.cluster.is_some() || !node.is_member();
-        if is_known
+        let known = match node.state() {
+            Ok(state) => Some(current_policy(&node, &state)),
+            Err(_) if node.is_evicted() => Some(None),
+            Err(_) => None,
+        };
+        if let Some(desired) = known
             && written.as_ref().is_none_or(|written| !is_same_policy(written.as_ref(), desired.as_ref()))
         {
             let (into, what) = (dir.clone(), desired.clone());

@@ -20,5 +20,5 @@ mod node;
 pub mod peer_endpoints;
 pub mod rollouts;
 
-pub use error::{CallError, RequestError, WriteError};
+pub use error::{CallError, DatabaseClosed, RequestError, WriteError};
 pub use node::{Cluster, Host, Node, Placement, Workload};

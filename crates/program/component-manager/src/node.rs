@@ -1,7 +1,7 @@
 //! The node whose components are managed, and the traits through which the daemon supports that.
 
 use crate::components::ComponentState;
-use crate::error::{CallError, WriteError};
+use crate::error::{CallError, DatabaseClosed, WriteError};
 use crate::rollouts::RolloutProgress;
 use api::endpoint::{EncodesAs, PeerEndpoint, PeerResponse};
 use baselines::last_ready::ComponentChecks;
@@ -23,10 +23,11 @@ pub trait Cluster {
     fn name(&self) -> &NodeName;
     /// This node's ID, once it has been assigned.
     fn id(&self) -> Option<NodeId>;
-    /// Whether this node has joined a cluster and has not been evicted.
-    fn is_member(&self) -> bool;
-    /// The local copy of the cluster database; empty if the node has none, or while it is not open.
-    fn state(&self) -> Arc<ClusterState>;
+    fn is_evicted(&self) -> bool;
+    /// The local copy of the cluster database. It is empty only on a node that belongs to no cluster.
+    fn state(&self) -> Result<Arc<ClusterState>, DatabaseClosed>;
+    /// The last revision that this node is known to have applied.
+    fn last_revision(&self) -> Revision;
     fn others(&self) -> Vec<MemberHint>;
     /// Whether a member's heartbeats are arriving. Always true for this node.
     fn is_up(&self, id: NodeId) -> bool;

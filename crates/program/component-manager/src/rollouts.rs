@@ -80,7 +80,7 @@ pub(crate) fn open_store(node: &Node) -> Result<Store, StoreError> {
 /// Waits until the rollout record is due to be checked. A rollout in progress also depends on local state, so its
 /// checks are not slowed down while the cluster is idle.
 async fn wait_for_next_check(node: &crate::Node, interval: std::time::Duration) {
-    if node.state().rollout.as_ref().is_some_and(|rollout| !rollout.has_ended()) {
+    if node.state().is_ok_and(|state| state.rollout.as_ref().is_some_and(|rollout| !rollout.has_ended())) {
         node_data::clock::next_tick(interval).await;
     } else {
         node.idle.next_poll(interval).await;

@@ -2,7 +2,7 @@
 //! to placement decisions.
 
 use bytes::Bytes;
-use component_manager::{CallError, Cluster, Placement, Workload, WriteError};
+use component_manager::{CallError, Cluster, DatabaseClosed, Placement, Workload, WriteError};
 use futures::future::BoxFuture;
 use model::desired::GroupSpec;
 use model::stored::{Actor, ClusterState, Command, MemberHint};
@@ -54,13 +54,16 @@ impl Cluster for ComponentHost {
         self.node.id()
     }
 
-    fn is_member(&self) -> bool {
-        self.node.id().is_some()
-            && !matches!(*self.node.obstacle.borrow(), MembershipObstacle::Evicted { .. })
+    fn is_evicted(&self) -> bool {
+        matches!(*self.node.obstacle.borrow(), MembershipObstacle::Evicted { .. })
     }
 
-    fn state(&self) -> Arc<ClusterState> {
-        self.node.state()
+    fn state(&self) -> Result<Arc<ClusterState>, DatabaseClosed> {
+        self.node.state().map_err(|error| DatabaseClosed(error.into()))
+    }
+
+    fn last_revision(&self) -> Revision {
+        self.node.last_revision()
     }
 
     fn others(&self) -> Vec<MemberHint> {
@@ -145,7 +148,10 @@ impl Workload for ComponentHost {
 
     fn unusable_type(&self, kinds: BTreeSet<TypeName>) -> BoxFuture<'_, Option<String>> {
         Box::pin(async move {
-            let state = self.node.state();
+            let state = match self.node.state() {
+                Ok(state) => state,
+                Err(error) => return Some(error.to_string()),
+            };
             let (registered, others): (BTreeSet<_>, BTreeSet<_>) =
                 kinds.into_iter().partition(|kind| state.spec.library(kind).is_some());
             let mut problems = self.monitors.unusable_types(&others).await;
@@ -183,7 +189,8 @@ impl Placement for ComponentHost {
     }
 
     fn has_obstacle(&self, node: NodeId, group: &GroupName) -> bool {
-        let reports = self.leading.reports(&self.node.state());
+        let Ok(state) = self.node.state() else { return true };
+        let reports = self.leading.reports(&state);
         let copy = reports.latest(node).and_then(|report| report.groups.get(group));
         copy.is_some_and(|copy| copy.resources.values().any(|resource| resource.cause().is_some()))
     }

@@ -101,7 +101,7 @@ impl InProcessNode {
 
     /// Returns the current revision of the cluster database.
     pub fn revision(&self) -> Revision {
-        self.api.node.state().revision
+        self.api.node.last_revision()
     }
 
     /// Returns the routes as seen by a TLS client without a certificate.

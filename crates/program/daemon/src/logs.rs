@@ -98,7 +98,7 @@ impl Excerpt {
 
 /// Reads the selected logs of this node.
 pub(crate) async fn read_local_logs(api: &ApiState, request: LogRequest) -> Result<NodeLogs, Problem> {
-    let (state, until) = (api.node.state(), Instant::now() + READ_TIMEOUT);
+    let (state, until) = (api.node.state()?, Instant::now() + READ_TIMEOUT);
     let (sources, names) = (select_sources(&state, &request), state.runtime_names.clone());
     let limits = Limits {
         lines: request.lines.min(api::LogQuery::LINES_MAX) as usize,

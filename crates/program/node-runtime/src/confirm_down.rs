@@ -49,7 +49,7 @@ fn resolve_member(
 /// # Errors
 /// [`Problem`]: the name is unknown or ambiguous, or the member is up.
 pub fn resolve_target(node: &LocalMember, name: &NodeName) -> Result<NodeName, Problem> {
-    Ok(resolve_member(node, &node.state(), name)?.1)
+    Ok(resolve_member(node, &*node.state()?, name)?.1)
 }
 
 /// Checks that [`confirm_down`] would accept `name`.
@@ -57,7 +57,7 @@ pub fn resolve_target(node: &LocalMember, name: &NodeName) -> Result<NodeName, P
 /// # Errors
 /// [`Problem`]: as for [`resolve_target`], or another member receives heartbeats from the node.
 pub async fn check_target(node: &LocalMember, name: &NodeName) -> Result<(), Problem> {
-    let state = node.state();
+    let state = node.state()?;
     require_silence(node, &state, &resolve_member(node, &state, name)?.0).await
 }
 
@@ -83,7 +83,7 @@ async fn require_silence(
 /// # Errors
 /// [`Problem`]: as for [`check_target`], or the change was not written.
 pub async fn confirm_down(node: &LocalMember, actor: Actor, name: &NodeName) -> Result<Changed, Problem> {
-    let state = node.state();
+    let state = node.state()?;
     let (member, display_name) = resolve_member(node, &state, name)?;
     require_silence(node, &state, &member).await?;
     let DownMember::Former(id) = member else {
@@ -122,7 +122,7 @@ async fn confirm_old_node(
     let revision = node.write(actor, Command::ConfirmOldNodeDown { node: id }).await?.revision;
     node.catch_up(revision).await;
     let remaining: Vec<String> =
-        former_members::unconfirmed_old_nodes(&node.state()).into_iter().map(Into::into).collect();
+        former_members::unconfirmed_old_nodes(&*node.state()?).into_iter().map(Into::into).collect();
     let outcome = match remaining.is_empty() {
         true => "the restored cluster may now start its groups".to_owned(),
         false => format!("the restored cluster still waits for {}", remaining.join(", ")),

@@ -91,7 +91,7 @@ async fn hand_over_if_low(node: &LocalMember, free: u64) {
 /// Two nodes whose tiebreaker is down need each other for a majority. If the follower's disk is nearly full, the leader
 /// becomes the only voter. `membership::voters` keeps that configuration until the tiebreaker returns.
 async fn take_vote_of_low_partner(node: &LocalMember, free: u64) {
-    let (Some(engine), state) = (node.engine(), node.state()) else { return };
+    let (Some(engine), Ok(state)) = (node.engine(), node.state()) else { return };
     let is_tiebreaker_down = !state.witnesses.is_empty() && !state.witnesses.keys().any(|id| node.is_up(*id));
     if state.nodes.len() != 2 || !is_tiebreaker_down || engine.raft_status().voters.len() == 1 {
         return;

@@ -82,7 +82,7 @@ struct Books {
 /// Locks the ledger, after bringing it up to date. Call [`publish`] after changing a result.
 async fn open_books(drills: &Arc<Drills>) -> OwnedMutexGuard<Books> {
     let mut books = drills.books.clone().lock_owned().await;
-    let (state, number) = (drills.node.state(), *drills.running.changes.borrow());
+    let (Ok(state), number) = (drills.node.state(), *drills.running.changes.borrow()) else { return books };
     let is_known = |known: &(Arc<ClusterState>, u64)| known.0.revision == state.revision && known.1 == number;
     let is_needed = state.supports_protocol(DRILL_PROTOCOL) && !books.followed.as_ref().is_some_and(is_known);
     let Some(me) = drills.node.id().filter(|_| is_needed) else { return books };
@@ -111,7 +111,7 @@ impl Books {
             let history = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok());
             self.ledger = Ledger::new(self.saved.insert(history.unwrap_or_default()).clone());
         }
-        let (now, state) = (clock::moment(), node.last_known_runtime_state());
+        let (now, Ok(state)) = (clock::moment(), node.last_known_runtime_state()) else { return };
         let is_online = |group: &GroupSpec| online.contains(&group.name);
         self.ledger.follow(now, &state, me, is_online);
         let is_changed =
@@ -151,7 +151,7 @@ async fn publish(drills: &Arc<Drills>, mut books: OwnedMutexGuard<Books>) -> Own
 pub(crate) async fn run_due_drills(drills: Arc<Drills>) {
     loop {
         let due = open_books(&drills).await.ledger.next_due(clock::moment()).cloned();
-        let group = due.and_then(|name| drills.node.runtime_state().spec.group(&name).cloned());
+        let group = due.and_then(|name| drills.node.runtime_state().ok()?.spec.group(&name).cloned());
         match group {
             Some(group) if !is_being_changed(&drills).await => {
                 examination::examine(&drills, &group, Urgency::Background).await;
@@ -164,7 +164,8 @@ pub(crate) async fn run_due_drills(drills: Arc<Drills>) {
 
 /// Whether a package manager or a rollout is replacing files, or the daemon is shutting down.
 async fn is_being_changed(drills: &Drills) -> bool {
-    let state = drills.node.state();
+    // Without the database, a rollout may be replacing this node's files.
+    let Ok(state) = drills.node.state() else { return true };
     let turn = state.rollout.as_ref().filter(|rollout| !rollout.has_ended()).and_then(|it| it.turn.as_ref());
     let is_replacing = |turn: &model::stored::RolloutTurn| {
         Some(turn.node) == drills.node.id() && turn.stage != model::stored::RolloutStage::Soaking

@@ -31,11 +31,9 @@ pub fn check(state: &ClusterState) -> Result<(), Problem> {
 }
 
 /// Makes the command conditional on the expected revision, except in protocol 1, whose members cannot decode that.
-pub(crate) fn make_conditional(state: &ClusterState, command: Command) -> Command {
+pub(crate) fn make_conditional(is_supported: bool, command: Command) -> Command {
     match EXPECTED.try_with(Cell::get) {
-        Ok(revision) if state.supports_protocol(2) => {
-            Command::IfUnchanged { revision, command: Box::new(command) }
-        }
+        Ok(revision) if is_supported => Command::IfUnchanged { revision, command: Box::new(command) },
         _ => command,
     }
 }

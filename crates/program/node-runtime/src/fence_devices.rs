@@ -239,7 +239,7 @@ pub async fn run_device_checks(fences: Arc<FenceDevices>) {
     };
     loop {
         tokio::time::sleep(FIRST_CHECK_DELAY).await;
-        let (checked, mut down) = (fences.node.state(), fences.lock().down.clone());
+        let (Ok(checked), mut down) = (fences.node.state(), fences.lock().down.clone()) else { continue };
         // Some devices accept only one session, which the old cluster of a restore may need.
         if checked.cluster.is_none() || checked.awaits_old_nodes() {
             continue;
@@ -249,7 +249,7 @@ pub async fn run_device_checks(fences: Arc<FenceDevices>) {
             if check_all(&fences, &checked).await { CHECK_INTERVAL } else { FAILED_CHECK_INTERVAL };
         let due = Instant::now() + interval - FIRST_CHECK_DELAY;
         while Instant::now() < due {
-            let (state, down_now) = (fences.node.state(), fences.lock().down.clone());
+            let (Ok(state), down_now) = (fences.node.state(), fences.lock().down.clone()) else { break };
             let is_changed = state.spec.nodes != checked.spec.nodes || state.version() != checked.version();
             // Not when a node goes down: some devices accept only one session, which the fence needs.
             if is_changed || sbd(&state) != sbd(&checked) || !down.is_subset(&down_now) {
@@ -326,7 +326,7 @@ pub(crate) async fn record_check(
     check: FenceDeviceCheck,
 ) -> bool {
     let node = &fences.node;
-    let (state, key) = (node.state(), (id, path.clone()));
+    let (Ok(state), key) = (node.state(), (id, path.clone())) else { return false };
     let (Some(me), Some(record)) = (node.id(), state.nodes.get(&id)) else { return false };
     match check.problem.clone() {
         None => drop(fences.lock().unusable.remove(&key)),
@@ -355,7 +355,7 @@ pub(crate) async fn load_and_check(
     of: &NodeName,
     path: &AbsolutePath,
 ) -> Result<Device, FencingError> {
-    let state = fences.node.state();
+    let state = fences.node.state()?;
     let id = state.node_named(of).map(|(id, _)| id).ok_or_else(|| FencingError::UnknownNode(of.clone()))?;
     let device = read_device(fences, id, path).await?;
     check_device(fences, &KnownOutlets::gather(&state, fences.node.id()).await, id, path, device).await
@@ -371,7 +371,7 @@ async fn check_device(
     device: Device,
 ) -> Result<Device, FencingError> {
     let node = &fences.node;
-    let (state, was_up, key) = (node.state(), node.is_up(id), (id, path.clone()));
+    let (state, was_up, key) = (node.state()?, node.is_up(id), (id, path.clone()));
     if let Some(reason) = state.nodes.get(&id).and_then(|record| missing_sbd(record, &device)) {
         return Err(FencingError::MissingSbd { path: path.clone(), reason });
     }

@@ -83,7 +83,7 @@ pub async fn force(
     }
     let own = node.member_id()?;
     crate::refusals::require_no_refusal(node, "quorum was not forced").await?;
-    let state = node.state();
+    let state = node.state()?;
     let others = node.other_nodes().into_iter().map(|other| (other.id, other.name)).collect();
     let others = OtherNodes::new(others, |id| node.is_up(id));
     let options =
@@ -145,7 +145,7 @@ async fn evict_lost_members(
     actor: Actor,
     commands: Vec<Command>,
 ) -> Result<Revision, Problem> {
-    let mut revision = node.state().revision;
+    let mut revision = node.state()?.revision;
     for command in commands {
         match node.write(actor.clone(), command).await.map_err(Problem::from) {
             Ok(written) => revision = written.revision,

@@ -10,6 +10,7 @@ pub(crate) mod path_probes;
 pub mod probe;
 pub mod to_api;
 
+use crate::DatabaseClosed;
 use crate::fence_devices::FenceDevices;
 use crate::leader_state::LeaderState;
 use crate::member::LocalMember;
@@ -110,13 +111,13 @@ impl Forecaster {
 }
 
 /// The database, and this node's view with the conditions that a failover would meet.
-fn gather_inputs(forecaster: &Forecaster) -> (Arc<ClusterState>, View) {
+fn gather_inputs(forecaster: &Forecaster) -> Result<(Arc<ClusterState>, View), DatabaseClosed> {
     let (reports, _) = forecaster.leading.runtime_reports();
-    let state = forecaster.node.state();
+    let state = forecaster.node.state()?;
     let reports = reports.with_configured_names(&state);
     let mut view = view::build_view(&forecaster.planning, &state, &reports);
     view.conditions = gather_conditions(forecaster, &state);
-    (state, view)
+    Ok((state, view))
 }
 
 /// The version of the reports, if all members are up and reachable.
@@ -128,7 +129,7 @@ fn quiet_inbox_version(forecaster: &Forecaster) -> Option<u64> {
 
 /// Whether only the time has changed since a forecast that is too costly to repeat yet.
 fn is_still_current(forecaster: &Forecaster, latest: &Computed) -> bool {
-    let state = forecaster.node.state();
+    let Ok(state) = forecaster.node.state() else { return false };
     latest.cost > INLINE_COST_MAX
         && clock::moment().since(latest.at) < COSTLY_FORECAST_AGE_MAX
         && latest.revision == state.revision
@@ -138,7 +139,7 @@ fn is_still_current(forecaster: &Forecaster, latest: &Computed) -> bool {
 
 fn gather_conditions(forecaster: &Forecaster, state: &ClusterState) -> FailoverConditions {
     let mut findings = forecaster.lock_shared().findings.clone();
-    findings.extend(forecaster.node.id().map(|id| (id, probe::own_findings(forecaster))));
+    findings.extend(forecaster.node.id().map(|id| (id, probe::own_findings(forecaster, state))));
     let link_faults = forecaster.leading.reachability().link_faults();
     let mut conditions = forecast::failover_conditions(
         state,
@@ -178,10 +179,10 @@ fn add_fence_vote(tiebreaker: &Tiebreaker, state: &ClusterState, conditions: &mu
 }
 
 /// The database state, and a view on which what-if plans give the same results as the forecast.
-pub fn inputs_for_hypotheses(forecaster: &Forecaster) -> (Arc<ClusterState>, View) {
-    let (state, mut view) = gather_inputs(forecaster);
+pub fn inputs_for_hypotheses(forecaster: &Forecaster) -> Result<(Arc<ClusterState>, View), DatabaseClosed> {
+    let (state, mut view) = gather_inputs(forecaster)?;
     forecast::add_takeover_terms(&state, &mut view);
-    (state, view)
+    Ok((state, view))
 }
 
 /// The forecast for a new configuration. `view` is the leader's.
@@ -209,28 +210,28 @@ pub(crate) fn current_forecast(forecaster: &Forecaster) -> Option<Arc<Forecast>>
         return None;
     }
     let latest = forecaster.lock_shared().latest.clone();
-    let is_large = forecaster.node.state().spec.groups.len() > BULK_SIZE_MIN;
+    let is_large = forecaster.node.state().ok()?.spec.groups.len() > BULK_SIZE_MIN;
     let costly = latest.filter(|latest| is_large || latest.cost > INLINE_COST_MAX);
-    Some(costly.unwrap_or_else(|| refresh(forecaster)).forecast.clone())
+    Some(costly.or_else(|| refresh(forecaster).ok())?.forecast.clone())
 }
 
 /// Computes the forecast, unless its inputs are those of the latest one.
-fn refresh(forecaster: &Forecaster) -> Arc<Computed> {
+fn refresh(forecaster: &Forecaster) -> Result<Arc<Computed>, DatabaseClosed> {
     let _guard = forecaster.computing.lock();
     let latest = forecaster.lock_shared().latest.clone();
     if let Some(latest) = latest.clone().filter(|latest| is_still_current(forecaster, latest)) {
-        return latest;
+        return Ok(latest);
     }
     let inbox_version = quiet_inbox_version(forecaster);
     let (at, cpu_before) = (clock::moment(), thread_cpu_time());
-    let (state, mut view) = gather_inputs(forecaster);
+    let (state, mut view) = gather_inputs(forecaster)?;
     let were_protected = forecaster.lock_shared().history.protected_groups(&state).clone();
     if let Some(latest) =
         latest.filter(|cached| cached.revision == state.revision && at.since(cached.at) < FORECAST_AGE_MAX)
     {
         let now = std::mem::replace(&mut view.now, latest.view.now);
         if view == latest.view {
-            return latest;
+            return Ok(latest);
         }
         view.now = now;
     }
@@ -247,7 +248,7 @@ fn refresh(forecaster: &Forecaster) -> Arc<Computed> {
     let mut shared = forecaster.lock_shared();
     shared.history.record(&computed.forecast);
     shared.latest = Some(computed.clone());
-    computed
+    Ok(computed)
 }
 
 /// CPU time, so that a busy machine does not make a small cluster look costly.
@@ -270,7 +271,7 @@ pub(crate) async fn run(forecaster: Arc<Forecaster>) {
         let leader = forecaster.clone();
         let refreshed = scheduling::run_at_low_real_time(move || {
             let started = clock::moment();
-            let computed = refresh(&leader);
+            let Ok(computed) = refresh(&leader) else { return Duration::ZERO };
             let transitions = leader.lock_shared().alarms.update(clock::moment(), &computed.forecast);
             transitions.into_iter().for_each(|transition| log_transition(&leader.node, transition));
             if computed.at >= started { computed.cost } else { Duration::ZERO }
@@ -331,10 +332,11 @@ fn event_and_adjective(condition: Condition) -> (u32, &'static str) {
 /// second alarm for being down.
 pub(crate) fn group_forecast_alarms(
     forecaster: &Forecaster,
+    state: &ClusterState,
     forecast: &Forecast,
     has_down_alarm: impl Fn(&GroupName) -> bool,
 ) -> Vec<Alarm> {
-    let (state, mut by_cause) = (forecaster.node.state(), BTreeMap::<_, Vec<String>>::new());
+    let mut by_cause = BTreeMap::<_, Vec<String>>::new();
     for (group, condition, reason) in forecaster.lock_shared().alarms.active(forecast) {
         if condition == Condition::Down && has_down_alarm(group) {
             continue;
@@ -350,7 +352,7 @@ pub(crate) fn group_forecast_alarms(
                 .get(group)?
                 .ownerships
                 .keys()
-                .find_map(|id| execution::overview::node_name(&state, *id))
+                .find_map(|id| execution::overview::node_name(state, *id))
         };
         let about = loss
             .map(|loss| loss.node.clone())

@@ -258,7 +258,7 @@ fn record_incompatibility(
 pub fn handle_hello(hellos: &Hellos, from: IpAddr, name: &NodeName, hello: &Hello) -> HelloAnswer {
     let node = &hellos.node;
     let ours = SoftwareVersion::current();
-    let protocol = node.state().advertised_protocol();
+    let protocol = node.advertised_protocol();
     if protocol.newest_common(hello.protocol).is_none() {
         let text = format!("the node is rejected: it supports protocol {}, not {protocol}", hello.protocol);
         node.refusals.record_rejected_hello(hello.node, events::VersionIncompatible::ENTRY.id, text);
@@ -272,7 +272,8 @@ pub fn handle_hello(hellos: &Hellos, from: IpAddr, name: &NodeName, hello: &Hell
         }
         return HelloAnswer::Incompatible { protocol, software: ours };
     }
-    let state = node.state();
+    // A joining node has no state yet, and must accept the leader to receive one.
+    let state = node.state().unwrap_or_default();
     if is_older_copy(hellos, &state, from, name, hello) {
         return HelloAnswer::Stale;
     }

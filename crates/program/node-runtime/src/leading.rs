@@ -136,7 +136,9 @@ impl LeaderLoop {
 
     fn poll(&mut self) {
         let executor = &*self.steps.executor.clone();
-        self.leader.observe_database(&executor.node.state(), now());
+        if let Ok(state) = executor.node.state() {
+            self.leader.observe_database(&state, now());
+        }
         if !executor.node.is_leader() {
             if self.leader.step_down() {
                 self.raised = concerns::ReportedConcerns::default();
@@ -151,9 +153,9 @@ impl LeaderLoop {
         executor.leading.lock().inbox.enter_term(executor.node.raft_term());
         // The reports are read first, so that the database is at least as new as they are.
         let (reports, version) = executor.leading.runtime_reports();
-        let state = executor.node.state();
+        let Ok(state) = executor.node.state() else { return };
         let reports = reports.with_configured_names(&state);
-        if state.cluster.is_none() || !executor.leases.knows_all_owners() {
+        if !executor.leases.knows_all_owners() {
             return;
         }
         if let Some(engine) = executor.node.engine() {

@@ -243,7 +243,7 @@ pub async fn settle_profile(node: Arc<LocalMember>) {
     let mut settlement = ProfileSettlement::default();
     loop {
         clock::next_tick(ProfileSettlement::POLL_INTERVAL).await;
-        let (state, is_leader) = (node.state(), node.is_leader());
+        let (Ok(state), is_leader) = (node.state(), node.is_leader()) else { continue };
         if let Some(command) = settlement.next_command(clock::moment(), &state, is_leader) {
             let actor = Actor::Node(node.name().clone());
             // A failed write is repeated at the next poll.

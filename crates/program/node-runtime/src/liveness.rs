@@ -77,7 +77,7 @@ async fn query_once(
     targets: &[NodeId],
     recent: Duration,
 ) -> Evidence {
-    let mut observers = if node.state().supports_protocol(4) { node.other_members() } else { Vec::new() };
+    let mut observers = if node.supports_protocol(4) { node.other_members() } else { Vec::new() };
     observers.retain(is_selected);
     let ids = observers.iter().map(|observer| observer.id).collect();
     let responses = node.call_all(ids, HEARTBEAT_AGES, &(), QUERY_TIMEOUT).await;
@@ -117,7 +117,7 @@ pub(crate) async fn query_members(node: &LocalMember, targets: &[NodeId]) -> Evi
 
 /// Reads the tiebreaker's record once. Returns `None` if there is no such record, or it cannot be read.
 async fn read_record(node: &LocalMember, watch: &mut RecordWatch) -> Option<(NodeId, Liveness)> {
-    let state = node.state();
+    let state = node.state().ok()?;
     let (tiebreaker, place) = updated_record(&state)?;
     let number = node.engine()?.read_vote_number(place, ACCESS_TIMEOUT).await.ok()?;
     Some((tiebreaker, watch.observe(clock::moment(), number)))

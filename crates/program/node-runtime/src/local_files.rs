@@ -107,7 +107,7 @@ impl LocalFiles {
         id: &ResourceId,
         is_in_use: impl Fn(&GroupSpec) -> bool,
     ) -> Result<Option<OwnedRwLockReadGuard<()>>, String> {
-        let state = self.node.last_known_runtime_state();
+        let state = self.node.last_known_runtime_state().map_err(|error| error.to_string())?;
         let reads_files = |spec: &&GroupSpec| {
             !spec.policy.files.is_empty()
                 && spec.resources.iter().any(|it| it.name == id.resource && it.may_read_files())
@@ -160,7 +160,8 @@ impl OpenGroup<'_> {
     /// Ends a trial that can no longer be committed. Returns whether one remains.
     pub(crate) fn has_open_trial(&mut self) -> bool {
         let node = &self.files.node;
-        let version = current_version(&node.last_known_runtime_state(), &self.spec.name);
+        let Ok(state) = node.last_known_runtime_state() else { return self.state.trial.is_some() };
+        let version = current_version(&state, &self.spec.name);
         self.state
             .trial
             .take_if(|trial| !trial.is_open(clock::moment(), version, node.is_up(trial.coordinator)));

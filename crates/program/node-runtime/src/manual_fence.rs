@@ -102,7 +102,7 @@ impl ManualFence {
         device: Option<AbsolutePath>,
     ) -> Result<Self, Problem> {
         let node = &fence_tests.node;
-        let (me, state) = (node.member_id()?, node.state());
+        let (me, state) = (node.member_id()?, node.state()?);
         let unknown = || rejected(&Rejection::UnknownNode { name: name.to_string() });
         let (id, record) = state.node_named(&name).ok_or_else(unknown)?;
         let path = choose_device(&state, &name, device)?;
@@ -149,7 +149,7 @@ impl ManualFence {
     /// [`Problem`]: the cluster would lose its majority with the node.
     pub async fn start(&mut self, fence_tests: &Arc<FenceTests>, actor: Actor) -> Result<(), Problem> {
         self.require_majority(&fence_tests.node).await?;
-        let groups = cluster_groups(&fence_tests.overview).await.groups.into_iter();
+        let groups = cluster_groups(&fence_tests.overview).await?.groups.into_iter();
         self.online =
             groups.filter(|group| group.state == GroupState::Online).map(|group| group.name).collect();
         self.set_intent(&fence_tests.node, actor, NodeIntent::Draining).await
@@ -182,7 +182,7 @@ impl ManualFence {
                 format!("steadfast node resume {}", self.name),
             )
         })?;
-        Ok(Changed { revision: node.state().revision.0, text })
+        Ok(Changed { revision: node.last_revision().0, text })
     }
 
     async fn set_intent(&self, node: &LocalMember, actor: Actor, intent: NodeIntent) -> Result<(), Problem> {
@@ -215,7 +215,7 @@ impl ManualFence {
         let (started, mut last_pending) = (Instant::now(), Instant::now());
         loop {
             let (groups, state) =
-                (cluster_groups(&fence_tests.overview).await.groups, fence_tests.node.state());
+                (cluster_groups(&fence_tests.overview).await?.groups, fence_tests.node.state()?);
             let remaining = state.groups.iter().find(|(_, record)| record.ownerships.contains_key(&self.id));
             let not_back = groups
                 .iter()
@@ -239,7 +239,7 @@ impl ManualFence {
     async fn require_ready(&self, node: &LocalMember) -> Result<(), Problem> {
         self.require_majority(node).await?;
         let is_ready = || {
-            let state = node.state();
+            let Ok(state) = node.state() else { return false };
             let boot = state.fencing.get(&self.id).and_then(|record| record.boot.as_ref());
             let is_drained =
                 state.nodes.get(&self.id).is_some_and(|record| record.intent == NodeIntent::Draining);
@@ -335,13 +335,16 @@ impl ManualFence {
         boot_timeout: Duration,
     ) -> Result<String, Problem> {
         let Self { id, name, path, .. } = self;
-        let device = || fence_tests.fences.device_record(&fence_tests.node.state(), *id, path);
-        if !wait_until(boot_timeout, || device().unverified.is_none() && fence_tests.node.is_up(*id)).await {
+        let device =
+            || fence_tests.node.state().map(|state| fence_tests.fences.device_record(&state, *id, path));
+        let is_back =
+            || device().is_ok_and(|device| device.unverified.is_none()) && fence_tests.node.is_up(*id);
+        if !wait_until(boot_timeout, is_back).await {
             let text =
                 format!("{name} was fenced and is not back after {}", model::HumanDuration(boot_timeout));
             return Err(conflict_problem(text, format!("when it is back: steadfast node resume {name}")));
         }
-        match device().distrusted {
+        match device()?.distrusted {
             None => Ok(format!("node {name} was fenced by {path} and has rebooted")),
             Some(reason) => {
                 Err(conflict_problem(format!("{path} is no longer used: {reason}"), self.retry_advice()))

@@ -7,6 +7,7 @@
 pub(crate) mod divergence;
 mod engine_slot;
 mod hand_over;
+mod known_state;
 pub mod obstacle;
 mod peer_calls;
 pub(crate) mod phase;
@@ -21,13 +22,14 @@ use crate::leader_state::LeaderState;
 use crate::recipient_failures::RecipientFailures;
 use crate::vote_state::TiebreakerState;
 use engine_slot::EngineSlot;
+pub use known_state::DatabaseClosed;
 use membership::incarnation::Incarnations;
 use membership::peers::PeerTable;
 use membership::profile::TimerTransition;
 use membership::timers::Timers;
 use membership::topology::{DISTANT_PEERS_PROTOCOL, FULL_MESH_MEMBERS_MAX};
 use model::desired::Profile;
-use model::stored::{ClusterState, HeartbeatKeys, Identity, MemberHint};
+use model::stored::{HeartbeatKeys, Identity, MemberHint};
 use model::{ClusterId, Incarnation, Moment, NodeId, NodeName};
 use node_data::idle::Idle;
 use node_data::{DataDir, EventLog};
@@ -137,7 +139,7 @@ impl LocalMember {
             engine_wakeup: Notify::new(),
             vote: TiebreakerState::default(),
             confirmation: SoleVoterConfirmation::default(),
-            engine: RwLock::new(EngineSlot::Stopped(Arc::default())),
+            engine: RwLock::new(EngineSlot::Stopped(None)),
             peers: Mutex::new(PeerTable::new(timers.silence)),
             incarnations: Mutex::new(Incarnations::new(timers.contest, timers.heartbeat)),
             timers: RwLock::new(timers),
@@ -244,11 +246,6 @@ impl LocalMember {
         self.identity.borrow().as_ref().map(|identity| (identity.cluster, identity.node))
     }
 
-    /// The database with runtime names, by which the runner, the monitors and the outage history know the groups.
-    pub fn runtime_state(&self) -> Arc<ClusterState> {
-        self.runtime_states.translate(self.state())
-    }
-
     /// The mask for all output of programs. It keeps its secrets when the database closes, and withholds all output if
     /// the database has not been open since the daemon started.
     pub fn secret_mask(&self) -> Arc<model::SecretMask> {
@@ -323,7 +320,7 @@ impl LocalMember {
 
     /// Whether the cluster is too large for all members to exchange heartbeats and requests at the full rate.
     pub(crate) fn is_in_large_cluster(&self) -> bool {
-        let state = self.state();
+        let Ok(state) = self.state() else { return false };
         state.nodes.len() + state.witnesses.len() > FULL_MESH_MEMBERS_MAX
             && state.supports_protocol(DISTANT_PEERS_PROTOCOL)
     }

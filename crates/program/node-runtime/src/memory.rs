@@ -14,10 +14,10 @@ const GROWTH_KIB_MIN: u64 = 32 << 10;
 const LEASE_MIN: Duration = Duration::from_secs(1);
 
 pub(crate) async fn release_unused(node: Arc<LocalMember>) {
-    let (mut revision, mut floor_kib) = (node.state().revision, 0);
+    let (mut revision, mut floor_kib) = (node.last_revision(), 0);
     loop {
         clock::next_tick(POLL_INTERVAL).await;
-        let is_quiet = std::mem::replace(&mut revision, node.state().revision) == revision;
+        let is_quiet = std::mem::replace(&mut revision, node.last_revision()) == revision;
         if !is_quiet {
             // The removal of groups frees memory without any growth.
             floor_kib = 0;

@@ -106,9 +106,9 @@ async fn with_history<R: Send + 'static>(
     }
 }
 
-/// The history as this node knows it; `None` if this node is not a member of a cluster. It makes no remote request.
+/// The history as this node knows it; `None` without a cluster or its state. It makes no remote request.
 pub async fn query_history(outages: &Arc<OutageHistory>, mut selection: Selection) -> Option<api::History> {
-    let (state, names) = state_and_names(&outages.node);
+    let (state, names) = state_and_names(&outages.node).ok()?;
     selection.group = selection.group.map(|group| names.to_inverse().map_group(&group));
     let since_ms = outages.no_quorum_since_ms.load(Ordering::Relaxed);
     let no_quorum_since = (since_ms > 0).then(|| Timestamp::from_unix_ms(since_ms));
@@ -124,7 +124,7 @@ pub async fn query_history(outages: &Arc<OutageHistory>, mut selection: Selectio
 
 /// The counters of all groups since this daemon started.
 pub async fn group_counters(outages: &Arc<OutageHistory>) -> Vec<api::GroupCounters> {
-    let (state, names) = state_and_names(&outages.node);
+    let Ok((state, names)) = state_and_names(&outages.node) else { return Vec::new() };
     let counters = with_history(outages, move |loaded| {
         let mut all = loaded.recorder.group_counters(&mut loaded.store, &state, clock::wall());
         rename_groups(&names, all.iter_mut().map(|counters| &mut counters.group));
@@ -135,10 +135,10 @@ pub async fn group_counters(outages: &Arc<OutageHistory>) -> Vec<api::GroupCount
 
 /// The database with runtime names, which the history uses so that it outlasts renames, and the mapping from these to
 /// the configured names.
-fn state_and_names(node: &LocalMember) -> (Arc<ClusterState>, NameMap) {
-    let state = node.state();
+fn state_and_names(node: &LocalMember) -> Result<(Arc<ClusterState>, NameMap), crate::DatabaseClosed> {
+    let state = node.last_known_state()?;
     let names = NameMap::to_configured(&state.runtime_names);
-    (node.runtime_states.translate(state), names)
+    Ok((node.runtime_states.translate(state), names))
 }
 
 fn rename_groups<'g>(names: &NameMap, groups: impl Iterator<Item = &'g mut String>) {

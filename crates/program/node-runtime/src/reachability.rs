@@ -101,7 +101,7 @@ fn execute_action(reachability: &Arc<ReachabilityWatch>, engine: &NodeEngine, ac
 
 async fn probe(reachability: Arc<ReachabilityWatch>, id: NodeId) {
     let timeout = contact_timeout(&reachability.node.timers());
-    let response = if reachability.node.state().supports_protocol(3) {
+    let response = if reachability.node.supports_protocol(3) {
         reachability.node.call(id, peer_endpoints::LINKS, &(), timeout).await
     } else {
         // Every protocol version supports this request.
@@ -176,7 +176,7 @@ pub fn reachability_alarms(reachability: &ReachabilityWatch) -> Vec<Alarm> {
         alarm(events::PeerLinkBroken::ENTRY.id, id, text)
     });
     // For followers that still receive these heartbeats. Older versions would show this alarm in addition to their own.
-    let is_forwarded = node.is_leader() && node.state().supports_protocol(3);
+    let is_forwarded = node.is_leader() && node.supports_protocol(3);
     let silent = node.other_members().into_iter().filter(|other| is_forwarded && !node.is_up(other.id));
     let silent = silent.map(|other| {
         let text = format!("heartbeats from {} to the leader {} are lost", other.name, node.name());

@@ -48,7 +48,7 @@ pub async fn rotate_keys(
 }
 
 fn generate_keys(node: &LocalMember, signing_key: Option<NewSigningKey>) -> Result<NewKeys, Problem> {
-    let state = node.state();
+    let state = node.state()?;
     let no_cluster = || Problem::new(ProblemKind::NoCluster, node.unavailable_reason().0);
     let cluster = state.cluster.as_ref().ok_or_else(no_cluster)?;
     require_wrapping_keys(&state)?;
@@ -82,7 +82,7 @@ pub(crate) async fn run(node: Arc<LocalMember>) {
     let (mut reporter, mut stage_seen) = (own_keys::KeyReporter::default(), None);
     loop {
         node.idle.next_poll(POLL_INTERVAL).await;
-        let state = node.state();
+        let Ok(state) = node.state() else { continue };
         if !state.supports_protocol(4) || *node.obstacle.borrow() != MembershipObstacle::None {
             continue;
         }

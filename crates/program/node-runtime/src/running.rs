@@ -297,7 +297,9 @@ pub(crate) fn follow_database(running: &Arc<LocalResources>, id: NodeId, state: 
     own_addresses::exempt_from_gate(running, state);
     agents::update_monitors(running);
     notes::follow_database(running, state);
-    lost_instances::follow_database(running, &running.node.runtime_state());
+    if let Ok(runtime_state) = running.node.runtime_state() {
+        lost_instances::follow_database(running, &runtime_state);
+    }
     let settings = build_lease_settings(running);
     let matches_record = gates::protection_matches_record(running, id, state);
     let owns_first_group = with_runner(running, |runner| {
@@ -360,7 +362,8 @@ pub async fn handle_monitor_events(running: Arc<LocalResources>) {
 
 /// The lease settings of this node.
 pub fn build_lease_settings(running: &LocalResources) -> Settings {
-    let state = running.node.state();
+    // Before the database is open, the node has no lease. Each applied state replaces these settings.
+    let state = running.node.last_known_state().unwrap_or_default();
     // `assume_pause_below` applies only to virtual machines; on physical machines, no clock pause is expected.
     let pause_ms = state.spec.assume_pause_below_ms.filter(|_| running.capabilities().guest);
     settings_of(&running.node.timers(), state.spec.stall_policy, pause_ms)

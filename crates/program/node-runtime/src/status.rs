@@ -75,10 +75,21 @@ pub async fn status(overview: &Arc<StatusSources>) -> Status {
     status_with_groups(overview, groups::cluster_groups(overview).await)
 }
 
+/// The nodes of [`status`].
+pub async fn node_statuses(overview: &Arc<StatusSources>) -> Result<Vec<NodeStatus>, crate::DatabaseClosed> {
+    let known = groups::cluster_groups(overview).await?;
+    Ok(status_with_groups(overview, Ok(known)).nodes)
+}
+
 /// As [`status`], with the given groups and without a remote request.
-pub fn status_with_groups(overview: &Arc<StatusSources>, known: groups::ClusterGroups) -> Status {
+pub fn status_with_groups(
+    overview: &Arc<StatusSources>,
+    known: Result<groups::ClusterGroups, crate::DatabaseClosed>,
+) -> Status {
     let node = &overview.node;
-    let state = node.state();
+    // The status is served without the database too. It then lists no node, not even this one, by which
+    // `Status::knows_cluster` distinguishes it from that of a cluster without groups.
+    let (state, known) = known.and_then(|known| Ok((node.state()?, known))).unwrap_or_default();
     let quorum = node.quorum();
     let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
     let mut attributes = collect_agent_attributes(&overview.running);

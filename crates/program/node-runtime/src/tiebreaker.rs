@@ -262,7 +262,7 @@ pub(crate) fn is_responsive(
 
 /// The alarm for a witness whose heartbeats arrive but whose Raft responses are too late. Only the leader knows it.
 pub(crate) fn slow_witness_alarm(node: &LocalMember) -> Option<Alarm> {
-    let (state, timers) = (node.state(), node.timers());
+    let (state, timers) = (node.state().ok()?, node.timers());
     let (id, record) =
         state.witnesses.iter().find(|(id, witness)| witness.place.is_none() && node.is_up(**id))?;
     let age = node.raft_status()?.peers.get(id)?.response_age?;

@@ -36,12 +36,20 @@ pub struct Status {
     pub database: Database,
     /// The validated set of components.
     pub baseline: Baseline,
-    /// The members.
+    /// The members. Empty while the responding node's database is not open, and so are the groups.
     pub nodes: Vec<NodeStatus>,
     /// The groups.
     pub groups: Vec<GroupStatus>,
     /// Conditions that need an administrator's attention.
     pub alarms: Vec<Alarm>,
+}
+
+impl Status {
+    /// Whether `nodes` and `groups` describe the cluster. They are empty on a member whose database is not open.
+    pub fn knows_cluster(&self) -> bool {
+        let is_unusable = self.membership.phase == Phase::DatabaseUnusable;
+        !self.nodes.is_empty() || self.cluster.is_none() && !is_unusable
+    }
 }
 
 /// The membership status of the responding node.

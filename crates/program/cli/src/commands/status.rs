@@ -23,10 +23,11 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     }
     let found = client.status().await?;
     if args.format.json {
+        // Scripts read `standing.phase` to find a node that must join again, so the exit code does not depend on it.
         context.out.json(&found)?;
-    } else {
-        let width = context.out.width();
-        context.out.data(&status(&found, width))?;
+        return Ok(Exit::Done);
     }
-    Ok(Exit::Done)
+    let width = context.out.width();
+    context.out.data(&status(&found, width))?;
+    Ok(if found.knows_cluster() { Exit::Done } else { Exit::Failed })
 }

@@ -5,6 +5,8 @@ use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
 use api::{Alarm, Phase, Quorum, Status};
 
+const UNKNOWN_CLUSTER: &str = "nodes and groups: unknown without the cluster database; query another node";
+
 /// Renders the status.
 pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
     let mut blocks = vec![labelled_lines(&heading_lines(status), width)];
@@ -15,7 +17,10 @@ pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
     if !not_ready.is_empty() {
         blocks.push(not_ready);
     }
-    if status.cluster.is_some() {
+    if !status.knows_cluster() {
+        blocks.push(format!("{}\n", tone(UNKNOWN_CLUSTER, Tone::Bad)));
+        blocks.extend((!status.alarms.is_empty()).then(|| alarms(&status.alarms, width)));
+    } else if status.cluster.is_some() {
         blocks.push(groups::list(&status.groups, width) + &groups::failures(&status.groups, width));
         blocks.extend(Some(replication::summary(&status.groups, width)).filter(|text| !text.is_empty()));
         blocks.extend(Some(forecast(status, width)).filter(|text| !text.is_empty()));
@@ -29,6 +34,7 @@ pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
 
 fn heading_lines(status: &Status) -> Vec<(&'static str, String)> {
     let cluster = match &status.cluster {
+        Some(name) if !status.knows_cluster() => name.clone(),
         Some(name) => format!("{name}, revision {}, profile {}", status.revision, status.profile),
         None => "none".to_owned(),
     };

@@ -54,7 +54,7 @@ async fn query_nodes(
     node: &Node,
     paths: Vec<AbsolutePath>,
 ) -> Result<BTreeMap<NodeName, AccessByPath>, RequestError> {
-    let (state, paths) = (node.state(), &paths);
+    let (state, paths) = (node.state()?, &paths);
     let others = state.nodes.iter().filter(|(id, record)| {
         Some(**id) != node.id() && node.is_up(**id) && record.protocol.max >= FIRST_PROTOCOL
     });

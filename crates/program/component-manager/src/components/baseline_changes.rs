@@ -52,7 +52,7 @@ pub async fn draft(
     actor: &Actor,
     request: &BaselineDraftRequest,
 ) -> Result<Draft, RequestError> {
-    let state = node.state();
+    let state = node.state()?;
     let Some(cluster) = state.cluster.as_ref().map(|cluster| cluster.id) else {
         return Err(RequestError::NoCluster(node.why_no_cluster()));
     };
@@ -118,7 +118,7 @@ async fn capture_baseline(
     maker: Provenance,
 ) -> Result<Baseline, RequestError> {
     let (mut nodes, silent) = cluster_inventories(node, true).await;
-    let members = node.state();
+    let members = node.state()?;
     let is_in_maintenance =
         |name: &NodeName| members.node_named(name).is_some_and(|(_, record)| record.readiness.maintenance);
     if request.nodes.is_empty() {
@@ -288,7 +288,7 @@ pub(crate) async fn check_signed_with(
     extra_signers: &BTreeSet<String>,
 ) -> Result<(SignedBaseline, Baseline), RequestError> {
     let baseline = signed.baseline().map_err(|error| conflict(format!("invalid baseline: {error}")))?;
-    let state = node.state();
+    let state = node.state()?;
     let here = state.cluster.as_ref().map(|cluster| cluster.id);
     if here != Some(baseline.cluster) {
         let text = "this baseline belongs to another cluster and does not apply to these nodes";
@@ -306,7 +306,7 @@ pub(crate) async fn check_signed_with(
         let own = baselines::signature::sign(CLUSTER_SIGNER, seed.expose_secret(), &signed.text);
         signed.signatures.push(own.map_err(|error| conflict(format!("invalid cluster key: {error}")))?);
     }
-    let state = node.state();
+    let state = node.state()?;
     let now = clock::wall();
     let signers = valid_signers(&state, now);
     let (baseline, mut good) =
@@ -333,7 +333,7 @@ pub(crate) async fn check_signed_with(
 
 /// Returns the cluster's signing key, and generates it on first use.
 async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError> {
-    if let Some(record) = node.state().signers.get(CLUSTER_SIGNER) {
+    if let Some(record) = node.state()?.signers.get(CLUSTER_SIGNER) {
         let none = || {
             conflict("the cluster has no signing key: the signer `cluster` belongs to a user")
                 .next("steadfast baseline signer list")
@@ -341,7 +341,7 @@ async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError>
         return record.private_key.clone().ok_or_else(none);
     }
     // Before the first baseline, the key has not been generated yet, even if other signers are enrolled.
-    if !node.state().signers.is_empty() && !node.state().baselines.is_empty() {
+    if !node.state()?.signers.is_empty() && !node.state()?.baselines.is_empty() {
         let text = "the cluster can no longer sign baselines because its key was removed";
         return Err(conflict(text).next("repeat the command with `--key FILE` and `--without-cluster`"));
     }
@@ -362,7 +362,7 @@ async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError>
         // A concurrent request may have added the key first.
         Err(problem) => {
             let there =
-                node.state().signers.get(CLUSTER_SIGNER).and_then(|record| record.private_key.clone());
+                node.state()?.signers.get(CLUSTER_SIGNER).and_then(|record| record.private_key.clone());
             there.ok_or_else(|| problem.into())
         }
     }

@@ -29,8 +29,9 @@ pub async fn own_inventory(node: &Node, request: InventoryRequest) -> NodeInvent
     let observation =
         if request.fresh { node.components.rescan().await } else { node.components.observation() };
     let mut inventory = observation.map(|observation| observation.node_inventory()).unwrap_or_default();
-    let state = node.state();
-    if let Some(record) = node.id().and_then(|id| state.nodes.get(&id)) {
+    if let Ok(state) = node.state()
+        && let Some(record) = node.id().and_then(|id| state.nodes.get(&id))
+    {
         inventory.readiness = record.readiness.clone();
     }
     inventory
@@ -42,7 +43,7 @@ pub async fn cluster_inventories(
     fresh: bool,
 ) -> (BTreeMap<NodeName, NodeInventory>, Vec<UnresponsiveNode>) {
     let others = node.others();
-    let request = InventoryRequest { fresh, revision: node.state().revision };
+    let request = InventoryRequest { fresh, revision: node.last_revision() };
     let requests = others.iter().map(|other| async move {
         let response = match node.is_up(other.id) {
             true => node.call(other.id, peer_endpoints::COMPONENTS, &request, RESCAN_TIMEOUT).await,

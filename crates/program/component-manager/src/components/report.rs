@@ -44,7 +44,10 @@ pub async fn follow_state(node: Node) {
     let (mut thread, mut refused) = (None, None);
     let mut followed: Option<Arc<ClusterState>> = None;
     loop {
-        let state = node.state();
+        // While the database is closed, the last baseline stays in force. Before it has been open, only the
+        // program's own files are watched, and no readiness is reported.
+        let last = || followed.clone().filter(|_| !node.is_evicted());
+        let state = node.state().ok().or_else(last).unwrap_or_default();
         let is_alive =
             thread.as_ref().is_none_or(|thread: &std::thread::JoinHandle<()>| !thread.is_finished());
         if is_alive && followed.as_ref().is_some_and(|followed| Arc::ptr_eq(followed, &state)) {
@@ -63,7 +66,7 @@ pub async fn follow_state(node: Node) {
         }
         let mut subjects = subjects::subjects_of_node(&state, node.name(), &node.plugin_host());
         uses::add_recorded_files(&mut subjects.roots, &state);
-        let cgroups = resource_cgroups(&node, subjects.resources.keys());
+        let cgroups = resource_cgroups(&node, &state, subjects.resources.keys());
         let job = node.components.set_job(|job| {
             job.node = Some(node.name().clone());
             job.baseline = present;
@@ -109,11 +112,12 @@ fn spawn_observer(node: &Node, stop: Arc<AtomicBool>) -> Option<std::thread::Joi
 /// Returns the cgroup of each resource; empty if cgroups are unavailable.
 fn resource_cgroups<'r>(
     node: &Node,
+    state: &ClusterState,
     resources: impl Iterator<Item = &'r String>,
 ) -> BTreeMap<String, PathBuf> {
     let Some(dir) = node.resources_cgroup() else { return BTreeMap::new() };
     let limited_dir = process::Cgroup::limited_dir(&dir);
-    let state = node.state();
+
     let names = &state.runtime_names;
     let cgroup = |path: &String| {
         let (group, resource) = path.split_once('/')?;
@@ -136,7 +140,7 @@ pub async fn report_changes(node: Node) {
             // The sender lives as long as the node.
             _ = changes.changed() => {}
         }
-        let state = node.state();
+        let Ok(state) = node.state() else { continue };
         let Some((id, record)) = node.id().and_then(|id| Some((id, state.nodes.get(&id)?))) else { continue };
         spare::report_new(&node, &state, &mut reported.without_spare);
         let Some(observation) = node.components.observation() else { continue };

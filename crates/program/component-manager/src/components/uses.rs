@@ -80,7 +80,7 @@ async fn record_files(
     subject: &str,
     files: BTreeSet<AbsolutePath>,
 ) -> Result<(), WriteError> {
-    let state = node.state();
+    let state = node.state().map_err(|closed| WriteError(closed.0))?;
     let before = state.uses.get(subject);
     let mut all: BTreeSet<AbsolutePath> = before.map(|files| (**files).clone()).unwrap_or_default();
     let count = all.len();
@@ -98,7 +98,8 @@ async fn record_files(
 
 /// Removes the recorded files that a new baseline does not have.
 pub async fn remove_obsolete_uses(node: &Node, actor: &Actor, baseline: &Baseline) {
-    for (subject, files) in node.state().uses.clone() {
+    let Ok(state) = node.state() else { return };
+    for (subject, files) in state.uses.clone() {
         let is_in_baseline = |path: &&AbsolutePath| baseline.components.contains_key(*path);
         let left: BTreeSet<AbsolutePath> = files.iter().filter(is_in_baseline).cloned().collect();
         if left.len() == files.len() {

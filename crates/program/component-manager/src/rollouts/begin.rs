@@ -24,7 +24,7 @@ pub async fn begin(
     target: Option<Arc<SignedBaseline>>,
     request: &RolloutRequest,
 ) -> Result<RolloutStarted, RequestError> {
-    let state = node.state();
+    let state = node.state()?;
     let is_os_update = matches!(purpose, RolloutPurpose::OsUpdate(_));
     if let RolloutPurpose::OsUpdate(update) = &purpose {
         baselines::os_update::command::validate(update)
@@ -60,7 +60,7 @@ pub async fn begin(
     let revision = node.write(actor, command).await?;
     // This node may apply the change later than the leader, and the client polls this node.
     node.catch_up(revision).await;
-    let id = node.state().rollout.as_ref().map(|rollout| rollout.id.0);
+    let id = node.state()?.rollout.as_ref().map(|rollout| rollout.id.0);
     Ok(RolloutStarted { id, nodes, text })
 }
 

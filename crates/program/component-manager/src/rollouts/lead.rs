@@ -23,7 +23,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub async fn lead(node: Node) {
     loop {
         super::wait_for_next_check(&node, POLL_INTERVAL).await;
-        let state = node.state();
+        let Ok(state) = node.state() else {
+            node.rollouts.set_lead(None);
+            continue;
+        };
         let Some(rollout) = state.rollout.clone().filter(|record| !record.has_ended() && node.is_leader())
         else {
             node.rollouts.set_lead(None);

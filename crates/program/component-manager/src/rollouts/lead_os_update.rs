@@ -58,7 +58,7 @@ async fn raised_baseline(
     node: &Node,
     rollout: &RolloutRecord,
 ) -> Result<Option<SignedBaseline>, RequestError> {
-    if node.state().baselines.is_empty() {
+    if node.state()?.baselines.is_empty() {
         return Ok(None);
     }
     let request = BaselineDraftRequest {

@@ -163,7 +163,7 @@ pub async fn fetch_bundles(node: Node) {
     let mut provided: Option<RolloutId> = None;
     loop {
         node.idle.next_poll(POLL_INTERVAL).await;
-        let state = node.state();
+        let Ok(state) = node.state() else { continue };
         let Some(rollout) = state.rollout.as_ref().filter(|rollout| !rollout.has_ended()) else { continue };
         let RolloutPurpose::Bundle { packages, .. } = &rollout.purpose else { continue };
         if provided == Some(rollout.id) {

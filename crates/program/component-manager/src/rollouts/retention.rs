@@ -38,7 +38,8 @@ pub async fn retain_files(node: Node) {
     let mut has_failed = false;
     loop {
         node.idle.next_poll(POLL_INTERVAL).await;
-        let sets = retained_baselines(&node.state());
+        let Ok(state) = node.state() else { continue };
+        let sets = retained_baselines(&state);
         let is_same = |retained: &Vec<Arc<SignedBaseline>>| {
             retained.len() == sets.len() && retained.iter().zip(&sets).all(|(old, new)| Arc::ptr_eq(old, new))
         };
@@ -64,7 +65,9 @@ pub async fn retain_files(node: Node) {
             Ok(()) => {
                 (retained, has_failed) = (Some(sets), false);
                 if is_complete
-                    && node.state().rollout.as_ref().is_none_or(model::stored::RolloutRecord::has_ended)
+                    && node.state().is_ok_and(|state| {
+                        state.rollout.as_ref().is_none_or(model::stored::RolloutRecord::has_ended)
+                    })
                 {
                     remove_unreferenced(&node, required).await;
                 }
@@ -171,7 +174,8 @@ fn copy_from(store: &Store, hash: &ContentHash, paths: &BTreeSet<AbsolutePath>) 
 /// new baseline at the same time.
 pub(super) fn copy_now(node: &Node, store: &Store, hash: &ContentHash) {
     if !store.has(hash)
-        && let Some(paths) = retained_contents(&retained_baselines(&node.state())).get(hash)
+        && let Ok(state) = node.state()
+        && let Some(paths) = retained_contents(&retained_baselines(&state)).get(hash)
     {
         copy_from(store, hash, paths);
     }

@@ -77,7 +77,7 @@ pub async fn take_turns(node: Node) {
     let mut begun: Option<(RolloutTurn, Instant)> = None;
     loop {
         super::wait_for_next_check(&node, POLL_INTERVAL).await;
-        let state = node.state();
+        let Ok(state) = node.state() else { continue };
         let Some((id, rollout, turn)) = own_turn(&node, &state) else {
             begun = None;
             node.rollouts.set_turn(None);

@@ -49,6 +49,14 @@ pub(crate) fn role_of(state: &ClusterState, now: Timestamp, actor: &Actor) -> Op
     }
 }
 
+/// As [`role_of`], now. Without the database, only local callers have a role.
+pub(crate) fn current_role(node: &LocalMember, actor: &Actor) -> Option<Role> {
+    match node.state() {
+        Ok(state) => role_of(&state, clock::wall(), actor),
+        Err(_) => matches!(actor, Actor::Local { .. }).then_some(Role::Administrator),
+    }
+}
+
 /// Rejects an actor whose role is lower than `needed`, or whose credential may have been revoked without this node's
 /// knowledge. Viewers are served in that case, because monitoring must work during an outage.
 pub(crate) async fn require_role(
@@ -67,7 +75,7 @@ pub(crate) async fn require_role(
 
 /// Whether a response to a viewer's route may include the parts of the configuration that are not harmless.
 pub(crate) async fn may_read_configuration(node: &LocalMember, actor: &Actor) -> bool {
-    let is_administrator = || role_of(&node.state(), clock::wall(), actor) == Some(Role::Administrator);
+    let is_administrator = || current_role(node, actor) == Some(Role::Administrator);
     // A viewer's route does not wait for an election.
     matches!(actor, Actor::Local { .. })
         || (is_administrator()
@@ -84,7 +92,7 @@ pub(crate) fn require_recorded_role(
     needed: Role,
     request: &str,
 ) -> Result<(), Problem> {
-    let role = role_of(&node.state(), clock::wall(), actor);
+    let role = current_role(node, actor);
     if role >= Some(needed) {
         return Ok(());
     }
@@ -149,7 +157,9 @@ async fn authorize(node: &LocalMember, parts: &Parts, needed: Role) -> Result<Ac
         slot.mark_authenticated_user();
     }
     // Checked after authorization, so that the revision is not disclosed to unauthorized callers.
-    node_runtime::expected_revision::check(&node.state())?;
+    if let Ok(state) = node.state() {
+        node_runtime::expected_revision::check(&state)?;
+    }
     Ok(actor)
 }
 
@@ -185,7 +195,7 @@ fn authenticate_remote(
     from: SocketAddr,
     parts: &Parts,
 ) -> Result<Actor, ApiError> {
-    let state = node.state();
+    let state = node.state()?;
     let now = clock::wall();
     let bearer = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let token_hash = bearer

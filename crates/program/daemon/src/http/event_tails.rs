@@ -47,7 +47,7 @@ impl EventTails {
         &self,
         node: &Arc<LocalMember>,
     ) -> BTreeMap<NodeId, Arc<Vec<Arc<EventRecord>>>> {
-        let state = node.state();
+        let Ok(state) = node.state() else { return BTreeMap::new() };
         let mut fetches = Vec::new();
         for (id, record) in state.nodes.iter().filter(|(id, _)| node.is_up(**id)) {
             let mut tails = self.lock();

@@ -52,7 +52,7 @@ impl Watcher {
     pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, Problem> {
         let not_before =
             if self.changed.receiver_count() > 0 { *self.changed.borrow() } else { Instant::now() };
-        let requested = self.api.node.state().requested.0;
+        let requested = self.api.node.state()?.requested.0;
         let mut latest = self.latest.lock().await;
         if let Some((started_at, snapshot)) = &*latest
             && *started_at >= not_before

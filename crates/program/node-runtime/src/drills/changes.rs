@@ -71,7 +71,7 @@ fn up_to(mut plan: DrillPlan, resources: &[ResourceName]) -> Option<DrillPlan> {
 }
 
 async fn find_rejection(drills: &Arc<Drills>, group: &EditedGroup) -> Option<EditVerdict> {
-    let state = drills.node.state();
+    let state = drills.node.state().ok()?;
     let new_plan = up_to(local_plan(drills, &state, &group.after).ok()?, &group.restarted)?;
     let new = run_confirmed(drills, &new_plan, Urgency::Requested).await.ok()?;
     // A command does not depend on the definition, so its failure is not one of the edit.
@@ -84,7 +84,7 @@ async fn find_rejection(drills: &Arc<Drills>, group: &EditedGroup) -> Option<Edi
 
 /// The groups that this node may own and can drill now, with their runtime names.
 fn local_plans(drills: &Drills) -> Vec<(GroupSpec, DrillPlan)> {
-    let state = drills.node.runtime_state();
+    let Ok(state) = drills.node.runtime_state() else { return Vec::new() };
     let Some(me) = drills.node.id().filter(|_| state.supports_protocol(DRILL_PROTOCOL)) else {
         return Vec::new();
     };
@@ -133,7 +133,7 @@ pub async fn find_regression(drills: &Arc<Drills>) -> Option<String> {
             continue;
         };
         if Progress::of(&plan, &result).is_regression_from(before) {
-            let names = drills.node.state().runtime_names.clone();
+            let names = drills.node.runtime_names();
             let (group, error) =
                 (names.configured_group(&group.name), describe_failure(Some(&names), &plan, &result));
             return Some(format!(

@@ -73,7 +73,9 @@ pub async fn accepted_faults(drills: &Arc<Drills>) -> BTreeSet<String> {
 pub(crate) async fn check_periodically(drills: Arc<Drills>) {
     loop {
         clock::next_tick(CHECK_INTERVAL).await;
-        if !drills.node.state().spec.groups.is_empty() && !is_being_changed(&drills).await {
+        if drills.node.state().is_ok_and(|state| !state.spec.groups.is_empty())
+            && !is_being_changed(&drills).await
+        {
             check_groups(&drills).await;
         }
     }
@@ -81,7 +83,7 @@ pub(crate) async fn check_periodically(drills: Arc<Drills>) {
 
 /// Checks all groups now.
 pub(super) async fn check_groups(drills: &Arc<Drills>) {
-    let state = drills.node.state();
+    let Ok(state) = drills.node.state() else { return };
     let Some(me) = drills.node.id().filter(|_| state.supports_protocol(DRILL_PROTOCOL)) else { return };
     let mut cache = drills.checks.cache.lock().await;
     let plan = cache.plan(&state, me).await;

@@ -40,7 +40,7 @@ pub(super) async fn find_control(
     group: &GroupSpec,
     request: &ControlRequest,
 ) -> Option<Control> {
-    let state = node.runtime_state();
+    let state = node.runtime_state().ok()?;
     let is_candidate =
         |id: &NodeId| Some(*id) != node.id() && node.is_up(*id) && is_possible_owner(&state, group, *id);
     let (owners, standbys): (Vec<NodeId>, Vec<NodeId>) =
@@ -58,7 +58,7 @@ pub(super) async fn find_control(
 
 /// Runs a control for another node. Returns `None` if it has no result.
 pub async fn run_control(drills: &Arc<Drills>, request: &ControlRequest) -> Option<Control> {
-    let state = drills.node.runtime_state();
+    let state = drills.node.runtime_state().ok()?;
     let group =
         state.spec.group(&request.group).filter(|group| definition_hash(group) == request.definition)?;
     let plan = with_timeout_limit(local_plan(drills, &state, group).ok()?, request.timeout_ms);

@@ -54,6 +54,8 @@ pub struct ExaminationRequest {
 pub(super) enum Refusal {
     #[error(transparent)]
     Undrillable(#[from] Undrillable),
+    #[error(transparent)]
+    Closed(#[from] crate::DatabaseClosed),
     /// An overlay is no snapshot.
     #[error("a group with local data is not drilled on the node that runs it")]
     DataInUse,
@@ -70,7 +72,7 @@ pub(super) fn local_plan(
     let image_store = drills.running.image_store.borrow().clone().filter(|_| has_container);
     // A state with runtime names has no mapping of its own.
     let needs_names = has_container && state.runtime_names.is_empty();
-    let all_names = drills.node.state().runtime_names.clone();
+    let all_names = drills.node.runtime_names();
     let of_group = all_names.0.iter().filter(|(_, runtime)| needs_names && runtime.name == group.name);
     let names = model::stored::RuntimeNames(
         of_group.map(|(name, runtime)| (name.clone(), runtime.clone())).collect(),
@@ -130,15 +132,14 @@ pub(super) fn describe_failure(
 /// Runs the static checks and the drill of a group for an administrator. Returns `None` if the group is unknown.
 pub async fn examine_now(drills: &Arc<Drills>, request: ExaminationRequest) -> Option<Examination> {
     let node = &drills.node;
-    let group = node.runtime_state().spec.group(&request.group)?.clone();
+    let group = node.runtime_state().ok()?.spec.group(&request.group)?.clone();
     super::checks::check_groups(drills).await;
     let mut examination = examine(drills, &group, Urgency::Requested).await;
     let mut books = open_books(drills).await;
     let (was_reported, name) = (books.ledger.fault(&group.name).is_some(), &group.name);
     let fault = books.ledger.settle_faults(name, request.accepted_by.is_some());
     publish(drills, books).await;
-    let (group, finding) =
-        (node.state().runtime_names.configured_group(name).clone(), &mut examination.finding);
+    let (group, finding) = (node.runtime_names().configured_group(name).clone(), &mut examination.finding);
     match (fault, request.accepted_by) {
         (Some(reason), Some(by)) => {
             let others = Some(&finding.reason).filter(|it| !it.is_empty()).map(|it| format!("{it}; "));
@@ -164,7 +165,7 @@ pub async fn examine_now(drills: &Arc<Drills>, request: ExaminationRequest) -> O
 
 /// A drill may pass with an image that the node must not run.
 fn find_wrong_image(node: &LocalMember, group: &GroupName) -> Option<String> {
-    let state = node.state();
+    let state = node.state().ok()?;
     let prefix = format!("{}/", state.runtime_names.configured_group(group));
     let mut images = execution::images::image_verdicts(&state, state.nodes.get(&node.id()?)?).into_iter();
     images.find(|(path, _)| path.starts_with(&prefix)).map(|(_, verdict)| verdict.reason)
@@ -172,7 +173,8 @@ fn find_wrong_image(node: &LocalMember, group: &GroupName) -> Option<String> {
 
 /// Drills a group, which has its runtime names, and records the verdict.
 pub(super) async fn examine(drills: &Arc<Drills>, group: &GroupSpec, urgency: Urgency) -> Examination {
-    let plan = match local_plan(drills, &drills.node.runtime_state(), group) {
+    let state = drills.node.runtime_state().map_err(Refusal::from);
+    let plan = match state.and_then(|state| local_plan(drills, &state, group)) {
         Ok(plan) => plan,
         Err(refusal) => {
             return Examination::new(StandbyVerdict::Inconclusive, refusal.to_string(), String::new());
@@ -249,8 +251,7 @@ impl Drill<'_> {
             (None, None) => (StandbyVerdict::Passed, String::new()),
             (None, Some(_)) => {
                 let comparison = self.compare(progress, &result, control_ms).await;
-                let error =
-                    describe_failure(Some(&self.drills.node.state().runtime_names), self.plan, &result);
+                let error = describe_failure(Some(&self.drills.node.runtime_names()), self.plan, &result);
                 (comparison.verdict, format!("{error} ({})", comparison.clause))
             }
         };
@@ -262,7 +263,8 @@ impl Drill<'_> {
         let Self { drills, group, plan, .. } = self;
         // An update that began during the drill may have caused its failure. So may a move of the group to this node,
         // after which the real service has the ports.
-        let is_owner_now = |me| is_owner(&drills.node.runtime_state(), &group.name, me);
+        let is_owner_now =
+            |me| drills.node.runtime_state().is_ok_and(|state| is_owner(&state, &group.name, me));
         let has_moved_here = !plan.is_owner && drills.node.id().is_some_and(is_owner_now);
         let has_failed = judged.as_ref().is_some_and(|(it, _)| it.finding.verdict == StandbyVerdict::Failed);
         let is_void = has_failed
@@ -337,7 +339,7 @@ fn log_transition(
     previous: Option<StandbyVerdict>,
     finding: &Finding,
 ) {
-    let group = node.state().runtime_names.configured_group(group).clone();
+    let group = node.runtime_names().configured_group(group).clone();
     match (previous == Some(StandbyVerdict::Failed), finding.verdict) {
         (false, StandbyVerdict::Failed) => {
             node.log.raise(events::DrillFailed { group, reason: without_middle(&finding.reason) });

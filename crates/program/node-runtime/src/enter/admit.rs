@@ -55,9 +55,9 @@ pub async fn admit(
     if request.witness {
         // Another node may just have admitted or evicted a witness.
         node.read_barrier().await?;
-        require_room_for_witness(&node.state(), &request.node, request.token)?;
+        require_room_for_witness(&*node.state()?, &request.node, request.token)?;
     }
-    let state = node.state();
+    let state = node.state()?;
     let Some(cluster) = &state.cluster else {
         return Err(Problem::new(ProblemKind::NoCluster, node.unavailable_reason().0));
     };
@@ -150,7 +150,7 @@ async fn require_valid_token(
 ) -> Result<(), Problem> {
     let deadline = tokio::time::Instant::now() + TOKEN_REPLICATION_TIMEOUT;
     loop {
-        match check_token(&bootstrap.node.state(), request, hash, clock::wall()) {
+        match check_token(&*bootstrap.node.state()?, request, hash, clock::wall()) {
             Ok(()) => return Ok(()),
             Err(Rejection::UnknownToken) if tokio::time::Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -265,7 +265,7 @@ fn reject_join(
                 node: name,
                 software: request.software.clone(),
                 theirs: theirs.to_string(),
-                ours: bootstrap.node.state().advertised_protocol().to_string(),
+                ours: bootstrap.node.advertised_protocol().to_string(),
             }
             .into(),
         ),

@@ -20,7 +20,7 @@ pub async fn take_backup(node: &LocalMember, actor: &Actor, allow_stale: bool) -
     if !allow_stale {
         node.read_barrier().await.map_err(|problem| problem.next(STALE_BACKUP_ADVICE))?;
     }
-    Backup::of_state(&node.state(), clock::wall(), actor.to_string())
+    Backup::of_state(&*node.state()?, clock::wall(), actor.to_string())
         .ok_or_else(|| Problem::new(ProblemKind::Unavailable, node.unavailable_reason().0))
 }
 
@@ -37,6 +37,6 @@ pub async fn restore_backup(
 ) -> Result<RestoreResponse, Problem> {
     let info = BackupInfo::from(&backup);
     let formed = enter::form_from(bootstrap, actor, backup.name.clone(), Some(Box::new(backup))).await?;
-    let unconfirmed = unconfirmed_old_nodes(&bootstrap.node.state()).into_iter().map(Into::into).collect();
+    let unconfirmed = unconfirmed_old_nodes(&*bootstrap.node.state()?).into_iter().map(Into::into).collect();
     Ok(RestoreResponse { backup: info, formed, unconfirmed })
 }

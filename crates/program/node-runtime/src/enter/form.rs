@@ -50,8 +50,8 @@ pub(crate) async fn form_from(
     })?;
     let is_formed = || {
         // If a backup has another profile, the engine restarts with its timers.
-        let has_timers = node.timers() == Timers::for_profile(node.state().spec.profile);
-        node.state().cluster.is_some() && has_timers && node.quorum().has
+        node.state().is_ok_and(|state| node.timers() == Timers::for_profile(state.spec.profile))
+            && node.quorum().has
     };
     if !wait_until(is_formed, COMPLETION_TIMEOUT).await {
         let (text, _) = node.unavailable_reason();
@@ -73,7 +73,10 @@ pub(crate) async fn form_from(
 
 /// Removes the copy of a restored backup from the identity file, which is read at every start.
 fn discard_founding_backup(node: &LocalMember) {
-    let Some(own) = node.identity.borrow().clone().filter(|_| node.state().restore.is_some()) else { return };
+    if !node.state().is_ok_and(|state| state.restore.is_some()) {
+        return;
+    }
+    let Some(own) = node.identity.borrow().clone() else { return };
     if let Err(error) = node_data::identity::store(&node.dir, &Identity { founding: None, ..(*own).clone() })
     {
         tracing::warn!(%error, "could not remove the backup from the identity file");

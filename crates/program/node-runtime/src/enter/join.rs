@@ -50,7 +50,9 @@ pub async fn join(
         node.obstacle.send_replace(MembershipObstacle::Evicted { reported_by: member.name });
     }
     install_identity(node, identity).await.map_err(failed)?;
-    let is_member = || node.state().nodes.get(&response.node).is_some_and(|record| record.confirmed);
+    let is_member = || {
+        node.state().is_ok_and(|state| state.nodes.get(&response.node).is_some_and(|record| record.confirmed))
+    };
     if !wait_until(|| is_member() || node.obstacle.borrow().blocks_engine(), COMPLETION_TIMEOUT).await
         || !is_member()
     {

@@ -76,7 +76,9 @@ pub fn is_issued_by_cluster_of(token: &JoinToken, identity: &Identity) -> bool {
 /// Waits until the cluster database lists this node. The daemon may have just started, or the first attempt may still be
 /// in progress.
 async fn wait_for_full_membership(node: &LocalMember, identity: &Identity) -> Result<(), Problem> {
-    let is_member = || node.state().nodes.get(&identity.node).is_some_and(|record| record.confirmed);
+    let is_member = || {
+        node.state().is_ok_and(|state| state.nodes.get(&identity.node).is_some_and(|record| record.confirmed))
+    };
     let is_blocked = || node.obstacle.borrow().blocks_engine();
     wait_until(|| is_member() || is_blocked(), COMPLETION_TIMEOUT).await;
     if is_member() && !is_blocked() { Ok(()) } else { Err(unusable_membership(node)) }

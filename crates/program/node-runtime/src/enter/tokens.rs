@@ -43,7 +43,7 @@ pub async fn create(
         let text = "the token lifetime must be between 1 second and 7 days";
         return Err(Problem::new(ProblemKind::BadRequest, text).next("steadfast token create --ttl 1h"));
     }
-    let state = node.state();
+    let state = node.state()?;
     let Some(cluster) = &state.cluster else {
         let (text, next) = node.unavailable_reason();
         let problem = Problem::new(ProblemKind::NoCluster, text);
@@ -70,9 +70,8 @@ pub async fn create(
 }
 
 /// Lists the tokens in the cluster database.
-pub fn list(node: &LocalMember) -> Vec<TokenInfo> {
+pub fn list(state: &model::stored::ClusterState) -> Vec<TokenInfo> {
     let now = clock::wall();
-    let state = node.state();
     let to_api = |(id, token): (&TokenId, &model::stored::TokenRecord)| TokenInfo {
         id: id.to_string(),
         node: token.node.as_ref().map(ToString::to_string),

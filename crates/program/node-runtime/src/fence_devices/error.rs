@@ -8,6 +8,8 @@ use model::{AbsolutePath, GroupName, NodeName, ResourceName};
 /// A failure to fence a node with one device, or a failed check of that device.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FencingError {
+    #[error(transparent)]
+    Closed(#[from] crate::DatabaseClosed),
     /// The device file is unusable. The message names the file.
     #[error(transparent)]
     Read(#[from] FenceError),
@@ -41,6 +43,8 @@ pub(crate) enum FencingError {
 /// A failure to cut a node off from its storage.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StorageFenceError {
+    #[error(transparent)]
+    Closed(#[from] crate::DatabaseClosed),
     #[error("the node still owns its groups; {STORAGE_ONLY}")]
     StillOwner,
     #[error("no gate protects {group}/{resource}; {STORAGE_ONLY}")]
@@ -58,6 +62,8 @@ pub(crate) enum StorageFenceError {
 /// A failure to unfence this node.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UnfenceError {
+    #[error(transparent)]
+    Closed(#[from] crate::DatabaseClosed),
     /// This node has no access to its storage, so no resource may start.
     #[error("could not unfence this node with {0}: {1}")]
     Fenced(AbsolutePath, #[source] RegisterError),
@@ -72,6 +78,8 @@ pub(crate) enum UnfenceError {
 /// The reason why the `on` action of a storage fence did not succeed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RegisterError {
+    #[error(transparent)]
+    Closed(#[from] crate::DatabaseClosed),
     #[error("resources may be running here without a lease")]
     UnleasedResources,
     /// Below protocol 3, `on` runs only while the node is idle.

@@ -55,7 +55,7 @@ pub(crate) fn require_trust(
     id: NodeId,
     path: &AbsolutePath,
 ) -> Result<(), FencingError> {
-    match fences.distrust_reason(&fences.node.last_known_state(), id, path) {
+    match fences.distrust_reason(&*fences.node.last_known_state()?, id, path) {
         Some(reason) => Err(FencingError::Distrusted { path: path.clone(), reason }),
         None => Ok(()),
     }
@@ -72,7 +72,7 @@ pub(crate) async fn power_off(
     if device.needs_unfencing().await {
         return Err(FencingError::StorageOnly(path.clone()));
     }
-    let state = fences.node.state();
+    let state = fences.node.state()?;
     let record = state.nodes.get(&id).ok_or(FencingError::Evicted)?;
     if let Some(reason) = fence_devices::missing_sbd(record, &device) {
         return Err(FencingError::MissingSbd { path: path.clone(), reason });

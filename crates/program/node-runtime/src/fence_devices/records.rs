@@ -23,9 +23,8 @@ pub(crate) async fn record_change(
     change: FencingChange,
 ) -> Result<(), WriteError> {
     let node = &fences.node;
-    let state = node.state();
-    // Without the database, the write fails.
-    if state.cluster.is_none() || state.supports_protocol(3) {
+    let state = node.state()?;
+    if state.supports_protocol(3) {
         let written =
             node.write(Actor::Node(node.name().clone()), Command::UpdateFencing { node: id, change }).await?;
         node.catch_up(written.revision).await;
@@ -62,7 +61,7 @@ pub(crate) async fn maintain_boot_id(fences: Arc<FenceDevices>) {
     let boot = BootRecord { incarnation: node.incarnation(), boot_id };
     loop {
         clock::next_tick(POLL_INTERVAL).await;
-        let state = node.state();
+        let Ok(state) = node.state() else { continue };
         let down = state.nodes.keys().copied().filter(|id| !node.is_up(*id)).collect();
         fences.lock().down = down;
         maintain_local_records(&fences, &state).await;

@@ -38,13 +38,13 @@ pub async fn publish(
     group: GroupName,
     request: PublishRequest,
 ) -> Result<Publication, Problem> {
-    crate::expected_revision::check(&files.node.state())?;
-    group_with_files(&files.node.state(), &group)?;
+    crate::expected_revision::check(&*files.node.state()?)?;
+    group_with_files(&*files.node.state()?, &group)?;
     let task = scheduling::spawn(async move {
-        let local = files.local.group(files.node.state().runtime_names.runtime_group(&group));
+        let local = files.local.group(files.node.state()?.runtime_names.runtime_group(&group));
         let _turn = local.publishing.lock().await;
         files.node.read_barrier().await?;
-        let state = files.node.state();
+        let state = files.node.state()?;
         let draft =
             load_draft(&files, &state, Coordinator::new(&files, &state, &group)?.group, &request).await?;
         publish_draft(&files, &actor, &group, (&draft, &request)).await
@@ -110,7 +110,7 @@ pub async fn reset(
     request: &ResetFilesRequest,
 ) -> Result<Publication, Problem> {
     files.node.read_barrier().await?;
-    let state = files.node.state();
+    let state = files.node.state()?;
     let mut coordinator = Coordinator::new(files, &state, group)?;
     if published_files(&state, coordinator.group).is_none() {
         return Err(conflict(format!("group {group} has no published files"))
@@ -202,7 +202,7 @@ impl<'a> Coordinator<'a> {
         source: Option<NodeId>,
         request: &PublishRequest,
     ) -> Result<String, Problem> {
-        if self.find_owners(false).next().is_some() {
+        if self.find_owners(false)?.into_iter().next().is_some() {
             self.wait_until_settled().await;
         }
         let (state, mut diff) = (self.files.node.runtime_state(), String::new());
@@ -271,7 +271,9 @@ impl<'a> Coordinator<'a> {
         let (node, name) = (&self.files.node, &self.group.name);
         let files = contents.files.clone();
         self.prepare_nodes(nodes, &files, request.allow_unprotected).await?;
-        if let Some(on) = self.select_drill_node(nodes).filter(|_| !request.skip_drill) {
+        if let Some(on) =
+            self.select_drill_node(nodes, &self.find_owners(true)?).filter(|_| !request.skip_drill)
+        {
             self.run_step(on, Step::Drill(files.clone())).await?;
         }
         if request.dry_run {
@@ -281,7 +283,7 @@ impl<'a> Coordinator<'a> {
         let refuses_risks = !request.overwrite && self.state.supports_protocol(5);
         let trial = Step::Try { id, files, base_version, coordinator, refuses_risks };
         self.try_on_owners(&trial, request.overwrite).await?;
-        let group = node.state().runtime_names.configured_group(self.runtime_name).clone();
+        let group = node.runtime_names().configured_group(self.runtime_name).clone();
         let written =
             node.write(actor, Command::PublishFiles { group, contents, if_version: base_version }).await?;
         node.catch_up(written.revision).await;
@@ -294,12 +296,15 @@ impl<'a> Coordinator<'a> {
         let mut tried = Vec::new();
         loop {
             self.wait_until_settled().await;
-            let Some(owner) = self.find_owners(true).find(|id| !tried.contains(id)) else { break };
+            let Some(owner) = self.find_owners(true)?.into_iter().find(|id| !tried.contains(id)) else {
+                break;
+            };
             self.run_step(owner, trial.clone()).await?;
             tried.push(owner);
         }
         // It would install the version when it returns, without any comparison.
-        if let Some(owner) = self.find_owners(false).find(|id| !overwrite && !tried.contains(id)) {
+        if let Some(owner) = self.find_owners(false)?.into_iter().find(|id| !overwrite && !tried.contains(id))
+        {
             return Err(
                 self.locate(owner, Problem::new(ProblemKind::Unavailable, "the group's owner is down"))
             );
@@ -316,9 +321,9 @@ impl<'a> Coordinator<'a> {
     async fn wait_until_settled(&self) {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         while Instant::now() < deadline {
-            let name = self.files.node.state().runtime_names.configured_group(self.runtime_name).to_string();
-            let groups = crate::status::groups::cluster_groups(&self.files.overview).await.groups;
-            if !groups.iter().any(|group| group.name == name && group.state == GroupState::Pending) {
+            let name = self.files.node.runtime_names().configured_group(self.runtime_name).to_string();
+            let Ok(known) = crate::status::groups::cluster_groups(&self.files.overview).await else { return };
+            if !known.groups.iter().any(|group| group.name == name && group.state == GroupState::Pending) {
                 return;
             }
             tokio::time::sleep(SETTLE_POLL_INTERVAL).await;
@@ -343,16 +348,15 @@ impl<'a> Coordinator<'a> {
     }
 
     /// The owners that are up, or those that are down.
-    fn find_owners(&self, is_up: bool) -> std::vec::IntoIter<NodeId> {
-        let state = self.files.node.runtime_state();
+    fn find_owners(&self, is_up: bool) -> Result<Vec<NodeId>, crate::DatabaseClosed> {
+        let state = self.files.node.runtime_state()?;
         let owners = state.spec.group(self.runtime_name).into_iter().flat_map(|it| holding_nodes(&state, it));
-        owners.filter(|id| self.files.node.is_up(*id) == is_up).collect::<Vec<_>>().into_iter()
+        Ok(owners.filter(|id| self.files.node.is_up(*id) == is_up).collect())
     }
 
     /// An owner, unless the group's data is in use there.
-    fn select_drill_node(&self, nodes: &[NodeId]) -> Option<NodeId> {
-        let (owners, has_data): (Vec<_>, _) =
-            (self.find_owners(true).collect(), self.group.local_database().is_some());
+    fn select_drill_node(&self, nodes: &[NodeId], owners: &[NodeId]) -> Option<NodeId> {
+        let has_data = self.group.local_database().is_some();
         let up = nodes.iter().copied().filter(|id| self.files.node.is_up(*id));
         let possible = up.filter(|id| is_possible_owner(self.state, self.group, *id));
         possible.min_by_key(|id| owners.contains(id) == has_data)

@@ -18,7 +18,7 @@ pub async fn compare(
     group: &GroupName,
     query: FileDiffQuery,
 ) -> Result<FileDiff, Problem> {
-    let state = files.node.state();
+    let state = files.node.state()?;
     let found = match (query.from, query.to) {
         (from, Some(to)) => {
             FileDiff { diff: compare_versions(files, &state, group, from, to).await?, missing: Vec::new() }
@@ -31,10 +31,14 @@ pub async fn compare(
 
 /// The published files with a private key that the group had at the time `since`, or may have had. If a version cannot
 /// be read, the result has more paths, so that a rotation that has succeeded is not reported as a failure.
-pub async fn unchanged_private_keys(files: &GroupFiles, since: Timestamp) -> Vec<PublishedKey> {
+pub async fn unchanged_private_keys(
+    files: &GroupFiles,
+    state: &model::stored::ClusterState,
+    since: Timestamp,
+) -> Vec<PublishedKey> {
     let load = async |version: &FileVersion| files.local.load_archive(version.contents.files.archive).await;
     let mut found = Vec::new();
-    for (group, record) in &files.node.state().files {
+    for (group, record) in &state.files {
         // The version of that time may no longer be retained. Without any earlier version, all keys are new.
         let oldest = record.versions.first().filter(|version| version.number > 1);
         let then = record.versions.iter().rfind(|version| version.at < since).or(oldest);

@@ -106,7 +106,7 @@ pub(super) async fn request_step(
     let deadline = tokio::time::Instant::now() + IN_PROGRESS_TIMEOUT;
     loop {
         let result = send_step(files, on, group, step.clone()).await;
-        let version = current_version(&files.node.runtime_state(), group);
+        let version = current_version(&*files.node.runtime_state()?, group);
         if !result.as_ref().is_err_and(|problem| problem.message.starts_with(IN_PROGRESS))
             || matches!(step, Step::Try { base_version, .. } if base_version != version)
             || tokio::time::Instant::now() >= deadline
@@ -123,7 +123,7 @@ async fn send_step(
     group: &GroupName,
     step: Step,
 ) -> Result<StepResult, Problem> {
-    let (node, state) = (&files.node, files.node.state());
+    let (node, state) = (&files.node, files.node.state()?);
     let is_transfer = matches!(step, Step::Capture | Step::Diff | Step::Prepare(_));
     let request = StepRequest { group: group.clone(), revision: state.revision, step };
     if node.id() == Some(on) {
@@ -162,7 +162,7 @@ pub(super) async fn request_steps(
 pub async fn run_step(files: Arc<GroupFiles>, request: StepRequest) -> Result<StepResult, Problem> {
     let task = scheduling::spawn(async move {
         files.node.catch_up(request.revision).await;
-        let state = files.node.runtime_state();
+        let state = files.node.runtime_state()?;
         if state.revision < request.revision {
             return Err(Problem::new(
                 ProblemKind::Unavailable,
@@ -219,7 +219,9 @@ async fn capture_files(files: &GroupFiles, group: &GroupSpec) -> Result<StepResu
 }
 
 async fn diff_node(files: &GroupFiles, group: &GroupSpec) -> Result<StepResult, String> {
-    let Some(FileSet { archive, scope }) = published_files(&files.node.runtime_state(), group) else {
+    let Some(FileSet { archive, scope }) =
+        published_files(&*files.node.runtime_state().map_err(|error| error.to_string())?, group)
+    else {
         return Ok(StepResult::default());
     };
     files.local.fetch_archive(archive).await?;
@@ -239,7 +241,8 @@ async fn prepare_archive(
 ) -> Result<StepResult, String> {
     files.local.open(&files.local.group(&group.name), group).await.state.unreported = None;
     let archive = files.local.load_archive(archive).await?;
-    if !files.node.id().is_some_and(|me| is_possible_owner(&files.node.runtime_state(), group, me)) {
+    let state = files.node.runtime_state().map_err(|error| error.to_string())?;
+    if !files.node.id().is_some_and(|me| is_possible_owner(&state, group, me)) {
         return Ok(StepResult::default());
     }
     files.local.check_scope(archive.scope())?;
@@ -255,7 +258,8 @@ async fn drill_archive(files: &GroupFiles, group: &GroupSpec, new: FileSet) -> R
     let store = files.local.store().await?;
     let locate = |set: FileSet| DrillFiles { archive: store.path(&set.archive), scope: set.scope };
     files.local.fetch_archive(new.archive).await?;
-    let mut current = published_files(&files.node.runtime_state(), group);
+    let mut current =
+        published_files(&*files.node.runtime_state().map_err(|error| error.to_string())?, group);
     if let Some(archive) = current.as_ref().map(|set| set.archive)
         && files.local.fetch_archive(archive).await.is_err()
     {

@@ -91,7 +91,7 @@ impl<'a> Services<'a> {
     }
 
     fn configured_name(&self, resource: &ResourceName) -> ResourceName {
-        self.files.node.state().runtime_names.configured_resource(&self.group.name, resource).clone()
+        self.files.node.runtime_names().configured_resource(&self.group.name, resource).clone()
     }
 
     fn describe(&self, resource: &ResourceSpec, what: &str, outcome: &Outcome) -> String {
@@ -148,7 +148,13 @@ impl<'a> Services<'a> {
                     failure.reason
                 ));
             }
-            if crate::local_files::own_generation(node, &node.runtime_state(), &self.group.name).is_none() {
+            if crate::local_files::own_generation(
+                node,
+                &*node.runtime_state().map_err(|error| error.to_string())?,
+                &self.group.name,
+            )
+            .is_none()
+            {
                 return Err("the group has left the node".to_owned());
             }
             let states = self.files.running.resource_states(&self.group.name);
@@ -166,7 +172,8 @@ impl<'a> Services<'a> {
 }
 
 fn own_failures(files: &GroupFiles, group: &GroupSpec) -> Vec<FailureRecord> {
-    let state = files.node.runtime_state();
+    // No failure can be recorded without the database. The trial then fails when it waits for the group.
+    let Ok(state) = files.node.last_known_runtime_state() else { return Vec::new() };
     let failures = state.groups.get(&group.name).into_iter().flat_map(|record| &record.failures);
     failures.filter(|failure| Some(failure.node) == files.node.id()).cloned().collect()
 }

@@ -48,7 +48,7 @@ pub(crate) async fn run(files: Arc<GroupFiles>) {
             true => node.idle.next_poll_or(2 * POLL_INTERVAL, SCAN_INTERVAL).await,
             false => node.idle.next_poll(POLL_INTERVAL).await,
         }
-        let state = node.runtime_state();
+        let Ok(state) = node.runtime_state() else { continue };
         if !Arc::ptr_eq(&known.0, &state.spec) {
             known = (
                 state.spec.clone(),
@@ -87,7 +87,7 @@ fn is_behind(state: &ClusterState, spec: &GroupSpec, me: NodeId) -> bool {
 
 /// On the leader, logs each alarm once that no node's report announces. `since` is `None` for those that were logged.
 fn log_lasting_alarms(files: &GroupFiles, since: &mut BTreeMap<(GroupName, FileAlarm), Option<Moment>>) {
-    let (node, state, now) = (&files.node, files.node.state(), clock::moment());
+    let (node, Ok(state), now) = (&files.node, files.node.state(), clock::moment()) else { return };
     let alarms = if node.is_leader() { find_alarms(&state, clock::wall()) } else { Vec::new() };
     let keys = alarms.into_iter().map(|(group, alarm)| (group.clone(), alarm));
     *since = keys
@@ -144,10 +144,7 @@ pub(super) async fn synchronize(
     spec: &GroupSpec,
     drift: Drift,
 ) -> Result<Vec<String>, String> {
-    let (node, state) = (&files.node, files.node.runtime_state());
-    if state.cluster.is_none() {
-        return Err(node.unavailable_reason().0);
-    }
+    let (node, state) = (&files.node, files.node.runtime_state().map_err(|error| error.to_string())?);
     note_other_owner(files, local, spec).await?;
     let is_owner = own_generation(node, &state, &spec.name).is_some();
     if !is_owner && !node.id().is_some_and(|me| is_possible_owner(&state, spec, me)) {
@@ -225,7 +222,8 @@ async fn reload_if_due(
     local: &LocalGroup,
     spec: &GroupSpec,
 ) -> Result<Vec<String>, String> {
-    let (mut group, state) = (files.local.open(local, spec).await, files.node.runtime_state());
+    let (mut group, state) =
+        (files.local.open(local, spec).await, files.node.runtime_state().map_err(|error| error.to_string())?);
     let states = files.running.resource_states(&spec.name);
     if states.is_empty() || states.values().any(|state| *state == State::Unknown) {
         return Ok(Vec::new());
@@ -263,8 +261,8 @@ async fn read_reload_problem(group: &OpenGroup<'_>) -> Option<String> {
 }
 
 async fn report_state(files: &GroupFiles, local: &LocalGroup, spec: &GroupSpec, error: Option<&String>) {
-    let (node, mut group, state) =
-        (&files.node, files.local.open(local, spec).await, files.node.runtime_state());
+    let (node, mut group) = (&files.node, files.local.open(local, spec).await);
+    let Ok(state) = node.runtime_state() else { return };
     let Some((me, published)) = node.id().zip(published_files(&state, spec)) else { return };
     let known = state.files.get(&spec.name).and_then(|record| record.nodes.get(&me));
     let mut report =
@@ -286,7 +284,7 @@ async fn report_state(files: &GroupFiles, local: &LocalGroup, spec: &GroupSpec, 
         *text = text.chars().take(PROBLEM_CHARS_MAX).collect();
     }
     if known != Some(&report) {
-        let group = node.state().runtime_names.configured_group(&spec.name).clone();
+        let group = node.runtime_names().configured_group(&spec.name).clone();
         // The next scan repeats a write that fails.
         if let Ok(written) = node
             .write(Actor::Node(node.name().clone()), Command::ReportFiles { group, node: me, report })

@@ -141,7 +141,7 @@ async fn forgive_failures(files: &GroupFiles, spec: &GroupSpec) {
     if spec.resources.iter().any(|resource| matches!(resource.policy.on_fail, OnFail::Stop | OnFail::Block)) {
         return;
     }
-    let group = node.state().runtime_names.configured_group(&spec.name).clone();
+    let group = node.runtime_names().configured_group(&spec.name).clone();
     let command = Command::ClearFailures { group, resource: None, node: node.id() };
     if let Err(error) = node.write(Actor::Node(node.name().clone()), command).await {
         tracing::warn!(%error, "could not clear the failures that rejected files have caused");

@@ -11,6 +11,7 @@ use crate::vote_state::is_fence;
 use execution::forecast::VoterFindings;
 use execution::forecast::alarms::ProtectionHistory;
 use model::NodeId;
+use model::stored::ClusterState;
 use node_data::{clock, disk_space};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +41,10 @@ pub(crate) async fn run(forecaster: Arc<Forecaster>) {
     loop {
         clock::next_tick(PROBE_INTERVAL).await;
         round = round.wrapping_add(1);
-        let state = node.state();
+        let Ok(state) = node.state() else {
+            forecaster.lock_shared().findings.clear();
+            continue;
+        };
         let Some(raft_status) = node.raft_status().filter(|_| node.is_leader() && state.supports_protocol(3))
         else {
             forecaster.lock_shared().findings.clear();
@@ -79,18 +83,20 @@ pub(crate) async fn run(forecaster: Arc<Forecaster>) {
 }
 
 /// Responds to the leader's probe, and keeps its history in case this node leads next.
-pub fn respond(forecaster: &Forecaster, history: ProtectionHistory) -> VoterFindings {
+pub fn respond(
+    forecaster: &Forecaster,
+    history: ProtectionHistory,
+) -> Result<VoterFindings, crate::DatabaseClosed> {
     forecaster.lock_shared().history = history;
-    let mut findings = own_findings(forecaster);
-    findings.tiebreaker_site.take_if(|_| !forecaster.node.state().supports_protocol(5));
-    findings
+    let mut findings = own_findings(forecaster, &*forecaster.node.last_known_state()?);
+    findings.tiebreaker_site.take_if(|_| !forecaster.node.supports_protocol(5));
+    Ok(findings)
 }
 
 /// The alarms for this node and, on the leader, the others: about their disks, their paths and their recipients.
-pub(crate) fn voter_alarms(forecaster: &Forecaster) -> Vec<api::Alarm> {
+pub(crate) fn voter_alarms(forecaster: &Forecaster, state: &ClusterState) -> Vec<api::Alarm> {
     let (node, findings) = (&forecaster.node, forecaster.lock_shared().findings.clone());
-    let mut alarms =
-        recipient_alarms(node.name().as_str(), &node.recipients.current_errors(&node.state().spec));
+    let mut alarms = recipient_alarms(node.name().as_str(), &node.recipients.current_errors(&state.spec));
     alarms.extend(own_alarms(forecaster));
     for (id, found) in findings {
         let name = node.members.name(id);
@@ -131,11 +137,10 @@ fn probe_results(forecaster: &Forecaster) -> VoterFindings {
     }
 }
 
-pub(super) fn own_findings(forecaster: &Forecaster) -> VoterFindings {
+pub(super) fn own_findings(forecaster: &Forecaster, state: &ClusterState) -> VoterFindings {
     let node = &forecaster.node;
-    let state = node.state();
     let is_unusable = |id: &NodeId| {
-        Some(*id) != node.id() && state.has_fence_device(*id) && !forecaster.fences.is_usable(&state, *id)
+        Some(*id) != node.id() && state.has_fence_device(*id) && !forecaster.fences.is_usable(state, *id)
     };
     let unusable_fences: BTreeSet<NodeId> = state.nodes.keys().copied().filter(is_unusable).collect();
     let lacks_vote_place = match state.vote_place() {

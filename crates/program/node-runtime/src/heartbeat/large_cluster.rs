@@ -48,7 +48,8 @@ pub(crate) async fn report_lost_nodes(node: Arc<LocalMember>) {
             reported.clear();
             continue;
         }
-        let (state, voters) = (node.state(), node.raft_status().map(|raft| raft.voters).unwrap_or_default());
+        let (Ok(state), Some(raft)) = (node.state(), node.raft_status()) else { continue };
+        let voters = raft.voters;
         let is_learner =
             |id: &NodeId| state.nodes.get(id).is_some_and(|record| record.confirmed) && !voters.contains(id);
         let (lost, mut learners): (BTreeSet<_>, Vec<_>) = node.peers(|peers| {

@@ -60,14 +60,14 @@ pub(crate) async fn run(node_checks: Arc<NodeChecks>) {
     let mut incomplete_polls = 0_u32;
     loop {
         node_data::clock::next_tick(POLL_INTERVAL).await;
-        let state = node_checks.node.state();
+        let Ok(state) = node_checks.node.state() else { continue };
         let incomplete = nodes_with_missing_results(&node_checks);
         incomplete_polls = if incomplete.is_empty() { 0 } else { incomplete_polls.saturating_add(1) };
         if incomplete_polls > POLLS_BEFORE_REQUEST {
             incomplete.into_iter().for_each(|peer| notes::exchange_notes(&node_checks.running, peer));
         }
         let wanted = || state.spec.checks.iter().filter(|check| check.runs_on(node_checks.node.name()));
-        if state.cluster.is_none() || wanted().eq(&active) {
+        if wanted().eq(&active) {
             continue;
         }
         tasks.shutdown().await;
@@ -91,7 +91,7 @@ fn has_result(known: &[Note], of: &NodeName, check: &CheckSpec) -> bool {
 /// The other nodes that are up and have a check whose result is not known here.
 fn nodes_with_missing_results(node_checks: &NodeChecks) -> Vec<NodeId> {
     let node = &node_checks.node;
-    let state = node.state();
+    let Ok(state) = node.state() else { return Vec::new() };
     if state.spec.checks.is_empty() {
         return Vec::new();
     }
@@ -168,7 +168,7 @@ async fn find_problem(node: &LocalMember, check: &CheckSpec) -> Option<String> {
 
 /// Whether a rule of a group without an owner tests the check.
 fn decides_unplaced_group(node: &LocalMember, check: &CheckSpec) -> bool {
-    let state = node.state();
+    let Ok(state) = node.state() else { return false };
     state.spec.groups.iter().any(|group| {
         group.policy.rules.iter().any(|rule| rule.node.contains_key(check.name.as_str()))
             && state.groups.get(&group.name).is_none_or(|record| record.ownerships.is_empty())

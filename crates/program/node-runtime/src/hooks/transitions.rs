@@ -72,13 +72,16 @@ pub(crate) async fn run(group_hooks: Arc<GroupHooks>) {
     // The groups that are active here, for their hooks after a removal from the configuration.
     let mut active: BTreeMap<GroupName, GroupSpec> = BTreeMap::new();
     loop {
-        let (state, is_leaving) =
-            (node.last_known_runtime_state(), group_hooks.shutdown.is_leaving.load(Ordering::Relaxed));
+        let is_leaving = group_hooks.shutdown.is_leaving.load(Ordering::Relaxed);
+        let Ok(state) = node.last_known_runtime_state() else {
+            node_data::clock::next_tick(POLL_INTERVAL).await;
+            continue;
+        };
         let groups: Vec<_> =
             state.spec.groups.iter().filter(|group| !group.policy.hooks.is_empty()).collect();
         let before = entered.clone();
         commands.retain(|_, task| !task.is_finished());
-        entered.retain(|name, _| state.cluster.is_none() || groups.iter().any(|group| group.name == *name));
+        entered.retain(|name, _| groups.iter().any(|group| group.name == *name));
         for group in &groups {
             if !commands.contains_key(&group.name)
                 && let Some(current) = current_state(&group_hooks, group, is_leaving)
@@ -88,7 +91,7 @@ pub(crate) async fn run(group_hooks: Arc<GroupHooks>) {
                 commands.insert(group.name.clone(), scheduling::spawn(task));
             }
         }
-        let is_configured = |name: &GroupName| state.cluster.is_none() || state.spec.group(name).is_some();
+        let is_configured = |name: &GroupName| state.spec.group(name).is_some();
         active.retain(|name, _| !is_configured(name));
         let is_active = |group: &&&GroupSpec| entered.get(&group.name) == Some(&HookState::Active);
         active.extend(groups.iter().filter(is_active).map(|group| (group.name.clone(), (*group).clone())));
@@ -116,7 +119,8 @@ pub(crate) async fn run(group_hooks: Arc<GroupHooks>) {
 
 /// Waits for the hooks of a shutdown. Call it after the groups have stopped.
 pub(crate) async fn finish(group_hooks: &GroupHooks) {
-    if group_hooks.node.last_known_state().spec.groups.iter().all(|group| group.policy.hooks.is_empty()) {
+    let Ok(state) = group_hooks.node.last_known_state() else { return };
+    if state.spec.groups.iter().all(|group| group.policy.hooks.is_empty()) {
         return;
     }
     let signals = &group_hooks;
@@ -147,11 +151,16 @@ fn current_state(group_hooks: &Arc<GroupHooks>, group: &GroupSpec, is_leaving: b
         _ => None,
     };
     let attributes = group_hooks.monitors.notes().into_iter().filter_map(own).collect();
-    execution::runner::inactive_state(&node.last_known_runtime_state().spec, group, node.name(), &attributes)
+    execution::runner::inactive_state(
+        &node.last_known_runtime_state().ok()?.spec,
+        group,
+        node.name(),
+        &attributes,
+    )
 }
 
 async fn run_hooks(node: Arc<LocalMember>, group: GroupSpec, state: HookState) {
-    let name = node.last_known_state().runtime_names.configured_group(&group.name).clone();
+    let name = node.runtime_names().configured_group(&group.name).clone();
     for hook in &group.policy.hooks {
         if hook.applies(node.name(), state)
             && let Err(error) = run_hook(&node, &name, hook, state).await

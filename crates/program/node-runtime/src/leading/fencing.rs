@@ -125,7 +125,10 @@ impl FencingDriver {
             self.fencer = Fencer::resume(notes::load(&node, COLD_START_FILE));
             self.saved = Some((membership, self.fencer.cold_start().clone()));
         }
-        let targets = fence_targets(&self.node_fencing, &node.last_known_state());
+        // A node that the cluster rejects has no state. It has no targets either, so its attempts end.
+        let state = node.last_known_state();
+        let targets =
+            state.map_or_else(|_| BTreeMap::new(), |state| fence_targets(&self.node_fencing, &state));
         self.has_cause = targets.values().any(|target| target.cause.is_some());
         let effects = self.fencer.poll(clock::moment(), me, &targets);
         if let Some((_, saved)) = self.saved.as_mut().filter(|(_, saved)| saved != self.fencer.cold_start()) {
@@ -169,7 +172,9 @@ impl FencingDriver {
                 scheduling::spawn(async move { node_fencing.node.hand_over(&cause.to_string()).await });
             }
             Effect::Deferred(cause) => {
-                if let Some(name) = execution::overview::node_name(&node_fencing.node.state(), id) {
+                if let Ok(state) = node_fencing.node.last_known_state()
+                    && let Some(name) = execution::overview::node_name(&state, id)
+                {
                     node_fencing
                         .node
                         .log
@@ -222,7 +227,9 @@ async fn run_operation(
     powered_off: Option<PoweredOff>,
 ) -> (Outcome, Option<PoweredOff>) {
     let node = &node_fencing.node;
-    let Some(name) = execution::overview::node_name(&node.last_known_state(), id) else {
+    let Some(name) =
+        node.last_known_state().ok().and_then(|state| execution::overview::node_name(&state, id))
+    else {
         return (Outcome::Failed, None);
     };
     let succeeded = match operation {
@@ -282,7 +289,7 @@ async fn fence_while_needed(
 async fn check_purpose(node_fencing: Arc<NodeFencing>, id: NodeId, cause: Cause) -> bool {
     let checked = scheduling::run_at_low_real_time(move || {
         let (reports, _) = node_fencing.leading.runtime_reports();
-        let state = node_fencing.node.state();
+        let Ok(state) = node_fencing.node.state() else { return false };
         let reports = reports.with_configured_names(&state);
         has_purpose(&state, id, &cause, |state| view::build_view(&node_fencing.planning, state, &reports))
     });

@@ -144,8 +144,10 @@ async fn send_orders(
     let _permit = permits.acquire().await;
     let all: Vec<&Order> = orders.iter().map(|(_, order)| order).collect();
     if Some(target) == node.id() {
-        if all.iter().any(|order| !executor.running.has_applied(order.revision)) {
-            crate::leases::renewal::on_database_applied(&executor.leases, target, &node.state());
+        if all.iter().any(|order| !executor.running.has_applied(order.revision))
+            && let Ok(state) = node.state()
+        {
+            crate::leases::renewal::on_database_applied(&executor.leases, target, &state);
         }
         return Ok(execute_orders(&executor.running, &all).await);
     }

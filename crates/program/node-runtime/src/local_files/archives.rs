@@ -137,7 +137,7 @@ pub(crate) async fn maintain_archives(files: Arc<LocalFiles>) {
     let (node, began) = (&files.node, clock::moment());
     loop {
         clock::next_tick(MAINTENANCE_INTERVAL).await;
-        let state = node.state();
+        let Ok(state) = node.state() else { continue };
         let versions = state.files.values().flat_map(|record| &record.versions);
         let mut used: BTreeSet<_> = versions.map(|version| version.contents.files.archive).collect();
         for archive in &used {

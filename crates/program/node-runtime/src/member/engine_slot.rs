@@ -12,8 +12,8 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) enum EngineSlot {
-    /// With the last state, which is empty if the engine has never run.
-    Stopped(Arc<ClusterState>),
+    /// With the last state, unless the engine has never run or the cluster rejects this node.
+    Stopped(Option<Arc<ClusterState>>),
     /// The engine restarts with other timers. Its last state stays readable.
     Restarting(Arc<ClusterState>),
     Running(NodeEngine),
@@ -27,10 +27,19 @@ impl EngineSlot {
         }
     }
 
-    fn last_state(&self) -> Arc<ClusterState> {
+    /// The state of an engine that has not stopped.
+    pub(super) fn current_state(&self) -> Option<Arc<ClusterState>> {
         match self {
-            Self::Running(engine) => engine.state(),
-            Self::Stopped(state) | Self::Restarting(state) => state.clone(),
+            Self::Running(engine) => Some(engine.state()),
+            Self::Restarting(state) => Some(state.clone()),
+            Self::Stopped(_) => None,
+        }
+    }
+
+    pub(super) fn last_state(&self) -> Option<Arc<ClusterState>> {
+        match self {
+            Self::Stopped(state) => state.clone(),
+            _ => self.current_state(),
         }
     }
 }
@@ -50,10 +59,8 @@ impl LocalMember {
 
     /// Discards the state of the stopped engine. A node that the cluster rejects must not act on it.
     pub(crate) fn forget_state(&self) {
-        if let EngineSlot::Stopped(state) = &mut *self.engine.write()
-            && state.cluster.is_some()
-        {
-            *state = Arc::default();
+        if let EngineSlot::Stopped(state) = &mut *self.engine.write() {
+            *state = None;
         }
     }
 
@@ -70,25 +77,5 @@ impl LocalMember {
         while matches!(*self.engine.read(), EngineSlot::Restarting(_)) && Instant::now() < deadline {
             tokio::time::sleep(RESTART_POLL_INTERVAL).await;
         }
-    }
-
-    /// The locally applied state of the cluster database. It is empty until the database is open, and after a disk
-    /// failure, so the absence of a record proves nothing unless `cluster` is set.
-    pub fn state(&self) -> Arc<ClusterState> {
-        match &*self.engine.read() {
-            EngineSlot::Stopped(_) => Arc::default(),
-            slot => slot.last_state(),
-        }
-    }
-
-    /// As [`Self::state`], but after a disk failure it stays at the last state, as on a partitioned node. It is for the
-    /// tasks that still have to stop, fence or report something. Requests must not be authorized with it.
-    pub(crate) fn last_known_state(&self) -> Arc<ClusterState> {
-        self.engine.read().last_state()
-    }
-
-    /// [`Self::last_known_state`] with runtime names.
-    pub(crate) fn last_known_runtime_state(&self) -> Arc<ClusterState> {
-        self.runtime_states.translate(self.last_known_state())
     }
 }

@@ -36,8 +36,8 @@ fn describe(node: &LocalMember, quorum: &Quorum) -> Description {
     if let Some(description) = describe_obstacle(node, cluster) {
         return description;
     }
-    let state = node.state();
-    let confirmed = state.nodes.get(&identity.node).is_some_and(|record| record.confirmed);
+    let own = node.state().ok().and_then(|state| state.nodes.get(&identity.node).cloned());
+    let confirmed = own.as_ref().is_some_and(|record| record.confirmed);
     if quorum.has && confirmed {
         let leader = quorum.leader.filter(|leader| *leader != identity.node);
         let text = match leader {
@@ -52,7 +52,7 @@ fn describe(node: &LocalMember, quorum: &Quorum) -> Description {
         return description;
     }
     let (phase, text, next) = describe_waiting(node, quorum, cluster);
-    let has_moved = state.nodes.get(&identity.node).is_some_and(|own| own.endpoints != node.config.endpoints);
+    let has_moved = own.is_some_and(|own| own.endpoints != node.config.endpoints);
     let next = next.map(|next| match has_moved {
         true => format!(
             "if the other members have new addresses too: steadfast node discover ADDRESS...; otherwise {next}"
@@ -60,6 +60,23 @@ fn describe(node: &LocalMember, quorum: &Quorum) -> Description {
         false => next,
     });
     (phase, text, next)
+}
+
+/// Why a node has no state of the cluster, and the next command. `None` if it belongs to no cluster.
+pub(super) fn describe_closed_database(node: &LocalMember) -> Option<(String, Option<String>)> {
+    let Some(identity) = node.identity.borrow().clone() else {
+        return match &*node.obstacle.borrow() {
+            MembershipObstacle::Unusable { problem, next } => Some((problem.clone(), Some(next.clone()))),
+            _ => None,
+        };
+    };
+    Some(match describe_obstacle(node, &identity.cluster_name) {
+        Some((_, text, next)) => (text, next),
+        None => {
+            let text = "this node has not opened or received the cluster database yet".to_owned();
+            (text, Some("steadfast status".to_owned()))
+        }
+    })
 }
 
 /// The phase, its description and the next command for a member with an obstacle.
@@ -163,7 +180,7 @@ fn describe_waiting(node: &LocalMember, quorum: &Quorum, cluster: &ClusterName) 
         );
         return (Phase::NoQuorum, text, Some(next));
     }
-    if quorum.votes == 0 || quorum.has || node.state().cluster.is_none() {
+    if quorum.votes == 0 || quorum.has || node.state().is_err() {
         let text = format!("joining cluster {cluster}: waiting for its database{}", last_seen_suffix(node));
         return (Phase::Joining, text, None);
     }

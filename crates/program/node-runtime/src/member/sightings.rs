@@ -26,7 +26,7 @@ impl Sighting {
     pub(crate) fn describe(self, node: &LocalMember) -> (String, String) {
         match self {
             Self::Heartbeats { node: alive, observer } => {
-                let name = execution::overview::node_name(&node.state(), alive);
+                let name = node.state().ok().and_then(|state| execution::overview::node_name(&state, alive));
                 let name = name.map_or_else(|| node.members.name(alive), String::from);
                 (name, format!("{} receives its heartbeats", node.members.name(observer)))
             }

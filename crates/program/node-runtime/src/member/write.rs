@@ -41,7 +41,7 @@ impl LocalMember {
     ///
     /// Fails if the command is rejected, there is no quorum, or the outcome is unknown.
     pub async fn write(&self, actor: Actor, command: Command) -> Result<Written, WriteError> {
-        let command = expected_revision::make_conditional(&self.state(), command);
+        let command = expected_revision::make_conditional(self.supports_protocol(2), command);
         let proposal = Proposal { request: RequestId(clock::random()), at: clock::wall(), actor, command };
         match self.propose(proposal).await? {
             Outcome::Done { revision, node } => {
@@ -71,7 +71,7 @@ impl LocalMember {
         let barrier = Command::Release { node: self.member_id()?, ownerships: Vec::new() };
         let revision = self.write(Actor::Node(self.name().clone()), barrier).await?.revision;
         self.catch_up(revision).await;
-        if self.state().revision < revision {
+        if self.state()?.revision < revision {
             let text = format!("this node has not applied revision {revision} of the cluster database yet");
             return Err(Problem::new(ProblemKind::Unavailable, text));
         }

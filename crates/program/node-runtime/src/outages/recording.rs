@@ -78,10 +78,7 @@ impl Observer {
         let was_lost =
             self.lacked_votes || last.is_none_or(|last| now.since(last) > outages.node.timers().silence);
         self.lacked_votes = !quorum.has && (self.lacked_votes || !quorum.is_reachable());
-        if is_restored
-            && was_lost
-            && quorum.leader == outages.node.id()
-            && outages.node.state().supports_protocol(3)
+        if is_restored && was_lost && quorum.leader == outages.node.id() && outages.node.supports_protocol(3)
         {
             with_history(outages, move |loaded| {
                 let lost = last.or(loaded.previous_alive).unwrap_or(started);
@@ -133,8 +130,8 @@ impl Observer {
             (clock::wall(), outages.node.runtime_state(), outages.node.timers(), outages.node.quorum());
         // A leader that is cut off may see the other nodes go down before it steps down.
         let (leader, has_quorum) = (quorum.leader, quorum.leader.is_some() && quorum.is_reachable());
-        let (Some(left_resources), Some(_)) =
-            (outages.running.service_log.left_resources.get().copied(), &state.cluster)
+        let (Some(left_resources), Ok(state)) =
+            (outages.running.service_log.left_resources.get().copied(), state)
         else {
             return;
         };
@@ -177,7 +174,7 @@ impl Observer {
 }
 
 async fn sample_packets(outages: &Arc<OutageHistory>) -> Option<(Vec<IpAddr>, u64)> {
-    let state = outages.node.runtime_state();
+    let state = outages.node.runtime_state().ok()?;
     with_history(outages, move |loaded| {
         let addresses = loaded.recorder.served_addresses(&state);
         let count = traffic::received_packets(&addresses);

@@ -88,7 +88,7 @@ fn can_wait(outages: &OutageHistory, to: NodeId) -> bool {
 }
 
 fn select_targets(node: &LocalMember) -> Vec<NodeId> {
-    if !node.state().supports_protocol(3) {
+    if !node.supports_protocol(3) {
         return Vec::new();
     }
     if let Some(hub) = hub_of_large_cluster(node).filter(|hub| Some(*hub) != node.id()) {
@@ -162,7 +162,7 @@ pub async fn receive_batch(outages: &Arc<OutageHistory>, body: Bytes) -> Result<
 /// The node that relays the history of a large cluster: the last known leader, or else the oldest node that is up.
 /// Connections between all nodes would take the CPU time that the election needs.
 fn hub_of_large_cluster(node: &LocalMember) -> Option<NodeId> {
-    let state = node.is_in_large_cluster().then(|| node.state())?;
+    let state = node.is_in_large_cluster().then(|| node.state())?.ok()?;
     let leader = node.leader().filter(|leader| state.nodes.contains_key(leader));
     leader.into_iter().chain(state.nodes.keys().copied()).find(|id| node.is_up(*id))
 }

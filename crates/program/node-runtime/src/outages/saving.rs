@@ -29,7 +29,8 @@ pub(crate) async fn run(outages: Arc<OutageHistory>) {
         let changes = outages.change_count();
         let is_quiet = std::mem::replace(&mut saved_changes, changes) == changes;
         quiet_intervals = if is_quiet { quiet_intervals.saturating_add(1) } else { 0 };
-        if quiet_intervals > QUIET_INTERVALS && node.state().spec.groups.is_empty() {
+        if quiet_intervals > QUIET_INTERVALS && !node.state().is_ok_and(|state| !state.spec.groups.is_empty())
+        {
             continue;
         }
         if let Some(Err(error)) = save_once(&outages, quiet_intervals == QUIET_INTERVALS).await {

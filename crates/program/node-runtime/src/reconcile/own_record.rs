@@ -18,7 +18,7 @@ pub(crate) async fn reconcile_own_record(node: Arc<LocalMember>) {
     loop {
         node.idle.next_poll(POLL_INTERVAL).await;
         let Some(id) = node.id() else { continue };
-        let state = node.state();
+        let Ok(state) = node.state() else { continue };
         let Some(record) = state.nodes.get(&id) else { continue };
         let same = record.endpoints == node.config.endpoints
             && record.protocol == state.advertised_protocol()

@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Fails with the names of the members that support no newer version, or if the write fails.
 pub async fn upgrade(reconciler: &Reconciler, actor: Actor) -> Result<Upgraded, Problem> {
     let node = &reconciler.node;
-    let (id, state) = (node.member_id()?, node.state());
+    let (id, state) = (node.member_id()?, node.state()?);
     let before = state.version();
     let done = |revision, version, text| Upgraded { revision, before, version, text };
     if before >= PROTOCOL.max {
@@ -25,7 +25,7 @@ pub async fn upgrade(reconciler: &Reconciler, actor: Actor) -> Result<Upgraded, 
         return Ok(done(state.revision.0, before, text));
     }
     wait_for_witness_record(reconciler, before).await;
-    let version = newest_common_protocol(&node.state())?;
+    let version = newest_common_protocol(&*node.state()?)?;
     // This node updates its record first; the other nodes then update their own.
     let spoken = ProtocolRange { min: version, ..PROTOCOL };
     let written = node.write(actor, update_node_command(node, id, spoken)).await?;
@@ -47,7 +47,9 @@ async fn wait_for_witness_record(reconciler: &Reconciler, active: u32) {
             && !greeted_as_old()
     };
     let deadline = Instant::now() + WITNESS_RECORD_TIMEOUT;
-    while reconciler.node.state().witnesses.iter().any(is_pending) && Instant::now() < deadline {
+    while reconciler.node.state().is_ok_and(|state| state.witnesses.iter().any(is_pending))
+        && Instant::now() < deadline
+    {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -15,7 +15,7 @@ fn require_pending(state: &ClusterState, witness: NodeId) -> Result<&NodeRecord,
 
 /// Issues a certificate for the key in a signing request, in PEM format.
 pub fn sign_key(node: &LocalMember, witness: NodeId, request: &str) -> Result<String, Problem> {
-    let state = node.state();
+    let state = node.state()?;
     let name = &require_pending(&state, witness)?.name;
     let no_cluster = || Problem::new(ProblemKind::NoCluster, node.unavailable_reason().0);
     let cluster = state.cluster.as_ref().ok_or_else(no_cluster)?;
@@ -33,7 +33,7 @@ pub async fn record_certificate(
     witness: NodeId,
     certificate: String,
 ) -> Result<(), Problem> {
-    let state = node.state();
+    let state = node.state()?;
     require_pending(&state, witness)?;
     let rotation = state.rotation_number();
     let command = Command::SetMemberKeys { node: witness, rotation, certificate, wrapping_key: None };

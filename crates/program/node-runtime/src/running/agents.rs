@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Sends the current view to the monitors. Called when the database changes, or a node comes up or goes down.
 pub fn update_monitors(running: &LocalResources) {
     let node = &running.node;
-    let (names, state) = (node.last_known_state().runtime_names.clone(), node.last_known_runtime_state());
+    // The monitors keep their view. An empty one would report that no node uses a disk or holds a replica.
+    let (names, Ok(state)) = (node.runtime_names(), node.last_known_runtime_state()) else { return };
     let mut nodes: Vec<ClusterNode> = state
         .nodes
         .iter()

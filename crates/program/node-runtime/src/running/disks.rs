@@ -26,7 +26,7 @@ pub(super) fn log_unreserved_start(node: &LocalMember, id: &ResourceId, verb: Ve
         && outcome.is_success()
         && let Some((_, problem)) = outcome.text.split_once(RESERVATION_PREVENTED)
     {
-        let resource = id.to_configured(&node.state().runtime_names).to_string();
+        let resource = id.to_configured(&node.runtime_names()).to_string();
         node.log.raise(events::DiskNotReserved { resource, problem: problem.to_owned() });
     }
 }

@@ -80,7 +80,9 @@ fn apply_effect(
         Effect::RegisterResource(instance) => {
             // The same configuration change may have registered the type, and a resource fails if no monitor serves
             // its type. `types::availability` registers types too, but later.
-            running.monitors.register(&running.node.state().spec.types);
+            if let Ok(state) = running.node.last_known_state() {
+                running.monitors.register(&state.spec.types);
+            }
             let id = instance.id.clone();
             running.monitors.open(instance);
             if let Some(score) = notes::promotion_score(running, &id) {

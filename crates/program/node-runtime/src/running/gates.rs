@@ -408,7 +408,8 @@ pub async fn maintain_gates(running: Arc<LocalResources>) {
     if running.capabilities().guest {
         let limit = node.timers().in_flight;
         let limit_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
-        let limit_ms = node.state().spec.assume_pause_below_ms.unwrap_or(limit_ms);
+        let limit_ms =
+            node.state().ok().and_then(|state| state.spec.assume_pause_below_ms).unwrap_or(limit_ms);
         node.log.raise(events::GuestPausesNotCovered { limit_ms });
     }
     loop {
@@ -429,10 +430,12 @@ pub async fn maintain_gates(running: Arc<LocalResources>) {
             super::enforcement::compare_with_actual_state(&running.monitors, runner, &lifetimes);
             runner.services_online()
         });
-        let spec = node.runtime_state().spec.clone();
+        let state = node.last_known_runtime_state();
         if let Some(units) = &mut running.lock().gates.units {
             units.scan(services.unwrap_or_default());
-            units.scan_agents(&spec);
+            if let Ok(state) = state {
+                units.scan_agents(&state.spec);
+            }
         }
         let interval = if report_capabilities(&running).await { POLL_INTERVAL } else { REPORT_RETRY_DELAY };
         tokio::select! {
@@ -473,12 +476,15 @@ impl StorageWatch {
         let (mut tiebreaker, state) = (std::mem::take(&mut self.tiebreaker), running.node.state());
         let scan = scheduling::run_at_normal_priority(move || {
             storage.scan();
-            tiebreaker.update(&state);
+            if let Ok(state) = state {
+                tiebreaker.update(&state);
+            }
             (storage, tiebreaker)
         });
         let Ok((storage, tiebreaker)) = scan.await else { return };
-        let state = running.node.state();
-        let others = state.nodes.iter().filter(|(id, _)| Some(**id) != running.node.id());
+        let state = running.node.last_known_state().ok();
+        let others =
+            state.iter().flat_map(|state| &state.nodes).filter(|(id, _)| Some(**id) != running.node.id());
         let others: Vec<&StorageReach> =
             others.filter_map(|(_, other)| other.capabilities.storage.as_ref()).collect();
         let is_elsewhere =
@@ -491,7 +497,7 @@ impl StorageWatch {
         self.tiebreaker = tiebreaker;
         running.lock().gates.storage = reach;
         self.storage = storage;
-        let reported = running.capabilities().storage;
+        let (Some(state), reported) = (state, running.capabilities().storage) else { return };
         let member = running.node.id().and_then(|id| Some((id, state.nodes.get(&id)?)));
         let Some((id, _)) = member.filter(|(_, member)| member.capabilities.storage == reported) else {
             return;
@@ -520,7 +526,7 @@ pub fn stop_keeper_if_unused(running: &LocalResources) {
 /// Writes this node's capabilities to the database if they differ. Returns whether the database already matched.
 pub(super) async fn report_capabilities(running: &Arc<LocalResources>) -> bool {
     let node = &running.node;
-    let (Some(id), state, mut capabilities) = (node.id(), node.state(), running.capabilities()) else {
+    let (Some(id), Ok(state), mut capabilities) = (node.id(), node.state(), running.capabilities()) else {
         return false;
     };
     if !state.supports_protocol(2) {

@@ -45,7 +45,10 @@ pub async fn watch_images(running: Arc<LocalResources>) {
     let (mut problems, mut started) = (BTreeMap::new(), BTreeMap::new());
     let (mut cache, mut types) = (ImageCache::default(), UsedTypes::default());
     loop {
-        let state = node.state();
+        let Ok(state) = node.state() else {
+            clock::next_tick(POLL_INTERVAL).await;
+            continue;
+        };
         let member = node.id().and_then(|id| state.nodes.get(&id));
         if member.is_some()
             && !types.get(&state.spec).any(|kind| kind.has(model::catalogue::Feature::Container))
@@ -63,7 +66,7 @@ pub async fn watch_images(running: Arc<LocalResources>) {
             started.retain(|container, _| own.contains(container));
             running.image_store.send_replace(cache.store.clone());
             running.lock().gates.set_images(cache.images.clone(), started.clone());
-            problems = log_new_problems(node, &problems);
+            problems = log_new_problems(node, &state, &problems);
         }
         clock::next_tick(POLL_INTERVAL).await;
     }
@@ -183,8 +186,11 @@ fn parse_lookup(termination: Termination, output: &str, errors: &str) -> ImageRe
 type ProblemAges = BTreeMap<(String, String), u32>;
 
 /// Logs an event for each problem of this node that has now lasted long enough. Returns the current problems.
-fn log_new_problems(node: &LocalMember, previous: &ProblemAges) -> ProblemAges {
-    let state = node.state();
+fn log_new_problems(
+    node: &LocalMember,
+    state: &model::stored::ClusterState,
+    previous: &ProblemAges,
+) -> ProblemAges {
     let member = node.id().and_then(|id| state.nodes.get(&id));
     let with_age = |key: (String, String)| {
         let age = previous.get(&key).map_or(1, |age| age.saturating_add(1));
@@ -194,7 +200,7 @@ fn log_new_problems(node: &LocalMember, previous: &ProblemAges) -> ProblemAges {
         }
         (key, age)
     };
-    member.into_iter().flat_map(|member| image_problems(&state, member)).map(with_age).collect()
+    member.into_iter().flat_map(|member| image_problems(state, member)).map(with_age).collect()
 }
 
 /// Each as `GROUP/RESOURCE` and the reason.

@@ -20,8 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(4);
 /// Keeps the interfaces in this node's capabilities current while the configuration names an interface. Never returns.
 pub async fn watch_interfaces(running: Arc<LocalResources>) {
     loop {
-        let state = running.node.state();
-        if state.supports_protocol(3) && names_interface(&state.spec) {
+        if running.node.state().is_ok_and(|state| state.supports_protocol(3) && names_interface(&state.spec))
+        {
             let own: Vec<IpAddr> =
                 running.node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
             if let Ok(Ok(found)) = scheduling::run_at_normal_priority(move || find_interfaces(&own)).await {

@@ -13,7 +13,7 @@ pub async fn watch_links(running: Arc<LocalResources>) {
     loop {
         clock::next_tick(POLL_INTERVAL).await;
         // A leader before protocol 2 does not understand obstacles.
-        if running.node.state().supports_protocol(2)
+        if running.node.supports_protocol(2)
             && let Ok(links_down) = scheduling::run_at_low_real_time(links_down).await
         {
             with_runner(&running, |runner| runner.check_standby_addresses(&links_down));

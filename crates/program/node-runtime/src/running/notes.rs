@@ -118,7 +118,7 @@ fn write_cluster_attribute(node: &Arc<LocalMember>, name: &str, value: &Option<S
 
 /// Writes a permanent node attribute, retrying until there is quorum.
 fn write_node_attribute(running: &Arc<LocalResources>, target: &str, name: &str, value: &Option<String>) {
-    let state = running.node.last_known_state();
+    let Ok(state) = running.node.last_known_state() else { return };
     let member = state.nodes.iter().find(|(_, member)| member.name.as_str() == target);
     if let Some((id, _)) = member.filter(|_| state.supports_protocol(2)) {
         let command = Command::SetAttribute { node: Some(*id), name: name.to_owned(), value: value.clone() };
@@ -154,7 +154,7 @@ pub(super) fn follow_database(running: &LocalResources, state: &ClusterState) {
 
 /// Records or clears a ban of a resource on a node.
 fn record_ban(running: &Arc<LocalResources>, id: &ResourceId, target: &str, on: bool) {
-    let state = running.node.last_known_state();
+    let Ok(state) = running.node.last_known_state() else { return };
     let Some(target) = state.nodes.iter().find(|(_, member)| member.name.as_str() == target) else { return };
     let (ResourceId { group, resource }, target) = (id.to_configured(&state.runtime_names), *target.0);
     let command = match on {
@@ -175,7 +175,7 @@ pub fn own_notes(running: &LocalResources) -> OwnNotes {
     // A peer may ask before the runner exists, and deletes the notes that the response lacks.
     restore(running);
     let here = running.node.name();
-    let in_database = running.node.state().supports_protocol(2);
+    let in_database = running.node.supports_protocol(2);
     let is_shared = |note: &Note| {
         let is_stored = in_database && matches!(note, Note::Attribute { lasting: true, .. });
         note.node() == Some(here.as_str()) && !is_stored
@@ -244,7 +244,8 @@ fn notes_path(node: &LocalMember) -> std::path::PathBuf {
 
 /// Saves the transient notes about this node for the next incarnation of the daemon.
 fn save(running: &LocalResources) {
-    let state = running.node.last_known_state();
+    // Without the state, the results of checks cannot be told from the notes that are saved.
+    let Ok(state) = running.node.last_known_state() else { return };
     let is_saved = |note: &Note| note.is_transient() && !is_check_result(&state.spec.checks, note);
     let notes: Vec<Note> = own_notes(running).notes.into_iter().filter(is_saved).collect();
     let written = || -> io::Result<()> {
@@ -290,7 +291,7 @@ fn is_check_result(checks: &[CheckSpec], note: &Note) -> bool {
 
 /// Discards the results of a node that went down. They may be wrong by the time it returns.
 fn discard_check_results(running: &LocalResources, peer: NodeId) {
-    let state = running.node.state();
+    let Ok(state) = running.node.last_known_state() else { return };
     let Some(record) = state.nodes.get(&peer) else { return };
     for note in running.monitors.notes() {
         if note.node() == Some(record.name.as_str()) && is_check_result(&state.spec.checks, &note) {

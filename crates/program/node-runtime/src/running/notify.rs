@@ -89,7 +89,9 @@ pub(super) async fn call_with_notifications(
     let recovery = arguments.remove(RECOVERY_ARGUMENT).is_some();
     // To the other instances, a forced stop is a stop.
     let announced = if verb == Verb::Terminate { Verb::Offline } else { verb };
-    if clone_agent_type(&node.last_known_runtime_state(), id).is_none() || ocf_action(announced).is_none() {
+    // A stop must not fail because the state is unknown, so the call is then made without notifications.
+    let state = node.last_known_runtime_state();
+    if !state.is_ok_and(|state| clone_agent_type(&state, id).is_some()) || ocf_action(announced).is_none() {
         let outcome = running.monitors.call(id, verb, within, arguments).await;
         super::disks::log_unreserved_start(node, id, verb, &outcome);
         if verb == Verb::Validate {
@@ -97,7 +99,7 @@ pub(super) async fn call_with_notifications(
         }
         return outcome;
     }
-    let (began, revision) = (Instant::now(), node.last_known_state().revision);
+    let (began, revision) = (Instant::now(), node.last_revision());
     let mut notice = CloneNotification::new(id.clone(), node.name().clone(), announced, revision);
     notice.recovery = recovery;
     match verb {
@@ -117,7 +119,9 @@ pub(super) async fn call_with_notifications(
     if !recovery {
         within = within.saturating_sub(began.elapsed());
     }
-    arguments.extend(notify_arguments(node, &node.last_known_runtime_state(), &notice));
+    if let Ok(state) = node.last_known_runtime_state() {
+        arguments.extend(notify_arguments(node, &state, &notice));
+    }
     let outcome = running.monitors.call(id, verb, within, arguments).await;
     if verb == Verb::Demote && outcome.verdict == (CallVerdict::Running { role: Role::Primary }) {
         super::replication::handle_refused_demotion(node, id);
@@ -129,11 +133,7 @@ pub(super) async fn call_with_notifications(
 
 /// Sends the notification that follows a successful action, in the background.
 fn announce_completion(running: Arc<LocalResources>, notice: CloneNotification) {
-    let notice = CloneNotification {
-        done: true,
-        revision: running.node.last_known_runtime_state().revision,
-        ..notice
-    };
+    let notice = CloneNotification { done: true, revision: running.node.last_revision(), ..notice };
     scheduling::spawn(async move { notify_all(&running, &notice, NOTIFY_TIMEOUT).await });
 }
 
@@ -150,10 +150,13 @@ async fn notify_before_promotion(
     timeout: Duration,
 ) {
     let node = &running.node;
-    let listed = nodes_by_role(node, &node.last_known_runtime_state(), notice);
+    let list = |notice: &CloneNotification| {
+        node.last_known_runtime_state().map(|state| nodes_by_role(node, &state, notice))
+    };
+    let listed = list(notice);
     (notice.inactive, _) =
         tokio::join!(notify_others(running, notice, timeout), notify_here(running, notice, timeout));
-    if nodes_by_role(node, &node.last_known_runtime_state(), notice) != listed {
+    if list(notice) != listed {
         notify_here(running, notice, timeout).await;
     }
 }
@@ -164,7 +167,9 @@ async fn notify_others(
     notice: &CloneNotification,
     timeout: Duration,
 ) -> Vec<NodeName> {
-    let Some(kind) = clone_agent_type(&running.node.last_known_runtime_state(), &notice.id) else {
+    let Some(kind) =
+        running.node.last_known_runtime_state().ok().and_then(|state| clone_agent_type(&state, &notice.id))
+    else {
         return Vec::new();
     };
     let description = running.monitors.describe(&kind).await;
@@ -210,7 +215,7 @@ pub async fn notify_here(
 ) -> bool {
     let node = &running.node;
     let id = &notice.id;
-    let state = node.last_known_runtime_state();
+    let Ok(state) = node.last_known_runtime_state() else { return false };
     let Some(kind) = clone_agent_type(&state, id) else { return false };
     lost_instances::lock_known(running).record(notice);
     // A starting instance is notified of a promotion once it runs, because agents wait for all instances' attributes.

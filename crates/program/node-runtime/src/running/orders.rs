@@ -29,6 +29,9 @@ pub enum RejectedOrderError {
     /// The plug-in of the resource is not loaded yet.
     #[error("type {0} is still being loaded")]
     TypeLoading(TypeName),
+    /// Nothing is started without the database.
+    #[error(transparent)]
+    Closed(#[from] crate::DatabaseClosed),
     /// The runner rejected the order.
     #[error(transparent)]
     Runner(#[from] OrderError),
@@ -76,7 +79,10 @@ pub async fn execute_orders(running: &Arc<LocalResources>, orders: &[&Order]) ->
 /// database may be outdated, and a start that cannot be attempted leaves a resource that can neither start nor stop.
 fn unusable_type_error(running: &LocalResources, order: &Order) -> Option<RejectedOrderError> {
     let resource = order.resource.as_ref().filter(|_| order.action == planner::Action::Start)?;
-    let state = running.node.runtime_state();
+    let state = match running.node.runtime_state() {
+        Ok(state) => state,
+        Err(error) => return Some(error.into()),
+    };
     let group = state.spec.group(&order.group)?;
     let kind = &group.resources.iter().find(|spec| spec.name == *resource)?.kind;
     state.spec.library(kind)?;

@@ -143,8 +143,9 @@ pub(super) async fn reload_files(running: &LocalResources) {
             || started.get(address).is_none_or(|state| *state == VirtualIpState::Offline)
     });
     let previous = std::mem::replace(&mut *running.own_addresses.lock_configured(), configured.clone());
-    let state = running.node.state();
-    if previous != configured && state.cluster.is_some() {
+    if previous != configured
+        && let Ok(state) = running.node.state()
+    {
         exempt_from_gate(running, &state);
         super::agents::update_monitors(running);
     }
@@ -157,8 +158,8 @@ pub async fn watch_conflicts(running: Arc<LocalResources>) {
         clock::next_tick(CONFLICT_POLL_INTERVAL).await;
         let configured = running.own_addresses.lock_configured().clone();
         if !configured.is_empty()
-            && declaration::virtual_ips(&running.node.state().spec)
-                .any(|(.., address)| configured.contains_key(&address))
+            && let Ok(state) = running.node.state()
+            && declaration::virtual_ips(&state.spec).any(|(.., address)| configured.contains_key(&address))
         {
             reload_files(&running).await;
         }

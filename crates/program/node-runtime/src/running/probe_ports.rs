@@ -17,7 +17,7 @@ pub(super) struct BusyProbePorts(Mutex<BTreeSet<ResourceId>>);
 
 /// Logs an event when the validation of a probe begins to fail.
 pub(super) fn log_validation(running: &LocalResources, id: &ResourceId, outcome: &Outcome) {
-    let state = running.node.state();
+    let Ok(state) = running.node.state() else { return };
     let id = &id.to_configured(&state.runtime_names);
     let mut resources = state.spec.group(&id.group).into_iter().flat_map(|group| &group.resources);
     if !resources.any(|resource| resource.name == id.resource && resource.is_load_balancer_probe()) {

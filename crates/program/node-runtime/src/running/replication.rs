@@ -76,7 +76,7 @@ pub(super) fn handle_message(running: &Arc<LocalResources>, id: &ResourceId, mes
                 !was_held && runner.has_demotion_obstacle(id)
             });
             if let Some(reason) = obstacle.filter(|_| is_new == Some(true)) {
-                let group = node.state().runtime_names.configured_group(&id.group).clone();
+                let group = node.runtime_names().configured_group(&id.group).clone();
                 node.log.raise(events::DemotionRefused { group, reason });
             }
         }
@@ -87,11 +87,11 @@ pub(super) fn handle_message(running: &Arc<LocalResources>, id: &ResourceId, mes
         }
         ReplicationMessage::Reservation(change) => super::reservations::propose_change(running, id, change),
         ReplicationMessage::SlotsLost(slots) => {
-            let group = node.state().runtime_names.configured_group(&id.group).clone();
+            let group = node.runtime_names().configured_group(&id.group).clone();
             node.log.raise(events::LogicalSlotsLost { group, slots: slots.join(", ") });
         }
         ReplicationMessage::DataKept { path, reason } => {
-            let group = node.state().runtime_names.configured_group(&id.group).clone();
+            let group = node.runtime_names().configured_group(&id.group).clone();
             node.log.raise(events::ReplicaDataKept { group, path, reason });
         }
     }
@@ -99,7 +99,7 @@ pub(super) fn handle_message(running: &Arc<LocalResources>, id: &ResourceId, mes
 
 /// Cancels a requested move, which would otherwise interrupt the service whenever the obstacle disappears.
 pub(super) fn handle_refused_demotion(node: &Arc<LocalMember>, id: &ResourceId) {
-    let state = node.state();
+    let Ok(state) = node.state() else { return };
     let group = state.runtime_names.configured_group(&id.group).clone();
     let target = state.groups.get(&group).and_then(|known| known.move_target);
     if target.is_none() || target == node.id() {
@@ -116,7 +116,7 @@ pub(super) fn handle_refused_demotion(node: &Arc<LocalMember>, id: &ResourceId) 
 /// The instance repeats a request that has no effect, so a failure needs no handling.
 fn propose_request(node: &Arc<LocalMember>, group: &GroupName, request: ReplicaRequest) {
     let Some(id) = node.id() else { return };
-    let state = node.state();
+    let Ok(state) = node.state() else { return };
     let group = state.runtime_names.configured_group(group).clone();
     let Some(instance) = state.groups.get(&group).and_then(|known| known.ownerships.get(&id)) else { return };
     let command = Command::ChangeReplicas { group, node: id, generation: instance.generation, request };

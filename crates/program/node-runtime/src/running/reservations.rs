@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The resource repeats a request that has no effect, so a failure needs no handling.
 pub(super) fn propose_change(running: &Arc<LocalResources>, id: &ResourceId, change: ReservationChange) {
-    let state = running.node.state();
+    let Ok(state) = running.node.state() else { return };
     let Some(command) =
         with_runner(running, |runner| runner.reservation_command(&state, id, change)).flatten()
     else {

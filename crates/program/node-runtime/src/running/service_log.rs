@@ -5,10 +5,12 @@ use execution::Runner;
 
 /// Passes the changes of the runner to the tracker. Called with the runner locked.
 pub(crate) fn track_instances(running: &LocalResources, runner: &Runner) {
+    // Without a state, the changes stay unseen until there is one.
+    let Ok(state) = running.node.last_known_runtime_state() else { return };
     let (tracker, seen) = &mut *running.service_log.tracker.lock();
     let since = std::mem::replace(seen, runner.report_number());
     if since != *seen {
-        let (now, state) = (crate::running::now(), running.node.runtime_state());
+        let now = crate::running::now();
         runner
             .service_changes(now, since)
             .for_each(|status| tracker.observe_status(now.wall, &state, status));

@@ -80,7 +80,11 @@ impl Environment for NodeEnvironment<'_> {
 
     fn held_instances(&self) -> Ownerships {
         let node = &self.0.node;
-        node.id().map(|id| node.runtime_state().held_instances(id)).unwrap_or_default()
+        // Without the database, nothing can be released. The groups are stopped whatever this returns.
+        node.id()
+            .zip(node.runtime_state().ok())
+            .map(|(id, state)| state.held_instances(id))
+            .unwrap_or_default()
     }
 }
 
@@ -159,7 +163,7 @@ async fn leave_running(
 
 fn with_configured_names(node: &LocalMember, ownerships: &Ownerships) -> Ownerships {
     let mut renamed = ownerships.clone();
-    continuity::NameMap::to_configured(&node.state().runtime_names).rename_groups(&mut renamed);
+    continuity::NameMap::to_configured(&node.runtime_names()).rename_groups(&mut renamed);
     renamed
 }
 
@@ -168,8 +172,8 @@ async fn record_grace(running: &Arc<LocalResources>, ownerships: &Ownerships) ->
     let node = &running.node;
     let (id, incarnation) = (node.member_id()?, node.incarnation());
     // The database accepts the command only from the recorded incarnation, and this daemon may have just started.
-    while node.state().supports_protocol(3)
-        && node.state().nodes.get(&id).is_some_and(|record| record.incarnation != Some(incarnation))
+    while node.supports_protocol(3)
+        && node.state()?.nodes.get(&id).is_some_and(|record| record.incarnation != Some(incarnation))
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -216,7 +220,9 @@ pub async fn give_up_vote(node: &LocalMember) {
     let Some(own) = node.id() else { return };
     let release = VoteRelease::new(now().boot, own);
     let must_wait = |raft: RaftStatus| {
-        release.must_wait(now().boot, &node.state(), &raft.voters, raft.changing, current_connectivity(node))
+        node.state().is_ok_and(|state| {
+            release.must_wait(now().boot, &state, &raft.voters, raft.changing, current_connectivity(node))
+        })
     };
     while node.raft_status().is_some_and(must_wait) {
         tokio::time::sleep(VoteRelease::POLL_INTERVAL).await;

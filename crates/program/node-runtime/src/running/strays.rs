@@ -44,7 +44,7 @@ async fn follow_address_changes(running: &Arc<LocalResources>) -> io::Result<()>
             super::own_addresses::reload_files(running).await;
         }
         // In protocol 1, a group that is found on two nodes would be stopped on both.
-        if running.node.state().supports_protocol(2) {
+        if running.node.supports_protocol(2) {
             with_runner(running, |runner| runner.probe_stray_addresses(&here));
         }
         changes.readable().await?;

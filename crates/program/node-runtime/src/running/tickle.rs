@@ -186,7 +186,7 @@ async fn drive_worker(running: &Arc<LocalResources>) {
 /// The other nodes whose daemons track connections. An older daemon would close the connection without reading the
 /// request, which makes the link suspect for all other requests.
 fn list_peers(node: &LocalMember) -> Vec<PeerStatus> {
-    let (state, own) = (node.state(), node.id());
+    let (Ok(state), own) = (node.last_known_state(), node.id()) else { return Vec::new() };
     let peers =
         state.nodes.iter().filter(|(id, peer)| Some(**id) != own && peer.protocol.max >= FIRST_PROTOCOL);
     let status = |id: NodeId| {

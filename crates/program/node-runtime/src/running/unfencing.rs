@@ -57,11 +57,12 @@ pub(crate) async fn maintain_unfenced(running: Arc<LocalResources>) {
     let (mut checked, mut due, mut failing_since) = (Vec::new(), Instant::now(), None);
     loop {
         clock::next_tick(POLL_INTERVAL).await;
-        let paths = node.last_known_state().spec.fence_devices(node.name()).to_vec();
+        let Ok(state) = node.last_known_state() else { continue };
+        let paths = state.spec.fence_devices(node.name()).to_vec();
         let runs_sbd = !paths.is_empty() && runs_sbd().await;
         running.fence_target.runs_sbd.store(runs_sbd, Ordering::Relaxed);
         // After a restore, `on` could reconnect an old node that the old cluster has fenced.
-        let may_unfence = node.quorum().has && !node.state().awaits_old_nodes();
+        let may_unfence = node.quorum().has && !state.awaits_old_nodes();
         let Some(me) = node.id().filter(|_| !paths.is_empty() && may_unfence) else {
             (due, failing_since) = (Instant::now(), None);
             continue;
@@ -99,9 +100,11 @@ async fn runs_sbd() -> bool {
 /// Ensures that this node has access to its storage. Called before every start of a resource.
 pub(crate) async fn unfence(running: &Arc<LocalResources>) -> Result<(), UnfenceError> {
     let node = &running.node;
-    let (state, Some(me)) = (node.state(), node.id()) else { return Ok(()) };
+    let (state, Some(me)) = (node.last_known_state()?, node.id()) else { return Ok(()) };
     for path in state.spec.fence_devices(node.name()) {
-        if let Err(error @ UnfenceError::Fenced(..)) = unfence_with_device(running, me, path).await {
+        if let Err(error @ (UnfenceError::Fenced(..) | UnfenceError::Closed(_))) =
+            unfence_with_device(running, me, path).await
+        {
             return Err(error);
         }
     }
@@ -121,7 +124,8 @@ async fn unfence_with_device(
     }
     let mut registrations = running.fence_target.registrations.lock().await;
     // An announcement is left over if the caller was cancelled.
-    let is_announced = running.node.state().fencing.get(&me).is_some_and(|record| record.unfencing);
+    let is_announced =
+        running.node.last_known_state()?.fencing.get(&me).is_some_and(|record| record.unfencing);
     let current =
         registrations.get(path).filter(|known| known.modified == device.modified() && !is_announced);
     if current.is_some_and(|known| known.checked_at.elapsed() < POLL_INTERVAL) {
@@ -131,7 +135,7 @@ async fn unfence_with_device(
     let outdated = |error| UnfenceError::Outdated(path.clone(), error);
     match device.query_power().await.map_err(|error| fenced(error.into()))? {
         Power::On if current.is_some() => {}
-        Power::On if !running.node.state().supports_protocol(3) && !is_idle(running) => {
+        Power::On if !running.node.supports_protocol(3) && !is_idle(running) => {
             return Err(outdated(RegisterError::NotIdle));
         }
         Power::On => register(running, me, &device).await.map_err(outdated)?,
@@ -156,9 +160,9 @@ async fn register(running: &Arc<LocalResources>, me: NodeId, device: &Device) ->
         return Err(RegisterError::UnleasedResources);
     }
     announce(true).await?;
-    let (state, deadline) = (running.node.state(), Instant::now() + CLEAN_UP_TIMEOUT);
-    let is_visible = state.cluster.is_some()
-        && (!state.supports_protocol(3) || state.fencing.get(&me).is_some_and(|record| record.unfencing));
+    let (state, deadline) = (running.node.state()?, Instant::now() + CLEAN_UP_TIMEOUT);
+    let is_visible =
+        !state.supports_protocol(3) || state.fencing.get(&me).is_some_and(|record| record.unfencing);
     while !running.has_applied(state.revision) && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

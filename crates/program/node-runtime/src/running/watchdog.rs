@@ -189,7 +189,11 @@ pub async fn maintain_watchdog(running: Arc<LocalResources>) {
         let desired = desired_record(&running, &config);
         let delay = match (armed, desired) {
             // Other nodes rely on the recorded timeout, so wait until a different recorded timeout has been withdrawn.
-            (None, Ok(record)) if !matches_promise(record, recorded_timeout(node, &node.state())) => {
+            (None, Ok(record))
+                if node
+                    .last_known_state()
+                    .is_ok_and(|state| !matches_promise(record, recorded_timeout(node, &state))) =>
+            {
                 POLL_INTERVAL
             }
             (None, Ok(record)) if running.watchdog.may_be_fed() => arm(&running, &config, record).await,
@@ -290,8 +294,9 @@ fn check_feeding(running: &LocalResources, config: &config::Watchdog) {
 /// can be re-armed.
 async fn withdraw_outdated(running: &Arc<LocalResources>, config: &config::Watchdog) {
     stop_advertising(running);
-    let state = running.node.state();
-    if state.cluster.is_some() && recorded_timeout(&running.node, &state).is_none() {
+    if let Ok(state) = running.node.state()
+        && recorded_timeout(&running.node, &state).is_none()
+    {
         disarm(running, config).await;
         running.watchdog.state().withdrawn = false;
     }
@@ -306,7 +311,8 @@ fn recorded_timeout(node: &LocalMember, state: &ClusterState) -> Option<Watchdog
 fn stop_advertising(running: &Arc<LocalResources>) {
     running.watchdog.state().withdrawn = true;
     if let Some(id) = running.node.id() {
-        let matches_record = gates::protection_matches_record(running, id, &running.node.state());
+        let matches_record =
+            running.node.state().is_ok_and(|state| gates::protection_matches_record(running, id, &state));
         with_runner(running, |runner| runner.set_protection_matches_record(matches_record));
     }
 }

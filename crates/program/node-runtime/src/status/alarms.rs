@@ -250,17 +250,17 @@ fn component_alarm(record: &NodeRecord) -> Option<Alarm> {
 }
 
 /// The alarms for groups of lost nodes that wait for `confirm-down`. Only the leader knows them.
-pub(super) fn unsafe_takeover_alarms(overview: &StatusSources) -> Vec<Alarm> {
+pub(super) fn unsafe_takeover_alarms(overview: &StatusSources, state: &ClusterState) -> Vec<Alarm> {
     let node = &overview.node;
     let alarm = |(group, owner, reason): (GroupName, NodeId, String)| Alarm {
         event: events::TakeoverNotSafe::ENTRY.id,
-        node: execution::overview::node_name(&node.state(), owner)
+        node: execution::overview::node_name(state, owner)
             .map_or_else(|| node.members.name(owner), Into::into),
         text: format!(
             "group {group} stays down until an administrator confirms that this node is down: {reason}"
         ),
     };
-    unsafe_takeovers(&overview.planning, &node.state()).into_iter().map(alarm).collect()
+    unsafe_takeovers(&overview.planning, state).into_iter().map(alarm).collect()
 }
 
 /// The alarms for resources that have left the configuration, but that a node cannot stop. No group shows them.

@@ -44,10 +44,9 @@ pub(crate) fn file_alarms<'s>(node: &LocalMember, state: &'s ClusterState) -> Ve
 }
 
 /// The status of each group that lists files.
-pub fn file_statuses(node: &LocalMember) -> Vec<FileStatus> {
-    let state = node.state();
+pub fn file_statuses(node: &LocalMember, state: &ClusterState) -> Vec<FileStatus> {
     let groups = state.spec.groups.iter().filter(|group| !group.policy.files.is_empty());
-    groups.map(|group| file_status(node, &state, group)).collect()
+    groups.map(|group| file_status(node, state, group)).collect()
 }
 
 fn file_status(node: &LocalMember, state: &ClusterState, group: &GroupSpec) -> FileStatus {

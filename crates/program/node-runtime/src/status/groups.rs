@@ -40,7 +40,7 @@ const NO_PLAN_REASON: &str = "no leader with a plan is reachable; showing only t
 const RESTART_PENDING: &str = "a restart is pending; it still runs with the parameters of its last start";
 
 /// The groups as one node knows them, in the form that is sent to other nodes.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct ClusterGroups {
     /// All configured groups.
     pub groups: Vec<GroupStatus>,
@@ -52,29 +52,30 @@ pub struct ClusterGroups {
 }
 
 /// The groups as the leader knows them, or as this node does if no leader responds.
-pub async fn cluster_groups(overview: &Arc<StatusSources>) -> ClusterGroups {
-    let groups = u32::try_from(overview.node.state().spec.groups.len()).unwrap_or(u32::MAX);
+pub async fn cluster_groups(overview: &Arc<StatusSources>) -> Result<ClusterGroups, crate::DatabaseClosed> {
+    let groups = u32::try_from(overview.node.state()?.spec.groups.len()).unwrap_or(u32::MAX);
     let timeout = LEADER_QUERY_TIMEOUT.max(LEADER_QUERY_TIME_PER_GROUP * groups);
     if let Some(Ok(body)) = overview.node.call_leader(GROUPS.undecoded(), &(), timeout).await
         && let Ok(Ok(known)) = scheduling::run_at_low_real_time(move || serde_json::from_slice(&body)).await
     {
-        return known;
+        return Ok(known);
     }
     local_groups(overview).await
 }
 
 /// The groups and alarms as this node knows them. Computed on another thread, because a thousand groups would delay
 /// heartbeats too long.
-pub async fn local_groups(overview: &Arc<StatusSources>) -> ClusterGroups {
+pub async fn local_groups(overview: &Arc<StatusSources>) -> Result<ClusterGroups, crate::DatabaseClosed> {
     let here = overview.clone();
     let result = scheduling::run_at_low_real_time(move || {
-        let leads = here.node.is_leader();
-        let mut alarms = if leads { super::alarms::unsafe_takeover_alarms(&here) } else { Vec::new() };
+        let (state, leads) = (here.node.state()?, here.node.is_leader());
+        let mut alarms =
+            if leads { super::alarms::unsafe_takeover_alarms(&here, &state) } else { Vec::new() };
         alarms.extend(slow_witness_alarm(&here.node));
-        alarms.extend(forecast::probe::voter_alarms(&here.forecaster));
+        alarms.extend(forecast::probe::voter_alarms(&here.forecaster, &state));
         alarms.extend(crate::reachability::reachability_alarms(&here.reachability));
         let forecast = forecast::current_forecast(&here.forecaster).unwrap_or_default();
-        let state = here.node.state();
+
         let reports = current_reports(&here, &state);
         for report in live_reports(&here.planning, &state, &reports) {
             alarms.extend(crate::running::probe_ports::busy_port_alarms(&state, report));
@@ -87,8 +88,8 @@ pub async fn local_groups(overview: &Arc<StatusSources>) -> ClusterGroups {
         let (groups, failed_on): (Vec<_>, Vec<_>) = statuses.into_iter().unzip();
         let failed_on = groups.iter().zip(failed_on);
         let failed_on = failed_on.filter_map(|(group, node)| Some((group.name.clone(), node?))).collect();
-        alarms.extend(forecast_alarms(&here, &forecast, &groups));
-        ClusterGroups { groups, alarms, failed_on }
+        alarms.extend(forecast_alarms(&here, &state, &forecast, &groups));
+        Ok(ClusterGroups { groups, alarms, failed_on })
     });
     match result.await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(result) => result,
@@ -161,12 +162,17 @@ fn live_reports<'r>(planning: &Planning, state: &ClusterState, reports: &'r Repo
 }
 
 /// The alarms from the forecast. A group that has failed, or waits for a confirmation, has a more specific one already.
-fn forecast_alarms(overview: &StatusSources, forecast: &Forecast, groups: &[GroupStatus]) -> Vec<Alarm> {
-    let waiting = unsafe_takeovers(&overview.planning, &overview.node.state());
+fn forecast_alarms(
+    overview: &StatusSources,
+    state: &ClusterState,
+    forecast: &Forecast,
+    groups: &[GroupStatus],
+) -> Vec<Alarm> {
+    let waiting = unsafe_takeovers(&overview.planning, state);
     let failed = groups.iter().filter(|group| group.state.is_failed_or_partial());
     let with_alarm: BTreeSet<&str> =
         failed.map(|group| group.name.as_str()).chain(waiting.iter().map(|entry| entry.0.as_str())).collect();
-    forecast::group_forecast_alarms(&overview.forecaster, forecast, |group| {
+    forecast::group_forecast_alarms(&overview.forecaster, state, forecast, |group| {
         with_alarm.contains(group.as_str())
     })
 }

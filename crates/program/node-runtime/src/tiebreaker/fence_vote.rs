@@ -284,7 +284,7 @@ async fn fence_with_any_device(
 /// # Errors
 /// [`Problem`]: this node may lack changes that the other one has made alone.
 pub async fn confirm_off(node: &LocalMember, name: &NodeName) -> Result<(), Problem> {
-    let state = node.state();
+    let state = node.state()?;
     let place = state.vote_place().filter(|(_, place)| is_fence(place) && !node.quorum().has);
     let other = other_node(node, &state).filter(|(_, record)| record.name == *name);
     let (Some((voter, place)), Some((other, _)), Some(raft_status)) = (place, other, node.raft_status())

@@ -27,7 +27,7 @@ pub async fn set(
     request: &TiebreakerRequest,
 ) -> Result<(Revision, String), Problem> {
     let node = &tiebreaker.node;
-    let state = node.state();
+    let state = node.state()?;
     let place = new_location(node, &state, request)?;
     if is_fence(&place) {
         return set_fence(tiebreaker, actor, &state, place).await;
@@ -120,9 +120,12 @@ fn new_location(
 }
 
 /// Checks the tiebreaker now, and returns its status; `None` if there is none, or if it is a witness process.
-pub async fn show(tiebreaker: &Tiebreaker) -> Option<TiebreakerStatus> {
+pub async fn show(tiebreaker: &Tiebreaker) -> Result<Option<TiebreakerStatus>, crate::DatabaseClosed> {
+    Ok(describe(tiebreaker, &*tiebreaker.node.state()?).await)
+}
+
+async fn describe(tiebreaker: &Tiebreaker, state: &ClusterState) -> Option<TiebreakerStatus> {
     let node = &tiebreaker.node;
-    let state = node.state();
     let (id, place) = state.vote_place()?;
     let started = Instant::now();
     let problem = match node.engine() {
@@ -146,7 +149,7 @@ pub async fn show(tiebreaker: &Tiebreaker) -> Option<TiebreakerStatus> {
 ///
 /// Fails if there is none other than a witness process, or if the write fails.
 pub async fn clear(node: &LocalMember, actor: Actor) -> Result<(Revision, String), Problem> {
-    let state = node.state();
+    let state = node.state()?;
     let record = state.witnesses.values().find_map(|record| Some((record, record.place.as_ref()?)));
     let Some((record, place)) = record else {
         return Err(Problem::new(ProblemKind::NotFound, "no storage or fence tiebreaker is configured")

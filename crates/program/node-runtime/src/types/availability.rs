@@ -50,7 +50,7 @@ pub(crate) async fn reconcile_types(type_directory: Arc<TypeDirectory>) {
         if node.engine().is_none() {
             continue;
         }
-        let state = node.state();
+        let Ok(state) = node.state() else { continue };
         type_directory.monitors.register(&state.spec.types);
         let Some((id, record)) = node.id().and_then(|id| Some((id, state.nodes.get(&id)?))) else {
             continue;

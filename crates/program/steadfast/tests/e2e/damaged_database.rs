@@ -32,6 +32,7 @@ fn assert_rejected_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<
     assert!(n3.wait_for_event(entry).text.contains(&path));
     n3.wait_for_event(NeitherJoinNorForm::ENTRY);
     n3.apply(FILE).refused(&["steadfast node evict n3"]);
+    assert_nothing_is_shown_as_empty(n3);
 
     // The other nodes treat n3 as down and keep running.
     n1.until("n3 is down", |status| status.nodes[2].state == NodeState::Down && status.quorum.has);
@@ -50,6 +51,34 @@ fn assert_rejected_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<
     let aside = dirs.find(|path| path.to_string_lossy().contains("set-aside")).expect("a backup");
     let kept = std::fs::read(aside.join("cluster.redb")).unwrap();
     assert!(kept == damaged, "the preserved file differs from the damaged file");
+}
+
+/// A node without its database must not answer as if the cluster had no groups, nodes, secrets and so on.
+fn assert_nothing_is_shown_as_empty(broken: Node<'_>) {
+    let status = broken.run("status").exited(1).stdout;
+    assert!(status.contains("nodes and groups: unknown"), "{status}");
+    assert!(!status.contains("no groups") && !status.contains("no alarms"), "{status}");
+    broken.ok("status --json");
+    let commands = [
+        "group list",
+        "group move web",
+        "node list",
+        "token list",
+        "credential list",
+        "secret list",
+        "attribute list",
+        "files status",
+        "config history",
+        "export",
+        "plan",
+        "check",
+        "explain web",
+        "logs web",
+        "history",
+    ];
+    for command in commands {
+        broken.run(command).refused(&["cluster.redb", "steadfast node evict n3"]);
+    }
 }
 
 /// Runs the repair commands from the status of the broken node verbatim.

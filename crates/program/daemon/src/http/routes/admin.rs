@@ -81,7 +81,7 @@ pub async fn force_quorum(
     let revision = node_runtime::force::force(&api.forcing, actor, &request).await?;
     let mut text = match api
         .node
-        .state()
+        .state()?
         .nodes
         .values()
         .map(|record| record.name.as_str())
@@ -106,7 +106,7 @@ pub async fn console_link(
     Viewer(actor): Viewer,
     Extension(codes): Extension<Arc<SignInCodes>>,
 ) -> ApiResult<ConsoleLink> {
-    if node.state().cluster.is_none() {
+    if node.state()?.cluster.is_none() {
         let text = "the console is unavailable because this node is not a member of a cluster";
         return Err(Problem::new(ProblemKind::NoCluster, text).next("steadfast init --name CLUSTER").into());
     }
@@ -140,5 +140,5 @@ pub async fn list_tokens(
     State(node): State<Arc<LocalMember>>,
     _: Administrator,
 ) -> ApiResult<Vec<TokenInfo>> {
-    Ok(Json(enter::list_tokens(&node)))
+    Ok(Json(enter::list_tokens(&*node.state()?)))
 }

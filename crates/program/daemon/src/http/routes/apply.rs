@@ -67,8 +67,8 @@ async fn test_change(
     if rejections.is_empty() {
         return Ok((found, None));
     }
-    let (state, spec) = (api.node.state(), next.spec.clone());
-    let mut view = super::plan::leader_inputs(api).await.view;
+    let (state, spec) = (api.node.state()?, next.spec.clone());
+    let mut view = super::plan::leader_inputs(api).await?.view;
     rejections.add_to_view(&mut view);
     Ok((found, Some(run_off_thread(move || forecast::after_apply(&state, view, &spec)).await?)))
 }
@@ -80,12 +80,12 @@ pub(super) async fn apply_text(
     scrutiny: Scrutiny,
 ) -> ApiResult<ApplyResponse> {
     let node = &api.node;
-    node.state().cluster.as_ref().ok_or_else(|| no_cluster(node))?;
+    node.state()?.cluster.as_ref().ok_or_else(|| no_cluster(node))?;
     let parsed = parse_configuration(&request.text)
         .await?
         .map_err(|found| reject_invalid(node, &actor, &request, &found))?;
     let agents = types::collect_descriptions(&api.type_directory, parsed.types_to_describe()).await;
-    let (state, view) = current_state(&api).await;
+    let (state, view) = current_state(&api).await?;
     let cluster = state.cluster.as_ref().ok_or_else(|| no_cluster(node))?;
     let compared = {
         let (state, here, text) = (state.clone(), cluster.name.clone(), request.text.clone());
@@ -125,10 +125,10 @@ pub(super) async fn apply_text(
 
 /// The leader's view, and the database as of at least that view. A comparison with an older configuration could find
 /// no change, and leave a later one in force.
-async fn current_state(api: &ConfigState) -> (Arc<ClusterState>, planner::View) {
-    let inputs = super::plan::leader_inputs(api).await;
+async fn current_state(api: &ConfigState) -> Result<(Arc<ClusterState>, planner::View), Problem> {
+    let inputs = super::plan::leader_inputs(api).await?;
     api.node.catch_up(Revision(inputs.revision)).await;
-    (api.node.state(), inputs.view)
+    Ok((api.node.state()?, inputs.view))
 }
 
 fn has_errors(diagnostics: &[declaration::Diagnostic]) -> bool {
@@ -149,7 +149,7 @@ fn has_revision_moved(state: &ClusterState, expected: Revision, writes: bool) ->
 /// Stores the settings of the cluster configuration that were omitted because older members would have dropped them.
 /// Called after the cluster has been upgraded.
 pub async fn complete_declaration(node: &LocalMember, actor: Actor) -> Result<(), Problem> {
-    let state = node.state();
+    let state = node.state()?;
     let Ok(parsed) = parse_configuration(&state.declaration).await? else { return Ok(()) };
     // If this version interprets the text differently in any other respect, the stored interpretation is kept.
     let is_reduced = |version| parsed.spec.clone().for_protocol(version) == *state.spec;
@@ -321,7 +321,7 @@ fn diagnostic_to_api(found: &declaration::Diagnostic) -> Diagnostic {
 }
 
 pub async fn export(State(node): State<Arc<LocalMember>>, _: Administrator) -> ApiResult<Export> {
-    let state = node.state();
+    let state = node.state()?;
     if state.cluster.is_none() {
         let (text, _) = node.unavailable_reason();
         return Err(Problem::new(ProblemKind::NoCluster, text).next("steadfast status").into());

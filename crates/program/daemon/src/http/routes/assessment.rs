@@ -1,7 +1,7 @@
 //! Routes that assess the cluster (verdicts, `check`, `doctor`), and the stream of change notifications.
 
 use super::plan::leader_inputs;
-use crate::http::caller::{Viewer, role_of};
+use crate::http::caller::{Viewer, current_role};
 use crate::http::watcher::Watcher;
 use crate::http::{ApiState, compute};
 use api::{
@@ -26,7 +26,7 @@ pub async fn verdicts(
     _: Viewer,
     Query(query): Query<GroupQuery>,
 ) -> ApiResult<Vec<GroupOutlook>> {
-    let (inputs, state) = (leader_inputs(&api).await, api.node.state());
+    let (inputs, state) = (leader_inputs(&api).await?, api.node.state()?);
     let groups = match query.group {
         Some(name) => vec![super::groups::existing_group(&api.node, &name)?],
         None => inputs.spec.groups.iter().map(|group| group.name.clone()).collect(),
@@ -79,7 +79,7 @@ fn resource_wait(bound: &ResourceBound) -> ResourceWait {
 }
 
 pub async fn check(State(api): State<ApiState>, _: Viewer) -> ApiResult<CheckResult> {
-    let PlanInputs { spec, view, .. } = leader_inputs(&api).await;
+    let PlanInputs { spec, view, .. } = leader_inputs(&api).await?;
     let checked =
         move || check_failures(&spec, &planner::foresight::fully_settled(&spec, view), false, &mut |_, _| {});
     Ok(Json(compute::run_long(checked).await?))
@@ -103,7 +103,7 @@ pub async fn diagnose(
                 .map(|member| format!("could not retrieve the {what} of {}: {}", member.node, member.reason)),
         );
     }
-    let inputs = Some(leader_inputs(&*api).await);
+    let inputs = leader_inputs(&*api).await.ok();
     let responses =
         Responses { events: Some(events), events_begin: None, components: Some(components), inputs };
     let report = move || {
@@ -118,5 +118,5 @@ pub async fn changes(
     Extension(watcher): Extension<Arc<Watcher>>,
     Viewer(actor): Viewer,
 ) -> Response {
-    watcher.stream(move || role_of(&node.state(), node_data::clock::wall(), &actor).is_some()).into_response()
+    watcher.stream(move || current_role(&node, &actor).is_some()).into_response()
 }

@@ -30,7 +30,7 @@ pub async fn list_attributes(
     Viewer(actor): Viewer,
 ) -> ApiResult<Vec<Attribute>> {
     let is_restricted = !may_read_configuration(&node, &actor).await;
-    let state = node.state();
+    let state = node.state()?;
     let mut attributes = stored_attributes(&state);
     for Attribute { name, value, .. } in attributes.iter_mut().filter(|_| is_restricted) {
         value.iter_mut().for_each(|value| state.spec.hide_attribute(name, value));
@@ -43,7 +43,7 @@ pub async fn set_attribute(
     Administrator(actor): Administrator,
     Body(request): Body<Attribute>,
 ) -> ApiResult<Changed> {
-    let (state, Attribute { name, value, node: holder }) = (node.state(), request.clone());
+    let (state, Attribute { name, value, node: holder }) = (node.state()?, request.clone());
     let id_of = |name: &String| {
         state
             .node_named(&parse(name)?)
@@ -65,7 +65,7 @@ pub async fn set_attribute(
     let written =
         node.write(actor.clone(), Command::SetAttribute { node: id, name: name.clone(), value }).await?;
     node.catch_up(written.revision).await;
-    if request.value.is_some() && !stored_attributes(&node.state()).contains(&request) {
+    if request.value.is_some() && !stored_attributes(&*node.state()?).contains(&request) {
         return refused(
             ProblemKind::BadRequest,
             format!(

@@ -52,7 +52,7 @@ pub async fn show(
     _: Viewer,
     Query(query): Query<BaselineQuery>,
 ) -> ApiResult<BaselineInfo> {
-    let state = node.state();
+    let state = node.state()?;
     let (signed, baseline) = find_baseline(&state, query.generation)?;
     let subject = |(name, subject): (&String, &model::stored::Subject)| SubjectInfo {
         name: name.clone(),
@@ -130,7 +130,7 @@ fn summarize(state: &ClusterState, signed: &Arc<SignedBaseline>, baseline: &Base
 }
 
 pub async fn history(State(node): State<Arc<LocalMember>>, _: Viewer) -> ApiResult<Vec<BaselineSummary>> {
-    let state = node.state();
+    let state = node.state()?;
     let read = |signed: &Arc<SignedBaseline>| Some(summarize(&state, signed, &signed.baseline().ok()?));
     Ok(Json(state.baselines.iter().filter_map(read).collect()))
 }
@@ -140,7 +140,7 @@ pub async fn diff(
     _: Viewer,
     Query(query): Query<BaselineDiffQuery>,
 ) -> ApiResult<BaselineDiff> {
-    let state = node.state();
+    let state = node.state()?;
     let (_, to) = find_baseline(&state, query.to)?;
     let before = query.from.unwrap_or(to.generation.0.saturating_sub(1));
     let from = match before {
@@ -167,7 +167,7 @@ pub async fn draft(
         changes: changed_components(before, &draft.baseline.components),
         lowered: draft.needed.lowered,
         signers_needed: draft.needed.signers as u64,
-        signers: valid_signers(&node.state(), clock::wall()).into_keys().collect(),
+        signers: valid_signers(&*node.state()?, clock::wall()).into_keys().collect(),
     }))
 }
 
@@ -182,7 +182,7 @@ pub async fn install(
     remove_obsolete_uses(&components, &actor, &baseline).await;
     let text =
         format!("baseline {} with {} files is now active", baseline.generation, baseline.components.len());
-    Ok(Json(Changed { revision: components.state().revision.0, text }))
+    Ok(Json(Changed { revision: components.last_revision().0, text }))
 }
 
 pub async fn signers(State(node): State<Arc<LocalMember>>, _: Viewer) -> ApiResult<Vec<SignerInfo>> {
@@ -194,7 +194,7 @@ pub async fn signers(State(node): State<Arc<LocalMember>>, _: Viewer) -> ApiResu
         expires: signer.expires.map(|at| at.to_string()),
         held_by_cluster: signer.private_key.is_some(),
     };
-    Ok(Json(node.state().signers.iter().map(to_api).collect()))
+    Ok(Json(node.state()?.signers.iter().map(to_api).collect()))
 }
 
 pub async fn add_signer(
@@ -228,7 +228,7 @@ pub async fn remove_signer(
     Administrator(actor): Administrator,
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
-    let state = node.state();
+    let state = node.state()?;
     let mut rest = state.signers.clone();
     rest.remove(&name);
     if let Some(present) = state.baselines.last()

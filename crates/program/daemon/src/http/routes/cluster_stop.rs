@@ -32,7 +32,7 @@ pub async fn start_cluster(
 
 /// Rejects a request to start a group while the cluster is stopped, because it would have no effect.
 pub(super) fn require_started(node: &LocalMember, group: &str) -> Result<(), Problem> {
-    if !node.state().stopped {
+    if !node.state()?.stopped {
         return Ok(());
     }
     let text = format!("cannot start group {group}: the cluster is stopped");

@@ -23,7 +23,7 @@ pub async fn list(
     Query(query): Query<ComponentsQuery>,
 ) -> ApiResult<Components> {
     let (nodes, silent) = cluster_inventories(&components, query.fresh == Some(true)).await;
-    let baseline = node.state().baselines.last().and_then(|signed| signed.baseline().ok());
+    let baseline = node.state()?.baselines.last().and_then(|signed| signed.baseline().ok());
     let listed = nodes
         .into_iter()
         .map(|(name, inventory)| node_components(name.as_str(), inventory, baseline.as_ref()));
@@ -39,7 +39,7 @@ pub async fn used(
     let (subject, count) =
         add_used_files(&components, actor, &used.kind, &used.parameters, &used.files).await?;
     let text = format!("{subject} depends on {count} additional files that static analysis did not find");
-    Ok(Json(Changed { revision: components.state().revision.0, text }))
+    Ok(Json(Changed { revision: components.last_revision().0, text }))
 }
 
 fn node_components(node: &str, inventory: NodeInventory, baseline: Option<&Baseline>) -> NodeComponents {

@@ -21,7 +21,7 @@ const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the local state, if the cluster records versions.
 pub(super) fn state_with_history(node: &LocalMember) -> Result<Arc<ClusterState>, Problem> {
-    let state = node.state();
+    let state = node.state()?;
     if state.cluster.is_none() {
         return Err(apply::no_cluster(node));
     }

@@ -50,7 +50,7 @@ pub async fn wait_for_change(
             Problem::new(ProblemKind::BadRequest, "`timeout_ms` must be between 1 ms and 24 hours").into()
         );
     }
-    let revision = request.revision.map_or_else(|| api.node.state().revision, Revision);
+    let revision = request.revision.map_or(api.node.state()?.revision, Revision);
     if !request.rollback_on_failure {
         return Ok(Json(watch_change(&api, revision, timeout).await?));
     }
@@ -87,7 +87,7 @@ async fn watch_change(
     loop {
         let queried = clock::moment();
         let groups = query_progress(api, &query).await;
-        let current = node.state();
+        let current = node.state()?;
         let is_superseded = current_version(&current) != version.number
             && query.groups.keys().any(|group| current.spec.group(group) != after.group(group));
         let state = match tracker.final_stage(clock::moment(), &groups) {
@@ -111,7 +111,7 @@ async fn build_query(
     node: &LocalMember,
     version: &ConfigVersion,
 ) -> Result<(ProgressQuery, ClusterSpec), Problem> {
-    let (state, number) = (node.state(), version.number);
+    let (state, number) = (node.state()?, version.number);
     let (groups, after) = compute::run_long(move || {
         // If a version is not available, every group of the other one counts as affected.
         let spec_of = |number: Option<u64>| {
@@ -167,7 +167,7 @@ pub(super) async fn handle_progress_query(
 /// Plans again, because the leader's latest plan may be older than the change or the reports.
 async fn evaluate_locally(api: &ConfigState, query: ProgressQuery) -> Result<Vec<Progress>, Problem> {
     let (reports, _) = api.leading.runtime_reports();
-    let state = api.node.state();
+    let state = api.node.state()?;
     let reports = reports.with_configured_names(&state);
     let view = planning::view::build_view(&api.planning, &state, &reports);
     compute::run_short(move || {
@@ -215,7 +215,7 @@ async fn apply_previous(
 ) -> Result<Revision, Problem> {
     let mut attempt = 1;
     loop {
-        let state = api.node.state();
+        let state = api.node.state()?;
         if current_version(&state) != failed {
             let text = format!("that would also undo version {}", current_version(&state));
             return Err(Problem::new(ProblemKind::Conflict, text));

@@ -136,8 +136,11 @@ async fn require_session(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let Some(session) =
-        Session::from_cookie(&api.node.state(), clock::wall(), request.headers(), &connection)
+    let Some(session) = api
+        .node
+        .state()
+        .ok()
+        .and_then(|state| Session::from_cookie(&state, clock::wall(), request.headers(), &connection))
     else {
         return html(StatusCode::UNAUTHORIZED, console::sign_in::page(&public_frame(&api.node), None));
     };
@@ -218,7 +221,9 @@ impl Visitor {
     fn frame(&self) -> Frame {
         /// The maximum number of links to other nodes. Each contains a hand-off code of several hundred bytes.
         const OTHERS_MAX: usize = 7;
-        let (api, state, now) = (&self.api, self.api.node.state(), clock::wall());
+        let (api, Ok(state), now) = (&self.api, self.api.node.state(), clock::wall()) else {
+            return public_frame(&self.api.node);
+        };
         let code = self.session.hand_off_code(&state, now).unwrap_or_default();
         let mut others = api.node.other_nodes();
         others.sort_by_key(|other| !api.node.is_up(other.id));

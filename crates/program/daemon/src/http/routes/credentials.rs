@@ -30,7 +30,7 @@ pub async fn create(
     let name: CredentialName = parse(&request.name)?;
     let role = request.role.map_or(Ok(Role::Administrator), |role| parse_role(role.as_str()))?;
     let expires = request.ttl_s.map(|seconds| clock::wall().plus(Duration::from_secs(seconds)));
-    let state = node.state();
+    let state = node.state()?;
     let Some(cluster) = &state.cluster else {
         return Err(Problem::new(ProblemKind::NoCluster, node.unavailable_reason().0).into());
     };
@@ -75,7 +75,7 @@ fn parse_role(text: &str) -> Result<Role, Problem> {
 }
 
 pub async fn list(State(node): State<Arc<LocalMember>>, _: Administrator) -> ApiResult<Vec<CredentialInfo>> {
-    Ok(Json(node.state().credentials.iter().map(|(name, record)| credential_to_api(name, record)).collect()))
+    Ok(Json(node.state()?.credentials.iter().map(|(name, record)| credential_to_api(name, record)).collect()))
 }
 
 fn credential_to_api(name: &CredentialName, record: &CredentialRecord) -> CredentialInfo {

@@ -33,7 +33,7 @@ pub async fn drill_group(
     let node = &api.node;
     // A drill that follows `apply` must use the new definition. Without quorum, it uses the local one.
     drop(node.read_barrier().await);
-    let state = node.state();
+    let state = node.state()?;
     state.cluster.as_ref().ok_or_else(|| super::apply::no_cluster(node))?;
     if !state.supports_protocol(DRILL_PROTOCOL) {
         let text = format!("drills require protocol {DRILL_PROTOCOL}; upgrade all nodes first");

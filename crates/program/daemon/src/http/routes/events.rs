@@ -4,7 +4,7 @@ mod filter;
 
 pub(super) use filter::{EventFilter, parse_period};
 
-use crate::http::caller::{Viewer, role_of};
+use crate::http::caller::{Viewer, current_role};
 use crate::http::event_tails::EventTails;
 use crate::http::watcher::Watcher;
 use crate::http::{compute, peer_endpoints};
@@ -91,7 +91,7 @@ pub(super) async fn query_all_nodes(node: &LocalMember, query: EventQuery) -> Re
     // Older daemons ignore these fields, so their events are filtered here.
     let has_new_fields =
         [&query.until, &query.text, &query.about, &query.before].iter().any(|field| field.is_some());
-    let needs_all = has_new_fields && !node.state().supports_protocol(3);
+    let needs_all = has_new_fields && !node.supports_protocol(3);
     // Peers receive absolute times, because each would resolve "15m" against its own clock.
     let query = EventQuery {
         since: filter.since.map(|since| since.to_string()),
@@ -225,7 +225,7 @@ impl EventFollower {
     /// Returns the next event, or `None` once the client's credential was revoked or has expired.
     async fn next(&mut self) -> Option<EventRecord> {
         loop {
-            role_of(&self.node.state(), clock::wall(), &self.actor)?;
+            current_role(&self.node, &self.actor)?;
             if let Some(event) = self.ready.pop_front() {
                 return Some(event);
             }

@@ -59,8 +59,8 @@ pub(super) async fn handle_link_probe(State(api): State<ApiState>, peer: Peer) -
 pub(super) async fn list_groups(
     State(overview): State<Arc<StatusSources>>,
     _: Peer,
-) -> EncodedJson<ClusterGroups> {
-    EncodedJson::off_thread(node_runtime::status::groups::local_groups(&overview).await).await
+) -> Result<EncodedJson<ClusterGroups>, api_server::problem::ApiError> {
+    Ok(EncodedJson::off_thread(node_runtime::status::groups::local_groups(&overview).await?).await)
 }
 
 /// Reports to the leader what this node would lack in a failover.
@@ -70,7 +70,7 @@ pub(super) async fn failover_probe(
     Body(history): Body<ProtectionHistory>,
 ) -> ApiResult<VoterFindings> {
     require_leader(&api.node, &peer)?;
-    Ok(Json(probe::respond(&api.forecaster, history)))
+    Ok(Json(probe::respond(&api.forecaster, history)?))
 }
 
 /// Executes an order from the leader. It does not matter which leader sent it, because the order names the ownership

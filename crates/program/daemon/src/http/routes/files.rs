@@ -19,7 +19,7 @@ use std::sync::Arc;
 use super::groups::existing_group;
 
 pub async fn list_files(State(node): State<Arc<LocalMember>>, _: Viewer) -> ApiResult<Vec<FileStatus>> {
-    Ok(Json(node_runtime::status::files::file_statuses(&node)))
+    Ok(Json(node_runtime::status::files::file_statuses(&node, &*node.state()?)))
 }
 
 pub async fn list_versions(
@@ -27,7 +27,7 @@ pub async fn list_versions(
     _: Viewer,
     Path(group): Path<String>,
 ) -> ApiResult<Vec<FileVersionInfo>> {
-    let (group, state) = (existing_group(&node, &group)?, node.state());
+    let (group, state) = (existing_group(&node, &group)?, node.state()?);
     let Some(record) = state.files.get(&group) else {
         return Ok(Json(group_with_files(&state, &group).map(|_| Vec::new())?));
     };
@@ -56,7 +56,7 @@ pub async fn upload_files(
     Path(group): Path<String>,
     body: axum::body::Body,
 ) -> ApiResult<UploadedFiles> {
-    group_with_files(&api.node.state(), &existing_group(&api.node, &group)?)?;
+    group_with_files(&*api.node.state()?, &existing_group(&api.node, &group)?)?;
     let encoded = axum::body::to_bytes(body, group_files::ARCHIVE_BYTES_MAX).await.map_err(|error| {
         let limit = group_files::CONTENT_BYTES_MAX >> 20;
         Problem::new(
@@ -96,7 +96,7 @@ pub async fn restore_files(
 
 /// A witness is a member too, but must never have the files.
 fn require_data_node(node: &LocalMember, peer: &Peer) -> Result<(), Problem> {
-    match node.state().nodes.contains_key(&peer.id) {
+    match node.state()?.nodes.contains_key(&peer.id) {
         true => Ok(()),
         false => Err(Problem::new(ProblemKind::Forbidden, "only the nodes of the cluster may request files")),
     }

@@ -17,7 +17,7 @@ use planner::View;
 use std::sync::Arc;
 
 pub async fn list(State(overview): State<Arc<StatusSources>>, _: Viewer) -> ApiResult<Vec<GroupStatus>> {
-    Ok(Json(node_runtime::status::groups::cluster_groups(&overview).await.groups))
+    Ok(Json(node_runtime::status::groups::cluster_groups(&overview).await?.groups))
 }
 
 pub async fn online(
@@ -39,7 +39,7 @@ pub(super) async fn clear_failures(
     actor: &Actor,
     group: &GroupName,
 ) -> Result<(), Problem> {
-    if let Some(command) = clear_failures_command(&node.state(), group) {
+    if let Some(command) = clear_failures_command(&*node.state()?, group) {
         node.write(actor.clone(), command).await?;
     }
     Ok(())
@@ -81,7 +81,7 @@ pub async fn relocate(
     if !quorum.is_reachable() {
         return Err(node.no_quorum(&quorum, false).into());
     }
-    let inputs = super::plan::leader_inputs(&api).await;
+    let inputs = super::plan::leader_inputs(&api).await?;
     let to = move_destination(&inputs.spec, &inputs.view, &group, request.to.as_ref())?;
     let text = to.to_string();
     if request.dry_run {
@@ -166,7 +166,7 @@ pub async fn maintenance_of_all(
 
 /// Parses a group name, and checks that the cluster configuration defines the group.
 pub(super) fn existing_group(node: &LocalMember, name: &str) -> Result<GroupName, Problem> {
-    let state = node.state();
+    let state = node.state()?;
     let group: Option<GroupName> = name.parse().ok();
     let known = group.filter(|group| state.spec.group(group).is_some());
     known.ok_or_else(|| {

@@ -36,7 +36,8 @@ pub(super) async fn query_history(
 ) -> Result<History, Problem> {
     let selection = parse_selection(query, timelines, clock::wall())?;
     let Some(found) = outages::query_history(&api.outages, selection).await else {
-        return Err(Problem::new(ProblemKind::Unavailable, api.node.unavailable_reason().0));
+        let (reason, next) = api.node.unavailable_reason();
+        return Err(Problem { next, ..Problem::new(ProblemKind::Unavailable, reason) });
     };
     match &query.group {
         Some(group) if found.groups.is_empty() => {

@@ -93,7 +93,7 @@ pub(super) async fn collect_logs(api: &ApiState, group: &str, query: &LogQuery) 
 }
 
 fn validate_query(node: &LocalMember, group: &str, query: &LogQuery) -> Result<LogRequest, Problem> {
-    let (group, state) = (super::groups::existing_group(node, group)?, node.state());
+    let (group, state) = (super::groups::existing_group(node, group)?, node.state()?);
     let find_resource = |name: &str| {
         let mut resources = state.spec.group(&group).into_iter().flat_map(|spec| &spec.resources);
         let found = resources.find(|resource| resource.name.as_str() == name);
@@ -132,7 +132,7 @@ fn select_nodes(
         return Err(Problem::new(ProblemKind::NotFound, format!("no node named `{name}`"))
             .next("steadfast node list"));
     }
-    let state = node.state();
+    let state = node.state()?;
     let record = request.group.as_ref().and_then(|group| state.groups.get(group));
     let is_owner =
         |id: Option<NodeId>| record.zip(id).is_some_and(|(record, id)| record.ownerships.contains_key(&id));

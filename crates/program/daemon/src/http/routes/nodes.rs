@@ -13,7 +13,7 @@ use node_runtime::status::StatusSources;
 use std::sync::Arc;
 
 pub async fn list(State(overview): State<Arc<StatusSources>>, _: Viewer) -> ApiResult<Vec<NodeStatus>> {
-    Ok(Json(node_runtime::status::status(&overview).await.nodes))
+    Ok(Json(node_runtime::status::node_statuses(&overview).await?))
 }
 
 pub async fn show(
@@ -22,7 +22,7 @@ pub async fn show(
     Path(name): Path<String>,
 ) -> ApiResult<NodeStatus> {
     let found =
-        node_runtime::status::status(&overview).await.nodes.into_iter().find(|member| member.name == name);
+        node_runtime::status::node_statuses(&overview).await?.into_iter().find(|member| member.name == name);
     Ok(Json(found.ok_or_else(|| unknown_node(name))?))
 }
 
@@ -96,7 +96,7 @@ pub async fn confirm_down(
 /// that it takes away, and no further change could be committed. If there is no quorum now, the check passes and the
 /// write reports the error.
 pub(super) fn require_quorum_after_eviction(node: &LocalMember, target: &NodeName) -> Result<(), Problem> {
-    let state = node.state();
+    let state = node.state()?;
     let Some((id, _)) = state.member_named(target) else { return Ok(()) };
     let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
     let rest: Vec<_> = voters.iter().copied().filter(|voter| *voter != id).collect();

@@ -20,7 +20,7 @@ use std::time::Duration;
 const PEER_TIMEOUT: Duration = Duration::from_secs(25);
 
 fn find_recipient(node: &LocalMember, name: &str) -> Result<NotifySpec, Problem> {
-    let found = node.state().spec.notify.iter().find(|notify| notify.name.as_str() == name).cloned();
+    let found = node.state()?.spec.notify.iter().find(|notify| notify.name.as_str() == name).cloned();
     found.ok_or_else(|| {
         Problem::new(
             ProblemKind::NotFound,
@@ -36,7 +36,7 @@ pub async fn test_notification(
     Path(name): Path<String>,
 ) -> ApiResult<Changed> {
     let node = &api.node;
-    let (recipient, state) = (find_recipient(node, &name)?, node.state());
+    let (recipient, state) = (find_recipient(node, &name)?, node.state()?);
     let request = (name.clone(), actor, state.revision);
     let deliveries = state.nodes.iter().filter(|(id, _)| node.is_up(**id)).map(|(id, member)| async {
         let result = match Some(*id) == node.id() {

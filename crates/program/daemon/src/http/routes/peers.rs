@@ -103,7 +103,7 @@ pub(super) async fn witness_briefing(
     State(node): State<Arc<LocalMember>>,
     AnyIncarnation(peer): AnyIncarnation,
 ) -> ApiResult<WitnessBriefing> {
-    let (state, members) = (node.state(), node.members.members());
+    let (state, members) = (node.state()?, node.members.members());
     Ok(Json(WitnessBriefing {
         revision: state.revision,
         profile: state.spec.profile,
@@ -169,7 +169,7 @@ pub(super) async fn plan_inputs(
 ) -> ApiResult<PlanInputs> {
     Ok(Json(match query.at {
         Some(seq) => super::plan::recorded_inputs(&api, seq)?,
-        None => super::plan::own_inputs(&api),
+        None => super::plan::own_inputs(&api)?,
     }))
 }
 

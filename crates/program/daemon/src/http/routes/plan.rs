@@ -31,7 +31,7 @@ pub async fn plan(
     _: Viewer,
     Query(query): Query<PlanQuery>,
 ) -> ApiResult<serde_json::Value> {
-    let mut inputs = leader_inputs(&api).await;
+    let mut inputs = leader_inputs(&api).await?;
     let suppose = query.suppose.unwrap_or_default();
     for text in suppose.split(',').filter(|text| !text.is_empty()) {
         let bad = |why: String| Problem::new(ProblemKind::BadRequest, why);
@@ -68,7 +68,7 @@ pub(super) fn restrict_to_harmless(inputs: &mut PlanInputs) {
 
 pub(super) async fn inputs_at(api: &ApiState, query: PlanInputsQuery) -> ApiResult<PlanInputs> {
     let node = &api.node;
-    let Some(seq) = query.at else { return Ok(Json(leader_inputs(api).await)) };
+    let Some(seq) = query.at else { return Ok(Json(leader_inputs(api).await?)) };
     let other = query.node.as_deref().filter(|name| *name != node.name().as_str());
     let Some(name) = other else { return Ok(Json(recorded_inputs(api, seq)?)) };
     let others = node.other_nodes();
@@ -136,14 +136,16 @@ pub(super) fn recorded_inputs(api: &ApiState, seq: u64) -> Result<PlanInputs, Pr
 }
 
 /// Returns this node's current planner input.
-pub(crate) fn own_inputs(sources: impl Into<PlanSources>) -> PlanInputs {
+pub(crate) fn own_inputs(
+    sources: impl Into<PlanSources>,
+) -> Result<PlanInputs, node_runtime::DatabaseClosed> {
     let api = sources.into();
-    let (state, view) = node_runtime::forecast::inputs_for_hypotheses(&api.forecaster);
+    let (state, view) = node_runtime::forecast::inputs_for_hypotheses(&api.forecaster)?;
     let gaps = view.conditions.quorum_gaps_ms.iter().map(|(lost, ms)| quorum_gap_remark(lost, *ms));
     let shared = view.conditions.fences_sharing_power.keys();
     let remarks =
         shared.map(|node| shared_power_remark(node, view.conditions.fences_vote)).chain(gaps).collect();
-    PlanInputs {
+    Ok(PlanInputs {
         made: None,
         node: api.node.name().to_string(),
         leads: api.node.is_leader(),
@@ -152,7 +154,7 @@ pub(crate) fn own_inputs(sources: impl Into<PlanSources>) -> PlanInputs {
         spec: (*state.spec).clone(),
         steps: Vec::new(),
         remarks,
-    }
+    })
 }
 
 fn quorum_gap_remark(lost: &NodeName, ms: u64) -> String {
@@ -175,10 +177,12 @@ fn shared_power_remark(node: &NodeName, fences_vote: bool) -> String {
 }
 
 /// Returns the leader's current planner input, or this node's if no leader responds.
-pub(crate) async fn leader_inputs(sources: impl Into<PlanSources>) -> PlanInputs {
+pub(crate) async fn leader_inputs(
+    sources: impl Into<PlanSources>,
+) -> Result<PlanInputs, node_runtime::DatabaseClosed> {
     let api = sources.into();
     match api.node.call_leader(peer_endpoints::PLAN_INPUTS, &PlanInputsQuery::default(), PEER_TIMEOUT).await {
-        Some(Ok(inputs)) => return inputs,
+        Some(Ok(inputs)) => return Ok(inputs),
         Some(Err(error)) => tracing::info!(%error, "could not retrieve the planner input from the leader"),
         None => {}
     }

@@ -36,7 +36,7 @@ pub async fn preview(
         require_role(&api.node, &actor, entry.role, &api::json_name(intent.verb)).await?;
     }
     check_subject(&api.node, &intent)?;
-    let inputs = leader_inputs(&api).await;
+    let inputs = leader_inputs(&api).await?;
     let subject = if intent.subject.is_empty() { "the cluster" } else { &intent.subject };
     let mut preview = Preview {
         revision: inputs.revision,
@@ -58,7 +58,7 @@ pub async fn preview(
     if let Some(Ok(target)) = confirmed_member(&api.node, &intent) {
         intent.subject = target.to_string();
     }
-    let state = api.node.state();
+    let state = api.node.state()?;
     Ok(Json(
         compute::run_short(move || effects::with_group_effects(preview, &state, inputs, &intent, &drained))
             .await?,
@@ -66,7 +66,7 @@ pub async fn preview(
 }
 
 fn check_subject(node: &LocalMember, intent: &Intent) -> Result<(), Problem> {
-    let (state, subject, verb) = (node.state(), intent.subject.as_str(), api::json_name(intent.verb));
+    let (state, subject, verb) = (node.state()?, intent.subject.as_str(), api::json_name(intent.verb));
     let bad =
         |text: String| Err(Problem::new(ProblemKind::BadRequest, text).next("steadfast preview --help"));
     let missing = |kind: &str| {
@@ -138,7 +138,7 @@ async fn other_effects(
     drained: &mut Vec<String>,
 ) -> Result<Vec<String>, ApiError> {
     let node = &api.node;
-    let (quorum, state) = (node.quorum(), node.state());
+    let (quorum, state) = (node.quorum(), node.state()?);
     let conflict = |text: String| Err(Problem::new(ProblemKind::Conflict, text).into());
     match intent.verb {
         _ if !quorum.is_reachable() => Err(node.no_quorum(&quorum, false).into()),

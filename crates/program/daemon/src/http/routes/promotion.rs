@@ -29,16 +29,17 @@ pub async fn promote(
     if !quorum.is_reachable() {
         return Err(node.no_quorum(&quorum, false).into());
     }
-    if node.state().node_named(on).is_none() {
+    if node.state()?.node_named(on).is_none() {
         return Err(rejected(&Rejection::UnknownNode { name: on.to_string() }).into());
     }
-    let statuses = node_runtime::status::groups::cluster_groups(&api.overview).await.groups;
+    let statuses = node_runtime::status::groups::cluster_groups(&api.overview).await?.groups;
     let replicas =
         statuses.into_iter().find(|status| status.name == name).and_then(|status| status.replication);
     let replicas = replicas.unwrap_or_default();
-    let is_tracked = node.state().spec.group(&group).is_some_and(|spec| spec.replicated_resource().is_some());
+    let is_tracked =
+        node.state()?.spec.group(&group).is_some_and(|spec| spec.replicated_resource().is_some());
     let target = find_promotable(&group, on, is_tracked.then_some(&replicas))?;
-    let inputs = super::plan::leader_inputs(&api).await;
+    let inputs = super::plan::leader_inputs(&api).await?;
     let revision = inputs.revision;
     check_placement(inputs, &group, &request)?;
     let loss = describe_loss(target, &replicas);

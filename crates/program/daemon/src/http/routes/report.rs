@@ -45,7 +45,7 @@ pub async fn create_report(
     let _guard = IN_PROGRESS.lock().await;
     let viewer = || Viewer(actor.clone());
     let inputs = async {
-        let mut inputs = plan::leader_inputs(&api).await;
+        let mut inputs = plan::leader_inputs(&api).await?;
         plan::restrict_to_harmless(&mut inputs);
         Ok(Json(inputs))
     };

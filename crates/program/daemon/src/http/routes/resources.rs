@@ -10,7 +10,7 @@ use axum::extract::{Path, State};
 use model::desired::ReplicaTracking;
 use model::stored::{ClusterState, Command, OwnershipStage};
 use model::{GroupName, NodeId, ResourceName};
-use node_runtime::member::LocalMember;
+
 use resource_api::ResourceId;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub async fn act(
     // The group may just have moved. Without quorum, the local state is the best available.
     drop(node.read_barrier().await);
     let group = super::groups::existing_group(node, &group)?;
-    let state = node.state();
+    let state = node.state()?;
     let spec = state.spec.group(&group);
     let known =
         spec.and_then(|spec| spec.resources.iter().find(|candidate| candidate.name.as_str() == resource));
@@ -48,7 +48,7 @@ pub async fn act(
         let text = format!("the failure history of {group}/{resource} was cleared");
         return Ok(Json(Changed { revision: written.revision.0, text }));
     }
-    let owners = owner_nodes(node, &group);
+    let owners = owner_nodes(&state, &group);
     if owners.is_empty() {
         let text = format!("{group}/{resource} is not running on any node");
         return Err(Problem::new(ProblemKind::Conflict, text)
@@ -97,8 +97,7 @@ pub(super) fn clear_command(state: &ClusterState, group: &GroupName, resource: &
     }
 }
 
-fn owner_nodes(node: &LocalMember, group: &GroupName) -> Vec<NodeId> {
-    let state = node.state();
+fn owner_nodes(state: &model::stored::ClusterState, group: &GroupName) -> Vec<NodeId> {
     let instances = state.groups.get(group).into_iter().flat_map(|record| &record.ownerships);
     instances.filter(|(_, instance)| instance.stage == OwnershipStage::Held).map(|(id, _)| *id).collect()
 }
@@ -115,7 +114,7 @@ pub(super) async fn handle_forwarded(
 
 fn execute_locally(api: &ApiState, request: &ResourceRequest) -> Result<(), Problem> {
     let ResourceRequest { id, verb, by } = request;
-    let runtime_id = &id.to_runtime(&api.node.state().runtime_names);
+    let runtime_id = &id.to_runtime(&api.node.runtime_names());
     let done = node_runtime::running::with_runner(&api.running, |runner| match verb {
         ResourceVerb::Fail => runner.fail_on_demand(
             node_runtime::running::now(),

@@ -23,15 +23,15 @@ static RESTARTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 fn own_program(api: &ApiState) -> NodeProgram {
     let node = &api.node;
-    let state = node.state();
-    let is_known =
-        state.node_named(node.name()).is_some_and(|(_, own)| own.incarnation == Some(node.incarnation()));
+    let is_known = node.state().is_ok_and(|state| {
+        state.node_named(node.name()).is_some_and(|(_, own)| own.incarnation == Some(node.incarnation()))
+    });
     let ready = is_known && node.quorum().has && !api.shutdown.is_leaving.load(Ordering::Relaxed);
     NodeProgram {
         node: node.name().to_string(),
         replaced: process::is_program_replaced(),
         ready,
-        revision: state.revision.0,
+        revision: node.last_revision().0,
     }
 }
 
@@ -58,7 +58,7 @@ pub async fn restart(
 ) -> ApiResult<Changed> {
     let node = &api.node;
     let _guard = RESTARTING.lock().await;
-    let (state, target) = (node.state(), parse::<NodeName>(&name)?);
+    let (state, target) = (node.state()?, parse::<NodeName>(&name)?);
     let (id, _) = state.node_named(&target).ok_or_else(|| rejected(&Rejection::UnknownNode { name }))?;
     require_settled(&api).await?;
     if !request.interrupt {
@@ -83,7 +83,7 @@ fn conflict(text: String) -> Problem {
 
 /// Checks that all nodes are up and have caught up, and that no group is pending and no rollout is in progress.
 pub(super) async fn require_settled(api: &ApiState) -> Result<(), Problem> {
-    let (state, programs) = (api.node.state(), all_programs(api).await);
+    let (state, programs) = (api.node.state()?, all_programs(api).await);
     let not_yet = |text: String| Err(Problem::new(ProblemKind::Unavailable, text).next("steadfast status"));
     for (id, member) in &state.nodes {
         let name = &member.name;
@@ -104,7 +104,7 @@ pub(super) async fn require_settled(api: &ApiState) -> Result<(), Problem> {
             conflict("cannot restart a node during a rollout".to_owned()).next("steadfast rollout status")
         );
     }
-    let groups = node_runtime::status::groups::cluster_groups(&api.overview).await.groups;
+    let groups = node_runtime::status::groups::cluster_groups(&api.overview).await?.groups;
     groups
         .iter()
         .find(|group| group.state == GroupState::Pending)
@@ -113,7 +113,7 @@ pub(super) async fn require_settled(api: &ApiState) -> Result<(), Problem> {
 
 /// Checks that another node is ready to take over each group and each primary of `target`.
 pub(super) async fn require_successors(api: &ApiState, target: &NodeName) -> Result<(), Problem> {
-    let (inputs, name) = (super::plan::leader_inputs(api).await, target.clone());
+    let (inputs, name) = (super::plan::leader_inputs(api).await?, target.clone());
     let (mut immovable, mut without_replica) = (Vec::new(), Vec::new());
     for (group, known) in &inputs.view.groups {
         let Some(instance) =

@@ -24,7 +24,7 @@ pub async fn show(
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
 ) -> ApiResult<Option<RolloutStatus>> {
-    let state = node.state();
+    let state = node.state()?;
     let Some(rollout) = &state.rollout else { return Ok(Json(None)) };
     let at = if rollout.has_ended() { None } else { node_progress(&components, rollout).await };
     Ok(Json(Some(rollout_to_api(&state, rollout, at))))
@@ -120,7 +120,7 @@ pub async fn control(
     Operator(actor): Operator,
     Path(verb): Path<String>,
 ) -> ApiResult<Changed> {
-    let state = node.state();
+    let state = node.state()?;
     let is_os_update =
         state.rollout.as_ref().is_some_and(|rollout| rollout.os_update().is_some() && !rollout.has_ended());
     if is_os_update && verb == "resume" {

@@ -20,7 +20,7 @@ pub(super) async fn rotate_keys(
     Administrator(actor): Administrator,
 ) -> ApiResult<KeyRotationStatus> {
     api.node.read_barrier().await?;
-    let state = api.node.state();
+    let state = api.node.state()?;
     let signing =
         crate::http::compute::run_short(move || component_manager::components::next_signing_key(&state));
     let signing_key = signing.await?.map_err(|error| internal("cannot sign the baselines", &error))?;
@@ -36,7 +36,7 @@ pub(super) async fn key_rotation(
 }
 
 async fn describe_rotation(api: &ApiState) -> Result<KeyRotationStatus, Problem> {
-    let state = api.node.state();
+    let state = api.node.state()?;
     let no_cluster = || Problem::new(ProblemKind::NoCluster, api.node.unavailable_reason().0);
     let (cluster, rotation) = (state.cluster.as_ref().ok_or_else(no_cluster)?, state.rotation.as_ref());
     let is_earlier = |time| rotation.is_some_and(|rotation| time <= rotation.at);
@@ -53,7 +53,7 @@ async fn describe_rotation(api: &ApiState) -> Result<KeyRotationStatus, Problem>
         credentials: credentials.map(|(name, _)| name.to_string()).collect(),
         secrets: secrets.map(|(name, _)| name.to_string()).collect(),
         published_keys: match rotation {
-            Some(rotation) => unchanged_private_keys(&api.files, rotation.at).await,
+            Some(rotation) => unchanged_private_keys(&api.files, &state, rotation.at).await,
             None => Vec::new(),
         },
     })

@@ -17,7 +17,7 @@ pub async fn list_secrets(
     State(node): State<Arc<LocalMember>>,
     _: Administrator,
 ) -> ApiResult<Vec<SecretInfo>> {
-    let state = node.state();
+    let state = node.state()?;
     let users = state.spec.secret_users();
     let listed = state.secrets.iter().map(|(name, record)| SecretInfo {
         name: name.to_string(),
@@ -39,7 +39,7 @@ pub async fn set_secret(
         let message = format!("secret `{name}` was not set: a value must have {rule}");
         return Err(Problem::new(ProblemKind::BadRequest, message).into());
     }
-    let state = node.state();
+    let state = node.state()?;
     let is_same = state.secrets.get(&name).is_some_and(|record| record.value == value);
     let written = node.write(actor, Command::SetSecret { name: name.clone(), value: Some(value) }).await?;
     // A following `apply` on this node must find the secret.

@@ -23,7 +23,7 @@ pub async fn list_sessions(
         .pop()
         .map(|event| event.time);
     let sign_ins = super::events::query_all_nodes(&node, query(events::SignedIn::ENTRY.id)).await?.events;
-    let state = node.state();
+    let state = node.state()?;
     let to_session = |event: &EventRecord| {
         let field = |name| Some(event.fields.get(name)?.as_str()?.to_owned());
         let user = field("by").filter(|_| Some(event.time) > ended)?;

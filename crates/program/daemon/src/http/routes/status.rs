@@ -32,8 +32,9 @@ pub async fn metrics(
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
 ) -> Result<Response, api_server::problem::ApiError> {
-    let (status, state) =
-        (with_baseline(node_runtime::status::status(&api.overview).await, &components), api.node.state());
+    let status = with_baseline(node_runtime::status::status(&api.overview).await, &components);
+    // Without the database, the series of the groups and nodes are absent, and those of this node remain.
+    let state = api.node.state().unwrap_or_default();
     let rollout =
         state.rollout.as_ref().map(|rollout| super::rollouts::rollout_to_api(&state, rollout, None));
     let counters = node_runtime::outages::group_counters(&api.outages).await;
@@ -53,14 +54,15 @@ fn baseline_alarms(components: &component_manager::Node) -> Vec<Alarm> {
         node: node.clone(),
         text: format!("a temporary baseline exception has expired: {what}"),
     });
-    let without_spare = groups_without_spare(&components.state()).into_iter().map(|gap| Alarm {
-        event: events::NobodyElseReady::ENTRY.id,
-        node: node.clone(),
-        text: format!(
-            "no other node is ready for group {} (owner: {}; not ready: {}); if the owner fails, {}",
-            gap.group, gap.owners, gap.others, gap.outcome
-        ),
-    });
+    let without_spare =
+        components.state().into_iter().flat_map(|state| groups_without_spare(&state)).map(|gap| Alarm {
+            event: events::NobodyElseReady::ENTRY.id,
+            node: node.clone(),
+            text: format!(
+                "no other node is ready for group {} (owner: {}; not ready: {}); if the owner fails, {}",
+                gap.group, gap.owners, gap.others, gap.outcome
+            ),
+        });
     expired.chain(without_spare).collect()
 }
 

@@ -17,7 +17,7 @@ pub async fn show(
     State(tiebreaker): State<Arc<Tiebreaker>>,
     _: Viewer,
 ) -> ApiResult<Option<TiebreakerStatus>> {
-    Ok(Json(settings::show(&tiebreaker).await))
+    Ok(Json(settings::show(&tiebreaker).await?))
 }
 
 pub async fn set(

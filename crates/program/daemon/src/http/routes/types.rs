@@ -63,7 +63,7 @@ async fn collect_types(api: &ApiState) -> Types {
         .map(|(id, types)| (node.members.name(id), types.map_err(|error| error.to_string())))
         .collect();
     responses.push((node.name().to_string(), own.map_err(|error| error.to_string())));
-    merge_responses(responses, &last_reported_types(&node.state()))
+    merge_responses(responses, &node.state().map(|state| last_reported_types(&state)).unwrap_or_default())
 }
 
 /// The status of each type on each node, as last recorded in the cluster database.

@@ -18,7 +18,7 @@ pub(super) async fn collect(watcher: &Watcher) -> Result<Snapshot, Problem> {
         unless_leader_is_silent(node, leader_inputs(api)),
         watcher.tails.current(node)
     );
-    let (inputs, state) = (inputs.unwrap_or_else(|| own_inputs(api)), node.state());
+    let (inputs, state) = (inputs.unwrap_or_else(|| own_inputs(api))?, node.state()?);
     compute::run_short(move || {
         let all = tails.values().flat_map(|tail| tail.iter().map(|event| EventRecord::clone(event)));
         let events = Events {

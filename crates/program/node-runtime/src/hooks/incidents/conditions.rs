@@ -23,7 +23,8 @@ impl Conditions {
     /// The conditions that this node sees. Call it below real-time priority.
     pub(super) fn observe(notifier: &Notifier) -> Self {
         let node = &notifier.node;
-        let (state, quorum) = (node.last_known_state(), node.quorum());
+        // Without a state, the alarms of the node itself remain, and `includes_groups` marks the rest as unknown.
+        let (state, quorum) = (node.last_known_state().unwrap_or_default(), node.quorum());
         let mut alarms = crate::reachability::reachability_alarms(&notifier.reachability);
         alarms.extend(slow_witness_alarm(node));
         let alarms = alarms::collect_alarms(

@@ -50,11 +50,8 @@ pub(super) async fn fence_storage(
 ) -> Result<Ownerships, StorageFenceError> {
     let node = &node_fencing.node;
     let ownerships = wait_for_expired_ownerships(node_fencing, id).await?;
-    let state = node.state();
-    // Without the database, nothing shows that the leases have expired or that the node is not registering.
-    if state.cluster.is_none() {
-        return Err(StorageFenceError::StillOwner);
-    }
+    let state = node.state()?;
+
     if state.fencing.get(&id).is_some_and(|record| record.unfencing) {
         return Err(StorageFenceError::Registering);
     }
@@ -75,11 +72,11 @@ async fn wait_for_expired_ownerships(
 ) -> Result<Ownerships, StorageFenceError> {
     let node = &node_fencing.node;
     let deadline = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
-    while !view::current_observations(&node_fencing.planning, &node.state()).is_available(id)
+    while !view::current_observations(&node_fencing.planning, &*node.state()?).is_available(id)
         && Instant::now() < deadline
     {
-        let state = node.state();
-        let (mut ownerships, mut have_expired) = (Vec::new(), state.cluster.is_some());
+        let state = node.state()?;
+        let (mut ownerships, mut have_expired) = (Vec::new(), true);
         for (group, record) in &state.groups {
             let Some(copy) = record.ownerships.get(&id) else { continue };
             let wait = gate_wait(&state, group, id, copy)?;

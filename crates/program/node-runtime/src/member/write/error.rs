@@ -1,5 +1,6 @@
 //! The errors of a database write, and the API problems that they become.
 
+use crate::member::DatabaseClosed;
 use crate::problems::rejected;
 use api::{Problem, ProblemKind};
 use model::HumanDuration;
@@ -36,6 +37,9 @@ pub enum WriteError {
         /// The suggested next command.
         next: Option<String>,
     },
+    /// The command depends on the state of the cluster, which is unknown.
+    #[error(transparent)]
+    Closed(#[from] DatabaseClosed),
     /// No majority of the voters is reachable.
     #[error(transparent)]
     NoQuorum(#[from] NoQuorumError),
@@ -104,6 +108,7 @@ impl From<WriteError> for Problem {
             }
             WriteError::NotMember { next, .. } => Self { next, ..problem(ProblemKind::NoCluster) },
             WriteError::NoEngine { next, .. } => Self { next, ..problem(ProblemKind::Unavailable) },
+            WriteError::Closed(error) => error.into(),
             WriteError::NoQuorum(error) => error.into(),
             WriteError::TooLong(_) => problem(ProblemKind::BadRequest),
             WriteError::RejectedByLeader(problem) => problem,

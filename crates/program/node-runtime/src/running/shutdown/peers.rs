@@ -29,7 +29,7 @@ pub fn own_status(running: &LocalResources) -> ShutdownStatus {
 
 /// The status of the other members that are up, except a witness process; `None` if a node does not respond.
 async fn query_members(node: &LocalMember) -> BTreeMap<NodeId, Option<ShutdownStatus>> {
-    let state = node.state();
+    let Ok(state) = node.state() else { return BTreeMap::new() };
     let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id() && node.is_up(**id));
     let queries = others.map(|(id, record)| async move {
         if record.protocol.max < 3 {
@@ -50,8 +50,8 @@ pub(super) async fn is_any_stopping(node: &LocalMember) -> bool {
 async fn current_decision(node: &LocalMember) -> ExitDecision {
     let statuses = query_members(node).await;
     let phases = statuses.into_iter().map(|(id, status)| (id, status.map(|status| status.phase))).collect();
-    match node.raft_status().filter(|_| node.quorum().is_reachable()) {
-        Some(raft) => decide_exit(&node.state(), raft.node, &raft.voters, &phases),
+    match node.raft_status().filter(|_| node.quorum().is_reachable()).zip(node.state().ok()) {
+        Some((raft, state)) => decide_exit(&state, raft.node, &raft.voters, &phases),
         None => ExitDecision::Exit,
     }
 }

@@ -203,10 +203,12 @@ async fn validate_resource(
         }
     }
     // Some agents fail every validation while their service runs, for example because its port is in use.
-    let state = api.node.runtime_state();
-    let resources = state.spec.group(&id.group).map_or(&[][..], |group| &group.resources[..]);
+    let state = api.node.runtime_state().ok();
+    let spec_now = state.as_ref().map(|state| &state.spec);
+    let resources =
+        spec_now.and_then(|now| now.group(&id.group)).map_or(&[][..], |group| &group.resources[..]);
     let current = resources.iter().find(|current| current.name == id.resource && current.kind == spec.kind);
-    let is_agent = spec.kind.is_agent() || state.spec.library(&spec.kind).is_some();
+    let is_agent = spec.kind.is_agent() || spec_now.is_some_and(|now| now.library(&spec.kind).is_some());
     if let Some(current) = current
         && is_agent
         && call_validate(&api.monitors, id, current, deadline).await.verdict == outcome.verdict

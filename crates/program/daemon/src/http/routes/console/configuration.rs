@@ -85,7 +85,7 @@ async fn empty_fields(
 }
 
 pub(super) async fn section_form(visitor: Visitor, Query(mut target): Query<Target>) -> Page {
-    let (state, frame) = (visitor.api.node.state(), visitor.frame());
+    let (state, frame) = (visitor.api.node.state()?, visitor.frame());
     let mut fields = empty_fields(&visitor, &state, &mut target).await?;
     if target.section == SectionKind::Resource && target.kind.is_empty() {
         let Json(found) =
@@ -109,7 +109,7 @@ pub(super) async fn review_section(
     Query(mut target): Query<Target>,
     Form(sent): Form<BTreeMap<String, String>>,
 ) -> Page {
-    let state = visitor.api.node.state();
+    let state = visitor.api.node.state()?;
     let mut fields = empty_fields(&visitor, &state, &mut target).await?;
     // A key that is missing from the submitted form is left unchanged.
     fields.retain_mut(|field| sent.get(&field.key).map(|value| field.value.clone_from(value)).is_some());
@@ -162,7 +162,7 @@ fn edited_text(
 
 pub(super) async fn text_form(visitor: Visitor) -> Page {
     visitor.as_administrator(PAGE).await?;
-    let (state, frame) = (visitor.api.node.state(), visitor.frame());
+    let (state, frame) = (visitor.api.node.state()?, visitor.frame());
     let page = move || form::text_form(&frame, &current_text(&state), state.revision.0, None);
     Ok(html(StatusCode::OK, compute::run_short(page).await?))
 }
@@ -178,7 +178,7 @@ pub(super) struct TextForm {
 pub(super) async fn review_text(visitor: Visitor, Form(sent): Form<TextForm>) -> Page {
     visitor.as_administrator(PAGE).await?;
     // Browsers send every line end as CR LF.
-    let has_crlf = visitor.api.node.state().declaration.contains("\r\n");
+    let has_crlf = visitor.api.node.state()?.declaration.contains("\r\n");
     let text = if has_crlf { sent.text } else { sent.text.replace("\r\n", "\n") };
     Ok(review_draft(&visitor, Draft::new(text, sent.revision)).await)
 }
@@ -214,7 +214,8 @@ async fn base_text(state: &Arc<ClusterState>, revision: u64) -> Result<String, P
 
 /// Merges a draft into the current version. If that fails, returns the editor with the reason.
 async fn rebase_draft(visitor: &Visitor, draft: Draft) -> Result<Draft, Box<Response>> {
-    let state = visitor.api.node.state();
+    // Without the database, the review of the draft fails next, and names the cause.
+    let Ok(state) = visitor.api.node.state() else { return Ok(draft) };
     if draft.revision >= state.requested.0 {
         return Ok(draft);
     }
@@ -256,13 +257,13 @@ fn rejected_text_page(visitor: &Visitor, draft: &Draft, problem: &Problem) -> Re
 }
 
 pub(super) async fn review_page(visitor: &Visitor, draft: &Draft) -> Page {
-    let state = visitor.api.node.state();
+    let state = visitor.api.node.state()?;
     let (before, text, can_wait) = (current_text(&state), draft.text.clone(), state.supports_protocol(3));
     let if_revision = Some(draft.revision);
     let request = ApplyRequest { text: text.clone(), dry_run: true, if_revision, skip_validation: false };
     let Json(response) =
         applying::apply(visitor.state(), visitor.as_administrator(PAGE).await?, Body(request)).await?;
-    let (inputs, frame) = (leader_inputs(&visitor.api).await, visitor.frame());
+    let (inputs, frame) = (leader_inputs(&visitor.api).await?, visitor.frame());
     let Draft { is_reapplied, after_apply, .. } = *draft;
     let page = move || {
         let (effects, encoded) = (file_effects(&state, inputs, &text), URL_SAFE_NO_PAD.encode(&text));
@@ -317,7 +318,7 @@ pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page 
         Ok(Json(response)) => response,
         Err(ApiError(problem)) if problem.kind == ProblemKind::Conflict => {
             // The other change may not have reached this node yet.
-            visitor.api.node.catch_up(Revision(leader_inputs(&visitor.api).await.revision)).await;
+            visitor.api.node.catch_up(Revision(leader_inputs(&visitor.api).await?.revision)).await;
             let mut page = review_draft(&visitor, Draft { is_reapplied: true, ..draft }).await;
             *page.status_mut() = StatusCode::CONFLICT;
             return Ok(page);

@@ -21,7 +21,7 @@ pub(super) async fn logs_page(
         field.take_if(|text| text.is_empty());
     }
     let found = logs::collect_logs(&visitor.api, &group, &query).await?;
-    let (frame, state) = (visitor.frame(), visitor.api.node.state());
+    let (frame, state) = (visitor.frame(), visitor.api.node.state()?);
     let page = compute::run_short(move || {
         let specs = state.spec.groups.iter().filter(|spec| spec.name.as_str() == group);
         let selection = console::logs::Selection {

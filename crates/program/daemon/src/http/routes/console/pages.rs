@@ -31,7 +31,7 @@ pub(super) async fn overview(visitor: Visitor, Query(filter): Query<GroupFilter>
 }
 
 pub(super) async fn group(visitor: Visitor, Path(name): Path<String>) -> Page {
-    let state = visitor.api.node.state();
+    let state = visitor.api.node.state()?;
     let query = HistoryQuery {
         group: Some(name.clone()),
         limit: Some(RECENT_INCIDENTS_MAX),
@@ -123,5 +123,7 @@ pub(super) async fn what_if(visitor: Visitor, Query(query): Query<api::PlanQuery
 }
 
 pub(super) async fn changes(Visitor { api, watcher, session, .. }: Visitor) -> impl IntoResponse {
-    watcher.stream(move || session.role(&api.node.state(), node_data::clock::wall()).is_some())
+    watcher.stream(move || {
+        api.node.state().is_ok_and(|state| session.role(&state, node_data::clock::wall()).is_some())
+    })
 }

@@ -33,7 +33,7 @@ pub(super) async fn review_form(
     Form(sent): Form<BTreeMap<String, String>>,
 ) -> Page {
     let service = find_service(&visitor, &name).await?;
-    let (state, values) = (visitor.api.node.state(), sent.clone());
+    let (state, values) = (visitor.api.node.state()?, sent.clone());
     let revision = state.revision.0;
     let reviewed = async {
         let text = compute::run_short(move || service.add_to(&current_text(&state), &state.spec, &values));

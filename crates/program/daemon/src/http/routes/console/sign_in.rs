@@ -57,8 +57,11 @@ pub(super) async fn sign_in(
     Form(form): Form<SignInForm>,
 ) -> Response {
     let refused = |status, text| html(status, console::sign_in::page(&public_frame(&node), Some(text)));
-    let (state, now, secret, from) =
-        (node.state(), clock::wall(), form.secret.trim(), session::client_address(&connection));
+    let Ok(state) = node.state() else {
+        let text = "The cluster database of this node is not open. Sign in on another node.";
+        return refused(StatusCode::SERVICE_UNAVAILABLE, text);
+    };
+    let (now, secret, from) = (clock::wall(), form.secret.trim(), session::client_address(&connection));
     if failed.is_locked_out(&from, Instant::now()) {
         return refused(
             StatusCode::TOO_MANY_REQUESTS,

@@ -55,7 +55,7 @@ pub(super) async fn confirm(
     visitor.require_role(verb.entry().role, &api::json_name(verb)).await?;
     let intent = Intent { reason: form.reason.trim().to_owned(), ..intent };
     let conflict = |text: &str| Problem::new(ProblemKind::Conflict, text);
-    let problem = if revision < visitor.api.node.state().requested {
+    let problem = if revision < visitor.api.node.state()?.requested {
         conflict("The cluster changed after the preview, so nothing was done. Review the updated preview.")
     } else if verb.is_irreversible() && form.typed.trim() != intent.subject {
         conflict(&format!("Type {} to continue.", intent.subject))
@@ -140,7 +140,7 @@ async fn make_change(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
 async fn start_rollout(visitor: &Visitor, request: RolloutRequest) -> ApiResult<Changed> {
     let operator = Operator(visitor.session.actor.clone());
     let Json(started) = rollouts::start(visitor.state(), visitor.manager(), operator, Body(request)).await?;
-    Ok(Json(Changed { revision: visitor.api.node.state().revision.0, text: started.text }))
+    Ok(Json(Changed { revision: visitor.api.node.last_revision().0, text: started.text }))
 }
 
 async fn change_baseline(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {

@@ -23,7 +23,7 @@ pub(super) async fn show_version(visitor: Visitor, version: Path<String>) -> Pag
     let info = all.into_iter().find(|info| info.version == shown.version);
     let info = info.ok_or_else(|| not_found(&format!("version {}", shown.version)))?;
     let previous = match shown.version.checked_sub(1) {
-        Some(previous) => version_text(&visitor.api.node.state(), previous).await.ok(),
+        Some(previous) => version_text(&visitor.api.node.state()?, previous).await.ok(),
         None => None,
     };
     let frame = visitor.frame();
