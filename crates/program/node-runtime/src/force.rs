@@ -106,7 +106,7 @@ pub async fn force(
                 procedure.record_retirement(is_retired);
             }
             ForceStep::RewriteDatabase => {
-                rewrite_database(node, own, std::mem::take(&mut witness_log), first_command(&node.state()))
+                rewrite_database(node, own, std::mem::take(&mut witness_log), first_command(&*node.state()?))
                     .await?;
                 node.confirmation.is_given.store(true, Ordering::Relaxed);
                 node.engine_wakeup.notify_one();

@@ -95,7 +95,8 @@ impl LocalFiles {
 
     /// The archives of the retained versions, oldest first.
     pub(crate) fn retained_archives(&self, group: &GroupName) -> Vec<ContentHash> {
-        let state = self.node.last_known_runtime_state();
+        // Without the state, no contents count as held by a version, so all of them are protected.
+        let Ok(state) = self.node.last_known_runtime_state() else { return Vec::new() };
         let versions = state.files.get(group).into_iter().flat_map(|record| &record.versions);
         versions.map(|version| version.contents.files.archive).collect()
     }
@@ -107,7 +108,7 @@ impl LocalFiles {
         id: &ResourceId,
         is_in_use: impl Fn(&GroupSpec) -> bool,
     ) -> Result<Option<OwnedRwLockReadGuard<()>>, String> {
-        let state = self.node.last_known_runtime_state().map_err(|error| error.to_string())?;
+        let state = self.node.last_known_runtime_state()?;
         let reads_files = |spec: &&GroupSpec| {
             !spec.policy.files.is_empty()
                 && spec.resources.iter().any(|it| it.name == id.resource && it.may_read_files())
@@ -171,7 +172,7 @@ impl OpenGroup<'_> {
     /// The files of a trial, or else those from before a failed trial of new paths, or else the published ones.
     pub(crate) async fn wanted_files(&mut self) -> Result<Option<FileSet>, String> {
         // `self.spec` may be minutes old.
-        let state = self.files.node.last_known_runtime_state();
+        let state = self.files.node.last_known_runtime_state()?;
         let Some(spec) = state.spec.group(&self.spec.name) else { return Ok(None) };
         let (published, scope) = (published_files(&state, spec), spec.file_scope());
         let listed = |files: FileSet| FileSet { scope: files.scope.intersection(&scope), ..files };

@@ -267,14 +267,14 @@ impl ManualFence {
             conflict_problem(format!("{name} was not fenced: {problem}"), self.retry_advice())
         };
         // The drain may have taken an hour, so the device is checked again.
-        choose_device(&node.state(), name, Some(path.clone()))?;
+        choose_device(&*node.state()?, name, Some(path.clone()))?;
         let device = fence_devices::load_and_check(fences, name, path).await.map_err(failed)?;
         self.require_ready(node).await?;
         let before = live_incarnation(node, *id);
         let mut others = node.other_members();
         others.retain(|member| member.id != *id && node.is_up(member.id));
         let is_wanted = || {
-            let state = node.last_known_state();
+            let Ok(state) = node.last_known_state() else { return false };
             state.nodes.get(id).is_some_and(|record| record.intent == NodeIntent::Draining)
                 && others.iter().all(|member| node.is_up(member.id))
         };

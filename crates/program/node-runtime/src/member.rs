@@ -249,7 +249,8 @@ impl LocalMember {
     /// The mask for all output of programs. It keeps its secrets when the database closes, and withholds all output if
     /// the database has not been open since the daemon started.
     pub fn secret_mask(&self) -> Arc<model::SecretMask> {
-        self.log.mask.follow_state(&self.last_known_state())
+        self.last_known_state()
+            .map_or_else(|_| self.log.mask.current(), |state| self.log.mask.follow_state(&state))
     }
 
     /// The leader, as far as this node knows.

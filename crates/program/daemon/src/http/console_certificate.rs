@@ -32,7 +32,7 @@ pub(crate) async fn current(node: &Arc<LocalMember>) -> Result<ConsoleCertificat
     static LOADED: tokio::sync::Mutex<Option<(Instant, u32, ConsoleCertificate)>> =
         tokio::sync::Mutex::const_new(None);
     let mut loaded = LOADED.lock().await;
-    let rotation = node.state().map_err(|error| error.to_string())?.rotation_number();
+    let rotation = node.state()?.rotation_number();
     if let Some((at, loaded_in, certificate)) = loaded.as_ref()
         && at.elapsed() < RELOAD_INTERVAL
         && *loaded_in == rotation
@@ -47,7 +47,7 @@ pub(crate) async fn current(node: &Arc<LocalMember>) -> Result<ConsoleCertificat
 }
 
 fn load(node: &LocalMember) -> Result<ConsoleCertificate, String> {
-    let state = node.state().map_err(|error| error.to_string())?;
+    let state = node.state()?;
     let cluster = state.cluster.as_ref().ok_or("this node is not a member of a cluster")?;
     let parse = |pem: &str| -> Result<_, tls::TlsError> {
         let fingerprint = tls::fingerprint(&tls::parse_certificate(pem)?);

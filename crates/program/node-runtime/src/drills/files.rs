@@ -27,14 +27,13 @@ pub(crate) async fn drill_files(
     current: Option<DrillFiles>,
 ) -> Result<Option<String>, String> {
     let not_drilled = |why: &dyn std::fmt::Display| Ok(Some(format!("the files were not drilled: {why}")));
-    let plan =
-        match local_plan(drills, &*drills.node.runtime_state().map_err(|error| error.to_string())?, group) {
-            // The drill of an owner would not report its listeners.
-            Ok(plan) => {
-                DrillPlan { files: current, is_owner: false, ..with_timeout_limit(plan, START_TIMEOUT_MS) }
-            }
-            Err(refusal) => return not_drilled(&refusal),
-        };
+    let plan = match local_plan(drills, &*drills.node.runtime_state()?, group) {
+        // The drill of an owner would not report its listeners.
+        Ok(plan) => {
+            DrillPlan { files: current, is_owner: false, ..with_timeout_limit(plan, START_TIMEOUT_MS) }
+        }
+        Err(refusal) => return not_drilled(&refusal),
+    };
     let (new_plan, control, result) = match tokio::time::timeout(DRILL_TIMEOUT, run_both(drills, &plan, new))
         .await
     {
@@ -42,7 +41,7 @@ pub(crate) async fn drill_files(
         Ok(Err(error)) => return not_drilled(&error),
         Err(_) => return not_drilled(&format!("the drill took more than {}", HumanDuration(DRILL_TIMEOUT))),
     };
-    let names = drills.node.state().map_err(|error| error.to_string())?.runtime_names.clone();
+    let names = drills.node.state()?.runtime_names.clone();
     if result.failure.is_some() {
         let error = describe_failure(Some(&names), &new_plan, &result);
         let is_command = matches!(group.policy.drill, DrillPolicy::Command(_));

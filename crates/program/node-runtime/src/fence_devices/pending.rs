@@ -142,9 +142,8 @@ async fn kill_orphaned_agents(fences: &FenceDevices) {
 
 fn poll_watch(fences: &Arc<FenceDevices>) {
     let node = &fences.node;
-    let (pending, state) = (fences.with_watch(|watch| watch.pending()), node.last_known_state());
-    // Without the database, every node would appear to be evicted.
-    if pending.is_empty() || state.cluster.is_none() {
+    let Ok(state) = node.last_known_state() else { return };
+    if fences.with_watch(|watch| watch.pending()).is_empty() {
         return;
     }
     let fences_vote = state.vote_place().is_some_and(|(_, place)| crate::vote_state::is_fence(place));
@@ -192,7 +191,10 @@ async fn run_effect(
         WatchEffect::PowerOn => {
             let device = Device::read(off.device.as_path()).await?;
             let _guard = fences.powering_on.read().await;
-            let name = execution::overview::node_name(&node.last_known_state(), off.node);
+            let name = node
+                .last_known_state()
+                .ok()
+                .and_then(|state| execution::overview::node_name(&state, off.node));
             if let Some(name) = name.filter(|_| fences.with_watch(|watch| watch.is_watching(id))) {
                 device.switch_on().await?;
                 node.log.raise(events::PowerRestored { node: name, device: off.device.to_string() });
@@ -214,7 +216,7 @@ async fn run_effect(
 /// Records this node's pending commands. The leader also removes those of nodes that can no longer do so.
 async fn update_records(fences: &FenceDevices) {
     let (node, now) = (&fences.node, clock::moment());
-    let state = node.state();
+    let Ok(state) = node.state() else { return };
     let Some(me) = node.id().filter(|_| state.supports_protocol(5)) else { return };
     let own = fences.with_watch(|watch| watch.endangered(now));
     let mut changes = Vec::new();

@@ -3,6 +3,7 @@
 use super::GroupFiles;
 use super::open_files::find_written;
 use super::requests::{IN_PROGRESS, Step, StepResult, request_step};
+use crate::DatabaseClosed;
 use crate::local_files::OpenGroup;
 use execution::drill::ledger::is_possible_owner;
 use execution::files::risks::{FileAuthority, Risk, find_expired_replacements, holding_nodes, is_protected};
@@ -26,9 +27,19 @@ struct Comparison {
 }
 
 impl Comparison {
-    fn new(files: &GroupFiles, spec: &GroupSpec, new: &FileSet, diff_label: Option<String>) -> Self {
-        let current = published_files(&files.node.runtime_state(), spec);
-        Self { new: new.clone(), current, retained: files.local.retained_archives(&spec.name), diff_label }
+    fn new(
+        files: &GroupFiles,
+        spec: &GroupSpec,
+        new: &FileSet,
+        diff_label: Option<String>,
+    ) -> Result<Self, DatabaseClosed> {
+        let current = published_files(&*files.node.runtime_state()?, spec);
+        Ok(Self {
+            new: new.clone(),
+            current,
+            retained: files.local.retained_archives(&spec.name),
+            diff_label,
+        })
     }
 
     /// `written` are the files of `own` that are open for writing.
@@ -87,7 +98,7 @@ pub(super) async fn compare_local(
     new: &FileSet,
     with_diff: bool,
 ) -> Result<StepResult, String> {
-    let comparison = Comparison::new(files, spec, new, with_diff.then(|| files.node.name().to_string()));
+    let comparison = Comparison::new(files, spec, new, with_diff.then(|| files.node.name().to_string()))?;
     let is_source = group.is_source_of(new);
     let compare = group.with_installation(move |installation, store| {
         let own = group_files::read_local_files(&comparison.new.scope)?;
@@ -140,8 +151,8 @@ pub(super) struct OwnerComparison<'a> {
 
 impl OwnerComparison<'_> {
     /// Returns the results of the nodes whose files are protected. A node that cannot be compared has that as its risk.
-    pub(super) async fn compare_owners(&self) -> Vec<(NodeId, StepResult)> {
-        let state = self.files.node.runtime_state();
+    pub(super) async fn compare_owners(&self) -> Result<Vec<(NodeId, StepResult)>, DatabaseClosed> {
+        let state = self.files.node.runtime_state()?;
         let mut nodes: Vec<_> = holding_nodes(&state, self.spec).collect();
         let is_running = !nodes.is_empty();
         if !is_running {
@@ -164,14 +175,14 @@ impl OwnerComparison<'_> {
             results.iter().map(|(.., authority)| *authority).max().unwrap_or(FileAuthority::Standby);
         let is_published = published_files(&state, self.spec).is_some_and(|it| it.scope == self.new.scope);
         let protected = results.into_iter().filter(|(.., own)| is_protected(*own, highest, is_published));
-        protected.map(|(id, result, _)| (id, result)).collect()
+        Ok(protected.map(|(id, result, _)| (id, result)).collect())
     }
 
     async fn compare_node(&self, id: NodeId) -> Result<StepResult, String> {
         let (files, node) = (self.files, &self.files.node);
         let request =
             async |step| request_step(files, id, &self.spec.name, step).await.map_err(|it| it.message);
-        if node.runtime_state().supports_protocol(5) {
+        if node.supports_protocol(5) {
             return request(Step::Compare { files: self.new.clone(), with_diff: self.with_diff }).await;
         }
         // A node of protocol 4 can only capture its files, within the limits of a version.
@@ -181,7 +192,7 @@ impl OwnerComparison<'_> {
         let captured = request(Step::Capture).await?.captured.ok_or("the node has returned no files")?;
         files.local.fetch_archive(captured).await?;
         let label = self.with_diff.then(|| node.members.name(id));
-        let comparison = Comparison::new(files, self.spec, self.new, label);
+        let comparison = Comparison::new(files, self.spec, self.new, label)?;
         let compare = move |store: &Store| {
             let own = load_archive(store, &captured)?.restricted_to(&comparison.new.scope);
             comparison.compare_with(store, &own, &[])

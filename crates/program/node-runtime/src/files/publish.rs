@@ -61,7 +61,7 @@ async fn publish_draft(
 ) -> Result<Publication, Problem> {
     let mut repeats = 0;
     loop {
-        let state = files.node.state();
+        let state = files.node.state()?;
         let mut coordinator = Coordinator::new(files, &state, group)?;
         let candidate = load_candidate(files, &state, coordinator.group, (draft, request)).await?;
         if !candidate.is_changed {
@@ -76,7 +76,7 @@ async fn publish_draft(
             Err(problem) => problem,
         };
         if repeats == REPEATS_MAX
-            || current_version(&files.node.state(), group) == current_version(&state, group)
+            || current_version(&*files.node.state()?, group) == current_version(&state, group)
         {
             return Err(coordinator.reject(problem, actor, request));
         }
@@ -91,7 +91,7 @@ pub async fn restore_copies(
     request: RestoreFilesRequest,
 ) -> Result<Publication, Problem> {
     files.node.read_barrier().await?;
-    let (state, me) = (files.node.state(), files.node.member_id()?);
+    let (state, me) = (files.node.state()?, files.node.member_id()?);
     let mut coordinator = Coordinator::new(files, &state, group)?;
     let on = request.node.map_or(Ok(me), |name| find_node(&state, &name))?;
     if on != me && !state.supports_protocol(5) {
@@ -202,14 +202,14 @@ impl<'a> Coordinator<'a> {
         source: Option<NodeId>,
         request: &PublishRequest,
     ) -> Result<String, Problem> {
-        if self.find_owners(false)?.into_iter().next().is_some() {
+        if !self.find_owners(false)?.is_empty() {
             self.wait_until_settled().await;
         }
-        let (state, mut diff) = (self.files.node.runtime_state(), String::new());
+        let (state, mut diff) = (self.files.node.runtime_state()?, String::new());
         let spec = group_with_files(&state, self.runtime_name)?;
         let comparison = OwnerComparison { files: self.files, spec, new, source, with_diff: request.dry_run };
         let mut endangered = None;
-        for (id, result) in comparison.compare_owners().await {
+        for (id, result) in comparison.compare_owners().await? {
             let node = self.files.node.members.name(id);
             self.result.risks.extend(result.risks.iter().map(|risk| format!("on {node}, {risk}")));
             endangered = endangered.or((!result.risks.is_empty()).then_some(node));

@@ -219,9 +219,7 @@ async fn capture_files(files: &GroupFiles, group: &GroupSpec) -> Result<StepResu
 }
 
 async fn diff_node(files: &GroupFiles, group: &GroupSpec) -> Result<StepResult, String> {
-    let Some(FileSet { archive, scope }) =
-        published_files(&*files.node.runtime_state().map_err(|error| error.to_string())?, group)
-    else {
+    let Some(FileSet { archive, scope }) = published_files(&*files.node.runtime_state()?, group) else {
         return Ok(StepResult::default());
     };
     files.local.fetch_archive(archive).await?;
@@ -241,7 +239,7 @@ async fn prepare_archive(
 ) -> Result<StepResult, String> {
     files.local.open(&files.local.group(&group.name), group).await.state.unreported = None;
     let archive = files.local.load_archive(archive).await?;
-    let state = files.node.runtime_state().map_err(|error| error.to_string())?;
+    let state = files.node.runtime_state()?;
     if !files.node.id().is_some_and(|me| is_possible_owner(&state, group, me)) {
         return Ok(StepResult::default());
     }
@@ -258,8 +256,7 @@ async fn drill_archive(files: &GroupFiles, group: &GroupSpec, new: FileSet) -> R
     let store = files.local.store().await?;
     let locate = |set: FileSet| DrillFiles { archive: store.path(&set.archive), scope: set.scope };
     files.local.fetch_archive(new.archive).await?;
-    let mut current =
-        published_files(&*files.node.runtime_state().map_err(|error| error.to_string())?, group);
+    let mut current = published_files(&*files.node.runtime_state()?, group);
     if let Some(archive) = current.as_ref().map(|set| set.archive)
         && files.local.fetch_archive(archive).await.is_err()
     {

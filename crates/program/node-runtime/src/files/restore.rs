@@ -12,7 +12,8 @@ pub(super) async fn restore_local(
     spec: &GroupSpec,
     name: Option<String>,
 ) -> Result<StepResult, String> {
-    if !files.node.id().is_some_and(|me| is_possible_owner(&files.node.runtime_state(), spec, me)) {
+    let state = files.node.runtime_state()?;
+    if !files.node.id().is_some_and(|me| is_possible_owner(&state, spec, me)) {
         return Err("the group's files are not installed, because the node is no possible owner".to_owned());
     }
     let local = files.local.group(&spec.name);
@@ -25,7 +26,8 @@ pub(super) async fn restore_local(
     let name = select_copies(files, spec, name).await?;
     let mut group = files.local.open(&local, spec).await;
     let no_starts = group.exclude_starts().await;
-    if files.node.runtime_state().spec.group(&spec.name).map(GroupSpec::file_scope) != Some(spec.file_scope())
+    if files.node.runtime_state()?.spec.group(&spec.name).map(GroupSpec::file_scope)
+        != Some(spec.file_scope())
     {
         return Err("the group's `files` were changed in the meantime".to_owned());
     }

@@ -148,13 +148,7 @@ impl<'a> Services<'a> {
                     failure.reason
                 ));
             }
-            if crate::local_files::own_generation(
-                node,
-                &*node.runtime_state().map_err(|error| error.to_string())?,
-                &self.group.name,
-            )
-            .is_none()
-            {
+            if crate::local_files::own_generation(node, &*node.runtime_state()?, &self.group.name).is_none() {
                 return Err("the group has left the node".to_owned());
             }
             let states = self.files.running.resource_states(&self.group.name);

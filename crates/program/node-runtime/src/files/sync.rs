@@ -144,7 +144,7 @@ pub(super) async fn synchronize(
     spec: &GroupSpec,
     drift: Drift,
 ) -> Result<Vec<String>, String> {
-    let (node, state) = (&files.node, files.node.runtime_state().map_err(|error| error.to_string())?);
+    let (node, state) = (&files.node, files.node.runtime_state()?);
     note_other_owner(files, local, spec).await?;
     let is_owner = own_generation(node, &state, &spec.name).is_some();
     if !is_owner && !node.id().is_some_and(|me| is_possible_owner(&state, spec, me)) {
@@ -168,7 +168,9 @@ pub(super) async fn synchronize(
 /// Once the group runs on another node, the next start on this one is a takeover.
 async fn note_other_owner(files: &GroupFiles, local: &LocalGroup, spec: &GroupSpec) -> Result<(), String> {
     let node = &files.node;
-    let is_standby = || node.id().is_some_and(|me| runs_elsewhere(&node.runtime_state(), spec, me));
+    let is_standby = || {
+        node.id().zip(node.runtime_state().ok()).is_some_and(|(me, state)| runs_elsewhere(&state, spec, me))
+    };
     if is_standby() && files.local.open(local, spec).await.is_last_owner().await? {
         // After a restart, this node's database may still show an earlier owner.
         node.read_barrier().await.map_err(|problem| problem.message)?;
@@ -222,8 +224,7 @@ async fn reload_if_due(
     local: &LocalGroup,
     spec: &GroupSpec,
 ) -> Result<Vec<String>, String> {
-    let (mut group, state) =
-        (files.local.open(local, spec).await, files.node.runtime_state().map_err(|error| error.to_string())?);
+    let (mut group, state) = (files.local.open(local, spec).await, files.node.runtime_state()?);
     let states = files.running.resource_states(&spec.name);
     if states.is_empty() || states.values().any(|state| *state == State::Unknown) {
         return Ok(Vec::new());

@@ -64,7 +64,7 @@ fn check_reason(
     spec: &GroupSpec,
     trial: &Trial,
 ) -> Result<(), String> {
-    let state = files.node.runtime_state();
+    let state = files.node.runtime_state()?;
     let version = current_version(&state, &spec.name);
     if group.has_open_trial() || version != trial.base_version {
         return Err(format!("{IN_PROGRESS}, or has just ended"));
@@ -84,7 +84,7 @@ fn check_reason(
 
 /// Stores the node's own files in the paths that have no version.
 async fn keep_fallback(files: &GroupFiles, group: &OpenGroup<'_>, spec: &GroupSpec) -> Result<(), String> {
-    let (scope, published) = (spec.file_scope(), published_files(&files.node.runtime_state(), spec));
+    let (scope, published) = (spec.file_scope(), published_files(&*files.node.runtime_state()?, spec));
     if published.as_ref().is_some_and(|published| published.scope == scope) {
         return Ok(());
     }

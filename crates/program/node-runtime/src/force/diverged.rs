@@ -51,7 +51,7 @@ pub(super) async fn recover(
     let lost = comma_separated(&others.lost).replace(',', ", ");
     node.log.raise(events::QuorumForced { node: node.name().clone(), lost });
     let (state, options) =
-        (node.state(), ForceOptions { lost: &request.lost, will_be_wiped: &[], fence: false });
+        (node.state()?, ForceOptions { lost: &request.lost, will_be_wiped: &[], fence: false });
     let commands = ForceProcedure::<()>::new(&state, &others, options).eviction_commands(own);
     evict_lost_members(node, actor, commands).await
 }

@@ -35,7 +35,7 @@ impl LocalFiles {
     }
 
     fn configured_name(&self, group: &GroupName) -> GroupName {
-        self.node.last_known_state().runtime_names.configured_group(group).clone()
+        self.node.runtime_names().configured_group(group).clone()
     }
 
     /// Names the copies, and the command that restores them.
@@ -82,7 +82,7 @@ impl<'a> OpenGroup<'a> {
         }
         self.write_files(&no_starts, files).await?;
         self.state.unreported = Some(Installed { saved: self.state.last_saved.clone() });
-        let state = self.files.node.last_known_runtime_state();
+        let state = self.files.node.last_known_runtime_state()?;
         let version = current_version(&state, &self.spec.name);
         if self.state.trial.is_none()
             && let Some(displaced) = self.state.displaced.take().filter(|it| it.base_version == version)
@@ -131,7 +131,7 @@ impl<'a> OpenGroup<'a> {
     ) -> Result<Restoration, String> {
         let (scope, copies, source) = (self.spec.file_scope(), self.copies_prefix(), directory.clone());
         self.files.check_scope(&scope)?;
-        let published = published_files(&self.files.node.last_known_runtime_state(), self.spec);
+        let published = published_files(&*self.files.node.last_known_runtime_state()?, self.spec);
         self.note_change();
         let restore = self.with_installation(move |installation, store| {
             // Without the archive, its files are merely copied too.

@@ -21,6 +21,13 @@ impl From<DatabaseClosed> for Problem {
     }
 }
 
+/// For the steps of a publication, whose errors are sent to the coordinator as text.
+impl From<DatabaseClosed> for String {
+    fn from(error: DatabaseClosed) -> Self {
+        error.reason
+    }
+}
+
 impl LocalMember {
     /// The locally applied state of the cluster database. It is empty only on a node that belongs to no cluster.
     pub fn state(&self) -> Result<Arc<ClusterState>, DatabaseClosed> {

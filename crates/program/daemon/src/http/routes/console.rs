@@ -207,7 +207,7 @@ impl Visitor {
         if needed > Role::Viewer && !self.session.is_recent_root_of(node.name(), clock::wall()) {
             confirm_current(node).await?;
         }
-        match self.session.role(&node.state(), clock::wall()) >= Some(needed) {
+        match self.session.role(&*node.state()?, clock::wall()) >= Some(needed) {
             true => Ok(()),
             false => Err(Problem::new(ProblemKind::Unauthenticated, "The session has ended. Sign in again.")),
         }

@@ -155,7 +155,8 @@ pub async fn deliver_message(
 async fn post_message(notifier: &Notifier, spec: &WebhookSpec, message: &Message) -> Result<(), HookError> {
     let secrets = notifier.current_settings().secrets;
     let routing_key = spec.routing_key.as_ref().map(|key| key.resolve(&secrets)).unwrap_or_default();
-    for body in message.to_requests(spec.format, &routing_key, notifier.node.last_known_state().version()) {
+    let protocol = notifier.node.advertised_protocol().min;
+    for body in message.to_requests(spec.format, &routing_key, protocol) {
         webhook::post_json(&notifier.node, spec, &secrets, &body).await?;
     }
     Ok(())
