@@ -14,6 +14,8 @@ pub(crate) enum Condition<H> {
     Stall(Process, H),
     Partition(Partition<H>),
     CarrierLoss(H, Network),
+    /// The cluster's packets to this host are dropped if they exceed 1,400 bytes.
+    SmallMtu(H),
     FullDisk(H),
     /// Every write to `data_dir` fails, also through files that are already open.
     ReadOnlyDisk(H),
@@ -82,7 +84,7 @@ impl<H: Copy> Condition<H> {
         H: PartialEq,
     {
         match self {
-            Self::FullDisk(_) | Self::ReadOnlyDisk(_) => true,
+            Self::FullDisk(_) | Self::ReadOnlyDisk(_) | Self::SmallMtu(_) => true,
             Self::Partition(partition) => {
                 let hides_member = partition.peer.is_some_and(|peer| [partition.host, peer].contains(&lost));
                 partition.direction != Direction::Both || partition.protocol.is_some() || hides_member
@@ -112,6 +114,7 @@ impl<H: Copy> Condition<H> {
             | Self::HostFrozen(host)
             | Self::Stall(_, host)
             | Self::CarrierLoss(host, _)
+            | Self::SmallMtu(host)
             | Self::BrokenService(host)
             | Self::FullDisk(host)
             | Self::ReadOnlyDisk(host) => vec![host],
@@ -131,6 +134,7 @@ impl<H: fmt::Display> fmt::Display for Condition<H> {
             Self::CarrierLoss(host, network) => {
                 write!(f, "carrier loss of {} on {host}", network.interface())
             }
+            Self::SmallMtu(host) => write!(f, "loss of large packets to {host}"),
             Self::FullDisk(host) => write!(f, "full disk on {host}"),
             Self::ReadOnlyDisk(host) => write!(f, "read-only disk on {host}"),
             Self::BrokenService(host) => write!(f, "typo in the service on {host}"),

@@ -1,10 +1,11 @@
 //! Executes a schedule, and feeds the oracles while it waits.
 //!
-//! `actions`, `files`, `renames` and `stalls` carry out the steps; `checks`, `outages` and `consumers` wait for the required
-//! reaction. Nothing here repairs the cluster: the end of a condition removes its cause and nothing else. The exception is
+//! `actions`, `assumptions`, `files`, `renames` and `stalls` carry out the steps; `checks`, `outages` and `consumers` wait
+//! for the required reaction. Nothing here repairs the cluster: the end of a condition removes its cause and nothing else. The exception is
 //! a node that has paused itself.
 
 mod actions;
+mod assumptions;
 mod checks;
 mod consumers;
 mod drills;
@@ -67,6 +68,8 @@ struct Run<'a> {
     undetectable: Vec<Range<Duration>>,
     episode: Episode,
     last_action: Duration,
+    /// The end of the latest episode in which the test made a resource fail.
+    last_resource_failure: Option<Duration>,
 
     /// The latest responses; a node that did not respond is absent.
     statuses: BTreeMap<HostId, Status>,
@@ -148,6 +151,7 @@ impl<'a> Run<'a> {
             undetectable: Vec::new(),
             episode: Episode::default(),
             last_action: timeline.now(),
+            last_resource_failure: None,
             statuses: BTreeMap::new(),
             statuses_polled: Duration::ZERO,
             last_seen_write: None,
@@ -232,6 +236,7 @@ impl<'a> Run<'a> {
         for &node in self.cluster.topology.nodes() {
             let requested = self.timeline.now();
             let status = if self.is_running(node) { self.cluster.status(node)? } else { None };
+            let status = status.map(Status::without_instability);
             let text = |status: Option<&Status>| {
                 status.map_or_else(|| "no response".to_owned(), ToString::to_string)
             };

@@ -71,6 +71,12 @@ pub(crate) enum Action {
     Publish(Role, bool),
     /// Rotates the keys of the cluster in the background, where the next faults hit it.
     RotateKeys,
+    ChangeMacAddress(Role),
+    /// Moves a node's identity file away until an alarm reports it.
+    LoseIdentityFile(Role),
+    CrashLoop,
+    /// Edits a file on the owner, then publishes other files from a standby.
+    PublishOverEdit,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,7 +150,7 @@ impl Random {
     fn action(&mut self) -> Action {
         use Edit::{ExtraGroup, ExtraProcess, FailingProcess, MissingDisk};
         let role = self.role();
-        let condition = match self.0.below(171) {
+        let condition = match self.0.below(201) {
             0..7 => return Action::KillService,
             7..13 => return Action::KillDaemon(role),
             13..17 => return Action::RestartDaemon(role),
@@ -179,6 +185,11 @@ impl Random {
             125..137 => Condition::BrokenService(Role::Standby),
             137..153 => return Action::Publish(role, self.0.one_in(3)),
             153..161 => return Action::RotateKeys,
+            161..167 => return Action::ChangeMacAddress(role),
+            167..173 => Condition::SmallMtu(self.pick(&[Role::Third, Role::Standby])),
+            173..179 => return Action::LoseIdentityFile(role),
+            179..185 => return Action::CrashLoop,
+            185..191 => return Action::PublishOverEdit,
             _ => Condition::Edit(self.pick(&[
                 MissingDisk,
                 MissingDisk,
@@ -249,7 +260,7 @@ mod tests {
                      Inbound Outbound Both Tcp Udp CarrierLoss FullDisk Drain Maintenance(Cluster) \
                      Maintenance(Group) MissingDisk FailingProcess ExtraProcess ExtraGroup ReadOnlyDisk Rename(Group) \
                      Rename(LeadingGroup) Rename(Resources) Rename(Everything) RollBackRename BrokenService Publish \
-                     RotateKeys";
+                     RotateKeys ChangeMacAddress SmallMtu LoseIdentityFile CrashLoop PublishOverEdit";
         for process in ["Daemon, Owner", "Daemon, Third", "Monitor", "PluginHost", "GateKeeper", "Service"] {
             assert!(steps.contains(&format!("Begin(Stall({process}")), "{process}");
             assert!(steps.contains(&format!("BriefStall({process}")), "{process}");

@@ -19,6 +19,9 @@ pub(crate) struct Status {
     pub(crate) nodes: Vec<NodeStatus>,
     pub(crate) groups: Vec<GroupStatus>,
     pub(crate) alarms: Vec<Alarm>,
+    /// Set by [`Self::without_instability`].
+    #[serde(skip)]
+    pub(crate) has_unstable_resource: bool,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -106,6 +109,18 @@ pub(crate) struct Alarm {
 }
 
 impl Status {
+    /// Removes the alarm about a crash loop. It outlasts its cause by up to 10 minutes, and must not count as the report
+    /// of an outage in that time.
+    pub(crate) fn without_instability(mut self) -> Self {
+        let is_instability = |text: &str| text.contains("is unstable");
+        self.has_unstable_resource =
+            self.alarms.extract_if(.., |alarm| is_instability(&alarm.text)).count() > 0;
+        self.groups
+            .iter_mut()
+            .for_each(|group| drop(group.degraded.take_if(|reason| is_instability(reason))));
+        self
+    }
+
     /// The instances of all groups whose replicas the cluster tracks.
     pub(crate) fn replicas(&self) -> impl Iterator<Item = &ReplicaStatus> {
         self.groups.iter().flat_map(|group| &group.replication)

@@ -42,6 +42,12 @@ impl Episode {
         Err(Violation::NotRecovered(format!("after {} s, {problem}", elapsed.as_secs())))
     }
 
+    /// Whether a resource may have failed. A stall fails the checks of the resources behind the stalled process.
+    pub(crate) fn has_resource_failure(&self) -> bool {
+        self.first_resource_failure.is_some()
+            || self.conditions.iter().any(|it| matches!(it, Condition::Stall(..)))
+    }
+
     /// Whether the group may still count as having a disk, so that a takeover waits for `confirm-down`.
     pub(crate) fn had_disk(&self) -> bool {
         self.conditions.contains(&Condition::Edit(Edit::MissingDisk))
@@ -71,7 +77,9 @@ impl Episode {
         let faults: Vec<_> =
             relevant.iter().map(Condition::impaired_hosts).filter(|hosts| !hosts.is_empty()).collect();
         // Either node may come out of a partition with the only vote, and the next fault may hit that one.
-        let has_partition = relevant.iter().any(|condition| matches!(condition, Condition::Partition(_)));
+        let has_partition = relevant
+            .iter()
+            .any(|condition| matches!(condition, Condition::Partition(_) | Condition::SmallMtu(_)));
         if topology == Topology::Witness && has_partition && faults.len() > 1 {
             return false;
         }

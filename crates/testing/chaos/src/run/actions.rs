@@ -58,6 +58,10 @@ impl Run<'_> {
                 self.report(self.cluster.shell(self.admin_node(), command));
                 return Ok(());
             }
+            Action::ChangeMacAddress(_)
+            | Action::LoseIdentityFile(_)
+            | Action::CrashLoop
+            | Action::PublishOverEdit => return self.break_assumption(step),
             Action::Rename(rename) => return self.rename(step, Some(rename)),
             Action::RollBackRename => return self.rename(step, None),
             Action::TestForecast(role) => {
@@ -93,9 +97,7 @@ impl Run<'_> {
             Condition::Stall(Process::Daemon, host) => self.cluster.topology.is_witness(host),
             _ => false,
         };
-        let is_healthy = self.episode.conditions.is_empty() && !self.episode.service_stopped;
-        let watch =
-            self.begin_watch().filter(|_| step.settle && is_harmless && is_healthy && self.active.is_empty());
+        let watch = self.begin_watch().filter(|_| step.settle && is_harmless && self.is_undisturbed());
         begin(self)?;
         watch.map_or(Ok(()), |watch| self.check_uninterrupted(&watch, &format!("the {condition}")))
     }
@@ -112,6 +114,10 @@ impl Run<'_> {
             | Action::BriefStall(..)
             | Action::Publish(..)
             | Action::RotateKeys
+            | Action::ChangeMacAddress(_)
+            | Action::LoseIdentityFile(_)
+            | Action::CrashLoop
+            | Action::PublishOverEdit
             | Action::Rename(_)
             | Action::RollBackRename => {
                 unreachable!("`perform` handles these steps")
@@ -172,6 +178,7 @@ impl Run<'_> {
                 self.write_database();
             }
             Condition::BrokenService(node) => self.break_service(node)?,
+            Condition::SmallMtu(host) => self.reduce_mtu(host)?,
             Condition::Drain(node) => self.report(self.administer(&format!("node drain {node} --no-wait"))),
             Condition::Maintenance(scope) => self.report(self.set_maintenance(scope, "on")),
             Condition::Edit(edit) => {
@@ -203,6 +210,7 @@ impl Run<'_> {
             Condition::FullDisk(_)
             | Condition::ReadOnlyDisk(_)
             | Condition::BrokenService(_)
+            | Condition::SmallMtu(_)
             | Condition::Drain(_)
             | Condition::Maintenance(_)
             | Condition::Edit(_) => {
@@ -220,6 +228,7 @@ impl Run<'_> {
                 Condition::FullDisk(host) => self.cluster.set_disk_full(host, false)?.is_ok(),
                 Condition::ReadOnlyDisk(host) => self.cluster.set_disk_read_only(host, false).is_ok(),
                 Condition::BrokenService(node) => self.repair_service(node),
+                Condition::SmallMtu(host) => self.restore_mtu(host),
                 _ => false,
             };
             if is_undone {
@@ -424,6 +433,9 @@ impl Run<'_> {
             Condition::HostFrozen(role) => Condition::HostFrozen(running(role)?),
             Condition::Stall(process, role) => Condition::Stall(process, self.resolve_stall(process, role)?),
             Condition::CarrierLoss(role, network) => Condition::CarrierLoss(running(role)?, network),
+            Condition::SmallMtu(role) => {
+                Condition::SmallMtu(running(role).filter(|host| !self.cluster.host(*host).has_own_kernel())?)
+            }
             Condition::FullDisk(role) => Condition::FullDisk(running(role)?),
             Condition::ReadOnlyDisk(role) => Condition::ReadOnlyDisk(running(role)?),
             Condition::BrokenService(role) => {

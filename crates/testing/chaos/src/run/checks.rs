@@ -27,6 +27,9 @@ const STABLE_TIMEOUT: Duration = Duration::from_secs(50);
 /// The time after an action by which an outage that it causes is visible: the lease and the client's threshold.
 const EFFECT_DELAY: Duration = Duration::from_secs(4);
 
+/// How long a resource may count as unstable after its last failure (docs/failures.md).
+const INSTABILITY_TIME_MAX: Duration = Duration::from_secs(600);
+
 /// A node's own kernel is a process of this machine, and replies to ARP only when it is scheduled.
 const OWN_KERNEL_REPLY_DELAY: Duration = Duration::from_millis(250);
 
@@ -104,6 +107,9 @@ impl Run<'_> {
             deadline.map(|()| false).map_err(|late: Violation| lost_write.unwrap_or(late).into())
         })?;
         self.timeline.print(format_args!("  recovered after {:.1?}", self.timeline.now() - self.last_action));
+        if self.episode.has_resource_failure() {
+            self.last_resource_failure = Some(self.timeline.now());
+        }
         self.episode = Episode::default();
         Ok(())
     }
@@ -112,7 +118,16 @@ impl Run<'_> {
         let undo = self.pending_undo.first().map(|condition| format!("the {condition} cannot be undone"));
         let rename = self.renames.unacknowledged.as_ref().map(|_| "the rename is not accepted".to_owned());
         let outage = || (!self.is_served_since(self.last_action)).then(|| "the service is down".to_owned());
-        recovery::find_problem(self.cluster.topology, &self.statuses).or(undo).or(rename).or_else(outage)
+        let may_be_unstable = self.episode.has_resource_failure()
+            || self.last_resource_failure.is_some_and(|at| self.timeline.now() < at + INSTABILITY_TIME_MAX);
+        let is_unstable = self.statuses.values().any(|status| status.has_unstable_resource);
+        let stale =
+            (is_unstable && !may_be_unstable).then(|| "a resource is reported as unstable".to_owned());
+        recovery::find_problem(self.cluster.topology, &self.statuses)
+            .or(undo)
+            .or(rename)
+            .or(stale)
+            .or_else(outage)
     }
 
     fn verify_writes(&self) -> Result<(), Error> {

@@ -14,7 +14,7 @@ const DIR: &str = "/etc/haproxy";
 const DESCRIBE: &str = "cd /etc/haproxy; cat step-*.acl; find . -type f | sort | xargs cksum | cksum";
 
 impl Run<'_> {
-    fn has_files(&self) -> bool {
+    pub(super) fn has_files(&self) -> bool {
         self.cluster.workload.drilled_file.is_some_and(|file| file.starts_with(DIR))
     }
 
@@ -69,6 +69,29 @@ impl Run<'_> {
         }
         self.report(result);
         Ok(())
+    }
+
+    /// The publication must be refused. With `--overwrite` it must succeed, and `files restore` must return the edit.
+    pub(super) fn publish_over_edit(&mut self, owner: HostId, step: u32) -> Result<(), Error> {
+        let (cluster, group) = (self.cluster, self.leading_group_name());
+        let standby = cluster.topology.nodes().iter().copied().find(|node| *node != owner).unwrap_or(owner);
+        let edit = format!("{DIR}/edit-{step}");
+        let require_edit = |after: &str| match cluster.shell(owner, &format!("grep -qx {step} {edit}")) {
+            Ok(_) => Ok(()),
+            Err(_) => {
+                Err(Error::from(Violation::LostWrite(format!("{edit} on {owner} is missing after {after}"))))
+            }
+        };
+        cluster.shell(owner, &format!("echo {step} >{edit}")).context("edit the owner's files")?;
+        let publish = format!("steadfast {} --skip-drill", self.prepare_tree(standby, step, false)?);
+        self.episode.service_stopped = true;
+        self.report(cluster.shell(standby, &publish));
+        require_edit("a publication without --overwrite")?;
+        cluster.shell(standby, &format!("{publish} --overwrite")).context("publish with --overwrite")?;
+        self.published_step = step;
+        self.report(cluster.shell(standby, &format!("steadfast files restore {group} --node {owner}")));
+        require_edit("`files restore`")?;
+        cluster.shell(owner, &format!("rm {edit}")).map(drop).context("undo the edit")
     }
 
     pub(super) fn verify_files(&self) -> Result<(), Error> {
