@@ -24,7 +24,16 @@ const FEATURES: [(u32, &[&str]); 4] = [
             "`steadfast cluster rotate-keys`",
         ],
     ),
-    (5, &["the checks that keep proving what the forecast assumes"]),
+    (
+        5,
+        &[
+            "probes of the paths between voters with full-size packets",
+            "a node receives no new group after a cancelled fence, whichever node leads",
+            "the fence devices and the tiebreaker's address are compared across nodes",
+            "a publication is compared with the owner's files again just before it is installed",
+            "a resource that has run for 10 s clears its failed starts on that node",
+        ],
+    ),
 ];
 
 /// The lines that list what an upgrade from protocol `before` to `after` has enabled.

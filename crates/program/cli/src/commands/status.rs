@@ -7,6 +7,8 @@ use crate::failure::CliError;
 use crate::render::status::status;
 
 /// Show the cluster status as this node sees it; works without quorum
+///
+/// Exits with 1 if the node is a member but its database is not open. With --json, `nodes` is then empty instead.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
