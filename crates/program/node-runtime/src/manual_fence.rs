@@ -166,11 +166,9 @@ impl ManualFence {
         let node = &fence_tests.node;
         let result = self.drain_and_fence(fence_tests, &actor, boot_timeout).await;
         // An administrator may have resumed or paused the node in the meantime.
-        let is_draining = node
-            .last_known_state()
-            .nodes
-            .get(&self.id)
-            .is_some_and(|record| record.intent == NodeIntent::Draining);
+        let is_draining = node.last_known_state().is_ok_and(|state| {
+            state.nodes.get(&self.id).is_some_and(|record| record.intent == NodeIntent::Draining)
+        });
         let resumed = match is_draining && node.is_up(self.id) {
             true => self.set_intent(node, actor, self.intent).await,
             false => Ok(()),

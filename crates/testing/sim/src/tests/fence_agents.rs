@@ -190,7 +190,7 @@ impl World {
         node.vote.set_delays(FenceDelays::for_devices(timeout));
         match node.vote.step(&view) {
             FenceVoteAction::Wait if node.vote.record().is_some() => {
-                (node.votes_alone, node.is_leader) = (true, true)
+                (node.votes_alone, node.is_leader) = (true, true);
             }
             FenceVoteAction::Wait => {}
             FenceVoteAction::Probe(attempt) => node.agent = Some(Agent::Probe { attempt, since_ms }),

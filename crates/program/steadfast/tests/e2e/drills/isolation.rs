@@ -83,7 +83,7 @@ fn drill_follows_no_link_to_the_node_and_keeps_the_restrictions_of_mounts() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     start_app(&cluster);
-    n1.apply(&configuration(&format!("drill = {{ command = [\"{PROGRAM}\"] }}"))).ok();
+    n1.apply(&configuration(&format!("drill = {{ command = ['/bin/sh', '-e', '{SETTINGS}'] }}"))).ok();
     n2.sh(LINKS_AND_MOUNTS);
     n2.write_file(SETTINGS, USE_LINKS_AND_MOUNTS);
 
