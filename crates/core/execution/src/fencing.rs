@@ -124,7 +124,7 @@ pub enum FencingObstacle {
     ColdStart,
 }
 
-/// What distinguishes a cold start from a restart of the daemon. The caller keeps it until the machine reboots.
+/// The state that distinguishes a cold start from a restart of the daemon. The caller keeps it until the machine reboots.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ColdStart {
     /// The time of the first poll, on the boot clock.

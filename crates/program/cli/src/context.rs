@@ -6,7 +6,7 @@ use crate::layout::{self, Layout};
 use crate::out::Out;
 use crate::settings::{self, Environment, Global};
 use api::client::{Auth, Client};
-use api::{GroupStatus, Phase};
+use api::{GroupStatus, Phase, Status};
 use model::{Endpoint, Secret};
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ impl<'a> Context<'a> {
 
     /// Fetches the cluster's groups. Fails on a witness, where an empty list would be misleading.
     pub(crate) async fn groups(&self) -> Result<Vec<GroupStatus>, CliError> {
-        let status = self.client()?.status().await?;
+        let status = require_cluster(self.client()?.status().await?)?;
         match status.membership.phase {
             Phase::Witness => Err(CliError::new(format!(
                 "{} is a witness and has no information about groups",
@@ -69,6 +69,17 @@ impl<'a> Context<'a> {
     pub(crate) fn if_revision(&self) -> Option<u64> {
         self.if_revision
     }
+}
+
+/// Checks a status before a command reads its nodes, groups or alarms. Fails for a member whose database is not open,
+/// where these lists are empty although the cluster is not.
+pub(crate) fn require_cluster(status: Status) -> Result<Status, CliError> {
+    if status.knows_cluster() || status.membership.phase == Phase::Witness {
+        return Ok(status);
+    }
+    let next = status.membership.next.unwrap_or_else(|| "steadfast status".to_owned());
+    let what = format!("{} has no information about the cluster", status.node);
+    Err(CliError::new(what).because(status.membership.text).next(next))
 }
 
 /// Returns the data directory of the local daemon, according to the node configuration.

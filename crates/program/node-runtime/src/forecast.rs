@@ -10,9 +10,9 @@ pub(crate) mod path_probes;
 pub mod probe;
 pub mod to_api;
 
-use crate::DatabaseClosed;
 use crate::fence_devices::FenceDevices;
 use crate::leader_state::LeaderState;
+use crate::member::DatabaseClosed;
 use crate::member::LocalMember;
 use crate::planning::{Planning, view};
 use crate::tiebreaker::Tiebreaker;

@@ -71,5 +71,4 @@ pub mod types;
 mod used_types;
 pub mod vote_state;
 
-pub use member::DatabaseClosed;
 pub use member::write::{NoQuorumError, WriteError};

@@ -135,7 +135,9 @@ pub async fn group_counters(outages: &Arc<OutageHistory>) -> Vec<api::GroupCount
 
 /// The database with runtime names, which the history uses so that it outlasts renames, and the mapping from these to
 /// the configured names.
-fn state_and_names(node: &LocalMember) -> Result<(Arc<ClusterState>, NameMap), crate::DatabaseClosed> {
+fn state_and_names(
+    node: &LocalMember,
+) -> Result<(Arc<ClusterState>, NameMap), crate::member::DatabaseClosed> {
     let state = node.last_known_state()?;
     let names = NameMap::to_configured(&state.runtime_names);
     Ok((node.runtime_states.translate(state), names))

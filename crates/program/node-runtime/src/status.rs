@@ -76,7 +76,9 @@ pub async fn status(overview: &Arc<StatusSources>) -> Status {
 }
 
 /// The nodes of [`status`].
-pub async fn node_statuses(overview: &Arc<StatusSources>) -> Result<Vec<NodeStatus>, crate::DatabaseClosed> {
+pub async fn node_statuses(
+    overview: &Arc<StatusSources>,
+) -> Result<Vec<NodeStatus>, crate::member::DatabaseClosed> {
     let known = groups::cluster_groups(overview).await?;
     Ok(status_with_groups(overview, Ok(known)).nodes)
 }
@@ -84,7 +86,7 @@ pub async fn node_statuses(overview: &Arc<StatusSources>) -> Result<Vec<NodeStat
 /// As [`status`], with the given groups and without a remote request.
 pub fn status_with_groups(
     overview: &Arc<StatusSources>,
-    known: Result<groups::ClusterGroups, crate::DatabaseClosed>,
+    known: Result<groups::ClusterGroups, crate::member::DatabaseClosed>,
 ) -> Status {
     let node = &overview.node;
     // The status is served without the database too. It then lists no node, not even this one, by which

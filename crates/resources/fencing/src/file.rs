@@ -35,6 +35,15 @@ pub(crate) fn read_device(path: &Path, agent_dir: &Path) -> Result<Device, Fence
     Ok(Device { modified: metadata.modified().ok(), ..parse(&text, agent_dir).map_err(file_error)? })
 }
 
+/// Whether this value of `pcmk_reboot_action` leaves a fenced node off.
+fn parse_stays_off(value: &str) -> Result<bool, String> {
+    match value.trim() {
+        "off" => Ok(true),
+        "reboot" => Ok(false),
+        _ => Err("`pcmk_reboot_action` must be `reboot` or `off`".to_owned()),
+    }
+}
+
 pub(crate) fn parse(text: &str, agent_dir: &Path) -> Result<Device, String> {
     let mut outlets: Vec<Outlet> = Vec::new();
     let mut stays_off = false;
@@ -65,13 +74,7 @@ pub(crate) fn parse(text: &str, agent_dir: &Path) -> Result<Device, String> {
                 outlet.has_independent_power =
                     parsed.map_err(|_| "`independent_power` must be `true` or `false`".to_owned())?;
             }
-            ("pcmk_reboot_action", Some(_)) => {
-                stays_off = match value.trim() {
-                    "off" => true,
-                    "reboot" => false,
-                    _ => return Err("`pcmk_reboot_action` must be `reboot` or `off`".to_owned()),
-                };
-            }
+            ("pcmk_reboot_action", Some(_)) => stays_off = parse_stays_off(value)?,
             // Agents do not accept spaces around `=`. A space after `=` is part of the value, unless there is also
             // one before it.
             (option, Some(outlet)) => {

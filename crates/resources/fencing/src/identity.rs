@@ -16,7 +16,7 @@ const CONTROLLER_OPTIONS: [&str; 4] = ["ip", "ipport", "target", "systems_uri"];
 /// The default ports of SSH, Telnet, HTTP, SNMP, HTTPS and IPMI, all of which lead to the same device.
 const DEFAULT_PORTS: [&str; 6] = ["22", "23", "80", "161", "443", "623"];
 
-/// What an outlet switches. Outlets with equal identities switch the same machine.
+/// The machine that an outlet switches. Outlets with equal identities switch the same machine.
 #[derive(Clone, PartialEq, Eq)]
 pub struct OutletIdentity {
     /// The options that select the machine. It may contain a secret in an option of a custom agent.

@@ -315,7 +315,7 @@ impl Device {
         result
     }
 
-    /// What the outlets switch, as far as their options show it.
+    /// The machines that the outlets switch, as far as their options show it.
     pub fn outlet_identities(&self) -> Vec<OutletIdentity> {
         self.outlets.iter().filter_map(identity::identify).collect()
     }

@@ -71,6 +71,12 @@ pub(crate) enum Action {
     Publish(Role, bool),
     /// Rotates the keys of the cluster in the background, where the next faults hit it.
     RotateKeys,
+    Break(BrokenAssumption),
+}
+
+/// A fault in something that a green status assumes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BrokenAssumption {
     ChangeMacAddress(Role),
     /// Moves a node's identity file away until an alarm reports it.
     LoseIdentityFile(Role),
@@ -148,7 +154,6 @@ impl Random {
     }
 
     fn action(&mut self) -> Action {
-        use Edit::{ExtraGroup, ExtraProcess, FailingProcess, MissingDisk};
         let role = self.role();
         let condition = match self.0.below(201) {
             0..7 => return Action::KillService,
@@ -185,20 +190,21 @@ impl Random {
             125..137 => Condition::BrokenService(Role::Standby),
             137..153 => return Action::Publish(role, self.0.one_in(3)),
             153..161 => return Action::RotateKeys,
-            161..167 => return Action::ChangeMacAddress(role),
-            167..173 => Condition::SmallMtu(self.pick(&[Role::Third, Role::Standby])),
-            173..179 => return Action::LoseIdentityFile(role),
-            179..185 => return Action::CrashLoop,
-            185..191 => return Action::PublishOverEdit,
-            _ => Condition::Edit(self.pick(&[
-                MissingDisk,
-                MissingDisk,
-                FailingProcess,
-                ExtraProcess,
-                ExtraGroup,
-            ])),
+            161..167 => Condition::SmallMtu(self.pick(&[Role::Third, Role::Standby])),
+            167..191 => return Action::Break(self.broken_assumption(role)),
+            _ => Condition::Edit(self.edit()),
         };
         Action::Begin(condition)
+    }
+
+    fn broken_assumption(&mut self, role: Role) -> BrokenAssumption {
+        use BrokenAssumption::{ChangeMacAddress, CrashLoop, LoseIdentityFile, PublishOverEdit};
+        self.pick(&[ChangeMacAddress(role), LoseIdentityFile(role), CrashLoop, PublishOverEdit])
+    }
+
+    fn edit(&mut self) -> Edit {
+        use Edit::{ExtraGroup, ExtraProcess, FailingProcess, MissingDisk};
+        self.pick(&[MissingDisk, MissingDisk, FailingProcess, ExtraProcess, ExtraGroup])
     }
 
     /// A process to stall, and its host.

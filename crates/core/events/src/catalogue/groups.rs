@@ -499,7 +499,8 @@ catalogue! {
     cause: "The reason for the fence ended while its agent was running. The agent was killed, but the device may still \
             execute a command that it has received. The same holds for an agent that has failed or timed out.",
     remedy: "No action is needed. Until the agent's timeout has passed, the node keeps its groups and receives no new \
-             ones, and it is powered on again if its outlet is switched off (event 20981).";
+             ones, and it is powered on again if its outlet is switched off (event 20981). `steadfast status` shows \
+             the state of the node.";
 
     20981 PowerRestored "POWER_RESTORED" Warning {
         /// the node

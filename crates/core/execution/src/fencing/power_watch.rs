@@ -58,7 +58,7 @@ pub struct PendingOff {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffId(u64);
 
-/// What this node knows now about the target of an `off`.
+/// This node's current view of the target of an `off`.
 #[derive(Debug, Clone, Copy)]
 pub struct WatchedNode {
     /// Whether its heartbeats arrive.
@@ -145,11 +145,15 @@ impl PowerWatch {
         OffId(self.next_id)
     }
 
-    /// Ends an `off` that the device has confirmed, after its attempt has restored power if it should.
+    /// Ends an `off` that the device has confirmed, after its attempt has restored power if it should. The agent may have
+    /// seen the effect of an abandoned `off` instead of its own, so the watch of that one lasts until both have landed.
     pub fn settle(&mut self, id: OffId) {
         let Some(settled) = self.entries.remove(&id) else { return };
         for entry in self.entries.values_mut().filter(|entry| entry.off.node == settled.off.node) {
             entry.off.was_heard = false;
+            if entry.off.device == settled.off.device {
+                entry.off.lands_by_ms = entry.off.lands_by_ms.max(settled.off.lands_by_ms);
+            }
         }
     }
 
@@ -349,6 +353,14 @@ mod tests {
         before.settle(id);
         before.abandon(at(0), id);
         assert_eq!(before.pending(), []);
+    }
+
+    #[test]
+    fn confirmed_off_may_still_land_if_an_abandoned_one_could_have_cut_the_power() {
+        let mut watch = abandoned(Undo::PowerOn);
+        let id = watch.begin(NODE, "/fence".parse().unwrap(), at(280), Undo::PowerOn);
+        watch.settle(id);
+        assert_eq!(power_ons(&mut watch, 200, |_| Some(DOWN)).len(), 1);
     }
 
     #[test]

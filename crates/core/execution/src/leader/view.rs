@@ -122,6 +122,24 @@ pub struct Inputs<'a> {
 }
 
 impl Inputs<'_> {
+    /// The time at which `group` may be taken from `owner`.
+    fn takeover(&self, group: &GroupName, owner: NodeId) -> Takeover {
+        let Self { state, observed, environment, .. } = *self;
+        if observed.is_available(owner) {
+            return Takeover::Now;
+        }
+        match self.earliest_takeover(group, owner) {
+            Takeover::Never(why) if observed.awaited_boots.contains(&owner) => Takeover::Never(format!(
+                "{why}; the node is fenced unless it boots within {} of the cold start",
+                model::HumanDuration(crate::fencing::COLD_START_GRACE_PERIOD)
+            )),
+            Takeover::Never(why) if environment.will_fence(state, owner) => {
+                Takeover::Never(format!("{why}; the node is being fenced"))
+            }
+            takeover => takeover,
+        }
+    }
+
     /// The planner's input.
     pub fn build_view(&self) -> View {
         let Self { state, reports, observed, environment } = *self;
@@ -143,21 +161,7 @@ impl Inputs<'_> {
             ..NodeView::new(record.name.clone(), observed.node_availability(state, reports, *id, record))
         });
         let nodes = nodes.map(|node| with_pending_checks(&state.spec, node)).collect();
-        let takeover = |group: &GroupName, owner: NodeId, _: &OwnershipRecord| {
-            if observed.is_available(owner) {
-                return Takeover::Now;
-            }
-            match self.earliest_takeover(group, owner) {
-                Takeover::Never(why) if observed.awaited_boots.contains(&owner) => Takeover::Never(format!(
-                    "{why}; the node is fenced unless it boots within {} of the cold start",
-                    model::HumanDuration(crate::fencing::COLD_START_GRACE_PERIOD)
-                )),
-                Takeover::Never(why) if environment.will_fence(state, owner) => {
-                    Takeover::Never(format!("{why}; the node is being fenced"))
-                }
-                takeover => takeover,
-            }
-        };
+        let takeover = |group: &GroupName, owner: NodeId, _: &OwnershipRecord| self.takeover(group, owner);
         let mut groups = overview::group_views(state, reports, &standings, takeover);
         for (group, resource) in occupied.iter().filter_map(NotReady::resource_names) {
             groups.entry(group).or_default().occupied.insert(resource);

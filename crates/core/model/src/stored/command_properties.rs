@@ -1,19 +1,46 @@
 //! The protocol version and the verb of each command.
 
-use super::{Command, FencingChange, Role, RolloutChange, RolloutPurpose};
+use super::{Command, FencingChange, NodeCapabilities, Role, RolloutChange, RolloutPurpose};
 use crate::desired::Profile;
+
+/// The first protocol version that can store this change.
+fn fencing_version(change: &FencingChange) -> u32 {
+    match change {
+        FencingChange::PendingOff { .. } => 5,
+        FencingChange::Checked { check, .. } if check.shares_power.is_some() || !check.outlets.is_empty() => {
+            5
+        }
+        _ => 3,
+    }
+}
+
+/// The first protocol version that can store these capabilities.
+fn capabilities_version(capabilities: &NodeCapabilities) -> u32 {
+    let NodeCapabilities { images, interfaces, socket_units, storage, units, .. } = capabilities;
+    if !images.is_empty() || !interfaces.is_empty() || !socket_units.is_empty() {
+        3
+    } else if storage.is_some() || units.is_some() {
+        2
+    } else {
+        1
+    }
+}
 
 impl Command {
     /// The first protocol version that supports the command. A cluster on an older version rejects it before it is
     /// written to the log.
     pub fn since_version(&self) -> u32 {
         match self {
+            Self::IfUnchanged { command, .. } => command.since_version().max(2),
+            Self::UpdateFencing { change, .. } => fencing_version(change),
+            Self::ReportCapabilities { capabilities, .. } => capabilities_version(capabilities),
+            Self::ClearFailedStarts { .. } => 5,
+            Self::RestartInstances { .. } | Self::PublishFiles { .. } | Self::ReportFiles { .. } => 4,
+            Self::RotateKeys { .. } | Self::AdvanceRotation { .. } | Self::SetMemberKeys { .. } => 4,
             Self::ConfirmConfiguration { .. }
             | Self::BeginRestartGrace { .. }
             | Self::EndRestartGrace { .. } => 3,
             Self::BeginMigration { .. } | Self::AdvanceMigration { .. } => 3,
-            Self::RestartInstances { .. } | Self::PublishFiles { .. } | Self::ReportFiles { .. } => 4,
-            Self::RotateKeys { .. } | Self::AdvanceRotation { .. } | Self::SetMemberKeys { .. } => 4,
             Self::SetStopped { .. } | Self::SetSecret { .. } => 3,
             Self::Configure { spec, .. } if spec.profile == Profile::Dedicated => 3,
             Self::StartRollout { purpose: RolloutPurpose::OsUpdate(_), .. }
@@ -25,16 +52,9 @@ impl Command {
                 ..
             } => 3,
             Self::ChangeReservation { .. } | Self::ConfirmStopped { .. } => 3,
-            Self::ClearFailedStarts { .. } => 5,
-            Self::IfUnchanged { command, .. } if command.since_version() > 2 => command.since_version(),
-            Self::ReportCapabilities { capabilities, .. }
-                if !capabilities.images.is_empty() || !capabilities.interfaces.is_empty() =>
-            {
-                3
-            }
-            Self::ReportCapabilities { capabilities, .. } if !capabilities.socket_units.is_empty() => 3,
+            Self::ChangeReplicas { .. } | Self::AllowPromotion { .. } | Self::DistrustReplicas {} => 3,
+            Self::Restore { .. } | Self::ConfirmOldNodeDown { .. } => 3,
             Self::OwnAll { .. }
-            | Self::IfUnchanged { .. }
             | Self::EndSessions {}
             | Self::CreateCredential { role: Role::Viewer | Role::Operator, .. }
             | Self::SetAttribute { .. }
@@ -42,23 +62,7 @@ impl Command {
             | Self::SetVotePlace { .. }
             | Self::NumberVotePlace { .. }
             | Self::Sealed { .. } => 2,
-            Self::UpdateFencing { change: FencingChange::PendingOff { .. }, .. } => 5,
-            Self::UpdateFencing { change: FencingChange::Checked { check, .. }, .. }
-                if check.shares_power.is_some() || !check.outlets.is_empty() =>
-            {
-                5
-            }
-            Self::UpdateFencing { .. }
-            | Self::ChangeReplicas { .. }
-            | Self::AllowPromotion { .. }
-            | Self::DistrustReplicas {} => 3,
-            Self::Restore { .. } | Self::ConfirmOldNodeDown { .. } => 3,
             Self::CreateToken { witness: true, .. } => 2,
-            Self::ReportCapabilities { capabilities, .. }
-                if capabilities.storage.is_some() || capabilities.units.is_some() =>
-            {
-                2
-            }
             _ => 1,
         }
     }

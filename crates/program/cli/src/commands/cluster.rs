@@ -2,7 +2,7 @@
 
 use super::waiting::WaitOptions;
 use super::{Format, cluster_stop, protocol_features, rotate_keys, update_os, working_dir};
-use crate::context::Context;
+use crate::context::{Context, require_cluster};
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::paint::sanitize;
@@ -110,7 +110,7 @@ async fn report_unchecked_nodes(
     programs: &[NodeProgram],
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    for node in client.status().await?.nodes {
+    for node in require_cluster(client.status().await?)?.nodes {
         if programs.iter().all(|program| program.node != node.name) {
             let name = sanitize(&node.name);
             context

@@ -1,7 +1,7 @@
 //! `steadfast events`: shows the event logs of all nodes.
 
 use super::{Format, follow};
-use crate::context::Context;
+use crate::context::{Context, require_cluster};
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::out::Out;
@@ -108,7 +108,7 @@ pub(super) async fn note_unknown_names(client: &Client, query: &EventQuery, out:
     if query.node.is_none() && query.about.is_none() && query.group.is_none() {
         return;
     }
-    let Ok(status) = client.status().await else { return };
+    let Ok(Ok(status)) = client.status().await.map(require_cluster) else { return };
     let mut note = |kind: &str, name: &str| {
         out.message(&format!(
             "note: no events match, and the cluster has no {kind} named `{name}`; `steadfast status` lists the {kind}s"

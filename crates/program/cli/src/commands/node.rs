@@ -3,7 +3,7 @@
 use super::Format;
 use super::outage::OutageOptions;
 use super::waiting::{WaitOptions, dry_run, wait};
-use crate::context::Context;
+use crate::context::{Context, require_cluster};
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::paint::sanitize;
@@ -253,6 +253,7 @@ async fn check_no_unstopped_resource(name: &NodeName, context: &Context<'_>) -> 
             .because(error)
             .next("steadfast status")
     })?;
+    let status = require_cluster(status)?;
     let mut alarms = status.alarms.iter().filter(|alarm| alarm.node == name.as_str());
     match alarms.find(|alarm| alarm.event == events::ResourceFailed::ENTRY.id) {
         Some(alarm) => Err(CliError::new(format!("{name} is not drained completely"))

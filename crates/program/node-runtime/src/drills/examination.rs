@@ -55,7 +55,7 @@ pub(super) enum Refusal {
     #[error(transparent)]
     Undrillable(#[from] Undrillable),
     #[error(transparent)]
-    Closed(#[from] crate::DatabaseClosed),
+    Closed(#[from] crate::member::DatabaseClosed),
     /// An overlay is no snapshot.
     #[error("a group with local data is not drilled on the node that runs it")]
     DataInUse,

@@ -9,7 +9,7 @@ use model::{AbsolutePath, GroupName, NodeName, ResourceName};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FencingError {
     #[error(transparent)]
-    Closed(#[from] crate::DatabaseClosed),
+    Closed(#[from] crate::member::DatabaseClosed),
     /// The device file is unusable. The message names the file.
     #[error(transparent)]
     Read(#[from] FenceError),
@@ -44,7 +44,7 @@ pub(crate) enum FencingError {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StorageFenceError {
     #[error(transparent)]
-    Closed(#[from] crate::DatabaseClosed),
+    Closed(#[from] crate::member::DatabaseClosed),
     #[error("the node still owns its groups; {STORAGE_ONLY}")]
     StillOwner,
     #[error("no gate protects {group}/{resource}; {STORAGE_ONLY}")]
@@ -63,7 +63,7 @@ pub(crate) enum StorageFenceError {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UnfenceError {
     #[error(transparent)]
-    Closed(#[from] crate::DatabaseClosed),
+    Closed(#[from] crate::member::DatabaseClosed),
     /// This node has no access to its storage, so no resource may start.
     #[error("could not unfence this node with {0}: {1}")]
     Fenced(AbsolutePath, #[source] RegisterError),
@@ -79,7 +79,7 @@ pub(crate) enum UnfenceError {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RegisterError {
     #[error(transparent)]
-    Closed(#[from] crate::DatabaseClosed),
+    Closed(#[from] crate::member::DatabaseClosed),
     #[error("resources may be running here without a lease")]
     UnleasedResources,
     /// Below protocol 3, `on` runs only while the node is idle.

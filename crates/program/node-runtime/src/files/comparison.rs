@@ -3,8 +3,8 @@
 use super::GroupFiles;
 use super::open_files::find_written;
 use super::requests::{IN_PROGRESS, Step, StepResult, request_step};
-use crate::DatabaseClosed;
 use crate::local_files::OpenGroup;
+use crate::member::DatabaseClosed;
 use execution::drill::ledger::is_possible_owner;
 use execution::files::risks::{FileAuthority, Risk, find_expired_replacements, holding_nodes, is_protected};
 use execution::files::{list_paths, published_files};

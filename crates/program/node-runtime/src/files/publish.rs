@@ -348,7 +348,7 @@ impl<'a> Coordinator<'a> {
     }
 
     /// The owners that are up, or those that are down.
-    fn find_owners(&self, is_up: bool) -> Result<Vec<NodeId>, crate::DatabaseClosed> {
+    fn find_owners(&self, is_up: bool) -> Result<Vec<NodeId>, crate::member::DatabaseClosed> {
         let state = self.files.node.runtime_state()?;
         let owners = state.spec.group(self.runtime_name).into_iter().flat_map(|it| holding_nodes(&state, it));
         Ok(owners.filter(|id| self.files.node.is_up(*id) == is_up).collect())

@@ -86,7 +86,7 @@ pub(crate) async fn run(forecaster: Arc<Forecaster>) {
 pub fn respond(
     forecaster: &Forecaster,
     history: ProtectionHistory,
-) -> Result<VoterFindings, crate::DatabaseClosed> {
+) -> Result<VoterFindings, crate::member::DatabaseClosed> {
     forecaster.lock_shared().history = history;
     let mut findings = own_findings(forecaster, &*forecaster.node.last_known_state()?);
     findings.tiebreaker_site.take_if(|_| !forecaster.node.supports_protocol(5));

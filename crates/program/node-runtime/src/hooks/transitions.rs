@@ -63,6 +63,22 @@ impl GroupHooks {
     }
 }
 
+/// Starts the `standby` hooks of those `removed` groups that have stopped, and forgets these groups.
+fn start_hooks_of_removed_groups(
+    group_hooks: &GroupHooks,
+    removed: &mut BTreeMap<GroupName, GroupSpec>,
+    commands: &mut BTreeMap<GroupName, JoinHandle<()>>,
+) {
+    let has_ended = |name: &GroupName, _: &mut GroupSpec| {
+        !commands.contains_key(name)
+            && with_runner(&group_hooks.running, |runner| runner.is_stopped(name)) == Some(true)
+    };
+    for (name, group) in removed.extract_if(.., has_ended).collect::<Vec<_>>() {
+        let hooks = run_hooks(group_hooks.node.clone(), group, HookState::Standby);
+        commands.insert(name, scheduling::spawn(hooks));
+    }
+}
+
 /// Runs the hooks. Never returns.
 pub(crate) async fn run(group_hooks: Arc<GroupHooks>) {
     let node = &group_hooks.node;
@@ -91,26 +107,17 @@ pub(crate) async fn run(group_hooks: Arc<GroupHooks>) {
                 commands.insert(group.name.clone(), scheduling::spawn(task));
             }
         }
-        let is_configured = |name: &GroupName| state.spec.group(name).is_some();
-        active.retain(|name, _| !is_configured(name));
+        active.retain(|name, _| state.spec.group(name).is_none());
+        start_hooks_of_removed_groups(&group_hooks, &mut active, &mut commands);
         let is_active = |group: &&&GroupSpec| entered.get(&group.name) == Some(&HookState::Active);
         active.extend(groups.iter().filter(is_active).map(|group| (group.name.clone(), (*group).clone())));
-        let has_ended = |name: &GroupName, _: &mut GroupSpec| {
-            !is_configured(name)
-                && !commands.contains_key(name)
-                && with_runner(&group_hooks.running, |runner| runner.is_stopped(name)) == Some(true)
-        };
-        for (name, group) in active.extract_if(.., has_ended).collect::<Vec<_>>() {
-            commands.insert(name, scheduling::spawn(run_hooks(node.clone(), group, HookState::Standby)));
-        }
         if entered != before {
             write_states(node, &entered);
         }
         group_hooks.is_finished.store(is_leaving && commands.is_empty(), Ordering::Relaxed);
-        let has_hooks = !groups.is_empty();
         let interval = if commands.is_empty() { POLL_INTERVAL } else { BUSY_POLL_INTERVAL };
         tokio::select! {
-            _ = changes.changed(), if has_hooks => {}
+            _ = changes.changed(), if !groups.is_empty() => {}
             () = group_hooks.changed.notified() => {}
             () = node_data::clock::next_tick(interval) => {}
         }

@@ -86,7 +86,7 @@ pub async fn run(node_fencing: Arc<NodeFencing>) {
     }
 }
 
-/// What the operations of one attempt share with the driver.
+/// The state that the operations of one attempt share with the driver.
 struct Attempt {
     cause: Cause,
     is_cancelled: AtomicBool,

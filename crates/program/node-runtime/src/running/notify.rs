@@ -77,6 +77,28 @@ impl CloneNotification {
     }
 }
 
+/// Sends the notifications that precede `verb`.
+async fn notify_before(
+    running: &Arc<LocalResources>,
+    verb: Verb,
+    notice: &mut CloneNotification,
+    within: Duration,
+) {
+    match verb {
+        Verb::Online => notes::fetch_missing_notes(running).await,
+        Verb::Offline if notice.recovery => drop(notify_here(running, notice, within).await),
+        Verb::Demote if notice.recovery => {
+            tokio::join!(
+                notify_others(running, notice, NOTIFY_TIMEOUT),
+                notify_here(running, notice, within)
+            );
+        }
+        Verb::Demote => notify_all(running, notice, within.min(NOTIFY_TIMEOUT)).await,
+        Verb::Promote => notify_before_promotion(running, notice, within.min(NOTIFY_TIMEOUT)).await,
+        _ => {}
+    }
+}
+
 /// Calls a monitor. For the agent of a clone, also notifies the instances before and after the action.
 pub(super) async fn call_with_notifications(
     running: &Arc<LocalResources>,
@@ -102,19 +124,7 @@ pub(super) async fn call_with_notifications(
     let (began, revision) = (Instant::now(), node.last_revision());
     let mut notice = CloneNotification::new(id.clone(), node.name().clone(), announced, revision);
     notice.recovery = recovery;
-    match verb {
-        Verb::Online => notes::fetch_missing_notes(running).await,
-        Verb::Offline if recovery => drop(notify_here(running, &notice, within).await),
-        Verb::Demote if recovery => {
-            tokio::join!(
-                notify_others(running, &notice, NOTIFY_TIMEOUT),
-                notify_here(running, &notice, within)
-            );
-        }
-        Verb::Demote => notify_all(running, &notice, within.min(NOTIFY_TIMEOUT)).await,
-        Verb::Promote => notify_before_promotion(running, &mut notice, within.min(NOTIFY_TIMEOUT)).await,
-        _ => {}
-    }
+    notify_before(running, verb, &mut notice, within).await;
     // The notification of a recovery may run a database's crash recovery, so it has a timeout of its own.
     if !recovery {
         within = within.saturating_sub(began.elapsed());

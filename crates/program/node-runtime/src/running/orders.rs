@@ -31,7 +31,7 @@ pub enum RejectedOrderError {
     TypeLoading(TypeName),
     /// Nothing is started without the database.
     #[error(transparent)]
-    Closed(#[from] crate::DatabaseClosed),
+    Closed(#[from] crate::member::DatabaseClosed),
     /// The runner rejected the order.
     #[error(transparent)]
     Runner(#[from] OrderError),

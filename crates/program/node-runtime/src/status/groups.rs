@@ -52,7 +52,9 @@ pub struct ClusterGroups {
 }
 
 /// The groups as the leader knows them, or as this node does if no leader responds.
-pub async fn cluster_groups(overview: &Arc<StatusSources>) -> Result<ClusterGroups, crate::DatabaseClosed> {
+pub async fn cluster_groups(
+    overview: &Arc<StatusSources>,
+) -> Result<ClusterGroups, crate::member::DatabaseClosed> {
     let groups = u32::try_from(overview.node.state()?.spec.groups.len()).unwrap_or(u32::MAX);
     let timeout = LEADER_QUERY_TIMEOUT.max(LEADER_QUERY_TIME_PER_GROUP * groups);
     if let Some(Ok(body)) = overview.node.call_leader(GROUPS.undecoded(), &(), timeout).await
@@ -65,7 +67,9 @@ pub async fn cluster_groups(overview: &Arc<StatusSources>) -> Result<ClusterGrou
 
 /// The groups and alarms as this node knows them. Computed on another thread, because a thousand groups would delay
 /// heartbeats too long.
-pub async fn local_groups(overview: &Arc<StatusSources>) -> Result<ClusterGroups, crate::DatabaseClosed> {
+pub async fn local_groups(
+    overview: &Arc<StatusSources>,
+) -> Result<ClusterGroups, crate::member::DatabaseClosed> {
     let here = overview.clone();
     let result = scheduling::run_at_low_real_time(move || {
         let (state, leads) = (here.node.state()?, here.node.is_leader());

@@ -160,12 +160,8 @@ pub async fn run(tiebreaker: Arc<Tiebreaker>) {
             }
             FenceVoteAction::PowerOff(attempt) => {
                 let paths = paths.get(first_device..).unwrap_or(paths);
-                let fence = fence_with_any_device(&tiebreaker, other, &record.name, paths, AfterFence::Boot);
-                let fenced = power::run_while(|| is_still_needed(node, attempt), fence).await;
-                if fenced.is_none() {
-                    log_cancellation(node, &record.name);
-                }
-                powered_off = fenced.flatten().map(|powered_off| (other, powered_off));
+                let fenced = fence_while_needed(&tiebreaker, attempt, other, &record.name, paths).await;
+                powered_off = fenced.map(|powered_off| (other, powered_off));
                 let first = powered_off.as_ref().map(|_| first_vote_record(place));
                 vote.lock().finish_attempt(clock::moment(), attempt, first);
             }
@@ -186,6 +182,22 @@ fn is_still_needed(node: &LocalMember, attempt: Attempt) -> bool {
         Some(gather_observations(node, &state, &engine.raft_status(), voter, other_node(node, &state)?.0))
     });
     observations.is_some_and(|observations| node.vote.locations.fence.lock().recheck(attempt, &observations))
+}
+
+/// Powers the other node off. Returns `None` if every device has failed, or if the attempt was cancelled.
+async fn fence_while_needed(
+    tiebreaker: &Tiebreaker,
+    attempt: Attempt,
+    id: NodeId,
+    name: &NodeName,
+    paths: &[AbsolutePath],
+) -> Option<PoweredOff> {
+    let node = &tiebreaker.node;
+    let fence = fence_with_any_device(tiebreaker, id, name, paths, AfterFence::Boot);
+    power::run_while(|| is_still_needed(node, attempt), fence).await.unwrap_or_else(|| {
+        log_cancellation(node, name);
+        None
+    })
 }
 
 fn log_cancellation(node: &LocalMember, name: &NodeName) {

@@ -120,7 +120,9 @@ fn new_location(
 }
 
 /// Checks the tiebreaker now, and returns its status; `None` if there is none, or if it is a witness process.
-pub async fn show(tiebreaker: &Tiebreaker) -> Result<Option<TiebreakerStatus>, crate::DatabaseClosed> {
+pub async fn show(
+    tiebreaker: &Tiebreaker,
+) -> Result<Option<TiebreakerStatus>, crate::member::DatabaseClosed> {
     Ok(describe(tiebreaker, &*tiebreaker.node.state()?).await)
 }
 

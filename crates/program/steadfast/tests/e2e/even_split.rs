@@ -106,13 +106,17 @@ fn file_share_witness_lets_one_half_survive_loss_or_partition() {
     wait_for_votes(n1, 5);
     n1.ok("group move web --to n1");
     wait_online_on(n1, n1);
-    let is_leader_in_first_half =
-        ["n1", "n2"].contains(&cluster.wait_until_settled(&[n1, n2, n3, n4]).name());
+    cluster.wait_until_settled(&[n1, n2, n3, n4]);
     for (one, other) in [(n1, n3), (n1, n4), (n2, n3), (n2, n4)] {
         cluster.lab().cut(Traffic::between(one.host(), other.host())).unwrap();
     }
-    let (leading, cut_off) =
-        if is_leader_in_first_half { ([n1, n2], [n3, n4]) } else { ([n3, n4], [n1, n2]) };
+    // Either half may obtain the vote.
+    let has_won = |node: Node<'_>| {
+        let quorum = node.status().quorum;
+        quorum.has && quorum.votes == 3
+    };
+    eventually("one half to obtain the vote", || has_won(n1) || has_won(n3));
+    let (leading, cut_off) = if has_won(n1) { ([n1, n2], [n3, n4]) } else { ([n3, n4], [n1, n2]) };
     wait_for_votes(leading[0], 3);
     wait_until_online_in(leading);
     for node in cut_off {

@@ -117,7 +117,9 @@ fn assert_has_common_changes(state: &ClusterState) {
     assert_eq!(state.nodes[&NodeId(3)].intent, NodeIntent::Draining);
     assert!(group_of(state, "batch").wanted_offline && group_of(state, "everywhere").maintenance);
     let tokens: Vec<_> = state.tokens.values().map(|token| token.used.is_some()).collect();
-    assert_eq!((tokens.len(), tokens.iter().filter(|used| **used).count()), (4, 2));
+    // The rotation of the keys in the cluster of 0.4.0 has removed an unused token.
+    let count = if state.version() == 4 { 3 } else { 4 };
+    assert_eq!((tokens.len(), tokens.iter().filter(|used| **used).count()), (count, 2));
     assert_eq!(state.signers.keys().collect::<Vec<_>>(), ["cluster"]);
     let [baseline] = state.baselines.as_slice() else { panic!("there is one baseline") };
     assert_eq!(baseline.signatures.len(), 1);

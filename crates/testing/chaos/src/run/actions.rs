@@ -27,6 +27,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(190);
 
 const COMMAND_RETRY_DELAY: Duration = Duration::from_secs(2);
 
+const ROTATE_KEYS_IN_BACKGROUND: &str = "setsid steadfast cluster rotate-keys >/dev/null 2>&1 </dev/null &";
+
 impl Run<'_> {
     pub(super) fn perform(&mut self, step: &Step) -> Result<(), Error> {
         let timeline = self.timeline;
@@ -54,14 +56,10 @@ impl Run<'_> {
             Action::Publish(role, is_broken) => return self.publish_files(step, role, is_broken),
             Action::RotateKeys => {
                 announce("rotate the keys".to_owned());
-                let command = "setsid steadfast cluster rotate-keys >/dev/null 2>&1 </dev/null &";
-                self.report(self.cluster.shell(self.admin_node(), command));
+                self.report(self.cluster.shell(self.admin_node(), ROTATE_KEYS_IN_BACKGROUND));
                 return Ok(());
             }
-            Action::ChangeMacAddress(_)
-            | Action::LoseIdentityFile(_)
-            | Action::CrashLoop
-            | Action::PublishOverEdit => return self.break_assumption(step),
+            Action::Break(fault) => return self.break_assumption(step, fault),
             Action::Rename(rename) => return self.rename(step, Some(rename)),
             Action::RollBackRename => return self.rename(step, None),
             Action::TestForecast(role) => {
@@ -114,10 +112,7 @@ impl Run<'_> {
             | Action::BriefStall(..)
             | Action::Publish(..)
             | Action::RotateKeys
-            | Action::ChangeMacAddress(_)
-            | Action::LoseIdentityFile(_)
-            | Action::CrashLoop
-            | Action::PublishOverEdit
+            | Action::Break(_)
             | Action::Rename(_)
             | Action::RollBackRename => {
                 unreachable!("`perform` handles these steps")

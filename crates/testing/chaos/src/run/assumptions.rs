@@ -10,7 +10,7 @@ use super::Run;
 use crate::client::OUTAGE_THRESHOLD;
 use crate::error::{Context as _, Error};
 use crate::oracle::Violation;
-use crate::schedule::{Action, Role, Step};
+use crate::schedule::{BrokenAssumption, Role, Step};
 use crate::status::Status;
 use crate::topology::{HostId, MEMBERS};
 
@@ -36,31 +36,33 @@ const DROP_LARGE_PACKETS: &str = "nft 'add table inet mtu; add chain inet mtu in
 
 impl Run<'_> {
     /// Carries out a step of this module. Only the change of a MAC address overlaps with other faults.
-    pub(super) fn break_assumption(&mut self, step: &Step) -> Result<(), Error> {
+    pub(super) fn break_assumption(&mut self, step: &Step, fault: BrokenAssumption) -> Result<(), Error> {
         let timeline = self.timeline;
         let announce = |text: &str| timeline.print(format_args!("step {}: {text}", step.number));
         if self.active.is_empty() {
             self.await_recovery()?;
         }
         let nodes = self.running(self.cluster.topology.nodes());
-        let role = match step.action {
-            Action::ChangeMacAddress(role) | Action::LoseIdentityFile(role) => role,
+        let role = match fault {
+            BrokenAssumption::ChangeMacAddress(role) | BrokenAssumption::LoseIdentityFile(role) => role,
             _ => Role::Owner,
         };
-        match (step.action, self.resolve(role, &nodes)) {
-            (Action::ChangeMacAddress(_), Some(node)) => {
+        match (fault, self.resolve(role, &nodes)) {
+            (BrokenAssumption::ChangeMacAddress(_), Some(node)) => {
                 announce(&format!("change the MAC address of {node}"));
                 self.change_mac_address(node, step)
             }
-            (Action::LoseIdentityFile(_), Some(node)) if self.is_undisturbed() => {
+            (BrokenAssumption::LoseIdentityFile(_), Some(node)) if self.is_undisturbed() => {
                 announce(&format!("move the identity file of {node} away"));
                 self.lose_identity_file(node)
             }
-            (Action::CrashLoop, Some(_)) if self.is_undisturbed() && self.cluster.workload.is_stateless() => {
+            (BrokenAssumption::CrashLoop, Some(_))
+                if self.is_undisturbed() && self.cluster.workload.is_stateless() =>
+            {
                 announce("kill the service repeatedly");
                 self.crash_repeatedly()
             }
-            (Action::PublishOverEdit, Some(owner)) if self.is_undisturbed() && self.has_files() => {
+            (BrokenAssumption::PublishOverEdit, Some(owner)) if self.is_undisturbed() && self.has_files() => {
                 announce(&format!("publish from a standby over an edit on {owner}"));
                 self.publish_over_edit(owner, step.number)
             }

@@ -127,6 +127,9 @@ impl World {
     fn tick(&mut self) {
         self.now_ms += TICK_MS;
         (0..2).for_each(|me| self.execute_commands(me));
+        if !self.is_running(0) && !self.is_running(1) {
+            self.violations.insert("both down");
+        }
         if self.nodes.iter().all(|node| node.runs_from_ms.is_none()) {
             self.violations.insert("both nodes are off");
         }
@@ -312,5 +315,20 @@ fn omission_of_each_rule_is_detected() {
         (Omission::Watch, "a node stays off"),
     ] {
         assert!((0..1_000).any(|seed| run(seed, omission).violations.contains(expected)), "{omission:?}");
+    }
+}
+
+#[test]
+fn zz_explore() {
+    for omission in [Omission::Nothing, Omission::Cancellation, Omission::Probe, Omission::Watch] {
+        let mut m = std::collections::BTreeMap::<_, Vec<u64>>::new();
+        for seed in 0..2400 {
+            for v in run(seed, omission).violations {
+                m.entry(v).or_default().push(seed);
+            }
+        }
+        for (k, v) in m {
+            println!("{omission:?} {k} {} {:?}", v.len(), &v[..v.len().min(5)]);
+        }
     }
 }

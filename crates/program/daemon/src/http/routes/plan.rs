@@ -138,7 +138,7 @@ pub(super) fn recorded_inputs(api: &ApiState, seq: u64) -> Result<PlanInputs, Pr
 /// Returns this node's current planner input.
 pub(crate) fn own_inputs(
     sources: impl Into<PlanSources>,
-) -> Result<PlanInputs, node_runtime::DatabaseClosed> {
+) -> Result<PlanInputs, node_runtime::member::DatabaseClosed> {
     let api = sources.into();
     let (state, view) = node_runtime::forecast::inputs_for_hypotheses(&api.forecaster)?;
     let gaps = view.conditions.quorum_gaps_ms.iter().map(|(lost, ms)| quorum_gap_remark(lost, *ms));
@@ -179,7 +179,7 @@ fn shared_power_remark(node: &NodeName, fences_vote: bool) -> String {
 /// Returns the leader's current planner input, or this node's if no leader responds.
 pub(crate) async fn leader_inputs(
     sources: impl Into<PlanSources>,
-) -> Result<PlanInputs, node_runtime::DatabaseClosed> {
+) -> Result<PlanInputs, node_runtime::member::DatabaseClosed> {
     let api = sources.into();
     match api.node.call_leader(peer_endpoints::PLAN_INPUTS, &PlanInputsQuery::default(), PEER_TIMEOUT).await {
         Some(Ok(inputs)) => return Ok(inputs),
