@@ -39,26 +39,38 @@ impl Fingerprint {
     }
 
     /// Describes how the file at `path` differs.
-    fn find_difference(&self, path: &Path) -> Option<String> {
+    fn find_difference(&self, path: &Path) -> Option<Difference> {
         let found = match self {
             Self::Content(_) => std::fs::read(path).map(|content| Self::of_content(&content)),
             Self::Inode { .. } => Self::of_inode(path),
         };
+        let is_permanent = matches!(
+            (self, &found),
+            (Self::Inode { device, inode, .. }, Ok(Self::Inode { device: found_device, inode: found_inode, .. }))
+                if (device, inode) == (found_device, found_inode)
+        );
         let difference = match found {
             Ok(found) if found == *self => return None,
             Ok(_) => "was replaced or overwritten".to_owned(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => "is missing".to_owned(),
             Err(error) => format!("cannot be read: {error}"),
         };
-        Some(format!("{} {difference}", path.display()))
+        Some(Difference { text: format!("{} {difference}", path.display()), is_permanent })
     }
+}
+
+#[derive(Debug)]
+struct Difference {
+    text: String,
+    /// The open database was overwritten. Its next commit restores the magic number, but not the contents.
+    is_permanent: bool,
 }
 
 #[derive(Debug)]
 struct WatchedFile {
     expected: Fingerprint,
-    /// The result of the latest check.
-    difference: Option<String>,
+    /// The result of the latest check, or an earlier one that is permanent.
+    difference: Option<Difference>,
 }
 
 /// The watched files of one data directory.
@@ -76,7 +88,8 @@ impl FileWatch {
 
     /// The files that are lost, and how. Does not access the disk.
     pub fn lost_files(&self) -> Option<String> {
-        let lost: Vec<String> = self.0.lock().values().filter_map(|file| file.difference.clone()).collect();
+        let lost: Vec<String> =
+            self.0.lock().values().filter_map(|file| Some(file.difference.as_ref()?.text.clone())).collect();
         (!lost.is_empty()).then(|| lost.join(", "))
     }
 
@@ -101,7 +114,9 @@ impl FileWatch {
         let mut watched = self.0.lock();
         for (difference, path, expected) in results {
             // This process may have replaced the file during the check.
-            if let Some(file) = watched.get_mut(&path).filter(|file| file.expected == expected) {
+            if let Some(file) = watched.get_mut(&path).filter(|file| file.expected == expected)
+                && !file.difference.as_ref().is_some_and(|known| known.is_permanent)
+            {
                 file.difference = difference;
             }
         }
@@ -141,6 +156,8 @@ mod tests {
         assert_eq!(lost_files(&dir).await, "");
 
         fs::write(dir.database(), "").unwrap();
+        assert_eq!(lost_files(&dir).await, "cluster.redb was replaced or overwritten");
+        fs::write(dir.database(), "a database of which only the header was written again").unwrap();
         assert_eq!(lost_files(&dir).await, "cluster.redb was replaced or overwritten");
         dir.set_aside("1").unwrap();
         assert_eq!(lost_files(&dir).await, "", "the membership has ended");

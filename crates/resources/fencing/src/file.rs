@@ -1,6 +1,6 @@
 //! Reads a fence device file: checks its ownership and permissions, and parses its options.
 
-use crate::{Device, FenceError, Outlet, POWER_TIMEOUT, agents};
+use crate::{AGENT_DIR, Device, FenceError, Outlet, POWER_TIMEOUT, agents};
 use rustix::process::geteuid;
 use std::fs::File;
 use std::io::{ErrorKind, Read as _};
@@ -99,7 +99,9 @@ const NO_AGENT_MESSAGE: &str = "the first option must name the fence agent, for 
 fn new_outlet(agent: &str) -> Result<Outlet, String> {
     let is_plain = agent.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
     if !agent.starts_with("fence_") || !is_plain {
-        return Err(format!("`{agent}` is not a fence agent; the name of a fence agent starts with fence_"));
+        return Err(format!(
+            "`{agent}` is not a fence agent; name a program in {AGENT_DIR} that starts with fence_, without its directory"
+        ));
     }
     let has_independent_power = agents::has_independent_power(agent);
     let (agent, options, metadata) = (agent.to_owned(), String::new(), OnceCell::new());

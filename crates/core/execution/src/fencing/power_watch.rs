@@ -25,6 +25,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The delay after a restart of the daemon, in which it finds out whether the node is still to be fenced.
 const RESUME_DELAY: Duration = Duration::from_secs(10);
 
+/// A node that is up this long after the agent's timeout has kept its power. Longer than a node of any profile counts as
+/// up after its last heartbeat.
+const SURVIVAL_TIME: Duration = Duration::from_secs(15);
+
 /// After the agent's timeout, the watch ends when this many rounds have not found the outlets on.
 const LATE_ROUNDS_MAX: u32 = 60;
 
@@ -244,6 +248,8 @@ impl Entry {
         let (stage, effect) = match self.stage {
             Stage::Owned | Stage::Querying { .. } | Stage::PoweringOn | Stage::Ended => return None,
             _ if !may_undo && is_late => (Stage::Ended, None),
+            // From now on, only an administrator or a new fence powers the node off.
+            _ if node.is_up && now >= self.lands_by().plus(SURVIVAL_TIME) => (Stage::Ended, None),
             _ if must_wait => (Stage::Waiting { until: now.plus(QUERY_INTERVAL) }, None),
             Stage::FoundOff => (Stage::PoweringOn, Some(WatchEffect::PowerOn)),
             Stage::Waiting { until } if now < until => return None,
@@ -361,6 +367,18 @@ mod tests {
         let id = watch.begin(NODE, "/fence".parse().unwrap(), at(280), Undo::PowerOn);
         watch.settle(id);
         assert_eq!(power_ons(&mut watch, 200, |_| Some(DOWN)).len(), 1);
+    }
+
+    #[test]
+    fn node_that_has_outlived_the_off_stays_off_after_a_shutdown() {
+        let (mut watch, up) = (abandoned(Undo::PowerOn), WatchedNode { is_up: true, ..DOWN });
+        for second in 0..=165 {
+            assert_eq!(watch.pending().len(), 1);
+            for (id, ..) in watch.poll(at(second), |_| Some(up)) {
+                watch.finish(at(second), id, Outlets::Unknown);
+            }
+        }
+        assert_eq!(watch.pending(), []);
     }
 
     #[test]

@@ -11,6 +11,10 @@ const SECRET_WORDS: [&str; 5] = ["pass", "pwd", "secret", "token", "key"];
 /// Unless the name ends in one of these words, and so refers to the location of the secret.
 const LOCATION_WORDS: [&str; 3] = ["file", "path", "dir"];
 
+const WORD_SEPARATORS: [char; 5] = [' ', '\n', ';', '&', '?'];
+
+const QUOTES: [char; 2] = ['\'', '"'];
+
 pub(super) fn secrets_in_spec(spec: &ClusterSpec) -> Vec<String> {
     let mut values = Vec::new();
     for group in &spec.groups {
@@ -90,21 +94,55 @@ pub(super) fn secrets_in_arguments(items: &[String]) -> Vec<String> {
 /// Whether `word` is a secret because it follows `previous`.
 fn is_secret_argument(previous: &str, word: &str) -> bool {
     let is_option = previous.starts_with('-') && !previous.contains(['=', ' ']) && is_secret_name(previous);
-    (is_option || previous == "Bearer") && !word.starts_with('-')
+    let is_scheme =
+        previous.rsplit(['=', ':', '\'', '"']).next().is_some_and(|it| it.eq_ignore_ascii_case("Bearer"));
+    (is_option || is_scheme) && !word.starts_with('-')
 }
 
-/// Finds `NAME=VALUE`, as in a connection string or a query, `--NAME VALUE`, as in a shell command, a bearer token, and
-/// the password in `SCHEME://USER:PASSWORD@HOST`.
+/// The rest of a word after its first `NAME=` with the name of a secret, as in `--env=DB_PASSWORD=VALUE`.
+fn assigned_secret(word: &str) -> Option<&str> {
+    let mut rest = word;
+    while let Some((before, value)) = rest.split_once('=') {
+        if before.rsplit(',').next().is_some_and(is_secret_name) {
+            return Some(value);
+        }
+        rest = value;
+    }
+    None
+}
+
+/// The secrets in quotes, which may contain separators: `NAME='A B'` and `--NAME 'A B'`.
+fn quoted_secrets(text: &str, quote: char) -> impl Iterator<Item = &str> {
+    let introduces_secret = |before: &str, value: &str| match before.strip_suffix('=') {
+        Some(name) => name
+            .rsplit(WORD_SEPARATORS)
+            .next()
+            .and_then(|it| it.rsplit(['=', ',']).next())
+            .is_some_and(is_secret_name),
+        None => before.split_whitespace().next_back().is_some_and(|option| is_secret_argument(option, value)),
+    };
+    let parts = text.split(quote);
+    parts
+        .clone()
+        .zip(parts.skip(1))
+        .filter(move |(before, value)| introduces_secret(before, value))
+        .map(|(_, value)| value)
+}
+
+/// Finds `NAME=VALUE`, as in a connection string, a query or a list of mount options, `--NAME VALUE`, as in a shell
+/// command, a bearer token, and the password in `SCHEME://USER:PASSWORD@HOST`.
 pub(crate) fn secrets_in_text(text: &str) -> Vec<String> {
-    let words: Vec<&str> = text.split([' ', '\n', ';', '&', '?']).filter(|word| !word.is_empty()).collect();
-    let assigned =
-        words.iter().filter_map(|word| word.split_once('=')).filter(|(name, _)| is_secret_name(name));
+    let words: Vec<&str> = text.split(WORD_SEPARATORS).filter(|word| !word.is_empty()).collect();
+    // A comma may end a value or belong to it.
+    let listed = words.iter().filter(|word| word.contains(',')).flat_map(|word| word.split(','));
+    let assigned = words.iter().copied().chain(listed).filter_map(assigned_secret);
     let after_option =
         words.windows(2).filter(|pair| is_secret_argument(pair[0], pair[1])).map(|pair| pair[1]);
+    let quoted = QUOTES.into_iter().flat_map(|quote| quoted_secrets(text, quote));
     let in_urls = text.split("://").skip(1).filter_map(|rest| {
         let (user_info, _) = rest.split(['/', ' ']).next()?.rsplit_once('@')?;
         Some(user_info.split_once(':')?.1)
     });
-    let values = assigned.map(|(_, value)| value).chain(after_option);
-    values.map(|value| value.trim_matches(['\'', '"'])).chain(in_urls).map(str::to_owned).collect()
+    let values = assigned.chain(after_option).map(|value| value.trim_matches(QUOTES));
+    values.chain(quoted).chain(in_urls).map(str::to_owned).collect()
 }

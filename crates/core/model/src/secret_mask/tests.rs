@@ -114,6 +114,18 @@ fn secrets_are_recognized_by_name_and_in_urls() {
 }
 
 #[test]
+fn secrets_are_recognized_in_nested_listed_and_quoted_assignments() {
+    let mask = SecretMask::for_state(&state_with_parameters(&json!({
+        "environment": ["JAVA_OPTS=-Ddb.password=s-one -Xmx1g", "DSN=password=s-two host=db", "AUTH=Bearer s-three"],
+        "command": ["/bin/app", "--env=DB_PASSWORD=s-four", "-o", "mode=passive,user=alice,password=s-five,vers=3.11"],
+        "dsn": "host=db password='s-six more' user='alice'", "options": "--token \"s-seven more\" --key-file '/etc/k'",
+    })));
+    assert_masked(&mask, "s-one|s-two|s-three|s-four|s-five|s-six more|s-seven more");
+    let public = "-Xmx1g host=db alice passive vers=3.11 /etc/k";
+    assert_eq!(mask.apply(public), public);
+}
+
+#[test]
 fn passwords_are_found_in_every_command_and_attribute_of_the_configuration() {
     let command = |value: &str| json!(["/bin/app", "--password", value]);
     let notify =

@@ -138,8 +138,8 @@ pub enum OpenError {
     },
 }
 
-const REPAIR_HINT: &str = "restore the file from a backup, or rejoin this node: run `steadfast node evict` for it on \
-                      another member, move its data directory away, and run `steadfast join`";
+const REPAIR_HINT: &str =
+    "rejoin this node: run `steadfast node evict` for it on another member, then `steadfast join` on it";
 
 /// A verified and opened database, on which an engine can be started.
 pub struct OpenStore {

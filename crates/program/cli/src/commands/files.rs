@@ -260,6 +260,8 @@ async fn show_diff(
         if found.diff.is_empty() {
             context.out.message(if query.to.is_some() {
                 "the versions are identical"
+            } else if !found.missing.is_empty() {
+                "the nodes that were compared have no unpublished changes"
             } else {
                 "no unpublished changes were found"
             });

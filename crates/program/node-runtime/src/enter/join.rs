@@ -14,6 +14,10 @@ use model::{Endpoint, Secret};
 use peer_network::admission::{self, AdmissionError};
 use peer_network::tls::{self, authority};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a member waits for the news of its eviction, which a script may have requested just before the join.
+const EVICTION_NOTICE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Joins the cluster of the member at `address`.
 ///
@@ -29,6 +33,7 @@ pub async fn join(
     let refused_by = node.current_refusals().into_keys().next().filter(|_| !node.quorum().has);
     let refused_by = refused_by.and_then(|id| node.members.member(id));
     if refused_by.is_none() {
+        wait_until(|| require_no_membership(node, ACCEPT_MEMBERSHIP).is_ok(), EVICTION_NOTICE_TIMEOUT).await;
         require_no_membership(node, ACCEPT_MEMBERSHIP)?;
     }
     let failed = |problem: Problem| {

@@ -96,10 +96,11 @@ pub(super) async fn compare_local(
     group: &OpenGroup<'_>,
     spec: &GroupSpec,
     new: &FileSet,
+    source: Option<NodeId>,
     with_diff: bool,
 ) -> Result<StepResult, String> {
     let comparison = Comparison::new(files, spec, new, with_diff.then(|| files.node.name().to_string()))?;
-    let is_source = group.is_source_of(new);
+    let is_source = group.is_source_of(new, source);
     let compare = group.with_installation(move |installation, store| {
         let own = group_files::read_local_files(&comparison.new.scope)?;
         let written = find_written(own.file_paths()).map_err(|source| FilesError::Io {
@@ -125,6 +126,7 @@ pub(super) async fn run_comparison(
     files: &GroupFiles,
     spec: &GroupSpec,
     new: &FileSet,
+    source: Option<NodeId>,
     with_diff: bool,
 ) -> Result<StepResult, String> {
     files.local.fetch_archive(new.archive).await?;
@@ -135,7 +137,7 @@ pub(super) async fn run_comparison(
     if group.has_open_trial() {
         return Err(IN_PROGRESS.to_owned());
     }
-    compare_local(files, &group, spec, new, with_diff).await
+    compare_local(files, &group, spec, new, source, with_diff).await
 }
 
 /// A comparison that a coordinator asks of the nodes.
@@ -183,7 +185,8 @@ impl OwnerComparison<'_> {
         let request =
             async |step| request_step(files, id, &self.spec.name, step).await.map_err(|it| it.message);
         if node.supports_protocol(5) {
-            return request(Step::Compare { files: self.new.clone(), with_diff: self.with_diff }).await;
+            let (with_diff, source) = (self.with_diff, self.source);
+            return request(Step::Compare { files: self.new.clone(), with_diff, source }).await;
         }
         // A node of protocol 4 can only capture its files, within the limits of a version.
         if self.source == Some(id) {

@@ -181,7 +181,7 @@ impl<'a> Coordinator<'a> {
             let unpublished = self.compare_owners(&contents.files, candidate.source, request).await?;
             let mask = |diff| self.files.node.secret_mask().apply(&format!("{unpublished}{diff}"));
             self.result.diff = candidate.diff.map(mask);
-            self.run_steps(id, &nodes, (actor.clone(), contents), request).await
+            self.run_steps(id, &nodes, (actor.clone(), contents), candidate.source, request).await
         };
         let outcome = outcome.await;
         if outcome.is_err() {
@@ -266,6 +266,7 @@ impl<'a> Coordinator<'a> {
         id: RequestId,
         nodes: &[NodeId],
         (actor, contents): (Actor, FileContents),
+        source: Option<NodeId>,
         request: &PublishRequest,
     ) -> Result<(), Problem> {
         let (node, name) = (&self.files.node, &self.group.name);
@@ -281,7 +282,8 @@ impl<'a> Coordinator<'a> {
         }
         let (base_version, coordinator) = (current_version(self.state, name), node.member_id()?);
         let refuses_risks = !request.overwrite && self.state.supports_protocol(5);
-        let trial = Step::Try { id, files, base_version, coordinator, refuses_risks };
+        let source = source.filter(|_| self.state.supports_protocol(5));
+        let trial = Step::Try { id, files, base_version, coordinator, refuses_risks, source };
         self.try_on_owners(&trial, request.overwrite).await?;
         let group = node.runtime_names().configured_group(self.runtime_name).clone();
         let written =

@@ -65,13 +65,22 @@ pub(super) enum Step {
         /// Repeat [`Step::Compare`] first, and fail if it finds a risk. Since protocol 5.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         refuses_risks: bool,
+        /// The node on which this publication has captured exactly these files. Since protocol 5.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        source: Option<NodeId>,
     },
     /// End this trial, and install the current version now.
     Finish(RequestId),
     /// Replace unpublished changes.
     Reset,
     /// Compare the node's files with these. Since protocol 5.
-    Compare { files: FileSet, with_diff: bool },
+    Compare {
+        files: FileSet,
+        with_diff: bool,
+        /// The node on which this publication has captured exactly these files.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        source: Option<NodeId>,
+    },
     /// Restore the saved copies with this name, or else the newest. Since protocol 5.
     Restore { copy: Option<String> },
 }
@@ -181,20 +190,21 @@ async fn dispatch_step(files: &GroupFiles, group: &GroupSpec, step: Step) -> Res
         Step::Diff => diff_node(files, group).await,
         Step::Prepare(archive) => prepare_archive(files, group, archive).await,
         Step::Drill(new) => drill_archive(files, group, new).await,
-        Step::Try { id, files: new, base_version, coordinator, refuses_risks } => {
+        Step::Try { id, files: new, base_version, coordinator, refuses_risks, source } => {
             let deadline = node_data::clock::moment().plus(SERVICE_TIMEOUT);
             trial::run_trial(
                 files,
                 group,
                 execution::files::Trial { id, files: new, base_version, coordinator, deadline },
                 refuses_risks,
+                source,
             )
             .await
         }
         Step::Finish(id) => sync::synchronize_now(files, group, Some(id), sync::Drift::Keep).await,
         Step::Reset => sync::synchronize_now(files, group, None, sync::Drift::Replace).await,
-        Step::Compare { files: new, with_diff } => {
-            comparison::run_comparison(files, group, &new, with_diff).await
+        Step::Compare { files: new, with_diff, source } => {
+            comparison::run_comparison(files, group, &new, source, with_diff).await
         }
         Step::Restore { copy } => restore::restore_local(files, group, copy).await,
     }

@@ -123,7 +123,12 @@ pub(super) async fn synchronize_now(
     group.state.unreported.take_if(|_| ended_trial.is_none());
     drop(group);
     let reloads = synchronize(files, &local, spec, drift).await?;
-    let mut result = take_installation(files, spec, &mut files.local.open(&local, spec).await);
+    let mut group = files.local.open(&local, spec).await;
+    let mut result = take_installation(files, spec, &mut group);
+    if drift == Drift::Replace {
+        // These edits were discarded on purpose, so the next publication does not mention them.
+        group.state.last_saved.clear();
+    }
     result.actions.extend(reloads);
     Ok(result)
 }
@@ -145,10 +150,10 @@ pub(super) async fn synchronize(
     drift: Drift,
 ) -> Result<Vec<String>, String> {
     let (node, state) = (&files.node, files.node.runtime_state()?);
-    note_other_owner(files, local, spec).await?;
+    let noted = note_other_owner(files, local, spec).await;
     let is_owner = own_generation(node, &state, &spec.name).is_some();
     if !is_owner && !node.id().is_some_and(|me| is_possible_owner(&state, spec, me)) {
-        return Ok(Vec::new());
+        return noted.map(|()| Vec::new());
     }
     if files.local.open(local, spec).await.has_open_trial() {
         return if drift == Drift::Keep {
@@ -157,10 +162,13 @@ pub(super) async fn synchronize(
             Err("a publication is in progress".to_owned())
         };
     }
-    let result = match install_wanted(files, local, spec, drift).await {
-        Ok(()) => reload_if_due(files, local, spec).await,
-        Err(why) => Err(why),
+    // Every error must reach the report, or the previous report would keep the node a successor.
+    let result = async {
+        noted?;
+        install_wanted(files, local, spec, drift).await?;
+        reload_if_due(files, local, spec).await
     };
+    let result = result.await;
     report_state(files, local, spec, result.as_ref().err()).await;
     result
 }
@@ -270,7 +278,8 @@ async fn report_state(files: &GroupFiles, local: &LocalGroup, spec: &GroupSpec, 
         NodeFiles { problem: error.cloned().or(read_reload_problem(&group).await), ..NodeFiles::default() };
     if group.has(&published).await == Ok(true) {
         report.version = current_version(&state, &spec.name);
-        let drift = match group.find_drift(&published).await {
+        let found = group.find_drift(&published).await;
+        let drift = match &found {
             Ok(paths) => Some(list_paths(paths)).filter(|paths| !paths.is_empty()),
             Err(why) => Some(format!("(unknown: {why})")),
         };
@@ -279,6 +288,16 @@ async fn report_state(files: &GroupFiles, local: &LocalGroup, spec: &GroupSpec, 
         let is_lasting = group.state.drift_since.is_some_and(|since| now.since(since) >= DRIFT_DELAY)
             && now >= group.state.publishing_until;
         report.drift = drift.filter(|_| is_lasting || known.is_some_and(|known| known.drift.is_some()));
+        // A takeover could not replace this node's edits, so it is no successor.
+        if let Err(why) = found
+            && (is_lasting || known.is_none_or(|known| known.version != report.version))
+            && group.is_last_owner().await != Ok(true)
+        {
+            report = NodeFiles {
+                problem: Some(format!("the files cannot be compared: {why}")),
+                ..NodeFiles::default()
+            };
+        }
     }
     drop(group);
     for text in [&mut report.drift, &mut report.problem].into_iter().flatten() {

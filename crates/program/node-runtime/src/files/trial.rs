@@ -8,6 +8,7 @@ use super::services::Services;
 use super::sync::{self, Drift};
 use crate::local_files::{LocalGroup, OpenGroup};
 use execution::files::{Trial, current_version, list_paths, published_files};
+use model::NodeId;
 use model::desired::{GroupSpec, OnFail};
 use model::stored::{Actor, Command, FileSet};
 use node_data::clock;
@@ -19,6 +20,7 @@ pub(super) async fn run_trial(
     spec: &GroupSpec,
     trial: Trial,
     refuses_risks: bool,
+    source: Option<NodeId>,
 ) -> Result<StepResult, String> {
     let local = files.local.group(&spec.name);
     let _activity = local.activity.lock().await;
@@ -26,14 +28,14 @@ pub(super) async fn run_trial(
     let no_starts = group.prepare_installation(&new).await?;
     check_reason(files, &mut group, spec, &trial)?;
     if refuses_risks {
-        let risks = compare_local(files, &group, spec, &new, false).await?.risks;
+        let risks = compare_local(files, &group, spec, &new, source, false).await?.risks;
         if !risks.is_empty() {
             return Err(format!("the files have changed during the publication: {}", risks.join("; ")));
         }
     }
     keep_fallback(files, &group, spec).await?;
-    let is_source = group.is_source_of(&new);
-    let installed = group.begin_trial(no_starts, trial, || files.running.may_use_files(spec)).await;
+    let is_source = group.is_source_of(&new, source);
+    let installed = group.begin_trial(no_starts, trial, source, || files.running.may_use_files(spec)).await;
     let (services, installations) = (Services::find(files, spec), group.state.installations);
     let replaced: Vec<_> =
         group.state.last_saved.iter().map(|it| files.local.describe_saved(&spec.name, it)).collect();

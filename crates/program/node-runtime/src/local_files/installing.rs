@@ -6,8 +6,8 @@
 use super::{Installed, LocalFiles, OpenGroup};
 use execution::files::{Trial, current_version, list_paths, lists_systemd_units, published_files};
 use group_files::{Restoration, SavedEdits};
-use model::GroupName;
 use model::stored::FileSet;
+use model::{GroupName, NodeId};
 use node_data::clock;
 use process::{Job, Termination};
 use std::path::{Path, PathBuf};
@@ -96,9 +96,10 @@ impl<'a> OpenGroup<'a> {
         self.complete_change(&no_starts, is_in_use).await.map(|()| true)
     }
 
-    /// Whether these files were captured on this node, and none have been installed since.
-    pub(crate) fn is_source_of(&self, files: &FileSet) -> bool {
-        self.state.captured == Some(files.archive)
+    /// Whether this node is the `source` of a publication, and has installed no files since their capture. An equal capture
+    /// for an earlier publication does not count, because the edits since then were not made during this one.
+    pub(crate) fn is_source_of(&self, files: &FileSet, source: Option<NodeId>) -> bool {
+        source.is_some() && source == self.files.node.id() && self.state.captured == Some(files.archive)
     }
 
     /// Begins a trial. Its source has the files already, and keeps whatever has changed since they were captured.
@@ -106,11 +107,12 @@ impl<'a> OpenGroup<'a> {
         &mut self,
         no_starts: NoStarts<'_>,
         trial: Trial,
+        source: Option<NodeId>,
         is_in_use: impl Fn() -> bool,
     ) -> Result<(), String> {
         let (files, base_version) = (trial.files.clone(), trial.base_version);
         (self.state.trial, self.state.displaced) = (Some(trial), None);
-        if self.is_source_of(&files) {
+        if self.is_source_of(&files, source) {
             self.note_change();
             self.with_installation(move |installation, _| installation.adopt_files(&files)).await?;
         } else {

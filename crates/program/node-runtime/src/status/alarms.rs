@@ -158,15 +158,16 @@ fn member_alarms(overview: &StatusSources, quorum: &Quorum) -> Vec<Alarm> {
     }
     let sightings = current_sightings(node);
     let (refusals, lasting) = (node.current_refusals(), node.lasting_refusals());
-    // The cluster sends no heartbeats that a rejected node could verify, so their absence shows nothing.
-    let is_rejected = node.obstacle.borrow().is_rejection();
+    // A node that is rejected, or has no usable database, receives no heartbeats, so their absence shows nothing.
+    let obstacle = node.obstacle.borrow().clone();
+    let is_excluded = obstacle.is_rejection() || matches!(obstacle, MembershipObstacle::Unusable { .. });
     for other in node.other_members() {
         let name = other.name.to_string();
         if let Some(refusal) = lasting.get(&other.id) {
             alarm(events::PeerRefuses::ENTRY.id, name.clone(), node.describe_refusal(other.id, *refusal));
         }
         // With quorum, the cluster treats a node that refuses like one that is down.
-        if is_rejected || !quorum.has && refusals.contains_key(&other.id) {
+        if is_excluded || !quorum.has && refusals.contains_key(&other.id) {
             continue;
         }
         if !node.is_up(other.id) {

@@ -133,3 +133,14 @@ fn eviction_that_would_lose_majority_is_rejected() {
     n1.ok("node evict n3");
     assert_removed_from(&cluster, &[n1, n2], n3);
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn join_directly_after_the_eviction_succeeds() {
+    let cluster = formed!(3);
+    let leader = cluster.wait_until_settled(&cluster.all::<3>());
+    let (evicted, token) = (cluster.others(leader)[0], leader.token(""));
+    leader.ok(&format!("node evict {}", evicted.name()));
+    evicted.join_with(leader, &token).ok();
+    cluster.wait_until_settled(&cluster.all::<3>());
+}

@@ -256,3 +256,52 @@ fn timer_runs_its_hook_only_on_the_owner_and_drop_ins_reach_systemd() {
         assert_eq!(shown, "Environment=A=2\nNeedDaemonReload=no\n");
     }
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn equal_files_from_an_earlier_dry_run_do_not_make_the_owner_the_source() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    start_unpublished_site(&cluster);
+    n1.ok(QUICK);
+    for node in [n1, n2] {
+        node.write_file(SETTINGS, "version=next\n");
+    }
+    n1.ok(&format!("{QUICK} --dry-run"));
+    n1.write_file(SETTINGS, "version=emergency\n");
+    n2.run(QUICK).refused(&["contents that no version has", SETTINGS]);
+    n2.ok(&format!("{QUICK} --overwrite"));
+    assert_eq!(loaded_version(n1), "next");
+
+    n1.write_file(SETTINGS, "version=discarded\n");
+    n1.ok("files reset web");
+    let unchanged = n1.run(QUICK).exited(0);
+    assert!(!unchanged.stderr.contains("were replaced"), "{unchanged:?}");
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn standby_with_a_damaged_journal_or_too_many_files_is_no_successor_until_the_repair() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    start_unpublished_site(&cluster);
+    n1.ok(QUICK);
+    let journal = "/var/lib/steadfast/files/web.json";
+    n2.stop();
+    n2.write_file(journal, "");
+    n2.start();
+    let is_reported =
+        |status: &api::Status| status.alarms.iter().any(|alarm| alarm.text.contains("web.json is damaged"));
+    n1.until("the alarm", is_reported);
+    n2.sh(&format!("rm {journal}"));
+    n1.until("the end of the alarm", |status| !is_reported(status));
+
+    let is_excluded =
+        |status: &api::Status| status.alarms.iter().any(|alarm| alarm.text.contains("cannot be compared"));
+    n2.sh("mkdir /etc/app/cache; cd /etc/app/cache; seq 20100 | xargs touch");
+    n1.until("the alarm", is_excluded);
+    n1.run("group move web --to n2").refused(&["cannot be compared"]);
+    n2.sh("rm -r /etc/app/cache");
+    n1.until("the end of the alarms", |status| !is_excluded(status));
+    n1.ok("group move web --to n2");
+}
