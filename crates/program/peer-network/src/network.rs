@@ -115,6 +115,8 @@ impl DatagramSocket {
 #[derive(Debug)]
 pub enum Stream {
     Kernel(TcpStream),
+    /// Writes at most this many bytes at a time.
+    Segmented(TcpStream, usize),
     Memory(MemoryStream),
 }
 
@@ -122,16 +124,25 @@ impl Stream {
     /// The payload of a full TCP segment, in bytes.
     pub(crate) fn segment_bytes(&self) -> io::Result<u32> {
         match self {
-            Self::Kernel(stream) => socket2::SockRef::from(stream).tcp_mss(),
+            Self::Kernel(stream) | Self::Segmented(stream, _) => socket2::SockRef::from(stream).tcp_mss(),
             // The value for Ethernet.
             Self::Memory(_) => Ok(1_460),
+        }
+    }
+
+    /// Makes each segment a packet of its own. The kernel passes a longer write on as one packet (segmentation offload),
+    /// which virtual bridges forward whatever their MTU.
+    pub(crate) fn without_offload(self, segment_bytes: usize) -> Self {
+        match self {
+            Self::Kernel(stream) => Self::Segmented(stream, segment_bytes),
+            other => other,
         }
     }
 
     /// Disables Nagle's algorithm.
     pub fn set_nodelay(&self) -> io::Result<()> {
         match self {
-            Self::Kernel(stream) => stream.set_nodelay(true),
+            Self::Kernel(stream) | Self::Segmented(stream, _) => stream.set_nodelay(true),
             Self::Memory(_) => Ok(()),
         }
     }
@@ -141,7 +152,7 @@ impl Stream {
 macro_rules! delegate {
     ($stream:ident.$method:ident($context:ident $(, $argument:ident)?)) => {
         match $stream.get_mut() {
-            Stream::Kernel(stream) => Pin::new(stream).$method($context $(, $argument)?),
+            Stream::Kernel(stream) | Stream::Segmented(stream, _) => Pin::new(stream).$method($context $(, $argument)?),
             Stream::Memory(stream) => std::task::ready!(stream.poll_pipe($context)).$method($context $(, $argument)?),
         }
     };
@@ -159,6 +170,10 @@ impl AsyncRead for Stream {
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let bytes = match *self {
+            Self::Segmented(_, limit) => bytes.get(..limit).unwrap_or(bytes),
+            _ => bytes,
+        };
         delegate!(self.poll_write(cx, bytes))
     }
 
@@ -167,6 +182,9 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if matches!(*self, Self::Segmented(..)) {
+            return self.poll_write(cx, &slices.iter().map(|slice| &**slice).collect::<Vec<_>>().concat());
+        }
         delegate!(self.poll_write_vectored(cx, slices))
     }
 

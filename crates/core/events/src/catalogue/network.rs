@@ -62,8 +62,7 @@ catalogue! {
     cause: "A switch, a tunnel or an interface drops packets above its MTU without an ICMP error, or a firewall \
             rejects new connections. Heartbeats are small, so the member is still up, but an election would fail.",
     remedy: "Raise the MTU of that path, or lower the MTU of both interfaces to the measured size with `ip link set \
-             DEVICE mtu BYTES`. Confirm the size with `ping -M do -s BYTES ADDRESS`, which adds 28 bytes: behind a \
-             virtual bridge, the measured size can be too large. If no size was measured, also check the \
+             DEVICE mtu BYTES`. `ping -M do -s BYTES ADDRESS` tests a size. If no size was measured, also check the \
              firewall (`nft list ruleset`). The alarm clears within seconds of the repair.";
 
     20431 PathProbePassed "PATH_PROBE_PASSED" Information {

@@ -39,7 +39,10 @@ pub enum VoteRecordError {
     #[error("the vote record is {0}")]
     Unreadable(#[from] DocumentError),
     /// The record has a different identity.
-    #[error("the vote record was replaced; the tiebreaker was set again, or quorum was forced on a node")]
+    #[error(
+        "the vote record was replaced: the tiebreaker was set again, quorum was forced on a node, or the storage was \
+         restored from an older copy; `steadfast explain 20213` has the remedies"
+    )]
     Replaced,
     /// A node has found the record older than one that it had seen before, and has marked it.
     #[error(

@@ -19,6 +19,12 @@ use std::time::Duration;
 /// How long a member waits for the news of its eviction, which a script may have requested just before the join.
 const EVICTION_NOTICE_TIMEOUT: Duration = Duration::from_secs(5);
 
+async fn await_no_membership(node: &LocalMember) -> Result<(), Problem> {
+    let check = || require_no_membership(node, ACCEPT_MEMBERSHIP);
+    wait_until(|| check().is_ok(), EVICTION_NOTICE_TIMEOUT).await;
+    check()
+}
+
 /// Joins the cluster of the member at `address`.
 ///
 /// Fails if the join is rejected or times out. Nothing changes on this node until the member has admitted it.
@@ -33,8 +39,7 @@ pub async fn join(
     let refused_by = node.current_refusals().into_keys().next().filter(|_| !node.quorum().has);
     let refused_by = refused_by.and_then(|id| node.members.member(id));
     if refused_by.is_none() {
-        wait_until(|| require_no_membership(node, ACCEPT_MEMBERSHIP).is_ok(), EVICTION_NOTICE_TIMEOUT).await;
-        require_no_membership(node, ACCEPT_MEMBERSHIP)?;
+        await_no_membership(node).await?;
     }
     let failed = |problem: Problem| {
         node.log.raise(events::JoinFailed { address, problem: problem.message.clone() });

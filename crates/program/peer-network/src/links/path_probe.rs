@@ -111,7 +111,7 @@ impl Links {
         let stream = connected.map_err(io::Error::from).flatten().map_err(PathError::Failed)?;
         let mss = stream.segment_bytes().map_err(PathError::Failed)?;
         let exchange = async {
-            let stream = self.start_tls(stream, to).await?;
+            let stream = self.start_tls(stream.without_offload(mss as usize), to).await?;
             if Presented::compare(connect::server_chain(&stream), to) == Presented::Other {
                 return Err(io::Error::other(format!("the server's certificate is not that of {}", to.name)));
             }

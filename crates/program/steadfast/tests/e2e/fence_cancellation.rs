@@ -185,7 +185,8 @@ fn forecast_assumes_that_a_power_cut_disables_the_fence_device() {
     write_device_files(&cluster, |node| format!("plug={node}"));
     let [n1, n2] = cluster.all();
     n1.apply(&pair_with_own_files()).ok();
-    assert!(n1.ok("quorum set fence").contains("would also disable its fence device"));
+    let set = n1.run("quorum set fence").exited(0);
+    assert!(set.stderr.contains("would also disable its fence device"), "{set:?}");
     n1.until("three votes", has_three_votes);
     wait_for("web to be online", || online_on(n1, "web"));
     eventually("both power cuts in the forecast", || {

@@ -34,8 +34,9 @@ fn is_protected_without_alarm(status: &Status) -> bool {
 #[ignore = "cargo xtask test --full"]
 fn small_mtu_towards_the_witness_is_measured_and_ends_the_protection() {
     let cluster = formed!(2 of 3);
-    cluster.nodes().for_each(disable_segmentation_offload);
     let [n1, n2, witness] = add_witness(&cluster);
+    // The probes of the nodes must not depend on this.
+    disable_segmentation_offload(witness);
     n1.apply(FILE).ok();
     n1.ok("group move web --to n1");
     n1.until("protection", is_protected_without_alarm);

@@ -7,7 +7,7 @@
 //!
 //! The oracles use only the state of the simulated machines:
 //!
-//! * The two nodes are never off together, and both are on at the end.
+//! * The two nodes are never off or booting together, and both are on at the end.
 //! * A node gets the vote only from an agent that was not cancelled, and whose device has cut the peer's power.
 //! * A command takes effect only while its sender reports the target as endangered.
 //!
@@ -128,10 +128,7 @@ impl World {
         self.now_ms += TICK_MS;
         (0..2).for_each(|me| self.execute_commands(me));
         if !self.is_running(0) && !self.is_running(1) {
-            self.violations.insert("both down");
-        }
-        if self.nodes.iter().all(|node| node.runs_from_ms.is_none()) {
-            self.violations.insert("both nodes are off");
+            self.violations.insert("both nodes are down");
         }
         if self.is_running(0) && self.is_running(1) && !self.faults.link_down.contains(&self.now_ms) {
             let leader = usize::from(self.nodes[1].is_leader);
@@ -310,25 +307,10 @@ fn nodes_never_stay_off_and_cancelled_agents_give_no_vote_in_all_seeds() {
 #[test]
 fn omission_of_each_rule_is_detected() {
     for (omission, expected) in [
-        (Omission::Cancellation, "both nodes are off"),
-        (Omission::Probe, "both nodes are off"),
+        (Omission::Cancellation, "both nodes are down"),
+        (Omission::Probe, "both nodes are down"),
         (Omission::Watch, "a node stays off"),
     ] {
         assert!((0..1_000).any(|seed| run(seed, omission).violations.contains(expected)), "{omission:?}");
-    }
-}
-
-#[test]
-fn zz_explore() {
-    for omission in [Omission::Nothing, Omission::Cancellation, Omission::Probe, Omission::Watch] {
-        let mut m = std::collections::BTreeMap::<_, Vec<u64>>::new();
-        for seed in 0..2400 {
-            for v in run(seed, omission).violations {
-                m.entry(v).or_default().push(seed);
-            }
-        }
-        for (k, v) in m {
-            println!("{omission:?} {k} {} {:?}", v.len(), &v[..v.len().min(5)]);
-        }
     }
 }

@@ -286,9 +286,9 @@ fn standby_with_a_damaged_journal_or_too_many_files_is_no_successor_until_the_re
     let [n1, n2] = cluster.all();
     start_unpublished_site(&cluster);
     n1.ok(QUICK);
-    let journal = "/var/lib/steadfast/files/web.json";
+    let journal = n2.data_path("files/web.json");
     n2.stop();
-    n2.write_file(journal, "");
+    n2.write_file(&journal, "");
     n2.start();
     let is_reported =
         |status: &api::Status| status.alarms.iter().any(|alarm| alarm.text.contains("web.json is damaged"));
