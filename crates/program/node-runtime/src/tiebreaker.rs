@@ -3,17 +3,19 @@
 //!
 //! * `settings`: setting, showing and clearing the tiebreaker.
 //! * `candidate`: testing a location, and creating its record.
+//! * `comparison`: whether the nodes still use the same storage.
 //! * `site`: whether the tiebreaker is on a node.
 //! * `fence_vote`: fence devices as the tiebreaker.
 
 pub mod candidate;
+pub mod comparison;
 pub mod fence_vote;
 pub mod settings;
 mod site;
 
 use crate::fence_devices::FenceDevices;
 use crate::member::{LocalMember, NodeEngine};
-use crate::vote_state::health::Health;
+use crate::vote_state::health::{CopiedRecord, Health};
 use crate::vote_state::{ACCESS_TIMEOUT, CheckResults, is_fence};
 use api::Alarm;
 use model::NodeId;
@@ -82,7 +84,8 @@ fn update_health(node: &LocalMember, (voter, place): (NodeId, &VotePlace), updat
 /// Checks the tiebreaker whenever a check is due. Never returns.
 pub async fn run_checks(tiebreaker: Arc<Tiebreaker>) {
     let node = &tiebreaker.node;
-    let (mut renumbered_at, mut locator) = (Instant::now(), site::Locator::default());
+    let (mut renumbered_at, mut compared_at) = (Instant::now(), Instant::now());
+    let mut locator = site::Locator::default();
     loop {
         node.idle.next_poll(POLL_INTERVAL).await;
         let Some(engine) = node.engine() else { continue };
@@ -105,6 +108,25 @@ pub async fn run_checks(tiebreaker: Arc<Tiebreaker>) {
             renumbered_at = Instant::now();
             raise_sequence_number(node, &engine, (voter, place)).await;
         }
+        let may_compare = !is_fence(place) && state.supports_protocol(5) && node.vote.is_up(voter);
+        if may_compare && compared_at.elapsed() > comparison::INTERVAL {
+            compared_at = Instant::now();
+            disable_copied_record(node, &engine, (voter, place)).await;
+        }
+    }
+}
+
+/// Disables this node's record if another node has a different one, so that at most one of the two can vote.
+async fn disable_copied_record(
+    node: &LocalMember,
+    engine: &NodeEngine,
+    (voter, place): (NodeId, &VotePlace),
+) {
+    let Some(other) = comparison::find_node_with_copy(node, engine, place).await else { return };
+    let copied = CopiedRecord { name: place.record.clone(), problem: comparison::describe_copy(&other) };
+    update_health(node, (voter, place), |health| health.copied = Some(copied));
+    if let Err(error) = engine.retire_vote_place(place, ACCESS_TIMEOUT).await {
+        tracing::warn!(%error, "could not disable the tiebreaker's record; the next comparison tries again");
     }
 }
 
@@ -135,6 +157,7 @@ async fn check_once(
         let mut checked = node.vote.lock_check_result();
         let last = checked.take().filter(|last| last.voter == voter);
         let mut health = last.map(|last| last.health).unwrap_or_default();
+        health.copied.take_if(|copied| copied.name != place.record);
         let new_problem = read_error.clone().filter(|_| health.problem().is_none());
         health.read_error = read_error;
         *checked = Some(CheckResults { voter, health, at: Instant::now(), turn });

@@ -76,6 +76,8 @@ pub(crate) struct ClusterMembership {
     pub(crate) hello_requested: Notify,
     /// Notified once, when the witness leaves the cluster. The connections from its nodes are then closed.
     pub(crate) left: Notify,
+    /// The reason why the latest attempt to open the database has failed.
+    pub(crate) open_error: Mutex<Option<String>>,
     learned: Mutex<LearnedState>,
     engine: Mutex<Option<Engine<Tokio>>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -117,6 +119,7 @@ impl ClusterMembership {
             foreign_endpoints: Mutex::default(),
             hello_requested: Notify::new(),
             left: Notify::new(),
+            open_error: Mutex::default(),
             learned: Mutex::default(),
             engine: Mutex::default(),
             tasks: Mutex::default(),
@@ -254,7 +257,12 @@ impl ClusterMembership {
             );
         }
         let Some(raft_status) = self.engine().map(|engine| engine.raft_status()) else {
-            return format!("is opening its database for {cluster}");
+            return match self.open_error.lock().as_ref() {
+                Some(error) => {
+                    format!("is not voting in {cluster} because it cannot open its database: {error}")
+                }
+                None => format!("is opening its database for {cluster}"),
+            };
         };
         let is_disk_full = disk_space::is_full(self.dir.path());
         if let Some(stopped) = &raft_status.stopped {

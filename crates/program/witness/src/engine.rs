@@ -38,7 +38,9 @@ pub(crate) async fn supervise(membership: Arc<ClusterMembership>) {
         let Some(engine) = membership.engine() else {
             if acceptance == Acceptance::Accepted {
                 active_timers = membership.timers();
-                match start_engine(&membership, active_timers).await {
+                let started = start_engine(&membership, active_timers).await;
+                *membership.open_error.lock() = started.as_ref().err().cloned();
+                match started {
                     Ok(engine) => {
                         engine.enable_keepalives(clock::random());
                         drop(membership.set_engine(Some(engine)));

@@ -20,11 +20,12 @@ mod join;
 mod keys;
 mod local;
 mod network;
+mod restore;
 
 use cluster_membership::ClusterMembership;
 use model::ClusterId;
 use node_data::data_dir::DataDirError;
-use node_data::{DataDir, clock, identity};
+use node_data::{DataDir, clock};
 use node_runtime::config::{Config, ConfigError, DefaultPaths};
 use nonpoison::Mutex;
 use peer_network::network::DatagramSocket;
@@ -69,6 +70,8 @@ pub(crate) struct Witness {
     join_tls_config: Arc<ServerConfig>,
     /// The clusters that the witness is a member of.
     memberships: Mutex<BTreeMap<ClusterId, Arc<ClusterMembership>>>,
+    /// The directories of the memberships that could not be restored, each with the error.
+    failed_restores: Mutex<BTreeMap<PathBuf, String>>,
     /// Serializes joins.
     join_lock: tokio::sync::Mutex<()>,
     /// The heartbeat socket of each network. `None` while the address cannot be bound.
@@ -92,6 +95,7 @@ impl Witness {
             join_identity,
             join_tls_config,
             memberships,
+            failed_restores: Mutex::default(),
             join_lock: joining,
             sockets,
         }))
@@ -115,37 +119,6 @@ impl Witness {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             membership.leave().await;
         });
-        Ok(())
-    }
-
-    /// Restores the memberships in the data directory. One that fails is logged and does not block the others.
-    fn restore_memberships(self: &Arc<Self>) -> Result<(), StartError> {
-        for entry in std::fs::read_dir(self.dir.path())? {
-            let path = entry?.path();
-            let is_membership = match optional_fs::is_present(path.join("identity.json")) {
-                Ok(is_present) => is_present,
-                // The attempt below reports an unreadable directory. Only root may read `lost+found`.
-                Err(error) => {
-                    error.kind() != std::io::ErrorKind::NotADirectory && !path.ends_with("lost+found")
-                }
-            };
-            if !is_membership {
-                continue;
-            }
-            let restored = DataDir::take(&path).map_err(|error| error.to_string()).and_then(|dir| {
-                let identity = identity::load(&dir).map_err(|error| error.to_string())?;
-                let identity = identity.ok_or_else(|| "the identity file is missing".to_owned())?;
-                ClusterMembership::start(self, dir, identity).map_err(|error| error.to_string())
-            });
-            if let Err(error) = restored {
-                tracing::error!(
-                    "this witness cannot vote in the cluster stored in {}: {error}; on a node of that cluster, run \
-                     `steadfast node evict {}` and `steadfast token create --witness`, then run `steadfast join` here",
-                    path.display(),
-                    self.config.node,
-                );
-            }
-        }
         Ok(())
     }
 }
@@ -199,7 +172,8 @@ fn start_tasks(config: Config) -> Result<Arc<Witness>, StartError> {
     let witness = Witness::new(config)?;
     let path = witness.config.socket.clone();
     let socket = api_server::local::bind(&path).map_err(|source| StartError::Socket { path, source })?;
-    witness.restore_memberships()?;
+    restore::restore_all(&witness)?;
+    scheduling::spawn(restore::retry_failed(witness.clone()));
     let probed = witness.clone();
     scheduling::spawn(async move { probed.write_probe.run(probed.dir.path()).await });
     scheduling::spawn(api_server::local::run(socket, local::router(witness.clone())));

@@ -57,7 +57,8 @@ async fn status(
 ) -> ApiResult<Status> {
     require_authorized_user(&connection)?;
     let memberships = witness.all_memberships();
-    let parts: Vec<String> = memberships.iter().map(|membership| membership.describe()).collect();
+    let mut parts: Vec<String> = memberships.iter().map(|membership| membership.describe()).collect();
+    parts.extend(crate::restore::describe_failures(&witness));
     let summary = match parts.is_empty() {
         true => MembershipStatus {
             phase: Phase::NoCluster,

@@ -29,6 +29,7 @@ pub(super) use node_runtime::running::notify::NOTIFY;
 pub(super) use node_runtime::running::orders::ORDERS;
 pub(super) use node_runtime::status::groups::GROUPS;
 pub(super) use node_runtime::tiebreaker::candidate::{RACE_AT_VOTE_PLACE, TRY_VOTE_PLACE};
+pub(super) use node_runtime::tiebreaker::comparison::RAISE_VOTE_NUMBER;
 pub(super) use node_runtime::types::LIBRARY_TYPE;
 
 /// Validates new parameters of resources that run on the peer. Since protocol 3.

@@ -221,6 +221,7 @@ fn quorum_peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::HAS_DIVERGED, peers::has_diverged)
         .serve(peer_endpoints::TRY_VOTE_PLACE, third_vote::test_location)
         .serve(peer_endpoints::RACE_AT_VOTE_PLACE, third_vote::join_race)
+        .serve(peer_endpoints::RAISE_VOTE_NUMBER, third_vote::raise_number)
 }
 
 fn peer_routes() -> Router<ApiState> {

@@ -4,16 +4,20 @@ use super::requests::StepResult;
 use super::services::Services;
 use super::{GroupFiles, is_frozen};
 use crate::local_files::{LocalGroup, OpenGroup, own_generation};
+use crate::tasks::off_thread;
 use execution::drill::ledger::is_possible_owner;
 use execution::files::risks::{holding_nodes, runs_elsewhere};
 use execution::files::{FileAlarm, current_version, find_alarms, list_paths, published_files};
 
 use model::desired::{ClusterSpec, FileScope, GroupSpec};
 use model::stored::{Actor, ClusterState, Command, NodeFiles};
-use model::{GroupName, Moment, NodeId, RequestId};
+use model::{AbsolutePath, GroupName, Moment, NodeId, RequestId};
 use node_data::clock;
 use planner::State;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::io::Errno;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -269,6 +273,23 @@ async fn read_reload_problem(group: &OpenGroup<'_>) -> Option<String> {
     group.with_installation(|installation, _| Ok(installation.reload_problem().cloned())).await.ok()?
 }
 
+/// The reason why a takeover could not replace the `drift` of a standby, which is then no successor.
+async fn find_takeover_obstacle(drift: Result<Vec<AbsolutePath>, String>) -> Option<String> {
+    let describe_unwritable = |path: &AbsolutePath| {
+        let check =
+            |path: &Path| accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS | AtFlags::SYMLINK_NOFOLLOW);
+        let existing = path.as_path().ancestors().map(check).find(|result| *result != Err(Errno::NOENT));
+        // A read-only file system, or an immutable file.
+        let error = existing?.err().filter(|error| [Errno::ROFS, Errno::PERM].contains(error))?;
+        Some(format!("the unpublished change of {path} cannot be replaced: {error}"))
+    };
+    match drift {
+        Ok(paths) if paths.is_empty() => None,
+        Ok(paths) => off_thread(move || paths.iter().find_map(describe_unwritable)).await,
+        Err(why) => Some(format!("the files cannot be compared: {why}")),
+    }
+}
+
 async fn report_state(files: &GroupFiles, local: &LocalGroup, spec: &GroupSpec, error: Option<&String>) {
     let (node, mut group) = (&files.node, files.local.open(local, spec).await);
     let Ok(state) = node.runtime_state() else { return };
@@ -288,15 +309,11 @@ async fn report_state(files: &GroupFiles, local: &LocalGroup, spec: &GroupSpec, 
         let is_lasting = group.state.drift_since.is_some_and(|since| now.since(since) >= DRIFT_DELAY)
             && now >= group.state.publishing_until;
         report.drift = drift.filter(|_| is_lasting || known.is_some_and(|known| known.drift.is_some()));
-        // A takeover could not replace this node's edits, so it is no successor.
-        if let Err(why) = found
-            && (is_lasting || known.is_none_or(|known| known.version != report.version))
+        if (is_lasting || known.is_none_or(|known| known.version != report.version))
             && group.is_last_owner().await != Ok(true)
+            && let Some(problem) = find_takeover_obstacle(found).await
         {
-            report = NodeFiles {
-                problem: Some(format!("the files cannot be compared: {why}")),
-                ..NodeFiles::default()
-            };
+            report = NodeFiles { problem: Some(problem), ..NodeFiles::default() };
         }
     }
     drop(group);

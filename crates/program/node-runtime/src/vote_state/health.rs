@@ -34,6 +34,14 @@ pub(crate) fn exceeded_limit(latency: Latency, timers: &Timers) -> Option<String
     ))
 }
 
+/// A record of which another node was found to use a copy.
+#[derive(Debug)]
+pub(crate) struct CopiedRecord {
+    /// The record's name. `quorum set` creates a record with a new one.
+    pub(crate) name: String,
+    pub(crate) problem: String,
+}
+
 /// The results of this node's checks of one tiebreaker.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
@@ -42,6 +50,7 @@ pub(crate) struct Health {
     /// The error of the latest attempt to raise the record's number. Permissions can differ between the record and the
     /// scratch object that probes write.
     pub(crate) renumber_error: Option<String>,
+    pub(crate) copied: Option<CopiedRecord>,
     /// The tiebreaker is on one of several partitions of a disk.
     pub(crate) shares_disk: bool,
     /// The server that the latest successful probe has reached.
@@ -67,7 +76,8 @@ impl Health {
 
     /// The reason why this node cannot rely on the tiebreaker.
     pub(crate) fn problem(&self) -> Option<String> {
-        self.read_error.clone().or_else(|| self.write_problem())
+        let copied = self.copied.as_ref().map(|copied| copied.problem.clone());
+        copied.or_else(|| self.read_error.clone()).or_else(|| self.write_problem())
     }
 
     /// The reason why this node cannot rely on the tiebreaker even if it can read the record.

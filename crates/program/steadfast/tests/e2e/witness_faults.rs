@@ -178,6 +178,15 @@ fn witness_with_a_full_disk_reports_it_and_votes_again_when_there_is_space() {
     n3.until("the cause is still reported", |status| status.membership.text.contains("its disk is full and"));
     disk.free().unwrap();
     n2.until("three votes again", |status| status.alarms.is_empty() && has_three_votes(status));
+
+    n3.stop();
+    disk.fill().unwrap();
+    n3.start_witness();
+    let text = n3.status().membership.text;
+    assert!(text.contains("cannot vote") && text.contains("No space left"), "{text}");
+    disk.free().unwrap();
+    n3.until("the restored membership", |status| status.membership.text.contains("is a voter"));
+    n2.until("three votes after the restart", |status| status.alarms.is_empty() && has_three_votes(status));
     n1.host().kill().unwrap();
     wait_online_on(n2, n2);
     assert_eq!(n2.ok("export"), file);

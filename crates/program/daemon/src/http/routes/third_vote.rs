@@ -54,3 +54,12 @@ pub(super) async fn join_race(
 ) -> ApiResult<Vec<u64>> {
     Ok(Json(candidate::join_race(&request).await?))
 }
+
+/// Updates the tiebreaker's record, so that the calling node can tell whether both use the same storage.
+pub(super) async fn raise_number(
+    State(node): State<Arc<LocalMember>>,
+    _: Peer,
+    Body(place): Body<VotePlace>,
+) -> ApiResult<u64> {
+    Ok(Json(node_runtime::tiebreaker::comparison::raise_number(&node, &place).await?))
+}

@@ -280,8 +280,8 @@ fn equal_files_from_an_earlier_dry_run_do_not_make_the_owner_the_source() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
-fn standby_with_a_damaged_journal_or_too_many_files_is_no_successor_until_the_repair() {
+#[ignore = "cargo xtask test --full"]
+fn standby_that_could_not_install_the_files_is_no_successor_until_the_repair() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     start_unpublished_site(&cluster);
@@ -303,5 +303,12 @@ fn standby_with_a_damaged_journal_or_too_many_files_is_no_successor_until_the_re
     n1.run("group move web --to n2").refused(&["cannot be compared"]);
     n2.sh("rm -r /etc/app/cache");
     n1.until("the end of the alarms", |status| !is_excluded(status));
+
+    let is_stuck =
+        |status: &api::Status| status.alarms.iter().any(|alarm| alarm.text.contains("cannot be replaced"));
+    n2.sh("echo version=stale >/etc/app/settings; mount --bind /etc/app /etc/app; mount -o remount,bind,ro /etc/app");
+    n1.until("the alarm for the read-only edit", is_stuck);
+    n2.sh("umount /etc/app");
+    n1.until("the end of that alarm", |status| !is_stuck(status));
     n1.ok("group move web --to n2");
 }

@@ -218,3 +218,40 @@ fn quorum_force_recovers_the_data_of_the_superseded_leader() {
 fn quorum_force_recovers_the_data_of_the_later_leader() {
     recover_after_both_have_stopped(&formed!(2), false);
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn copy_of_the_share_on_one_node_loses_its_vote_until_the_tiebreaker_is_set_again() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    n1.apply(FILE).ok();
+    n1.ok("quorum set dir:/srv/shared");
+    wait_until_tiebreaker_is_promoted(n1);
+    wait_until_protected(n2);
+    let versions = || n1.sh("ls /srv/shared/vote-0* | tail -n 1");
+    let before = versions();
+    wait_for_comparison("a comparison", || versions() != before);
+    wait_until_protected(n2);
+
+    n2.sh("mkdir /root/copy; cp /srv/shared/vote-0* /root/copy; mount --bind /root/copy /srv/shared");
+    let is_reported = |node: Node<'_>| has_alarm(&node.status(), "do not use the same storage");
+    wait_for_comparison("the alarm", || is_reported(n1) || is_reported(n2));
+    n1.until("no protection", |status| has_forecast(status, ProtectionState::Unprotected, ""));
+    n1.run("quorum set dir:/srv/shared").refused(&["n2"]);
+    n2.sh("umount /srv/shared");
+    n1.ok("quorum set dir:/srv/shared");
+    wait_until_tiebreaker_is_promoted(n1);
+    for node in [n1, n2] {
+        wait_until_protected(node);
+        node.until("no alarm", |status| status.alarms.is_empty());
+    }
+}
+
+/// A node compares the storage at its first check after a minute, which is longer than other waits may take.
+fn wait_for_comparison(what: &str, condition: impl Fn() -> bool) {
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(180);
+    while !condition() {
+        assert!(std::time::Instant::now() < deadline, "timed out waiting for {what}");
+        std::thread::sleep(std::time::Duration::from_millis(500));
+    }
+}

@@ -1,0 +1,53 @@
+//! Proves repeatedly that the nodes update the same vote record. A node that is given a copy of the storage, as in a
+//! migration, would otherwise have a vote of its own.
+//!
+//! A node raises the record's sequence number, and asks another node to raise it again. Only writes are used, because a
+//! read may come from a cache. The cluster database is not changed, so the comparison causes no flush on a node.
+
+use super::settings::conflict_problem;
+use crate::member::{LocalMember, NodeEngine};
+use crate::vote_state::ACCESS_TIMEOUT;
+use api::Problem;
+use api::endpoint::PeerEndpoint;
+use api::endpoint::caller::Peer;
+use model::NodeName;
+use model::stored::VotePlace;
+use std::time::Duration;
+
+/// The minimum interval between two comparisons by one node.
+pub(super) const INTERVAL: Duration = Duration::from_secs(60);
+
+/// Raises the sequence number in the tiebreaker's record, and returns it. Since protocol 5.
+pub const RAISE_VOTE_NUMBER: PeerEndpoint<Peer, VotePlace, u64> =
+    PeerEndpoint::new("/peer/v1/raise-vote-number");
+
+/// Serves [`RAISE_VOTE_NUMBER`]. Fails unless this node has the same tiebreaker as the caller.
+pub async fn raise_number(node: &LocalMember, expected: &VotePlace) -> Result<u64, Problem> {
+    let state = node.state()?;
+    let place = state.vote_place().filter(|(_, place)| place.record == expected.record);
+    let ((_, place), engine) =
+        place.zip(node.engine()).ok_or_else(|| conflict_problem("the tiebreaker has changed"))?;
+    engine.raise_vote_number(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)
+}
+
+/// Compares the storage with that of the next node that is up, so that the nodes form a ring. Returns that node if it has
+/// a different record. An access that fails proves nothing, and the periodic check of its node reports it.
+pub(super) async fn find_node_with_copy(
+    node: &LocalMember,
+    engine: &NodeEngine,
+    place: &VotePlace,
+) -> Option<NodeName> {
+    let (own_id, others) = (node.id()?, node.other_nodes());
+    let next = others.into_iter().filter(|it| node.is_up(it.id)).min_by_key(|it| (it.id < own_id, it.id))?;
+    let own = engine.raise_vote_number(place, ACCESS_TIMEOUT).await.ok()?;
+    let theirs = node.call(next.id, RAISE_VOTE_NUMBER, place, 2 * ACCESS_TIMEOUT).await.ok()?;
+    (theirs <= own).then_some(next.name)
+}
+
+/// The problem of a record that this node has given up, because `other` has a different one.
+pub(super) fn describe_copy(other: &NodeName) -> String {
+    format!(
+        "this node and {other} do not use the same storage, so this node's vote record was disabled; give all nodes the \
+         same storage, then run `steadfast quorum set` again"
+    )
+}
