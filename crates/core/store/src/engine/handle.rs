@@ -292,8 +292,7 @@ impl<R: AsyncRuntime> Engine<R> {
         let node = self.0.node;
         let panicked = self.0.ended.load(Ordering::Relaxed).then_some(&Fatal::Panicked);
         let stopped = metrics.running_state.as_ref().err().or(panicked).map(|fatal| self.stop_reason(fatal));
-        let stopped =
-            stopped.or_else(|| self.0.peers.logs.has_diverged().then_some(EngineStopReason::Diverged));
+        let stopped = self.0.peers.logs.has_diverged().then_some(EngineStopReason::Diverged).or(stopped);
         let role = match metrics.state {
             _ if stopped.is_some() => Role::Stopped,
             ServerState::Leader => Role::Leader,

@@ -288,6 +288,12 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
         let first = last.map_or(0, |last| last.index + 1);
         {
             let mut log = self.lock_log();
+            // This node may have committed the entries after `detect_divergence` saw the request. Without them, the file
+            // could never be opened again.
+            if log.committed.is_some_and(|committed| committed.index >= first) {
+                log.diverged = true;
+                return Err(io::Error::other("another leader has different entries at a committed index"));
+            }
             log.overlay.split_off(&first);
             self.acknowledged.record_truncation(log.last, last);
             log.last = log.last.min(last);

@@ -13,7 +13,7 @@ use crate::engine::types::Types;
 use crate::engine::{committer, create_backend, open::builder};
 use openraft::alias::WatchOf;
 use openraft::async_runtime::{AsyncRuntime, Watch};
-use openraft::storage::RaftLogStorageExt;
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::testing::blank_ent;
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{RaftLogReader, StorageError};
@@ -61,6 +61,21 @@ fn entries_lost_by_a_failed_write_are_an_error_instead_of_a_gap() {
         RaftLogStorageExt::<Types<Tokio>>::blocking_append(&mut log, entry(1)).await.unwrap_err();
         let error = RaftLogReader::<Types<Tokio>>::try_get_log_entries(&mut log, 0..2).await.unwrap_err();
         assert!(error.to_string().contains("injected failure"), "{error}");
+    });
+}
+
+#[test]
+fn truncation_of_committed_entries_is_a_divergence_and_keeps_them() {
+    Tokio::new(2).block_on(async {
+        let (_dir, _, mut log, _) = fresh_store();
+        let entry = |index| blank_ent::<Types<Tokio>>(1, NODE, index);
+        RaftLogStorageExt::<Types<Tokio>>::blocking_append(&mut log, (0..4).map(entry)).await.unwrap();
+        RaftLogStorage::<Types<Tokio>>::save_committed(&mut log, Some(entry(2).log_id)).await.unwrap();
+        RaftLogStorage::<Types<Tokio>>::truncate_after(&mut log, Some(entry(2).log_id)).await.unwrap();
+        assert!(!log.has_diverged());
+        RaftLogStorage::<Types<Tokio>>::truncate_after(&mut log, Some(entry(1).log_id)).await.unwrap_err();
+        assert!(log.has_diverged());
+        assert_eq!(log.read(0, 4).unwrap().len(), 3);
     });
 }
 
