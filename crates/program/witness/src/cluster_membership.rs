@@ -16,7 +16,7 @@ use peer_network::{Links, MemberDirectory};
 use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
-use store::engine::{Engine, Tokio};
+use store::engine::{Engine, RaftStatus, Tokio};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -239,6 +239,17 @@ impl ClusterMembership {
         std::mem::replace(&mut *self.engine.lock(), engine)
     }
 
+    fn describe_leader(&self, raft_status: &RaftStatus) -> String {
+        // After a restart, the stored vote names a leader that may be long gone.
+        let is_reachable = |leader: &NodeId| {
+            *leader == self.id() || raft_status.leader_age.is_some_and(|age| age < LEADER_SILENCE_MAX)
+        };
+        raft_status.leader.filter(is_reachable).map_or_else(
+            || "no leader".to_owned(),
+            |leader| format!("leader: {}", self.member_directory.name(leader)),
+        )
+    }
+
     /// Describes the witness's role in the cluster, as a phrase that follows "this witness".
     pub(crate) fn describe(&self) -> String {
         let cluster = &self.cluster_name;
@@ -278,14 +289,7 @@ impl ClusterMembership {
                 "is considered down in {cluster} because it cannot write to its data directory: {problem}"
             );
         }
-        // After a restart, the stored vote names a leader that may be long gone.
-        let is_reachable = |leader: &NodeId| {
-            *leader == self.id() || raft_status.leader_age.is_some_and(|age| age < LEADER_SILENCE_MAX)
-        };
-        let leader = raft_status.leader.filter(is_reachable).map_or_else(
-            || "no leader".to_owned(),
-            |leader| format!("leader: {}", self.member_directory.name(leader)),
-        );
+        let leader = self.describe_leader(&raft_status);
         match raft_status.voters.contains(&self.id()) {
             true => format!("is a voter in {cluster} ({leader})"),
             false => format!("is on standby in {cluster} because its vote is not needed now ({leader})"),

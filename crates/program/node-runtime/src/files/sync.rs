@@ -14,7 +14,7 @@ use model::stored::{Actor, ClusterState, Command, NodeFiles};
 use model::{AbsolutePath, GroupName, Moment, NodeId, RequestId};
 use node_data::clock;
 use planner::State;
-use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::fs::{Access, AtFlags, CWD, accessat, statvfs};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -273,14 +273,25 @@ async fn read_reload_problem(group: &OpenGroup<'_>) -> Option<String> {
     group.with_installation(|installation, _| Ok(installation.reload_problem().cloned())).await.ok()?
 }
 
+/// The error that a replacement of `path` would have because it is immutable, or its file system is read-only or full.
+/// It writes nothing, because the scans of an idle node must cause no flush.
+fn find_write_error(path: &Path) -> Option<Errno> {
+    let check =
+        |path: &Path| accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS | AtFlags::SYMLINK_NOFOLLOW);
+    let access = path.ancestors().map(check).find(|result| *result != Err(Errno::NOENT))?;
+    if let Err(error @ (Errno::ROFS | Errno::PERM)) = access {
+        return Some(error);
+    }
+    let space = path.ancestors().skip(1).find_map(|directory| statvfs(directory).ok())?;
+    // A file system without a limit reports a total of 0.
+    let is_full = (space.f_blocks > 0 && space.f_bavail == 0) || (space.f_files > 0 && space.f_favail == 0);
+    is_full.then_some(Errno::NOSPC)
+}
+
 /// The reason why a takeover could not replace the `drift` of a standby, which is then no successor.
 async fn find_takeover_obstacle(drift: Result<Vec<AbsolutePath>, String>) -> Option<String> {
     let describe_unwritable = |path: &AbsolutePath| {
-        let check =
-            |path: &Path| accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS | AtFlags::SYMLINK_NOFOLLOW);
-        let existing = path.as_path().ancestors().map(check).find(|result| *result != Err(Errno::NOENT));
-        // A read-only file system, or an immutable file.
-        let error = existing?.err().filter(|error| [Errno::ROFS, Errno::PERM].contains(error))?;
+        let error = find_write_error(path.as_path())?;
         Some(format!("the unpublished change of {path} cannot be replaced: {error}"))
     };
     match drift {

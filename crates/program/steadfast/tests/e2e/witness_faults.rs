@@ -191,3 +191,18 @@ fn witness_with_a_full_disk_reports_it_and_votes_again_when_there_is_space() {
     wait_online_on(n2, n2);
     assert_eq!(n2.ok("export"), file);
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn witness_with_damaged_files_reports_the_cause() {
+    let cluster = formed!(2 of 3);
+    let [_, _, n3] = add_witness(&cluster);
+    for (file, expected) in [("cluster.redb", "cannot open its database"), ("identity.json", "cannot vote")] {
+        n3.stop();
+        n3.sh(&format!("truncate --size 0 /steadfast/data/*/{file}"));
+        n3.start_witness();
+        n3.until("the cause", |status| {
+            status.membership.text.contains(expected) && status.membership.text.contains(file)
+        });
+    }
+}

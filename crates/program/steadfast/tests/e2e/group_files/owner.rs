@@ -310,5 +310,10 @@ fn standby_that_could_not_install_the_files_is_no_successor_until_the_repair() {
     n1.until("the alarm for the read-only edit", is_stuck);
     n2.sh("umount /etc/app");
     n1.until("the end of that alarm", |status| !is_stuck(status));
+    n2.sh("cp -a /etc/app /root/app; mount -t tmpfs -o size=1m small /etc/app; cp -a /root/app/. /etc/app
+           mkdir /etc/app/.git; head -c 2M /dev/zero >/etc/app/.git/filler || true");
+    n1.until("the alarm for the full file system", is_stuck);
+    n2.sh("umount /etc/app");
+    n1.until("the end of that alarm", |status| !is_stuck(status));
     n1.ok("group move web --to n2");
 }
