@@ -109,7 +109,9 @@ pub async fn run_checks(tiebreaker: Arc<Tiebreaker>) {
             raise_sequence_number(node, &engine, (voter, place)).await;
         }
         let may_compare = !is_fence(place) && state.supports_protocol(5) && node.vote.is_up(voter);
-        if may_compare && compared_at.elapsed() > comparison::INTERVAL {
+        let has_alarm =
+            node.vote.lock_check_result().as_ref().is_some_and(|last| last.health.copied.is_some());
+        if may_compare && (has_alarm || compared_at.elapsed() > comparison::INTERVAL) {
             compared_at = Instant::now();
             disable_copied_record(node, &engine, (voter, place)).await;
         }
@@ -122,7 +124,14 @@ async fn disable_copied_record(
     engine: &NodeEngine,
     (voter, place): (NodeId, &VotePlace),
 ) {
-    let Some(other) = comparison::find_node_with_copy(node, engine, place).await else { return };
+    let other = match comparison::compare_storage(node, engine, place).await {
+        Some(comparison::Storage::CopiedTo(other)) => other,
+        // The disabled record was a copy, which has been removed.
+        Some(comparison::Storage::Shared) => {
+            return update_health(node, (voter, place), |health| health.copied = None);
+        }
+        None => return,
+    };
     let copied = CopiedRecord { name: place.record.clone(), problem: comparison::describe_copy(&other) };
     update_health(node, (voter, place), |health| health.copied = Some(copied));
     if let Err(error) = engine.retire_vote_place(place, ACCESS_TIMEOUT).await {

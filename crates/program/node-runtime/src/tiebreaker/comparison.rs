@@ -30,24 +30,31 @@ pub async fn raise_number(node: &LocalMember, expected: &VotePlace) -> Result<u6
     engine.raise_vote_number(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)
 }
 
-/// Compares the storage with that of the next node that is up, so that the nodes form a ring. Returns that node if it has
-/// a different record. An access that fails proves nothing, and the periodic check of its node reports it.
-pub(super) async fn find_node_with_copy(
+/// The result of a comparison with another node.
+pub(super) enum Storage {
+    Shared,
+    /// The named node has a different record.
+    CopiedTo(NodeName),
+}
+
+/// Compares the storage with that of the next node that is up, so that the nodes form a ring. Returns `None` if an access
+/// fails, which proves nothing; the periodic check of its node reports it.
+pub(super) async fn compare_storage(
     node: &LocalMember,
     engine: &NodeEngine,
     place: &VotePlace,
-) -> Option<NodeName> {
+) -> Option<Storage> {
     let (own_id, others) = (node.id()?, node.other_nodes());
     let next = others.into_iter().filter(|it| node.is_up(it.id)).min_by_key(|it| (it.id < own_id, it.id))?;
     let own = engine.raise_vote_number(place, ACCESS_TIMEOUT).await.ok()?;
     let theirs = node.call(next.id, RAISE_VOTE_NUMBER, place, 2 * ACCESS_TIMEOUT).await.ok()?;
-    (theirs <= own).then_some(next.name)
+    Some(if theirs > own { Storage::Shared } else { Storage::CopiedTo(next.name) })
 }
 
 /// The problem of a record that this node has given up, because `other` has a different one.
 pub(super) fn describe_copy(other: &NodeName) -> String {
     format!(
         "this node and {other} do not use the same storage, so this node's vote record was disabled; give all nodes the \
-         same storage, then run `steadfast quorum set` again"
+         same storage, and run `steadfast quorum set` again if this alarm remains"
     )
 }

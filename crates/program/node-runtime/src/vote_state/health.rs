@@ -98,7 +98,8 @@ impl Health {
 
     /// The delay until the next check, if that should not wait for this node's regular turn.
     pub(crate) fn early_check_interval(&self) -> Option<Duration> {
-        if self.read_error.is_some() || self.probe_error.is_some() || self.renumber_error.is_some() {
+        let errors = [&self.read_error, &self.probe_error, &self.renumber_error];
+        if errors.iter().any(|error| error.is_some()) || self.copied.is_some() {
             return Some(FAILING_CHECK_INTERVAL);
         }
         (self.slow_probes.back()?.is_some() != self.slowness().is_some()).then_some(UNSETTLED_CHECK_INTERVAL)

@@ -239,6 +239,7 @@ fn copy_of_the_share_on_one_node_loses_its_vote_until_the_tiebreaker_is_set_agai
     n1.until("no protection", |status| has_forecast(status, ProtectionState::Unprotected, ""));
     n1.run("quorum set dir:/srv/shared").refused(&["n2"]);
     n2.sh("umount /srv/shared");
+    // If the copy was disabled, the command changes nothing, and the next comparison ends the alarm.
     n1.ok("quorum set dir:/srv/shared");
     wait_until_tiebreaker_is_promoted(n1);
     for node in [n1, n2] {
