@@ -32,10 +32,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The interval between rounds otherwise. Rounds are repeated because a peer that restarts forgets earlier hellos.
 const HELLO_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long peers that respond without accepting a restarted daemon keep it from a passive tiebreaker. A duplicate is
-/// recognized sooner, and a peer without a database never accepts.
-const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// The state of the hello handshake.
 pub struct Hellos {
     node: Arc<LocalMember>,
@@ -55,7 +51,6 @@ pub struct Hellos {
 
 impl Hellos {
     pub(crate) fn new(node: &Arc<LocalMember>) -> Arc<Self> {
-        node.vote.locations.awaits_hellos.store(true, Ordering::Relaxed);
         Arc::new(Self {
             node: node.clone(),
             of_witness: watch::Sender::default(),
@@ -94,7 +89,7 @@ impl Hellos {
 pub async fn send_hellos(hellos: Arc<Hellos>) {
     let node = &hellos.node;
     let (mut reported_versions, has_restarted) = (BTreeMap::new(), node.id().is_some());
-    let (mut identities, started) = (node.identity.subscribe(), Instant::now());
+    let mut identities = node.identity.subscribe();
     loop {
         if node.id().is_none() || matches!(*node.obstacle.borrow(), MembershipObstacle::Evicted { .. }) {
             let _ = identities.changed().await;
@@ -118,11 +113,17 @@ pub async fn send_hellos(hellos: Arc<Hellos>) {
             }
         }
         hellos.unanswered.send_replace(unanswered);
-        if all_accepted || !has_restarted || started.elapsed() > ACCEPTANCE_TIMEOUT {
-            node.vote.locations.awaits_hellos.store(false, Ordering::Relaxed);
-        }
         if welcomed && all_accepted {
-            clear_rejection(node);
+            node.obstacle.send_if_modified(|obstacle| {
+                let is_resolved = matches!(
+                    obstacle,
+                    MembershipObstacle::Duplicate { .. } | MembershipObstacle::Incompatible { .. }
+                );
+                if is_resolved {
+                    *obstacle = MembershipObstacle::None;
+                }
+                is_resolved
+            });
         }
         tokio::select! {
             () = tokio::time::sleep(if all_accepted { HELLO_INTERVAL } else { RETRY_DELAY }) => {}
@@ -130,20 +131,6 @@ pub async fn send_hellos(hellos: Arc<Hellos>) {
             () = hellos.wakeup.notified() => {}
         }
     }
-}
-
-/// Removes an obstacle that an earlier response to a hello has caused.
-fn clear_rejection(node: &LocalMember) {
-    node.obstacle.send_if_modified(|obstacle| {
-        let is_resolved = matches!(
-            obstacle,
-            MembershipObstacle::Duplicate { .. } | MembershipObstacle::Incompatible { .. }
-        );
-        if is_resolved {
-            *obstacle = MembershipObstacle::None;
-        }
-        is_resolved
-    });
 }
 
 enum HelloOutcome {

@@ -11,7 +11,6 @@ use model::NodeId;
 use model::stored::VotePlace;
 use nonpoison::Mutex;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use store::engine::{BoxFuture, RecordHistory, VotePlaceError, VotePlaces};
@@ -92,9 +91,6 @@ pub struct VoteLocations {
     /// Outlives the engine and the open locations.
     pub(crate) history: Arc<Mutex<RecordHistory>>,
     pub(crate) fence: SharedVote,
-    /// Set until the peers have had the chance to reject this daemon. A clone of a running node would otherwise obtain
-    /// the vote first, and run the groups next to the original.
-    pub(crate) awaits_hellos: AtomicBool,
 }
 
 impl VoteLocations {
@@ -172,10 +168,6 @@ impl VotePlaces for VoteLocations {
     ) -> BoxFuture<Result<bool, VotePlaceError>> {
         if is_fence(place) {
             return Box::pin(std::future::ready(self.fence.replace(record)));
-        }
-        if self.awaits_hellos.load(Ordering::Relaxed) {
-            let error = VotePlaceError::storage("the other nodes have not accepted this daemon yet");
-            return Box::pin(std::future::ready(Err(error)));
         }
         let (opened, history, place) = (self.open(place), Arc::clone(&self.history), place.clone());
         Box::pin(async move {

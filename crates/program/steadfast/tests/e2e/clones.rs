@@ -104,31 +104,3 @@ fn second_daemon_on_data_directory_fails_and_names_first() {
     assert!(stderr.contains("/steadfast/data") && stderr.contains("`data_dir`"), "{stderr}");
     assert!(n1.status().quorum.has, "the first daemon is unaffected");
 }
-
-#[test]
-#[ignore = "cargo xtask test"]
-fn clone_of_the_leader_does_not_obtain_the_vote_of_a_file_share() {
-    let cluster = formed!(2 of 3);
-    let [n1, n2, copy] = cluster.all();
-    n1.ok("quorum set dir:/srv/shared");
-    super::third_vote::wait_until_tiebreaker_is_promoted(n1);
-    let leader = cluster.wait_until_settled(&[n1, n2]);
-    let follower = if leader.name() == n1.name() { n2 } else { n1 };
-    leader.daemon().freeze().unwrap();
-    clone_data_dir(leader, copy);
-    leader.daemon().thaw().unwrap();
-    cluster.wait_until_settled(&[n1, n2]);
-    n1.until("three votes", super::third_vote::has_three_votes);
-
-    copy.start();
-    assert_clone_rejected(copy, &[follower], [DuplicateIdentityHere::ENTRY, DuplicateIdentity::ENTRY]);
-    let start = copy.events(&format!("--id {}", DaemonStarted::ENTRY.id)).pop().unwrap().seq;
-    let elections = copy.events("--id 20203");
-    assert!(elections.iter().all(|event| event.seq < start), "{elections:?}");
-    for lost in [copy, leader] {
-        lost.host().kill().unwrap();
-    }
-    follower.until("the takeover", |status| {
-        status.quorum.has && status.leader.as_deref() == Some(follower.name())
-    });
-}
