@@ -1,6 +1,6 @@
 //! [`SecretMask`]: the one masker for the output of programs and agents, wherever that output is shown.
 //!
-//! It replaces the values given to `steadfast secret set`, the passwords that [`literals`] finds in the cluster
+//! It replaces the values given to `steadfast secret set`, the passwords that `literals` finds in the cluster
 //! configuration, and lines of keys in PEM format. Apply it where the output enters the daemon, before the text is
 //! truncated or quoted. A mask that does not know the secrets withholds the whole text.
 
