@@ -14,6 +14,7 @@ use crate::member::phase::rejoin_advice;
 use crate::member::{LocalMember, NodeEngine, divergence};
 use crate::running::LocalResources;
 use crate::shutdown_progress::ShutdownProgress;
+use crate::tiebreaker::clones;
 use events::Draft;
 use membership::force::could_be_replaced;
 use membership::timers::Timers;
@@ -202,9 +203,11 @@ async fn start(
         }
     }
     store = store.with_vote_places(supervisor.node.vote.locations.clone());
-    let hold_elections = store.is_sole_voter() && !quorum_marker_path(&supervisor.node, identity).exists();
-    if hold_elections && !supervisor.node.confirmation.is_given.load(Ordering::Relaxed) {
+    let hold = ElectionHold::select(&supervisor.node, identity, store.is_sole_voter());
+    if hold != ElectionHold::None {
         store = store.with_elections_disabled();
+    }
+    if hold == ElectionHold::UntilConfirmed {
         supervisor.node.confirmation.is_awaited.store(true, Ordering::Relaxed);
     }
     let timers = supervisor.node.timers();
@@ -217,7 +220,48 @@ async fn start(
     let engine = Engine::start_with_leases(settings, store, executor, transport, sink, hooks).await?;
     engine.enable_keepalives(clock::random());
     engine.add_wrapping_key(store::engine::WrappingKey::derive(&identity.key));
+    if hold == ElectionHold::UntilUnopposed {
+        vote_once_unopposed(supervisor, &engine);
+    }
     Ok(engine)
+}
+
+/// What a node waits for before it stands for election.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ElectionHold {
+    None,
+    /// A sole voter may have been replaced while its machine was down; see [`vote_once_confirmed`].
+    UntilConfirmed,
+    /// Any other node may be a clone; see [`vote_once_unopposed`].
+    UntilUnopposed,
+}
+
+impl ElectionHold {
+    fn select(node: &LocalMember, identity: &Identity, is_sole_voter: bool) -> Self {
+        if !is_sole_voter {
+            return Self::UntilUnopposed;
+        }
+        let is_confirmed = node.confirmation.is_given.load(Ordering::Relaxed);
+        if is_confirmed || quorum_marker_path(node, identity).exists() {
+            Self::None
+        } else {
+            Self::UntilConfirmed
+        }
+    }
+}
+
+/// Enables elections at once if only members can vote, and otherwise when they have had the chance to reject this daemon.
+fn vote_once_unopposed(supervisor: &EngineSupervisor, engine: &NodeEngine) {
+    if !clones::votes_for_clones(engine) {
+        return engine.enable_elections();
+    }
+    // The hellos need the members, and the directory may be empty.
+    supervisor.node.members.update_from_state(&engine.state());
+    let (hellos, engine) = (supervisor.hellos.clone(), engine.clone());
+    scheduling::spawn(async move {
+        clones::wait_until_unopposed(&hellos, &engine).await;
+        engine.enable_elections();
+    });
 }
 
 async fn on_started(supervisor: &Arc<EngineSupervisor>, engine: &NodeEngine, identity: &Identity) {

@@ -41,6 +41,8 @@ pub struct Hellos {
     pub(crate) wakeup: Notify,
     /// The members that did not respond to the latest round of hellos.
     pub(crate) unanswered: watch::Sender<BTreeSet<NodeId>>,
+    /// Whether a member has accepted this daemon since it started.
+    is_accepted: watch::Sender<bool>,
     /// The logged findings about the hellos of each member.
     reported: Mutex<BTreeMap<NodeId, BTreeSet<String>>>,
     /// The time of the latest accepted hello to each member, unless the member may need another.
@@ -56,6 +58,7 @@ impl Hellos {
             of_witness: watch::Sender::default(),
             wakeup: Notify::default(),
             unanswered: watch::Sender::default(),
+            is_accepted: watch::Sender::default(),
             reported: Mutex::default(),
             accepted_at: Mutex::default(),
             last_lookup: Mutex::default(),
@@ -67,6 +70,26 @@ impl Hellos {
     pub(crate) fn repeat_hello(&self, to: NodeId) {
         self.accepted_at.lock().remove(&to);
         self.wakeup.notify_one();
+    }
+
+    /// Waits until a member has accepted this daemon.
+    pub(crate) async fn wait_until_accepted(&self) {
+        // The sender is a field of `self`, so the channel stays open.
+        let _ = self.is_accepted.subscribe().wait_for(|is_accepted| *is_accepted).await;
+    }
+
+    /// Sends a hello to each node now, and returns whether one responds without accepting it.
+    pub(crate) async fn meets_objection(&self) -> bool {
+        let Some(id) = self.node.id() else { return false };
+        let hello = own_hello(&self.node, id);
+        for member in self.node.other_nodes() {
+            match self.node.call(member.id, peer_endpoints::HELLO, &hello, REQUEST_TIMEOUT).await {
+                Ok(HelloAnswer::Welcome { .. }) => return false,
+                Ok(_) | Err(CallError::Refused(_)) => return true,
+                Err(_) => {}
+            }
+        }
+        false
     }
 
     /// Whether a member gets a hello in this round. All distant peers together get as many as one other member. Only a
@@ -105,6 +128,7 @@ pub async fn send_hellos(hellos: Arc<Hellos>) {
             match send_hello(node, &member, &mut reported_versions).await {
                 HelloOutcome::Accepted => {
                     welcomed = true;
+                    hellos.is_accepted.send_replace(true);
                     hellos.accepted_at.lock().insert(member.id, Instant::now());
                     node.confirmation.is_given.store(true, Ordering::Relaxed);
                 }
@@ -114,16 +138,7 @@ pub async fn send_hellos(hellos: Arc<Hellos>) {
         }
         hellos.unanswered.send_replace(unanswered);
         if welcomed && all_accepted {
-            node.obstacle.send_if_modified(|obstacle| {
-                let is_resolved = matches!(
-                    obstacle,
-                    MembershipObstacle::Duplicate { .. } | MembershipObstacle::Incompatible { .. }
-                );
-                if is_resolved {
-                    *obstacle = MembershipObstacle::None;
-                }
-                is_resolved
-            });
+            clear_rejection(node);
         }
         tokio::select! {
             () = tokio::time::sleep(if all_accepted { HELLO_INTERVAL } else { RETRY_DELAY }) => {}
@@ -131,6 +146,20 @@ pub async fn send_hellos(hellos: Arc<Hellos>) {
             () = hellos.wakeup.notified() => {}
         }
     }
+}
+
+/// Removes an obstacle that an earlier response to a hello has caused.
+fn clear_rejection(node: &LocalMember) {
+    node.obstacle.send_if_modified(|obstacle| {
+        let is_resolved = matches!(
+            obstacle,
+            MembershipObstacle::Duplicate { .. } | MembershipObstacle::Incompatible { .. }
+        );
+        if is_resolved {
+            *obstacle = MembershipObstacle::None;
+        }
+        is_resolved
+    });
 }
 
 enum HelloOutcome {

@@ -3,11 +3,13 @@
 //!
 //! * `settings`: setting, showing and clearing the tiebreaker.
 //! * `candidate`: testing a location, and creating its record.
+//! * `clones`: what keeps a clone of a node from using the vote.
 //! * `comparison`: whether the nodes still use the same storage.
 //! * `site`: whether the tiebreaker is on a node.
 //! * `fence_vote`: fence devices as the tiebreaker.
 
 pub mod candidate;
+pub(crate) mod clones;
 pub mod comparison;
 pub mod fence_vote;
 pub mod settings;
@@ -15,7 +17,7 @@ mod site;
 
 use crate::fence_devices::FenceDevices;
 use crate::member::{LocalMember, NodeEngine};
-use crate::vote_state::health::{CopiedRecord, Health};
+use crate::vote_state::health::{DisabledRecord, Health};
 use crate::vote_state::{ACCESS_TIMEOUT, CheckResults, is_fence};
 use api::Alarm;
 use model::NodeId;
@@ -100,6 +102,9 @@ pub async fn run_checks(tiebreaker: Arc<Tiebreaker>) {
             continue;
         }
         check_once(&tiebreaker, &engine, (voter, place), turn).await;
+        if clones::has_foreign_leader(node, &engine, place).await {
+            disable_record(node, &engine, (voter, place), clones::FOREIGN_LEADER_PROBLEM.to_owned()).await;
+        }
         let has_failed =
             node.vote.lock_check_result().as_ref().is_some_and(|last| last.health.renumber_error.is_some());
         let is_outdated =
@@ -110,7 +115,7 @@ pub async fn run_checks(tiebreaker: Arc<Tiebreaker>) {
         }
         let may_compare = !is_fence(place) && state.supports_protocol(5) && node.vote.is_up(voter);
         let has_alarm =
-            node.vote.lock_check_result().as_ref().is_some_and(|last| last.health.copied.is_some());
+            node.vote.lock_check_result().as_ref().is_some_and(|last| last.health.disabled.is_some());
         if may_compare && (has_alarm || compared_at.elapsed() > comparison::INTERVAL) {
             compared_at = Instant::now();
             disable_copied_record(node, &engine, (voter, place)).await;
@@ -124,18 +129,29 @@ async fn disable_copied_record(
     engine: &NodeEngine,
     (voter, place): (NodeId, &VotePlace),
 ) {
-    let other = match comparison::compare_storage(node, engine, place).await {
-        Some(comparison::Storage::CopiedTo(other)) => other,
+    match comparison::compare_storage(node, engine, place).await {
+        Some(comparison::Storage::CopiedTo(other)) => {
+            disable_record(node, engine, (voter, place), comparison::describe_copy(&other)).await;
+        }
         // The disabled record was a copy, which has been removed.
         Some(comparison::Storage::Shared) => {
-            return update_health(node, (voter, place), |health| health.copied = None);
+            update_health(node, (voter, place), |health| health.disabled = None);
         }
-        None => return,
-    };
-    let copied = CopiedRecord { name: place.record.clone(), problem: comparison::describe_copy(&other) };
-    update_health(node, (voter, place), |health| health.copied = Some(copied));
+        None => {}
+    }
+}
+
+/// Takes the vote away from the record, and reports `problem` until the record is replaced.
+async fn disable_record(
+    node: &LocalMember,
+    engine: &NodeEngine,
+    (voter, place): (NodeId, &VotePlace),
+    problem: String,
+) {
+    let disabled = DisabledRecord { name: place.record.clone(), problem };
+    update_health(node, (voter, place), |health| health.disabled = Some(disabled));
     if let Err(error) = engine.retire_vote_place(place, ACCESS_TIMEOUT).await {
-        tracing::warn!(%error, "could not disable the tiebreaker's record; the next comparison tries again");
+        tracing::warn!(%error, "could not disable the tiebreaker's record; the next check tries again");
     }
 }
 
@@ -166,7 +182,7 @@ async fn check_once(
         let mut checked = node.vote.lock_check_result();
         let last = checked.take().filter(|last| last.voter == voter);
         let mut health = last.map(|last| last.health).unwrap_or_default();
-        health.copied.take_if(|copied| copied.name != place.record);
+        health.disabled.take_if(|disabled| disabled.name != place.record);
         let new_problem = read_error.clone().filter(|_| health.problem().is_none());
         health.read_error = read_error;
         *checked = Some(CheckResults { voter, health, at: Instant::now(), turn });

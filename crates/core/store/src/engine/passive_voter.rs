@@ -17,7 +17,7 @@ use super::handle::Engine;
 use super::log::LogStore;
 use super::machine_store::AppliedState;
 use super::network::network_error;
-use super::place::{VoteRecord, VoteRecordError};
+use super::place::{RecordHistory, VoteRecord, VoteRecordError};
 use super::quorum::QuorumTracker;
 use super::types::{LogId, Types, Vote};
 use model::NodeId;
@@ -261,6 +261,12 @@ impl<R: AsyncRuntime> Engine<R> {
         timeout: Duration,
     ) -> Result<u64, VotePlaceError> {
         Ok(with_timeout::<R, _>(timeout, self.0.peers.places.read(place, timeout)).await?.number)
+    }
+
+    /// Whether the record in `history` requires an entry that is beyond this node's durable log. The tiebreaker then
+    /// denies its vote to this node.
+    pub fn is_behind_vote_record(&self, place: &VotePlace, history: &RecordHistory) -> bool {
+        history.required_entry(place) > self.0.peers.places.logs.acknowledged.position().last
     }
 
     /// Increments the record's sequence number, by which a stale copy is detected. Returns the new number, which the

@@ -135,9 +135,10 @@ async fn describe(tiebreaker: &Tiebreaker, state: &ClusterState) -> Option<Tiebr
         None => Some("this node's database is not open".to_owned()),
     };
     // Writes are evaluated by the periodic checks, because one sample says little about latency.
-    let problem = problem.or_else(|| {
-        node.vote.lock_check_result().as_ref().filter(|last| last.voter == id)?.health.write_problem()
-    });
+    let problem = match node.vote.lock_check_result().as_ref().filter(|last| last.voter == id) {
+        Some(last) => last.health.problem_after_read(problem),
+        None => problem,
+    };
     Some(TiebreakerStatus {
         place: place.at.clone(),
         credentials: place.credentials.as_ref().map(ToString::to_string),

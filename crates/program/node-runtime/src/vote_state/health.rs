@@ -34,9 +34,9 @@ pub(crate) fn exceeded_limit(latency: Latency, timers: &Timers) -> Option<String
     ))
 }
 
-/// A record of which another node was found to use a copy.
+/// A record that this node has disabled, because another node uses a copy of it, or a clone has written to it.
 #[derive(Debug)]
-pub(crate) struct CopiedRecord {
+pub(crate) struct DisabledRecord {
     /// The record's name. `quorum set` creates a record with a new one.
     pub(crate) name: String,
     pub(crate) problem: String,
@@ -50,7 +50,7 @@ pub(crate) struct Health {
     /// The error of the latest attempt to raise the record's number. Permissions can differ between the record and the
     /// scratch object that probes write.
     pub(crate) renumber_error: Option<String>,
-    pub(crate) copied: Option<CopiedRecord>,
+    pub(crate) disabled: Option<DisabledRecord>,
     /// The tiebreaker is on one of several partitions of a disk.
     pub(crate) shares_disk: bool,
     /// The server that the latest successful probe has reached.
@@ -76,12 +76,17 @@ impl Health {
 
     /// The reason why this node cannot rely on the tiebreaker.
     pub(crate) fn problem(&self) -> Option<String> {
-        let copied = self.copied.as_ref().map(|copied| copied.problem.clone());
-        copied.or_else(|| self.read_error.clone()).or_else(|| self.write_problem())
+        self.problem_after_read(self.read_error.clone())
+    }
+
+    /// The same, given the result of a later read.
+    pub(crate) fn problem_after_read(&self, read_error: Option<String>) -> Option<String> {
+        let disabled = self.disabled.as_ref().map(|disabled| disabled.problem.clone());
+        disabled.or(read_error).or_else(|| self.write_problem())
     }
 
     /// The reason why this node cannot rely on the tiebreaker even if it can read the record.
-    pub(crate) fn write_problem(&self) -> Option<String> {
+    fn write_problem(&self) -> Option<String> {
         if let Some(error) = self.probe_error.as_ref().or(self.renumber_error.as_ref()) {
             return Some(format!("the vote record is readable, but a write failed: {error}"));
         }
@@ -99,7 +104,7 @@ impl Health {
     /// The delay until the next check, if that should not wait for this node's regular turn.
     pub(crate) fn early_check_interval(&self) -> Option<Duration> {
         let errors = [&self.read_error, &self.probe_error, &self.renumber_error];
-        if errors.iter().any(|error| error.is_some()) || self.copied.is_some() {
+        if errors.iter().any(|error| error.is_some()) || self.disabled.is_some() {
             return Some(FAILING_CHECK_INTERVAL);
         }
         (self.slow_probes.back()?.is_some() != self.slowness().is_some()).then_some(UNSETTLED_CHECK_INTERVAL)

@@ -1,6 +1,7 @@
 //! Two daemons with the same node identity: the cluster keeps the original and rejects the clone.
 
-use crate::e2e::cluster::{Node, eventually, wait_for};
+use super::third_vote::{has_three_votes, wait_until_tiebreaker_is_promoted};
+use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use api::{NodeState, Phase};
 use events::{
     DaemonStarted, DataDirectoryOutdated, DuplicateIdentity, DuplicateIdentityHere, Entry,
@@ -103,4 +104,68 @@ fn second_daemon_on_data_directory_fails_and_names_first() {
     assert!(stderr.contains(&format!("(process {})", first.trim())), "{stderr}");
     assert!(stderr.contains("/steadfast/data") && stderr.contains("`data_dir`"), "{stderr}");
     assert!(n1.status().quorum.has, "the first daemon is unaffected");
+}
+
+/// Gives two nodes a file share witness, and copies the leader to the third host. Returns the leader, the follower and
+/// the clone, which has not been started.
+fn clone_leader_with_file_share(cluster: &Cluster) -> [Node<'_>; 3] {
+    let [n1, n2, copy] = cluster.all();
+    n1.ok("quorum set dir:/srv/shared");
+    wait_until_tiebreaker_is_promoted(n1);
+    let leader = cluster.wait_until_settled(&[n1, n2]);
+    leader.until("three votes", has_three_votes);
+    leader.daemon().freeze().unwrap();
+    clone_data_dir(leader, copy);
+    leader.daemon().thaw().unwrap();
+    let leader = cluster.wait_until_settled(&[n1, n2]);
+    leader.until("three votes", has_three_votes);
+    [leader, if leader.name() == n1.name() { n2 } else { n1 }, copy]
+}
+
+fn assert_takeover(leader: Node<'_>, follower: Node<'_>) {
+    leader.host().kill().unwrap();
+    follower.until("the takeover", |status| {
+        status.quorum.has && status.leader.as_deref() == Some(follower.name())
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn clone_of_the_leader_does_not_obtain_the_vote_of_a_file_share() {
+    let cluster = formed!(2 of 3);
+    let [leader, follower, copy] = clone_leader_with_file_share(&cluster);
+    copy.start();
+    assert_clone_rejected(
+        copy,
+        &[leader, follower],
+        [DuplicateIdentityHere::ENTRY, DuplicateIdentity::ENTRY],
+    );
+    let start = copy.events(&format!("--id {}", DaemonStarted::ENTRY.id)).pop().unwrap().seq;
+    let elections = copy.events("--id 20203");
+    assert!(elections.iter().all(|event| event.seq < start), "{elections:?}");
+    copy.host().kill().unwrap();
+    assert_takeover(leader, follower);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn clone_that_reaches_only_the_file_share_is_reported_until_the_tiebreaker_is_set_again() {
+    let cluster = formed!(2 of 3);
+    let [leader, follower, copy] = clone_leader_with_file_share(&cluster);
+    copy.sh("ip route add blackhole 10.99.0.1; ip route add blackhole 10.99.0.2");
+    copy.start();
+    copy.until("the clone to obtain the vote", |status| status.quorum.has);
+    let has_alarm = |status: &api::Status, text| status.alarms.iter().any(|alarm| alarm.text.contains(text));
+    leader.until("the alarm", |status| has_alarm(status, "probably on a clone of a node"));
+    let shown = leader.run("quorum show");
+    assert!(shown.stdout.contains("probably on a clone of a node"), "{}", shown.stdout);
+
+    copy.host().kill().unwrap();
+    leader.ok("quorum set dir:/srv/shared");
+    for node in [leader, follower] {
+        node.until("the repair", |status| status.alarms.is_empty() && has_three_votes(status));
+    }
+    // A write is committed only after the change of the voters that preceded it.
+    leader.apply("[cluster]\nname = \"shop\"\n# after the repair\n").ok();
+    assert_takeover(leader, follower);
 }

@@ -4,7 +4,7 @@
 //! before renames the record, so that it votes for no node. The renamed record keeps the highest vote that any node has
 //! seen, from which a leader learns that another one was elected with the outdated record.
 
-use super::super::types::Vote;
+use super::super::types::{LogId, Vote};
 use super::VoteRecord;
 use model::NodeId;
 use model::stored::{Versioned, VotePlace};
@@ -24,7 +24,7 @@ fn belongs_to(record: &VoteRecord, place: &VotePlace) -> bool {
 }
 
 /// The newest vote record that a node has read or written.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct RecordHistory(Option<VoteRecord>);
 
 impl RecordHistory {
@@ -47,6 +47,11 @@ impl RecordHistory {
         let replacement = (marked != found).then(|| marked.encode());
         self.0 = Some(marked);
         replacement
+    }
+
+    /// The last entry that the record requires of a candidate, if the record can vote.
+    pub(crate) fn required_entry(&self, place: &VotePlace) -> Option<LogId> {
+        self.0.as_ref().filter(|seen| seen.is_current_for(place))?.last
     }
 
     /// Whether the record shows an elected leader that supersedes `leader` of `term`.

@@ -223,17 +223,19 @@ pub(crate) fn init_and_join(nodes: &[Node<'_>]) {
 
 /// Polls until `poll` returns a value. Panics after [`WAIT_TIMEOUT`].
 #[track_caller]
-pub(crate) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn wait_for<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
+    wait_for_within(WAIT_TIMEOUT, what, poll)
+}
+
+/// The same with another timeout, for a state that the product reaches only after a longer interval.
+#[track_caller]
+pub(crate) fn wait_for_within<T>(timeout: Duration, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
         if let Some(found) = poll() {
             return found;
         }
-        assert!(
-            started.elapsed() < WAIT_TIMEOUT,
-            "timed out after {} s waiting for {what}",
-            WAIT_TIMEOUT.as_secs()
-        );
+        assert!(started.elapsed() < timeout, "timed out after {} s waiting for {what}", timeout.as_secs());
         std::thread::sleep(POLL_INTERVAL);
     }
 }

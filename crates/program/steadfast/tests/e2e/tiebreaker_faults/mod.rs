@@ -250,9 +250,7 @@ fn copy_of_the_share_on_one_node_loses_its_vote_until_the_tiebreaker_is_set_agai
 
 /// A node compares the storage at its first check after a minute, which is longer than other waits may take.
 fn wait_for_comparison(what: &str, condition: impl Fn() -> bool) {
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(180);
-    while !condition() {
-        assert!(std::time::Instant::now() < deadline, "timed out waiting for {what}");
-        std::thread::sleep(std::time::Duration::from_millis(500));
-    }
+    crate::e2e::cluster::wait_for_within(std::time::Duration::from_secs(180), what, || {
+        condition().then_some(())
+    });
 }
