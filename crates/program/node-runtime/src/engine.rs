@@ -29,7 +29,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::{
     BoxFuture, DedicatedThread, DiskExecutor, Engine, EngineSettings, EngineStopReason, IfMissing,
-    NoticeSink, OpenError, ProposeError, StartError, open_file,
+    NoticeSink, OpenError, OpenStore, ProposeError, StartError, open_file,
 };
 
 /// The interval at which the engine's state is checked.
@@ -174,36 +174,40 @@ pub(crate) async fn stop_and_forget(node: &LocalMember) {
     node.forget_state();
 }
 
-async fn start(
-    supervisor: &Arc<EngineSupervisor>,
-    identity: &Identity,
-) -> Result<NodeEngine, EngineStartError> {
-    let _rewrite_guard = supervisor.node.confirmation.rewriting.lock().await;
-    let (path, id) = (supervisor.node.dir.database(), identity.node);
+async fn open_store(node: &LocalMember, identity: &Identity) -> Result<OpenStore, EngineStartError> {
+    let (path, id) = (node.dir.database(), identity.node);
     let io_error = |source| OpenError::Io { file: path.display().to_string(), source };
-    if divergence::load(&supervisor.node).map_err(io_error)? {
+    if divergence::load(node).map_err(io_error)? {
         return Err(EngineStartError::Diverged);
     }
     // Reading and verifying the database is blocking I/O.
     let opened = scheduling::spawn_blocking(move || open_file(&path, id, IfMissing::Refuse)).await;
     let mut store = opened.unwrap_or_else(|error| {
-        let (file, what) = (supervisor.node.dir.database().display().to_string(), error.to_string());
+        let (file, what) = (node.dir.database().display().to_string(), error.to_string());
         Err(OpenError::Damaged { file, what })
     })?;
-    if let Err(error) = supervisor.node.dir.watch_database() {
-        let file = supervisor.node.dir.database().display().to_string();
+    if let Err(error) = node.dir.watch_database() {
+        let file = node.dir.database().display().to_string();
         return Err(OpenError::Io { file, source: error }.into());
     }
     // The file name contains the node ID: a node that joins again has a new ID, and no acknowledgements under it.
-    let ack_path = supervisor.node.run_dir().join(format!("acknowledged-{}-{id}", identity.cluster));
+    let ack_path = node.run_dir().join(format!("acknowledged-{}-{id}", identity.cluster));
     match AcknowledgedFile::open(&ack_path) {
         Ok(file) => store = store.with_position_note(Arc::new(file)),
         Err(error) => {
             tracing::warn!(file = %ack_path.display(), %error, "cannot record acknowledged entries");
         }
     }
-    store = store.with_vote_places(supervisor.node.vote.locations.clone());
-    let hold = ElectionHold::select(&supervisor.node, identity, store.is_sole_voter());
+    Ok(store.with_vote_places(node.vote.locations.clone()))
+}
+
+async fn start(
+    supervisor: &Arc<EngineSupervisor>,
+    identity: &Identity,
+) -> Result<NodeEngine, EngineStartError> {
+    let _rewrite_guard = supervisor.node.confirmation.rewriting.lock().await;
+    let mut store = open_store(&supervisor.node, identity).await?;
+    let hold = ElectionHold::select_hold(&supervisor.node, identity, store.is_sole_voter());
     if hold != ElectionHold::None {
         store = store.with_elections_disabled();
     }
@@ -226,7 +230,7 @@ async fn start(
     Ok(engine)
 }
 
-/// What a node waits for before it stands for election.
+/// The condition that a node waits for before it stands for election.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ElectionHold {
     None,
@@ -237,7 +241,7 @@ enum ElectionHold {
 }
 
 impl ElectionHold {
-    fn select(node: &LocalMember, identity: &Identity, is_sole_voter: bool) -> Self {
+    fn select_hold(node: &LocalMember, identity: &Identity, is_sole_voter: bool) -> Self {
         if !is_sole_voter {
             return Self::UntilUnopposed;
         }

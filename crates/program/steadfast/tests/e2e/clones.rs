@@ -152,13 +152,12 @@ fn clone_of_the_leader_does_not_obtain_the_vote_of_a_file_share() {
 fn clone_that_reaches_only_the_file_share_is_reported_until_the_tiebreaker_is_set_again() {
     let cluster = formed!(2 of 3);
     let [leader, follower, copy] = clone_leader_with_file_share(&cluster);
-    copy.sh("ip route add blackhole 10.99.0.1; ip route add blackhole 10.99.0.2");
+    copy.sh("for peer in 0.1 0.2 1.1 1.2; do ip route add blackhole 10.99.$peer; done");
     copy.start();
     copy.until("the clone to obtain the vote", |status| status.quorum.has);
     let has_alarm = |status: &api::Status, text| status.alarms.iter().any(|alarm| alarm.text.contains(text));
     leader.until("the alarm", |status| has_alarm(status, "probably on a clone of a node"));
-    let shown = leader.run("quorum show");
-    assert!(shown.stdout.contains("probably on a clone of a node"), "{}", shown.stdout);
+    leader.run("quorum show").refused(&["probably on a clone of a node"]);
 
     copy.host().kill().unwrap();
     leader.ok("quorum set dir:/srv/shared");
