@@ -25,12 +25,12 @@ const PATH_NAMES: [&str; 9] = [
 ];
 
 /// The files that use plain paths: the highest number of such lines, and why no other user controls those paths.
-const EXCEPTIONS: [(&str, usize, &str); 18] = [
+const EXCEPTIONS: [(&str, usize, &str); 19] = [
     ("drill/src/copy.rs", 5, "`/proc`, cgroups, the file store, and the copy after `pivot_root`"),
-    ("drill/src/copy/kernel_files.rs", 8, "file systems that it has just mounted"),
+    ("drill/src/copy/kernel_files.rs", 9, "file systems that it has just mounted"),
     ("drill/src/copy/root.rs", 1, "a file system that it has just mounted"),
     ("drill/src/copy/systemd.rs", 8, "`/proc`, and the copy after `pivot_root`"),
-    ("drill/src/footprint.rs", 3, "`/proc`"),
+    ("drill/src/footprint.rs", 2, "`/proc`"),
     ("drill/src/overlap.rs", 1, "the daemon's runtime directory"),
     ("drill/src/requirements.rs", 1, "`/proc`"),
     ("drill/src/sandbox.rs", 6, "`/proc`, cgroups and the daemon's runtime directory"),
@@ -39,6 +39,7 @@ const EXCEPTIONS: [(&str, usize, &str); 18] = [
     ("drill/src/steps/journal.rs", 3, "runs in the copy"),
     ("drill/src/supervisor.rs", 3, "`/proc`"),
     ("drill/src/supervisor/limits.rs", 4, "`/proc` and cgroups"),
+    ("drill/src/supervisor/listeners.rs", 1, "cgroups"),
     ("drill/src/supervisor/network.rs", 3, "`/proc`"),
     ("drill/src/supervisor/resolver.rs", 1, "the resolver's configuration, which every program trusts"),
     ("drill/src/supervisor/trace.rs", 1, "`/proc`"),

@@ -35,6 +35,7 @@ pub mod images;
 pub mod leader;
 pub mod member;
 mod migration;
+pub mod observation;
 pub mod occupied;
 pub mod order;
 pub mod overview;

@@ -60,6 +60,7 @@ impl Report {
     fn rename(&mut self, names: &NameMap) {
         for (group, copy) in self.groups.iter_mut().filter(|(group, _)| names.affects_group(group)) {
             names.rename_resources(group, &mut copy.resources);
+            names.rename_resources(group, &mut copy.observations);
             copy.added = names.map_resources(group, &copy.added);
             for failure in &mut copy.failures {
                 failure.resource = names.map_resource(group, &failure.resource);
@@ -99,6 +100,9 @@ pub struct InstanceReport {
     /// The result of the group's drill, and its last start, on a node that does not own it. Since protocol 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<crate::drill::StandbyReport>,
+    /// The findings about the resources that run. Since protocol 5.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub observations: BTreeMap<ResourceName, crate::observation::Observation>,
 }
 
 impl InstanceReport {

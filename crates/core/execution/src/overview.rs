@@ -158,14 +158,15 @@ impl Sources<'_> {
         let owners = record.ownerships.keys().filter(|node| self.is_up(**node));
         let instances =
             owners.filter_map(|node| Some((*node, self.reports.latest(*node)?.groups.get(&spec.name)?)));
-        let describe = |node, name, report: &crate::order::ResourceReport| {
-            let reason = resource_api::Outcome::parse_degradation(&report.text)
-                .filter(|_| report.state.is_serving())?;
+        let describe = |node, own: &crate::order::InstanceReport, name: &model::ResourceName| {
+            let report = own.resources.get(name).filter(|report| report.state.is_serving())?;
+            let observed = own.observations.get(name).and_then(|it| it.degradation_reason());
+            let reason = resource_api::Outcome::parse_degradation(&report.text).or(observed)?;
             Some(format!("`{name}` on {}: {reason}", node_name(self.state, node)?))
         };
         let resources =
-            instances.flat_map(|(node, own)| own.resources.iter().map(move |entry| (node, entry)));
-        resources.filter_map(|(node, (name, report))| describe(node, name, report)).collect()
+            instances.flat_map(|(node, own)| own.resources.keys().map(move |name| (node, own, name)));
+        resources.filter_map(|(node, own, name)| describe(node, own, name)).collect()
     }
 
     /// The resources that were added while the group ran on each node. A node that may not have applied the latest

@@ -13,7 +13,8 @@ use lease::bound::Remedy;
 use lease::{Bound, Enforcement, FencingCapabilities, LeaseConfig, ProtectionNeed, Settings, Wait, Watchdog};
 use model::desired::{Exclusive, GroupSpec, ResourceSpec, StallPolicy};
 use model::stored::{
-    ClusterState, GateKind, GroupRecord, NeedRecord, NodeCapabilities, OwnershipRecord, RestartGrace,
+    ClusterState, GateHole, GateKind, GroupRecord, NeedRecord, NodeCapabilities, OwnershipRecord,
+    RestartGrace,
 };
 use model::{GroupName, NodeId, ResourceName, TypeName};
 use reservation::InstanceReservations;
@@ -54,15 +55,19 @@ fn runtime_id<'n>(state: &'n ClusterState, group: &'n GroupName, name: &'n Resou
     (state.runtime_names.runtime_group(group), state.runtime_names.runtime_resource(group, name))
 }
 
-/// Why the gate does not cover a systemd service on its node: the service is socket-activated, or the node has not
-/// reported it as being in its slice.
-pub fn unit_gap(
+/// Why the gate does not cover a service on its node: it has been observed to escape the gate, it is socket-activated, or
+/// the node has not reported its unit as being in its slice.
+pub fn service_gap(
     capabilities: &NodeCapabilities,
     (group, name): RuntimeId<'_>,
     spec: &ResourceSpec,
 ) -> Option<GateGap> {
     let path = || format!("{group}/{name}");
     let is_covered = || capabilities.units.as_ref().is_some_and(|units| units.contains(&path()));
+    let holes = Some(&capabilities.gate_holes).filter(|holes| !holes.is_empty());
+    if let Some(hole) = holes.and_then(|holes| holes.get(&path())) {
+        return Some(GateGap::Hole(*hole));
+    }
     match spec.kind.facts().gate {
         GateScope::Unit if capabilities.socket_units.contains(&path()) => Some(GateGap::Socket),
         GateScope::Unit if !is_covered() => Some(GateGap::Unit),
@@ -132,12 +137,16 @@ impl Requirement {
             is_reserved: false,
         };
         match (exclusive, gate) {
-            (Exclusive::Gate, GateScope::Unit) => {
-                demand.gap = node_gap(spec).filter(|gap| matches!(gap, GateGap::Unit | GateGap::Socket));
+            (Exclusive::Gate, GateScope::Processes | GateScope::Unit) => {
+                demand.gap = node_gap(spec).filter(GateGap::is_observed);
                 demand.gate = if demand.gap.is_some() { GateScope::Nothing } else { gate };
             }
             (Exclusive::Process, GateScope::Processes | GateScope::Unit) => {
-                demand.gap = gate_gap(spec).or_else(|| node_gap(spec));
+                let (holes, others) = match node_gap(spec) {
+                    Some(hole @ GateGap::Hole(_)) => (Some(hole), None),
+                    other => (None, other),
+                };
+                demand.gap = holes.or_else(|| gate_gap(spec)).or(others);
                 demand.exclusive = if demand.gap.is_some() { exclusive } else { Exclusive::Gate };
                 demand.writes_to_disks |=
                     spec.is_database() && matches!(node_gap(spec), Some(GateGap::Storage(_)));
@@ -217,7 +226,7 @@ pub fn compute_takeover_bound<'s>(
     let record = state.groups.get(group).filter(|_| is_real);
     let gap = |spec: &ResourceSpec| {
         let id = runtime_id(state, group, &spec.name);
-        let unit = unit_gap(capabilities, id, spec).filter(|gap| is_real || *gap == GateGap::Socket);
+        let unit = service_gap(capabilities, id, spec).filter(|gap| is_real || gap.outlasts_restart());
         let is_unconfirmed = |_: &GateGap| is_real || !confirms_new_servers(state, capabilities);
         unit.or_else(|| shared_storage.clone()).or(session_gap(capabilities, id, spec).filter(is_unconfirmed))
     };
@@ -290,6 +299,11 @@ fn remedy_for_instance(
         {
             Some(Remedy::RestartResource(group.clone(), demand.resource.clone()))
         }
+        GateGap::Hole(GateHole::Adopted)
+            if guard_for(capabilities, GateScope::Processes) == Enforcement::Gate =>
+        {
+            Some(Remedy::RestartResource(group.clone(), demand.resource.clone()))
+        }
         GateGap::Outdated if !state.supports_protocol(3) => Some(Remedy::UpgradeProtocol(group.clone())),
         _ => None,
     }
@@ -309,11 +323,15 @@ pub(crate) fn bound_for_node(
     let mut bound = Bound::new(settings, fencing_capabilities(settings, capabilities), &needs);
     for (resource, Requirement { gate, gap, .. }) in bound.resources.iter_mut().zip(demands) {
         let could_be_gated = !has_disks
-            && !matches!(gap, Some(GateGap::Unit | GateGap::Session | GateGap::Socket | GateGap::Outdated));
+            && !gap
+                .as_ref()
+                .is_some_and(|gap| gap.is_observed() || matches!(gap, GateGap::Session | GateGap::Outdated));
         // Keep only applicable remedies: some resources cannot be gated on any node, others not on this one.
         resource.remedies.retain(|remedy| match remedy {
             Remedy::DeclareGate => could_be_gated && guard_for(capabilities, gate) != Enforcement::None,
-            Remedy::Gate => gate != GateScope::Nothing && !has_disks,
+            Remedy::Gate => {
+                gate != GateScope::Nothing && !has_disks && !matches!(gap, Some(GateGap::Hole(_)))
+            }
             _ => true,
         });
         if has_disks && resource.remedies.first() == Some(&Remedy::Watchdog) {

@@ -30,7 +30,7 @@
 //! * `watchdog`: the deadline until which the watchdog may be fed. `virtual_ips`: the state of each address.
 //! * `migration`: this node's part in live migrations. `strays`: addresses that were assigned externally.
 //! * `enforcement`: deadlines that a monitor or the kernel has enforced although the lease was valid.
-//! * `service`: whether each instance serves clients, for the outage history.
+//! * `service`: whether each instance serves clients, for the outage history. `observations`: what the daemon observes.
 //! * `indexes`: finds the groups that an input concerns. `resource_map`: the resources of a group.
 //! * `backlog`: lets the caller execute the effects of a large edit in batches.
 //! * `invariants`: checks the invariants above after each input, in builds with debug assertions.
@@ -51,6 +51,7 @@ mod mount_options;
 mod names;
 mod newcomers;
 mod notes;
+mod observations;
 mod obstacles;
 mod opening;
 mod reconfiguration;
@@ -238,6 +239,8 @@ pub struct Runner {
     /// this incarnation receives its first lease.
     inherited: Option<BTreeMap<GroupName, Generation>>,
     following: BTreeSet<GroupName>,
+    /// The services that are known to have listeners.
+    listening_services: BTreeSet<ResourceId>,
     records: records::Records,
     migrations: BTreeMap<GroupName, migration::LocalMigration>,
     /// Whether the watchdog no longer has to cover anything that a previous incarnation left running.
@@ -316,6 +319,7 @@ impl Runner {
             noted_groups: BTreeSet::new(),
             inherited: None,
             following: BTreeSet::new(),
+            listening_services: BTreeSet::new(),
             records: records::Records::default(),
             migrations: BTreeMap::new(),
             is_inheritance_resolved: false,

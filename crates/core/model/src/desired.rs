@@ -4,6 +4,7 @@
 //! `declaration` crate, and the observed state belongs to the component that observes it. Values are created only by
 //! validating constructors.
 
+mod command_words;
 mod container;
 mod container_options;
 mod device;
@@ -34,6 +35,7 @@ mod viewers;
 mod virtual_mac;
 mod volume_groups;
 
+pub use command_words::programs_of_command;
 pub use container::{ContainerValueError, ImageName, PublishedPort, Volume, container_name};
 pub use container_options::{
     ByteSize, CGROUP_LIMITS, Capability, ContainerOptionError, CpuLimit, DENIED_CAPABILITIES, Ulimit,
@@ -62,7 +64,7 @@ pub use replicated::ReplicaTracking;
 pub use route::{ParseRouteError, Route, RouteKind};
 pub use rule::{Condition, Date, Day, Effect, ParseConditionError, ParseDateError, Rule, TimeWindow};
 pub use secret_reference::{PLACEMENT_PARAMETERS, SecretReference, SecretUser, TextOrSecret};
-pub use storage_access::{StorageAccess, UnsafeGate, programs_of_command};
+pub use storage_access::{StorageAccess, UnsafeGate};
 pub use virtual_mac::{ParseMacError, VirtualMac};
 pub use volume_groups::logical_volume_name;
 

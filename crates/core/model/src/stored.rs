@@ -70,8 +70,8 @@ pub use event::EventRecord;
 pub use fencing::{BootRecord, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord};
 pub use files::{CertificateValidity, FileContents, FileRecord, FileSet, FileVersion, NodeFiles};
 pub use group::{
-    FailureRecord, FormerResource, GateKind, GroupChange, GroupRecord, NeedRecord, NodeCapabilities,
-    NodeIntent, OwnershipRecord, OwnershipStage, RestartGrace, WatchdogRecord,
+    FailureRecord, FormerResource, GateHole, GateKind, GroupChange, GroupRecord, NeedRecord,
+    NodeCapabilities, NodeIntent, OwnershipRecord, OwnershipStage, RestartGrace, WatchdogRecord,
 };
 pub use guard::{GuardDeed, GuardNote, GuardPolicy, Permit, Permits};
 pub use heartbeat::{HEARTBEAT_BODY_LEN, Heartbeat, HeartbeatError};

@@ -119,7 +119,7 @@ types! {
     FileRecord FileVersion FileContents FileSet CertificateValidity NodeFiles
     FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
     GroupRecord OwnershipRecord OwnershipStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeCapabilities GateKind WatchdogRecord
-    StorageReach ImageRecord StartedImage
+    GateHole StorageReach ImageRecord StartedImage
     Backup RestoreRecord
     RestartGrace
     RuntimeNames RuntimeGroup RemovedData

@@ -2,10 +2,11 @@
 //! static checks of a standby examine.
 
 use crate::Instance;
+use crate::listener::Listener;
 use model::stored::RuntimeNames;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 /// The steps of a drill, and their environment.
@@ -75,8 +76,8 @@ pub enum Requirement {
     Interface(String),
     /// An interface with an address in the network of this address and prefix length.
     Subnet(IpAddr, u8),
-    /// A TCP address on which no other program listens.
-    Port(SocketAddr),
+    /// A listener that conflicts with that of no other program.
+    Port(Listener),
 }
 
 /// One step of a drill.
@@ -130,8 +131,8 @@ pub struct Footprint {
     pub traversed: Vec<PathBuf>,
     /// The directories in which files were written.
     pub written: Vec<PathBuf>,
-    /// The TCP addresses on which the services listened.
-    pub listeners: Vec<SocketAddr>,
+    /// The TCP listeners of the services, without those of the units that they depend on.
+    pub listeners: Vec<Listener>,
     /// A hash of the state of all these during the drill.
     pub stamp: u64,
 }

@@ -11,6 +11,7 @@
 //! * [`instance`]: the identity and configuration of a resource.
 //! * [`notes`]: the values that agents set; [`cluster`]: the cluster state that they can query.
 //! * [`unit_note`]: what the monitor found out about a systemd service, for its lease gate.
+//! * [`listener`]: the sockets on which a service waits for clients.
 //! * [`latest`]: the bounded queue for messages that the other side has not read yet.
 //! * [`metadata`]: the description of a type; [`check`]: validation of parameters against it.
 //! * [`abi`]: the C side of native plug-ins, the mirror of `include/steadfast_plugin.h`.
@@ -32,6 +33,7 @@ pub mod frame;
 mod golden;
 pub mod instance;
 pub mod latest;
+pub mod listener;
 pub mod message;
 pub mod metadata;
 pub mod notes;

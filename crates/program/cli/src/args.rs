@@ -54,6 +54,7 @@ pub(crate) enum Command {
     /// Print the cluster configuration exactly as it was last applied
     Export,
     Import(import::Args),
+    Adopt(crate::commands::adopt::Args),
     /// Stop or start all groups, or upgrade or update all nodes
     #[command(subcommand)]
     Cluster(cluster::Command),
@@ -199,7 +200,7 @@ mod tests {
     #[test]
     fn every_changing_command_has_json() {
         let servers = ["run", "witness run", "demo"];
-        let read_only = ["export", "bundle verify", "guard check", "completion", "man"];
+        let read_only = ["adopt", "export", "bundle verify", "guard check", "completion", "man"];
         let mut missing = commands_without_json(&Cli::command(), "");
         missing.retain(|path| !servers.contains(&path.as_str()) && !read_only.contains(&path.as_str()));
         assert!(missing.is_empty(), "flatten `Format` into the arguments of {missing:?}");

@@ -1,5 +1,6 @@
 //! The commands. Each module defines the arguments, the requests and the output of one command.
 
+pub(crate) mod adopt;
 pub(crate) mod apply;
 pub(crate) mod attribute;
 pub(crate) mod backup;
@@ -99,6 +100,7 @@ async fn run_command(command: Command, context: &mut Context<'_>) -> Result<Exit
         Command::Preview(args) => preview::run(args, context).await,
         Command::Session(command) => session::run(command, context).await,
         Command::Import(args) => import::run(&args, context),
+        Command::Adopt(args) => adopt::run(&args, context),
         Command::Attribute(command) => attribute::run(command, context).await,
         Command::Secret(command) => secret::run(command, context).await,
         Command::Files(command) => files::run(command, context).await,

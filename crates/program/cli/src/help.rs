@@ -15,7 +15,10 @@ const DESCRIPTION_COLUMN: usize = 15;
 /// Every visible top-level command, under its heading.
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Set up a cluster", &["demo", "run", "init", "token", "join", "witness", "quorum"]),
-    ("Configure", &["apply", "config", "files", "export", "import", "type", "attribute", "secret", "notify"]),
+    (
+        "Configure",
+        &["adopt", "apply", "config", "files", "export", "import", "type", "attribute", "secret", "notify"],
+    ),
     (
         "Inspect",
         &[

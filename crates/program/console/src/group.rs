@@ -120,6 +120,7 @@ fn takeover_section(group: &GroupStatus, waits: &[ResourceWait]) -> Markup {
             @if let Some(command) = &forecast.next { p { "After that loss, run " code { (command) } "." } }
             @if let Some(remedy) = &forecast.remedy { p { "Remedy: " (render_inline_code(remedy)) "." } }
         }
+        @if let Some(note) = group.describe_state_left_behind() { p { (render_inline_code(&note)) "." } }
         @if group.stays_down_if_owner_is_lost() { p { "The following waits apply only once a takeover is possible." } }
         (table(&["Resource", "Protection", "Wait", "To shorten the wait"], waits.iter().map(row)))
     }
@@ -132,6 +133,7 @@ fn resource_row(
     resource: &ResourceStatus,
 ) -> Vec<Markup> {
     let mark = match resource.state {
+        _ if resource.starting => Mark::Next,
         ResourceState::Online => Mark::Good,
         ResourceState::Pending => Mark::Next,
         ResourceState::Failed => Mark::Bad,
@@ -141,7 +143,7 @@ fn resource_row(
     let failures = snapshot.group_view(group).into_iter().flat_map(|view| &view.failures);
     let failures = failures.filter(|failure| failure.resource.as_str() == resource.name).count();
     let state = html! {
-        (mark.with_label(resource.state.as_str()))
+        (mark.with_label(if resource.starting { "starting" } else { resource.state.as_str() }))
         @if let Some(reason) = &resource.reason { span .quiet { (render_inline_code(reason)) } }
         @if let Some(failure) = &resource.last_failure { span .quiet.below { (render_inline_code(failure)) } }
         @if failures > 0 { span .quiet { "recent failures: " (failures) } }

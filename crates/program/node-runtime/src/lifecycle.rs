@@ -86,6 +86,8 @@ fn start_machine_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("drilled files", &all.drills, drills::watch_footprints);
     tasks.keep_running("group files", &all.files, files::sync::run);
     tasks.keep_running("file archives", &all.local_files, crate::local_files::archives::maintain_archives);
+    tasks.keep_running("service observation", running, running::observer::observe_services);
+    tasks.keep_running("service footprints", running, running::footprints::fetch_footprints);
     tasks.keep_running("container images", running, running::images::watch_images);
     tasks.keep_running("interfaces", running, running::interfaces::watch_interfaces);
     tasks.keep_running("watchdog", running, running::watchdog::maintain_watchdog);

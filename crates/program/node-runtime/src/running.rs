@@ -13,6 +13,7 @@
 //! * `units`: the cgroups in which systemd services are gated.
 //! * `gates`: the lease gate of this node. `keeper`: the process that holds it while no daemon is running.
 //! * `enforcement`: what the monitors and the kernel end on their own. `gate_deadlines`: gates that were renewed late.
+//! * `observer`: what the services do. `footprints`: what they need on any node. `gate_holes`: how they escape the gate.
 //! * `images`: the container images on this node. `interfaces`: the interfaces of its cluster addresses.
 //! * `probe_ports`: load balancer probes whose port is in use on a standby.
 //! * `replication`: the view and the messages of replicated groups.
@@ -39,7 +40,9 @@ pub(crate) mod dampening;
 pub(crate) mod disks;
 pub(crate) mod effects;
 mod enforcement;
+pub mod footprints;
 mod gate_deadlines;
+mod gate_holes;
 pub mod gates;
 pub mod images;
 pub mod interfaces;
@@ -49,6 +52,7 @@ pub mod link_watch;
 mod lost_instances;
 pub mod notes;
 pub mod notify;
+pub(crate) mod observer;
 pub mod orders;
 pub mod own_addresses;
 pub(crate) mod probe_ports;
@@ -104,7 +108,8 @@ pub struct LocalResources {
     shutdown: Arc<ShutdownProgress>,
     turns: Arc<DrillTurns>,
     fences: Arc<FenceDevices>,
-    files: Arc<LocalFiles>,
+    pub(crate) files: Arc<LocalFiles>,
+    pub(crate) footprints: footprints::Footprints,
     inner: Mutex<Inner>,
     has_backlog: Notify,
     /// The number of the latest report.
@@ -188,6 +193,7 @@ impl LocalResources {
             turns: turns.clone(),
             fences: fences.clone(),
             files: files.clone(),
+            footprints: footprints::Footprints::default(),
             inner: Mutex::new(Inner::new(Gates::new(&node.config, tickles.clone()))),
             has_backlog: Notify::default(),
             changes: watch::Sender::default(),

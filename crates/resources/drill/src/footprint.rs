@@ -1,18 +1,16 @@
 //! Examines the parts of the real node that a drill used: whether they have changed, and whether the copy hid a problem.
 
+use observation::sockets::BoundSocket;
 use resource_api::drill::Footprint;
+use resource_api::listener::Listener;
 use rustix::fs::StatVfsMountFlags;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// A file system with less free space is considered full.
 const FREE_BYTES_MIN: u64 = 64 << 10;
-
-/// `TCP_LISTEN` in `/proc/net/tcp`.
-const LISTEN_STATE: &str = "0A";
 
 /// The owner and mode of a file, and its inode number and change time.
 type FileState = Option<([u32; 3], (u64, i64, i64))>;
@@ -21,7 +19,7 @@ type FileState = Option<([u32; 3], (u64, i64, i64))>;
 #[derive(Debug, Default)]
 pub struct Scan {
     files: HashMap<PathBuf, FileState>,
-    listeners: Option<Vec<SocketAddr>>,
+    listeners: Option<Vec<BoundSocket>>,
     settings: Option<Vec<(&'static str, String)>>,
 }
 
@@ -59,10 +57,10 @@ impl Scan {
         taken.or_else(|| footprint.written.iter().find_map(|dir| write_obstacle(dir)))
     }
 
-    pub(crate) fn port_obstacle(&mut self, needed: SocketAddr) -> Option<String> {
-        let used = self.listeners.get_or_insert_with(|| tcp_listeners(Path::new("/proc/self/net")));
-        let is_taken = used.iter().any(|used| is_conflict(*used, needed));
-        is_taken.then(|| format!("another program listens on TCP port {}", needed.port()))
+    pub(crate) fn port_obstacle(&mut self, needed: Listener) -> Option<String> {
+        let used = self.listeners.get_or_insert_with(list_node_sockets);
+        let is_taken = used.iter().any(|used| used.listener.conflicts_with(&needed));
+        is_taken.then(|| format!("another program listens on {needed}"))
     }
 }
 
@@ -78,24 +76,19 @@ fn write_obstacle(dir: &Path) -> Option<String> {
     Some(format!("the service writes to {}, whose file system is {problem}", dir.display()))
 }
 
-/// `/proc` does not show whether an IPv6 wildcard also covers IPv4, so sockets of different families never conflict.
-fn is_conflict(left: SocketAddr, right: SocketAddr) -> bool {
-    let overlaps = left.ip() == right.ip() || left.ip().is_unspecified() || right.ip().is_unspecified();
-    left.port() == right.port() && left.is_ipv4() == right.is_ipv4() && overlaps
-}
-
-/// The listening TCP sockets in a directory such as `/proc/PID/net`.
-pub(crate) fn tcp_listeners(net_dir: &Path) -> Vec<SocketAddr> {
-    listening_sockets(net_dir).into_iter().map(|(address, _)| address).collect()
+/// The listeners of the node. If the kernel cannot list them, no port counts as taken.
+fn list_node_sockets() -> Vec<BoundSocket> {
+    observation::sockets::list_bound().unwrap_or_default()
 }
 
 /// The first port that only `new` listens on, and that a program outside its footprint uses on this node. The service
 /// itself may use it already, if an administrator has reloaded it.
 pub fn find_added_port_in_use(current: &Footprint, new: &Footprint) -> Option<u16> {
-    let is_added = |address: &&SocketAddr| current.listeners.iter().all(|it| it.port() != address.port());
-    let mut used = listening_sockets(Path::new("/proc/self/net"));
-    used.retain(|(address, _)| {
-        new.listeners.iter().filter(is_added).any(|needed| is_conflict(*address, *needed))
+    let is_added =
+        |added: &&Listener| current.listeners.iter().all(|it| it.address.port() != added.address.port());
+    let mut used = list_node_sockets();
+    used.retain(|used| {
+        new.listeners.iter().filter(is_added).any(|needed| used.listener.conflicts_with(needed))
     });
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
     for process in
@@ -104,38 +97,10 @@ pub fn find_added_port_in_use(current: &Footprint, new: &Footprint) -> Option<u1
         let files = process.join("fd").read_dir().into_iter().flatten().flatten();
         let mut files = files.filter_map(|entry| entry.path().read_link().ok());
         while let Some(file) = files.next().filter(|_| !used.is_empty()) {
-            used.retain(|(_, inode)| file.as_os_str() != format!("socket:[{inode}]").as_str());
+            used.retain(|used| file.as_os_str() != format!("socket:[{}]", used.inode).as_str());
         }
     }
-    used.first().map(|(address, _)| address.port())
-}
-
-/// The same sockets as [`tcp_listeners`], each with its inode.
-fn listening_sockets(net_dir: &Path) -> Vec<(SocketAddr, u64)> {
-    use std::io::BufRead as _;
-    let of_table = |name| {
-        let table = std::fs::File::open(net_dir.join(name)).into_iter();
-        let lines =
-            table.flat_map(|file| std::io::BufReader::new(file).lines().skip(1).map_while(Result::ok));
-        // Listening sockets come first. A proxy may have a million connections after them.
-        lines.map_while(|line| Some((parse_listener(&line)?, line.split_whitespace().nth(9)?.parse().ok()?)))
-    };
-    of_table("tcp").chain(of_table("tcp6")).collect()
-}
-
-fn parse_listener(line: &str) -> Option<SocketAddr> {
-    let mut fields = line.split_whitespace();
-    let (address, port) = fields.nth(1)?.split_once(':')?;
-    fields.nth(1).filter(|state| *state == LISTEN_STATE)?;
-    let mut bytes = Vec::new();
-    for start in (0..address.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(address.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
-    }
-    let ip = match <[u8; 4]>::try_from(bytes.as_slice()) {
-        Ok(v4) => IpAddr::from(v4),
-        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
-    };
-    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
+    used.first().map(|used| used.listener.address.port())
 }
 
 #[cfg(test)]
@@ -148,7 +113,10 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let obstacle = |ip: [u8; 4]| {
-            let footprint = Footprint { listeners: vec![(ip, port).into()], ..Footprint::default() };
+            let footprint = Footprint {
+                listeners: vec![Listener::from_tcp_address((ip, port).into())],
+                ..Footprint::default()
+            };
             Scan::default().hidden_obstacle(&footprint)
         };
         assert_eq!(obstacle([0; 4]), Some(format!("another program listens on TCP port {port}")));

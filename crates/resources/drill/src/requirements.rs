@@ -69,6 +69,11 @@ impl Inspection {
         }
     }
 
+    /// Whether a path is on one of this node's own disks, and not on a disk of the cluster or a network file system.
+    pub fn is_on_local_disk(&self, path: &Path) -> bool {
+        self.resolve(path).is_some()
+    }
+
     /// Follows the symbolic links of a path. Returns `None` as soon as it leaves the local file systems.
     fn resolve(&self, path: &Path) -> Option<PathBuf> {
         let (mut resolved, mut rest, mut links) = (PathBuf::new(), path.to_owned(), 0);

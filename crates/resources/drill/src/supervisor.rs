@@ -1,12 +1,13 @@
 //! The process that creates the copy, stays outside it, enforces its limits and assembles the result.
 
 pub(crate) mod limits;
+mod listeners;
 pub(crate) mod network;
 mod resolver;
 mod trace;
 
 use crate::error::{Context as _, DrillError};
-use crate::footprint::{Scan, tcp_listeners};
+use crate::footprint::Scan;
 use crate::messages::{self, CopyRequest, FromCopy, Request, Role};
 use crate::mount_table::MountTable;
 use confined::Dir;
@@ -79,7 +80,7 @@ pub(crate) fn run() -> Result<DrillResult, DrillError> {
         result.footprint.written.push(store.root.clone());
     }
     if !request.plan.is_owner {
-        result.footprint.listeners = tcp_listeners(&copy.proc_dir.join("net"));
+        result.footprint.listeners = listeners::list_own(&copy.proc_dir, &request);
     }
     if failure.is_some() || request.plan.is_control {
         result.digests = used.digests();

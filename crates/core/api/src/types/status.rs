@@ -297,6 +297,31 @@ impl GroupStatus {
         self.owners = owners;
     }
 
+    /// Returns whether a resource has not opened its usual listeners yet.
+    pub fn is_starting(&self) -> bool {
+        self.resources.iter().any(|resource| resource.starting)
+    }
+
+    /// Describes the state that a move or a takeover would leave behind, with the remedies.
+    pub fn describe_state_left_behind(&self) -> Option<String> {
+        let dirs: std::collections::BTreeSet<&str> = self
+            .resources
+            .iter()
+            .flat_map(|resource| &resource.state_left_behind)
+            .map(String::as_str)
+            .collect();
+        let (dirs, owner) = (Vec::from_iter(dirs), self.owner.as_deref()?);
+        (!dirs.is_empty()).then(|| {
+            format!(
+                "{} keeps state in {} on {owner}, which a move or a takeover leaves behind. Put it on a disk of the \
+                 group, keep the group there with `possible_owners = [\"{owner}\"]`, or accept the loss with \
+                 `disposable = {dirs:?}`",
+                self.name,
+                dirs.join(", ")
+            )
+        })
+    }
+
     /// Returns whether `node` is one of the owners.
     pub fn is_owned_by(&self, node: &str) -> bool {
         self.owners.iter().any(|owner| owner == node)
@@ -349,6 +374,12 @@ pub struct ResourceStatus {
     /// failure is older than 15 minutes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
+    /// The resource is online, but has not opened the listeners that it usually has.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub starting: bool,
+    /// The directories with state that a move or a takeover would leave on the owner.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub state_left_behind: Vec<String>,
 }
 
 /// A condition that needs an administrator's attention.

@@ -191,6 +191,15 @@ pub static GROUP: Table<GroupSpec, GroupPolicy> = Table {
         .requires_protocol(4)
         .diff_after("failback_delay")
         .diff_with(|group, key| key.list_entry(&group.policy.files)),
+        Key::new(
+            "disposable",
+            List(&Plain(Kind::Path)),
+            "The directories whose contents a move or a takeover may leave behind.",
+        )
+        .details("See [State that stays behind](observation.md#state-that-stays-behind).")
+        .requires_protocol(5)
+        .diff_after("failback_delay")
+        .diff_with(|group, key| key.list_entry(&group.policy.disposable)),
         Key::new("clones", Subsection(&CLONES), "Runs the group on several nodes.")
             .details("See [Clones](clones.md).")
             .diff_with(|group, key| {

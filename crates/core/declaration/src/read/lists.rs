@@ -29,6 +29,17 @@ impl<'a> Section<'a> {
         self.parse_names(key, items, EXPECTED_NAMES, findings)
     }
 
+    /// Reads a list of absolute paths. Invalid entries are reported and skipped.
+    pub(crate) fn absolute_paths(
+        &self,
+        key: &str,
+        findings: &mut Findings<'_>,
+    ) -> Vec<Located<model::AbsolutePath>> {
+        let expected = "a list of absolute paths, such as [\"/var/lib/shop\"]";
+        let items = self.list(key, expected, suggest_list::<model::AbsolutePath>, findings);
+        self.parse_names(key, items.unwrap_or_default(), expected, findings)
+    }
+
     /// Reads a list whose entries are names or lists of alternatives. Every entry is required, and any one
     /// alternative satisfies its entry. A list with a single alternative is treated as a plain name.
     pub(crate) fn choices<T>(&self, key: &str, findings: &mut Findings<'_>) -> Vec<AnyOf<Located<T>>>

@@ -68,6 +68,7 @@ pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'
         clones: located.clones.as_ref().map(|clones| clones.value),
         hooks,
         files: values(&located.files),
+        disposable: values(&section.absolute_paths("disposable", findings)),
         ..located.value
     };
     located

@@ -38,7 +38,8 @@ catalogue! {
     } => "Group {group} is degraded: {reason}."
     cause: "A clone has no primary, runs on fewer nodes than its configuration allows, or has a replica that does not \
             replicate: an instance fails to start, no instance can be promoted, or a node is down or drained. Or a \
-            resource works only in part, as a container does if nothing listens on a published port. Or a resource \
+            resource works only in part, as a container does if nothing listens on a published port. Or a service \
+            hangs, has lost its listeners, or is only a wrapper unit. Or a resource \
             is unstable: it has failed three times within 15 minutes, and has not run for long enough since.",
     remedy: "`steadfast group show GROUP` shows the failures, and `steadfast explain GROUP` the obstacle on each node. \
              After a repair, `steadfast resource clear GROUP/RESOURCE` retries at once.";

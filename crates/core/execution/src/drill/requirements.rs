@@ -101,7 +101,7 @@ fn requirements(resource: &ResourceSpec, has_own_interfaces: bool) -> Vec<Requir
     let path = |key| text(key).map(|path| Requirement::Path(PathBuf::from(path)));
     let program = |key| text(key).map(|path| Requirement::Program(PathBuf::from(path)));
     let user = |key| text(key).filter(|it| it.parse::<u32>().is_err()).cloned().map(Requirement::User);
-    let port = |key| text(key).and_then(|address| address.parse().ok()).map(Requirement::Port);
+    let port = |key| text(key).and_then(|address| address.parse().ok()).map(require_tcp_port);
     let interface = |key| text(key).filter(|_| !has_own_interfaces).cloned().map(Requirement::Interface);
     let facts = resource.kind.facts();
     let found = match facts.feature {
@@ -109,7 +109,7 @@ fn requirements(resource: &ResourceSpec, has_own_interfaces: bool) -> Vec<Requir
             let sources = resource.container_volumes().map(|it| it.host_path().map(Path::to_owned));
             let ports =
                 list("ports").iter().map(|it| it.parse::<PublishedPort>().ok().filter(|it| !it.is_udp));
-            let ports = ports.map(|port| Some(Requirement::Port(SocketAddr::V4(port?.host))));
+            let ports = ports.map(|port| Some(require_tcp_port(SocketAddr::V4(port?.host))));
             sources.map(|source| source.map(Requirement::Path)).chain(ports).collect()
         }
         Some(Feature::VirtualIp) if text("interface").is_some() => vec![interface("interface")],
@@ -136,4 +136,8 @@ fn requirements(resource: &ResourceSpec, has_own_interfaces: bool) -> Vec<Requir
         }
     };
     found.into_iter().flatten().collect()
+}
+
+fn require_tcp_port(address: SocketAddr) -> Requirement {
+    Requirement::Port(resource_api::listener::Listener::from_tcp_address(address))
 }

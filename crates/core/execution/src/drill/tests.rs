@@ -61,11 +61,37 @@ fn definition_survives_a_rename_but_not_another_type() {
 }
 
 #[test]
+fn failure_on_both_nodes_counts_if_only_this_one_complains_of_a_file_that_it_lacks() {
+    let judge = |error, missing: &'static str| {
+        let read = ["/usr/lib/python3/psycopg2/__init__.py", "/usr/lib/libpq.so.5.15"];
+        let digests = read.map(|path| (path.into(), String::new())).into();
+        let control = Control { node: "n1".into(), steps: 0, digests, error: Some("libpq: no route".into()) };
+        FailedDrill {
+            progress: progress(0, false),
+            error,
+            digests: &BTreeMap::new(),
+            control: Some(&control),
+            best: None,
+        }
+        .judge(|path| !path.starts_with(missing))
+    };
+    let found = judge("No module named 'psycopg2'", "/usr/lib/python3/psycopg2");
+    assert_eq!(found.verdict, StandbyVerdict::Failed);
+    assert_eq!(found.clause, "it comes further on n1; here /usr/lib/python3/psycopg2 is missing");
+    assert_eq!(judge("n2 libpq: no route", "/usr/lib/libpq.so.5.15").verdict, StandbyVerdict::Inconclusive);
+    assert_eq!(judge("psycopg2: timeout", "/none").verdict, StandbyVerdict::Inconclusive);
+}
+
+#[test]
 fn failure_counts_only_if_a_control_or_an_earlier_drill_came_further() {
     let judge = |own, control_steps: Option<usize>, best| {
-        let control =
-            control_steps.map(|steps| Control { node: "n1".into(), steps, digests: BTreeMap::new() });
-        FailedDrill { progress: own, digests: &BTreeMap::new(), control: control.as_ref(), best }
+        let control = control_steps.map(|steps| Control {
+            node: "n1".into(),
+            steps,
+            digests: BTreeMap::new(),
+            error: None,
+        });
+        FailedDrill { progress: own, error: "", digests: &BTreeMap::new(), control: control.as_ref(), best }
             .judge(|_| true)
             .verdict
     };

@@ -43,6 +43,9 @@ pub struct Control {
     pub steps: usize,
     /// The hashes of the files that it read.
     pub digests: BTreeMap<PathBuf, String>,
+    /// The failure and the output of the step that failed. Absent if all passed, and before protocol 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 /// The verdict on a failed step, and the clause that justifies it.
@@ -59,6 +62,8 @@ pub struct FailedDrill<'a> {
     pub progress: Progress,
     /// The hashes of the files that it read.
     pub digests: &'a BTreeMap<PathBuf, String>,
+    /// The failure and the output of the step that failed.
+    pub error: &'a str,
     /// The control that came furthest; `None` if no other node could run one.
     pub control: Option<&'a Control>,
     /// The furthest that this node has come with the same definition.
@@ -76,6 +81,10 @@ impl FailedDrill<'_> {
                 StandbyVerdict::Failed,
                 format!("it starts on {}{}", control.node, self.differences(control, exists)),
             ),
+            Some(control) if let Some(path) = self.find_missing_cause(control, &exists) => (
+                StandbyVerdict::Failed,
+                format!("it comes further on {}; here {} is missing", control.node, path.display()),
+            ),
             Some(control) if has_regressed => (
                 StandbyVerdict::Failed,
                 format!("it started in an earlier drill, and would now not start on {} either", control.node),
@@ -92,6 +101,24 @@ impl FailedDrill<'_> {
         Comparison { verdict, clause }
     }
 
+    /// A file or directory that the control has read, that this node lacks, and that only this node's error names. A service
+    /// that needs a backend fails in every drill, but not with the same error. Either difference alone is common: logs
+    /// contain host names, and libraries have their version in their file name.
+    fn find_missing_cause(self, control: &Control, exists: impl Fn(&Path) -> bool) -> Option<&Path> {
+        let other_error = control.error.as_deref().filter(|_| control.steps == self.progress.steps)?;
+        let mentions = |error: &str, stem: &str| {
+            error.split(|c: char| !c.is_alphanumeric() && !"_-".contains(c)).any(|word| word == stem)
+        };
+        let unread = control.digests.keys().filter(|path| !self.digests.contains_key(*path));
+        let mut missing = unread.filter_map(|path| path.ancestors().take_while(|it| !exists(it)).last());
+        missing.find(|path| {
+            let stem = path.file_name().and_then(|name| name.to_str()?.split('.').next());
+            stem.is_some_and(|stem| {
+                stem.len() > 1 && mentions(self.error, stem) && !mentions(other_error, stem)
+            })
+        })
+    }
+
     fn differences(self, control: &Control, exists: impl Fn(&Path) -> bool) -> String {
         let describe = |(path, digest): (&PathBuf, &String)| match self.digests.get(path) {
             Some(own) => (own != digest).then(|| format!("{} differs", path.display())),
@@ -102,6 +129,11 @@ impl FailedDrill<'_> {
         found.extend((more > 0).then(|| format!("and {more} more")));
         if found.is_empty() { String::new() } else { format!("; here {}", found.join(", ")) }
     }
+}
+
+/// The failure of a drill and its output, for the comparison with another drill; `None` if all steps passed.
+pub fn error_text(result: &DrillResult) -> Option<String> {
+    result.failure.as_ref().map(|failure| format!("{}\n{}", failure.reason, result.output))
 }
 
 /// One line with the reason of a failure and the last lines of the program's output.

@@ -6,6 +6,7 @@
 
 use model::catalogue::{Confinement, ProgramName};
 use model::desired::{ResourceSpec, Value, Volume, programs_of_command};
+use model::stored::GateHole;
 use std::fmt;
 
 /// Whether the resource's agent calls `su`, and each node confirms that the server is in the resource's cgroup. It is
@@ -31,6 +32,8 @@ pub enum GateGap {
     Session,
     /// The service is socket-activated, so its listening socket belongs to systemd's cgroup.
     Socket,
+    /// The service has been observed to escape the gate.
+    Hole(GateHole),
     /// The resource causes disk writes outside its own processes.
     DiskWrites,
     /// The node may still run the resource with an earlier configuration.
@@ -39,6 +42,18 @@ pub enum GateGap {
     Reservation(String),
     /// Other machines can write to the same storage. Contains the description.
     Storage(String),
+}
+
+impl GateGap {
+    /// Whether the node has seen the gap, so that `exclusive = "gate"` cannot overrule it.
+    pub(super) fn is_observed(&self) -> bool {
+        matches!(self, Self::Unit | Self::Socket | Self::Hole(_))
+    }
+
+    /// Whether an instance that the cluster starts would have this observed gap too.
+    pub(super) fn outlasts_restart(&self) -> bool {
+        !matches!(self, Self::Unit | Self::Hole(GateHole::Adopted))
+    }
 }
 
 impl fmt::Display for GateGap {
@@ -57,6 +72,13 @@ impl fmt::Display for GateGap {
             Self::Socket => {
                 f.write_str("the service is socket-activated, and the gate does not cover the systemd socket")
             }
+            Self::Hole(hole) => f.write_str(match hole {
+                GateHole::PacketSocket => "the service has a packet socket, which the gate does not filter",
+                GateHole::Adopted => {
+                    "the service was started outside the cluster, and is not behind the gate"
+                }
+                GateHole::ServerOutside => "the agent has started its server outside the gate",
+            }),
             Self::DiskWrites => f.write_str("the gate does not block disk writes"),
             Self::Outdated => f.write_str("the resource may still be running with its old configuration"),
             Self::Storage(why) | Self::Reservation(why) => f.write_str(why),
@@ -101,7 +123,8 @@ fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {
 }
 
 fn gap_of_command(command: &[String]) -> Option<GateGap> {
-    let launcher = programs_of_command(command).find(|program| ProgramName(program).is_launcher());
+    let launcher =
+        programs_of_command(command).into_iter().find(|program| ProgramName(program).is_launcher());
     launcher.map(|program| GateGap::Launcher(program.to_owned()))
 }
 

@@ -169,6 +169,7 @@ impl Runner {
     pub(super) fn call_monitor(&mut self, group: &GroupName, name: &ResourceName, verb: Verb) {
         if verb == Verb::Online {
             self.save_start_note(group, name);
+            self.begin_run(group, name);
         }
         let mut arguments = BTreeMap::from_iter(self.migration_arguments(group, verb));
         arguments.extend(self.generation_argument(group, name, verb));

@@ -133,6 +133,7 @@ pub(super) struct LocalResource {
     pub(super) recovery: Option<Recovery>,
     /// The service has failed because its health check has, so it may not respond to a stop either.
     pub(super) is_unresponsive: bool,
+    pub(super) run: super::observations::ObservedRun,
 }
 
 impl LocalResource {
@@ -166,6 +167,7 @@ impl LocalResource {
             obstacle_backoff: None,
             recovery: None,
             is_unresponsive: false,
+            run: Default::default(),
         }
     }
 
@@ -332,6 +334,7 @@ impl LocalGroup {
                 .find_map(|resource| resource.replication.clone()),
             added: added.map(|(name, _)| name.clone()).collect(),
             standby: self.standby.clone().filter(|_| self.spec.is_some()),
+            observations: self.list_observations().map(|(name, it)| (name.clone(), it.clone())).collect(),
         }
     }
 }

@@ -6,6 +6,7 @@
 
 use super::calls::resource_id;
 use super::local::{LocalGroup, LocalResource};
+use super::observations::ObservedRun;
 use super::{Effect, Runner};
 use crate::order::{InstanceReport, ResourceReport};
 use crate::protection::is_gated;
@@ -34,12 +35,14 @@ impl Runner {
         if noted.runs_like(spec) {
             return LocalResource {
                 has_start_note: true,
+                run: ObservedRun::from_previous_daemon(),
                 keeps_gate: is_gated(&noted),
                 ..LocalResource::new(spec.clone())
             };
         }
         LocalResource {
             has_start_note: true,
+            run: ObservedRun::from_previous_daemon(),
             pending_spec: Some(Some(spec.clone())),
             ..LocalResource::new(noted)
         }
@@ -95,8 +98,12 @@ impl Runner {
             self.indexes.add_resource(&id.group, &spec.kind);
             let local =
                 self.groups.entry(id.group.clone()).or_insert_with(|| LocalGroup::new(id.group.clone()));
-            let resource =
-                LocalResource { has_start_note: true, pending_spec: Some(None), ..LocalResource::new(spec) };
+            let resource = LocalResource {
+                has_start_note: true,
+                run: ObservedRun::from_previous_daemon(),
+                pending_spec: Some(None),
+                ..LocalResource::new(spec)
+            };
             self.effects.push(Effect::RegisterResource(resource.to_instance(&id.group)));
             local.resources.insert(id.resource.clone(), resource);
             local.is_stop_order_outdated = true;
@@ -115,7 +122,9 @@ impl Runner {
 
     /// Deletes the start note of a resource that is confirmed stopped.
     pub(super) fn delete_start_note(&mut self, group: &GroupName, name: &ResourceName) {
-        if self.resource_mut(group, name).is_ok_and(|resource| std::mem::take(&mut resource.has_start_note)) {
+        let Ok(resource) = self.resource_mut(group, name) else { return };
+        resource.run = ObservedRun::default();
+        if std::mem::take(&mut resource.has_start_note) {
             self.effects.push(Effect::DeleteStartNote(resource_id(group, name)));
         }
     }

@@ -2,6 +2,7 @@
 
 use super::local::{LocalGroup, LocalResource, Phase};
 use super::{Clock, Enforcement, Enforcer, Runner};
+use crate::observation::Unavailability;
 use model::desired::GroupSpec;
 use model::stored::MigrationStage;
 use model::{Generation, GroupName};
@@ -64,6 +65,12 @@ impl LocalGroup {
         })
     }
 
+    /// A service that hangs or has lost its listeners is as unavailable as one that has failed.
+    fn find_degradation(&self) -> Option<Interruption> {
+        let (name, Unavailability::Degraded(reason)) = self.find_unavailability()? else { return None };
+        Some(Interruption::Failure(format!("{name}: {reason}")))
+    }
+
     fn has_call(&self, verb: Verb) -> bool {
         self.resources.values().any(|resource| resource.call.is_some_and(|(_, other)| other == verb))
     }
@@ -92,7 +99,9 @@ impl Runner {
     fn service_status(&self, clock: Clock, local: &LocalGroup) -> ServiceStatus {
         let needs_primary = local.spec.as_deref().is_some_and(GroupSpec::has_primaries);
         let interruption = self.find_interruption(clock, local);
+        let unavailability = local.find_unavailability().map(|(_, unavailability)| unavailability);
         let is_serving = interruption.is_none()
+            && unavailability.is_none()
             && (local.primary || !needs_primary)
             && local.required_resources().all(|resource| resource.state.is_serving())
             && local.resources.values().any(|resource| resource.state.is_serving());
@@ -100,6 +109,7 @@ impl Runner {
             true => local.has_call(Verb::Promote),
             // The source of a live migration serves until the target does.
             false if self.is_migration_target(&local.name) => false,
+            false if unavailability == Some(&Unavailability::Starting) => true,
             false => local.required_resources().any(|resource| resource.state == State::Starting),
         };
         let serving = local.opened.filter(|_| is_serving).map(|opened| opened.generation);
@@ -147,6 +157,6 @@ impl Runner {
         };
         let to_interruption =
             |reason| if self.leaving { Interruption::Shutdown } else { Interruption::Ordered(reason) };
-        failure.or(reason.map(to_interruption))
+        failure.or(reason.map(to_interruption)).or_else(|| local.find_degradation())
     }
 }

@@ -12,7 +12,7 @@
 
 use super::Runner;
 use super::local::{LocalGroup, LocalResource};
-use crate::protection::{GateGap, Requirement, needs_watchdog, service_unit, session_gap, unit_gap};
+use crate::protection::{GateGap, Requirement, needs_watchdog, service_gap, service_unit, session_gap};
 use model::desired::ResourceSpec;
 use model::stored::NodeCapabilities;
 use model::{GroupName, Moment};
@@ -147,7 +147,7 @@ impl LocalGroup {
         let needs = |spec: &ResourceSpec| {
             let shared = || (!is_own).then(|| GateGap::Storage(String::new()));
             let gap = |spec: &ResourceSpec| {
-                unit_gap(capabilities, (&self.name, &spec.name), spec)
+                service_gap(capabilities, (&self.name, &spec.name), spec)
                     .or_else(shared)
                     .or_else(|| session_gap(capabilities, (&self.name, &spec.name), spec))
             };

@@ -172,6 +172,9 @@ pub struct GroupPolicy {
     /// The files and directories that are published to all nodes. Since protocol 4.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<crate::AbsolutePath>,
+    /// The directories whose contents a move or a takeover may leave behind. Since protocol 5.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub disposable: Vec<crate::AbsolutePath>,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -3,7 +3,7 @@
 //! A lease gate drops network packets. It does not stop the kernel, a hypervisor or a container runtime from writing to a
 //! disk, so it cannot protect these resources.
 
-use super::{ClusterSpec, Exclusive, GroupSpec, ResourceSpec, Value};
+use super::{ClusterSpec, Exclusive, GroupSpec, ResourceSpec, Value, programs_of_command};
 use crate::catalogue::ProgramName;
 use std::fmt;
 
@@ -16,13 +16,6 @@ pub enum StorageAccess {
     VirtualMachine,
     /// It runs a container, which writes to its volumes.
     Container,
-}
-
-/// The base names of all words of a command. Arguments count, because they can be commands: `sh -c "docker run …"`.
-pub fn programs_of_command(command: &[String]) -> impl Iterator<Item = &str> {
-    let is_separator = |c: char| c.is_whitespace() || ";|&()`'\"$={}".contains(c);
-    let words = command.iter().flat_map(move |argument| argument.split(is_separator));
-    words.map(|word| word.rsplit('/').next().unwrap_or(word))
 }
 
 impl ResourceSpec {
@@ -42,6 +35,7 @@ impl ResourceSpec {
             (None, _) if self.is_container() => None,
             // A word with a dot is more likely a file, such as `zfs.conf`, than a program.
             (None, Some(Value::List(command))) => programs_of_command(command)
+                .into_iter()
                 .filter(|word| !word.contains('.'))
                 .find_map(|word| ProgramName(word).storage_access()),
             (None, _) => None,

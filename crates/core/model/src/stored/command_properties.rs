@@ -16,8 +16,10 @@ fn fencing_version(change: &FencingChange) -> u32 {
 
 /// The first protocol version that can store these capabilities.
 fn capabilities_version(capabilities: &NodeCapabilities) -> u32 {
-    let NodeCapabilities { images, interfaces, socket_units, storage, units, .. } = capabilities;
-    if !images.is_empty() || !interfaces.is_empty() || !socket_units.is_empty() {
+    let NodeCapabilities { gate_holes, images, interfaces, socket_units, storage, units, .. } = capabilities;
+    if !gate_holes.is_empty() {
+        5
+    } else if !images.is_empty() || !interfaces.is_empty() || !socket_units.is_empty() {
         3
     } else if storage.is_some() || units.is_some() {
         2

@@ -208,6 +208,9 @@ pub struct NodeCapabilities {
     /// The socket-activated services, as `GROUP/RESOURCE`. No gate can cover them. Since protocol 3.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub socket_units: BTreeSet<String>,
+    /// The services that have been observed to escape their gates, by `GROUP/RESOURCE`. Since protocol 5.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub gate_holes: BTreeMap<String, GateHole>,
     /// The images of the containers that the node may run, by name. Since protocol 3.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub images: BTreeMap<String, super::ImageRecord>,
@@ -243,6 +246,18 @@ impl NodeCapabilities {
         let storage = self.storage.as_ref().zip(actual.storage.as_ref());
         storage.is_some_and(|(reported, actual)| actual.has_storage_not_in(reported))
     }
+}
+
+/// The way in which a service escapes its gate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GateHole {
+    /// It has a packet socket, whose frames the gate of a cgroup does not see.
+    PacketSocket,
+    /// An agent has found it running, and none of its processes is in the gated cgroup.
+    Adopted,
+    /// An agent has started its server outside the gated cgroup.
+    ServerOutside,
 }
 
 /// The mechanism of a gate.

@@ -118,6 +118,7 @@ impl Samples for NodeCapabilities {
             storage: None,
             units: None,
             socket_units: [].into(),
+            gate_holes: [].into(),
             images: [].into(),
             started_images: [].into(),
             interfaces: [].into(),
@@ -137,6 +138,10 @@ impl Samples for NodeCapabilities {
             Self { interfaces: [([10, 0, 0, 1].into(), "eth0".to_owned())].into(), ..Self::default() },
             Self {
                 started_images: [("steadfast-web-app".to_owned(), StartedImage::samples().remove(0))].into(),
+                ..Self::default()
+            },
+            Self {
+                gate_holes: [("web/app".to_owned(), model::stored::GateHole::PacketSocket)].into(),
                 ..Self::default()
             },
         ]
@@ -175,6 +180,12 @@ impl Samples for OwnershipStage {
 impl Samples for NodeIntent {
     fn samples() -> Vec<Self> {
         vec![Self::Active, Self::Paused, Self::Draining]
+    }
+}
+
+impl Samples for model::stored::GateHole {
+    fn samples() -> Vec<Self> {
+        vec![Self::PacketSocket, Self::Adopted, Self::ServerOutside]
     }
 }
 

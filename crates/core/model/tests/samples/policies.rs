@@ -19,6 +19,7 @@ pub(super) fn group_policy() -> GroupPolicy {
     GroupPolicy {
         drill: Default::default(),
         files: Vec::new(),
+        disposable: Vec::new(),
         priority: -3,
         stickiness: 100,
         scores: BTreeMap::from([("n1".parse().unwrap(), 100), ("n2".parse().unwrap(), -50)]),

@@ -135,18 +135,18 @@ async fn move_group(
     let request = MoveRequest { to, dry_run: options.dry_run, ..MoveRequest::default() };
     // Read first, because the move changes it. If the read fails, so does the move, with a more specific error.
     let inputs = client.plan_inputs(&api::PlanInputsQuery::default()).await.ok();
-    let is_replicated =
-        |it: &api::PlanInputs| it.spec.group(name).is_some_and(|spec| spec.replicated_resource().is_some());
-    let groups = match inputs.as_ref().is_some_and(is_replicated) {
-        true => context.groups().await.unwrap_or_default(),
-        false => Vec::new(),
-    };
+    let groups = context.groups().await.unwrap_or_default();
     let changed = client.group_move(name, &request).await?;
     let to = move_target(&changed)?;
     let request = Request::Move(name.clone(), to.clone());
     let warnings =
         inputs.map(|it| [request.describe_data_left_behind(&it.view), describe_doubt(&it.view, name, &to)]);
-    for warning in warnings.into_iter().flatten().flatten().chain(describe_lost_slots(&groups, name, &to)) {
+    let leaving = find_group(&groups, name).filter(|group| !group.is_owned_by(to.as_str()));
+    let state =
+        leaving.and_then(GroupStatus::describe_state_left_behind).as_deref().map(crate::paint::sanitize);
+    for warning in
+        warnings.into_iter().flatten().chain([describe_lost_slots(&groups, name, &to), state]).flatten()
+    {
         context
             .out
             .message(&format!("{} {warning}", crate::paint::tone("warning:", crate::paint::Tone::Warning)));

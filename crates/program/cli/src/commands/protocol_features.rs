@@ -32,6 +32,7 @@ const FEATURES: [(u32, &[&str]); 4] = [
             "the fence devices and the tiebreaker's address are compared across nodes",
             "a publication is compared with the owner's files again just before it is installed",
             "a resource that has run for 10 s clears its failed starts on that node",
+            "services are observed: one that escapes its gate now needs a watchdog or a fence device (see `steadfast status`)",
         ],
     ),
 ];

@@ -28,6 +28,7 @@ fn group_state(group: &GroupStatus) -> String {
     match group.degraded {
         _ if group.state == GroupState::Online && lacks_primary(group) => tone("no primary", Tone::Bad),
         Some(_) if group.state == GroupState::Online => tone("degraded", Tone::Warning),
+        _ if group.state == GroupState::Online && group.is_starting() => tone("starting", Tone::Warning),
         _ => colour_state(&group.state),
     }
 }
@@ -63,13 +64,25 @@ pub(crate) fn show(group: &GroupStatus, width: Option<u16>) -> String {
     if !group.resources.is_empty() {
         let row = |resource: &ResourceStatus| {
             let reason = or_dash(resource.reason.as_deref());
-            vec![sanitize(&resource.name), sanitize(&resource.kind), colour_state(&resource.state), reason]
+            vec![sanitize(&resource.name), sanitize(&resource.kind), resource_state(resource), reason]
         };
         let rows = group.resources.iter().map(row).collect();
         text.push('\n');
         text.push_str(&table(&["RESOURCE", "TYPE", "STATE", "REASON"], rows, width));
     }
     text + &failures(std::slice::from_ref(group), width)
+        + &state_left_behind(std::slice::from_ref(group), width)
+}
+
+/// Renders the state that each group would leave behind as a paragraph; empty if there is none.
+pub(crate) fn state_left_behind(groups: &[GroupStatus], width: Option<u16>) -> String {
+    let notes = groups.iter().filter_map(GroupStatus::describe_state_left_behind);
+    let text: String = notes.map(|note| format!("{}\n", wrap(&sanitize(&note), width, 2))).collect();
+    if text.is_empty() { text } else { format!("\n{text}") }
+}
+
+fn resource_state(resource: &ResourceStatus) -> String {
+    if resource.starting { tone("starting", Tone::Warning) } else { colour_state(&resource.state) }
 }
 
 /// Renders the latest failure of each resource as a paragraph; empty if there is none.
@@ -112,8 +125,14 @@ pub(crate) fn resources(all: &[ResourceEntry<'_>], width: Option<u16>) -> String
         return "no resources\n".to_owned();
     }
     let row = |entry: &ResourceEntry<'_>| {
-        let ResourceStatus { name, kind, state: word, .. } = entry.resource;
-        vec![sanitize(entry.group), sanitize(name), sanitize(kind), colour_state(word), or_dash(entry.owner)]
+        let ResourceStatus { name, kind, .. } = entry.resource;
+        vec![
+            sanitize(entry.group),
+            sanitize(name),
+            sanitize(kind),
+            resource_state(entry.resource),
+            or_dash(entry.owner),
+        ]
     };
     table(&["GROUP", "RESOURCE", "TYPE", "STATE", "OWNER"], all.iter().map(row).collect(), width)
 }
@@ -123,7 +142,7 @@ pub(crate) fn resource(entry: &ResourceEntry<'_>, width: Option<u16>) -> String 
     let lines = [
         ("resource", sanitize(&entry.resource.name)),
         ("type", sanitize(&entry.resource.kind)),
-        ("state", colour_state(&entry.resource.state)),
+        ("state", resource_state(entry.resource)),
         ("group", sanitize(entry.group)),
         ("owner", or_dash(entry.owner)),
         ("reason", or_dash(entry.resource.reason.as_deref())),

@@ -46,6 +46,8 @@ pub(crate) fn three_nodes() -> Status {
         kind: kind.to_owned(),
         reason: None,
         last_failure: None,
+        starting: false,
+        state_left_behind: Vec::new(),
         state: api::ResourceState::Offline,
     };
     let group = GroupStatus {

@@ -21,7 +21,11 @@ pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
         blocks.push(format!("{}\n", tone(UNKNOWN_CLUSTER, Tone::Bad)));
         blocks.extend((!status.alarms.is_empty()).then(|| alarms(&status.alarms, width)));
     } else if status.cluster.is_some() {
-        blocks.push(groups::list(&status.groups, width) + &groups::failures(&status.groups, width));
+        blocks.push(
+            groups::list(&status.groups, width)
+                + &groups::failures(&status.groups, width)
+                + &groups::state_left_behind(&status.groups, width),
+        );
         blocks.extend(Some(replication::summary(&status.groups, width)).filter(|text| !text.is_empty()));
         blocks.extend(Some(forecast(status, width)).filter(|text| !text.is_empty()));
         blocks.push(alarms(&status.alarms, width));

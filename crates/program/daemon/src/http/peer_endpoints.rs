@@ -24,6 +24,7 @@ pub(super) use node_runtime::hooks::incidents::DELIVER_NOTIFICATION;
 pub(super) use node_runtime::hooks::incidents::INCIDENTS;
 pub(super) use node_runtime::liveness::HEARTBEAT_AGES;
 pub(super) use node_runtime::peer_endpoints::*;
+pub(super) use node_runtime::running::footprints::FOOTPRINTS;
 pub(super) use node_runtime::running::notes::NOTES;
 pub(super) use node_runtime::running::notify::NOTIFY;
 pub(super) use node_runtime::running::orders::ORDERS;

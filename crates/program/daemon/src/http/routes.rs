@@ -196,6 +196,7 @@ fn drill_peer_routes() -> Router<ApiState> {
     Router::new()
         .serve(peer_endpoints::DRILL, drills::handle_drill)
         .serve(peer_endpoints::DRILL_CONTROL, drills::handle_control)
+        .serve(peer_endpoints::FOOTPRINTS, drills::handle_footprints)
         .serve(peer_endpoints::USER_ID, drills::handle_user_id)
         .serve(peer_endpoints::DRILL_EDITS, apply::drills::handle_edits)
 }

@@ -8,10 +8,12 @@ use execution::drill::DRILL_PROTOCOL;
 use execution::drill::faults::Fault;
 use execution::drill::ledger::is_possible_owner;
 use execution::drill::requirements::{GroupChecks, ResourceChecks};
+use execution::observation::ServiceFootprint;
 use model::desired::{ClusterSpec, DrillPolicy};
 use model::stored::ClusterState;
 use model::{GroupName, Moment, NodeId};
 use node_data::clock;
+use resource_api::ResourceId;
 use resource_api::drill::Requirement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -88,6 +90,7 @@ pub(super) async fn check_groups(drills: &Arc<Drills>) {
     let mut cache = drills.checks.cache.lock().await;
     let plan = cache.plan(&state, me).await;
     let (books, here, of_state) = (open_books(drills).await, drills.clone(), state.clone());
+    let footprints = drills.running.footprints.snapshot();
     let mut rounds = off_thread(move || {
         let components = here.checks.components.borrow().clone();
         let round = |(group, checks, has_command): &(GroupName, GroupChecks, bool)| {
@@ -98,6 +101,7 @@ pub(super) async fn check_groups(drills: &Arc<Drills>) {
             for resource in &checks.resources {
                 let found = components.get(&format!("{group}/{}", resource.name));
                 round.add(checks, resource, found.map(Arc::as_ref), *has_command);
+                round.add_listeners(resource, footprints.get(&runtime_id(&of_state, group, resource)));
             }
             round
         };
@@ -124,6 +128,14 @@ pub(super) async fn check_groups(drills: &Arc<Drills>) {
     }
 }
 
+fn runtime_id(state: &ClusterState, group: &GroupName, resource: &ResourceChecks) -> ResourceId {
+    let names = &state.runtime_names;
+    ResourceId {
+        group: names.runtime_group(group).clone(),
+        resource: names.runtime_resource(group, &resource.name).clone(),
+    }
+}
+
 fn inspect(rounds: &mut [Round], cluster_mounts: &BTreeSet<PathBuf>) {
     let (mut inspection, mut results) = (None, BTreeMap::new());
     for round in rounds {
@@ -133,7 +145,9 @@ fn inspect(rounds: &mut [Round], cluster_mounts: &BTreeSet<PathBuf>) {
                     .get_or_insert_with(|| drill::Inspection::new(cluster_mounts))
                     .find_fault(requirement)
             });
-            round.faults.extend(result.clone().map(|text| Fault { text, ..fault.clone() }));
+            // Several listeners of a service may have the same port.
+            let new = result.clone().filter(|text| round.faults.iter().all(|known| known.text != *text));
+            round.faults.extend(new.map(|text| Fault { text, ..fault.clone() }));
         }
     }
 }
@@ -141,6 +155,13 @@ fn inspect(rounds: &mut [Round], cluster_mounts: &BTreeSet<PathBuf>) {
 impl Round {
     fn new(group: &GroupName, is_standby: bool, disk_owner: Option<NodeId>) -> Self {
         Self { group: group.clone(), is_standby, faults: Vec::new(), requirements: Vec::new(), disk_owner }
+    }
+
+    /// The ports that the service has on its owner must be free here. A drill cannot disprove that.
+    fn add_listeners(&mut self, resource: &ResourceChecks, footprint: Option<&ServiceFootprint>) {
+        let fault = Fault { resource: resource.name.clone(), text: String::new(), step: None };
+        let listeners = footprint.filter(|_| self.is_standby).into_iter().flat_map(|it| &it.listeners);
+        self.requirements.extend(listeners.map(|listener| (Requirement::Port(*listener), fault.clone())));
     }
 
     /// A drill `command` that passes disproves only that an older file does harm.

@@ -1,14 +1,14 @@
 //! Controls: other nodes repeat a drill that has failed on one.
 
 use super::Drills;
-use super::examination::{is_owner, local_plan, run_uninterrupted};
+use super::examination::{is_owner, local_plan, run_uninterrupted, with_published_files};
 use crate::drill_turns::Urgency;
 use crate::member::LocalMember;
 use api::endpoint::PeerEndpoint;
 use api::endpoint::caller::Peer;
 use execution::drill::ledger::is_possible_owner;
 use execution::drill::plan::{definition_hash, with_timeout_limit};
-use execution::drill::verdict::{Control, Progress};
+use execution::drill::verdict::{Control, Progress, error_text};
 use model::desired::GroupSpec;
 use model::{GroupName, NodeId};
 use resource_api::drill::DrillPlan;
@@ -62,13 +62,14 @@ pub async fn run_control(drills: &Arc<Drills>, request: &ControlRequest) -> Opti
     let group =
         state.spec.group(&request.group).filter(|group| definition_hash(group) == request.definition)?;
     let plan = with_timeout_limit(local_plan(drills, &state, group).ok()?, request.timeout_ms);
-    let mut plan = DrillPlan { is_control: true, ..plan };
+    let mut plan = DrillPlan { is_control: true, ..with_published_files(drills, group, plan).await };
     plan.steps.truncate(request.steps);
     let urgency = if request.is_requested { Urgency::Requested } else { Urgency::Background };
     let result = run_uninterrupted(drills, &plan, urgency).await.ok()?;
     Some(Control {
         node: drills.node.name().to_string(),
         steps: Progress::of(&plan, &result).steps,
+        error: error_text(&result),
         digests: result.digests,
     })
 }

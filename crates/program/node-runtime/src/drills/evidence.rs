@@ -50,6 +50,10 @@ fn evidence_of(state: &ClusterState, report: &Report, group: &GroupSpec) -> Opti
     let only_static = |reason: &str| (EvidenceBasis::Static, reason.to_owned());
     let (basis, reason) =
         match (finding.map(|finding| (finding.verdict, &finding.reason)), check_drillable(group)) {
+            _ if runs_replica && group.has_primaries() && group.replicated_resource().is_none() => (
+                EvidenceBasis::Replica,
+                "it is unknown whether it replicates, because only its agent can tell".to_owned(),
+            ),
             _ if runs_replica => (EvidenceBasis::Replica, String::new()),
             _ if let Some(reason) = failed_check => (EvidenceBasis::FailedCheck, reason.to_owned()),
             (_, Err(why)) => only_static(&why.to_string()),

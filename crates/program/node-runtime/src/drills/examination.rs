@@ -8,13 +8,13 @@ use crate::member::LocalMember;
 use drill::DrillError;
 use execution::drill::ledger::Completed;
 use execution::drill::plan::{Undrillable, definition_hash, plan_drill, with_timeout_limit};
-use execution::drill::verdict::{Comparison, FailedDrill, Progress, quote_error};
+use execution::drill::verdict::{Comparison, FailedDrill, Progress, error_text, quote_error};
 use execution::drill::{Finding, StandbyVerdict};
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
 use model::{GroupName, NodeId};
 use node_data::clock;
-use resource_api::drill::{DrillPlan, DrillResult, DrillStep};
+use resource_api::drill::{DrillFiles, DrillPlan, DrillResult, DrillStep};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +79,18 @@ pub(super) fn local_plan(
     );
     let plan = DrillPlan { is_owner, image_store, names, ..plan_drill(&state.spec, group)? };
     if is_owner && group.local_database().is_some() { Err(Refusal::DataInUse) } else { Ok(plan) }
+}
+
+/// Adds the files that a takeover would install, in place of this node's own. If the node cannot obtain them, it is
+/// no successor anyway, and has an alarm for that.
+pub(super) async fn with_published_files(drills: &Drills, group: &GroupSpec, plan: DrillPlan) -> DrillPlan {
+    let (local, state) = (&drills.running.files, drills.node.runtime_state());
+    let published = state.ok().and_then(|state| execution::files::published_files(&state, group));
+    let Some(set) = published.filter(|_| !plan.is_owner) else { return plan };
+    let (Ok(()), Ok(store)) = (local.fetch_archive(set.archive).await, local.store().await) else {
+        return plan;
+    };
+    DrillPlan { files: Some(DrillFiles { archive: store.path(&set.archive), scope: set.scope }), ..plan }
 }
 
 pub(super) fn is_owner(state: &ClusterState, group: &GroupName, node: NodeId) -> bool {
@@ -175,7 +187,7 @@ fn find_wrong_image(node: &LocalMember, group: &GroupName) -> Option<String> {
 pub(super) async fn examine(drills: &Arc<Drills>, group: &GroupSpec, urgency: Urgency) -> Examination {
     let state = drills.node.runtime_state().map_err(Refusal::from);
     let plan = match state.and_then(|state| local_plan(drills, &state, group)) {
-        Ok(plan) => plan,
+        Ok(plan) => with_published_files(drills, group, plan).await,
         Err(refusal) => {
             return Examination::new(StandbyVerdict::Inconclusive, refusal.to_string(), String::new());
         }
@@ -309,8 +321,9 @@ impl Drill<'_> {
             timeout_ms: control_ms,
         };
         let (control, digests) = (find_control(&drills.node, group, &request).await, result.digests.clone());
+        let error = error_text(result).unwrap_or_default();
         let comparison = off_thread(move || {
-            FailedDrill { progress, digests: &digests, control: control.as_ref(), best }
+            FailedDrill { progress, error: &error, digests: &digests, control: control.as_ref(), best }
                 .judge(std::path::Path::exists)
         })
         .await;

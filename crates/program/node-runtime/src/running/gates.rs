@@ -42,6 +42,7 @@ pub struct Gates {
     limited_cgroups: Option<PathBuf>,
     /// The systemd services, if they can be gated.
     units: Option<Units>,
+    pub(super) holes: super::gate_holes::GateHoles,
     /// This machine is a virtual machine.
     guest: bool,
     lifetimes: Lifetimes,
@@ -71,6 +72,7 @@ impl Gates {
             cgroups: None,
             limited_cgroups: None,
             units: None,
+            holes: Default::default(),
             guest: owns_machine && lease_gate::is_guest(),
             lifetimes: Lifetimes::default(),
             tickles,
@@ -190,6 +192,7 @@ impl Gates {
             images: self.images.clone().unwrap_or_default(),
             started_images: self.started_images.clone(),
             interfaces: self.interfaces.clone().unwrap_or_default(),
+            gate_holes: self.holes.to_record(),
             units: units.map(|units| units.covered.clone()),
             socket_units: units.map(|units| units.socket_activated.clone()).unwrap_or_default(),
         }
@@ -349,6 +352,15 @@ impl Gates {
         let of_cgroups = paths.iter().filter_map(|path| gate.cgroup_deadline(path).ok().flatten());
         let now = lease_gate::boot_now_ns();
         of_addresses.map(|entry| entry.deadline_boot_ns).chain(of_cgroups).any(|deadline| deadline <= now)
+    }
+
+    /// The cgroups in which the processes of a service may be.
+    pub(super) fn find_service_cgroups(&self, id: &resource_api::ResourceId, is_unit: bool) -> Vec<PathBuf> {
+        match &self.units {
+            Some(units) if is_unit => units.find_cgroups(id),
+            _ if is_unit => Vec::new(),
+            _ => Vec::from_iter(self.cgroup_path(&Target::Processes(id.clone()))),
+        }
     }
 
     fn cgroup_path(&self, target: &Target) -> Option<PathBuf> {
@@ -526,16 +538,16 @@ pub fn stop_keeper_if_unused(running: &LocalResources) {
 /// Writes this node's capabilities to the database if they differ. Returns whether the database already matched.
 pub(super) async fn report_capabilities(running: &Arc<LocalResources>) -> bool {
     let node = &running.node;
-    let (Some(id), Ok(state), mut capabilities) = (node.id(), node.state(), running.capabilities()) else {
-        return false;
-    };
+    let (Some(id), Ok(state)) = (node.id(), node.state()) else { return false };
+    let Some(member) = state.nodes.get(&id) else { return false };
+    running.lock().gates.holes.restore_from(&member.capabilities.gate_holes);
+    let mut capabilities = running.capabilities();
     if !state.supports_protocol(2) {
         (capabilities.storage, capabilities.units) = (None, None);
     }
     if !state.supports_protocol(3) {
         capabilities.socket_units.clear();
     }
-    let Some(member) = state.nodes.get(&id) else { return false };
     if running.lock().gates.images.is_none() {
         capabilities.images.clone_from(&member.capabilities.images);
         capabilities.started_images.clone_from(&member.capabilities.started_images);

@@ -68,6 +68,12 @@ impl Units {
         self.slices.join(id.slice_dir())
     }
 
+    /// The slice of a service, and the cgroup in which it was adopted.
+    pub(super) fn find_cgroups(&self, id: &ResourceId) -> Vec<PathBuf> {
+        let adopted = self.adopted.get(id).map(|adopted| adopted.cgroup.clone());
+        adopted.into_iter().chain([self.slice(id)]).collect()
+    }
+
     pub(super) fn adopted(&mut self, id: &ResourceId) -> Option<&mut Adopted> {
         self.adopted.get_mut(id)
     }

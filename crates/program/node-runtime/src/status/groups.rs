@@ -13,6 +13,7 @@ use api::endpoint::PeerEndpoint;
 use api::endpoint::caller::Peer;
 use api::{Alarm, GroupState, GroupStatus, ResourceState, ResourceStatus};
 use execution::forecast::{Forecast, GroupForecast};
+use execution::observation::Unavailability;
 use execution::{InstanceReport, Report, Reports, ResourceReport, protection, takeover_wait};
 use lease::bound::Protection;
 use model::desired::GroupSpec;
@@ -258,7 +259,11 @@ impl GroupInputs<'_> {
             let reason = if is_outdated { Some(RESTART_PENDING.to_owned()) } else { reason };
             let (name, kind) = (resource.name.to_string(), resource.kind.to_string());
             let last_failure = self.last_failure(record, &resource.name, state);
-            ResourceStatus { name, kind, state, reason, last_failure }
+            let observed = instances.iter().filter_map(|(_, copy)| copy.observations.get(&resource.name));
+            let starting = observed.clone().any(|it| it.unavailability == Some(Unavailability::Starting));
+            let left_behind = observed.flat_map(|it| it.state_left_behind(spec));
+            let state_left_behind = left_behind.map(|dir| dir.display().to_string()).collect();
+            ResourceStatus { name, kind, state, reason, last_failure, starting, state_left_behind }
         });
         statuses.collect()
     }

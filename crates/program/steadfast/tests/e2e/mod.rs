@@ -74,6 +74,7 @@ mod mixed_distributions;
 mod mixed_versions;
 mod network_faults;
 mod new_addresses;
+mod observation;
 mod only_vote;
 mod ordinary_life;
 mod os_update;

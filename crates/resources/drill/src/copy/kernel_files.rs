@@ -16,6 +16,9 @@ use std::path::Path;
 const DEVICES: [(&str, u32, u32); 6] =
     [("null", 1, 3), ("zero", 1, 5), ("full", 1, 7), ("random", 1, 8), ("urandom", 1, 9), ("tty", 5, 0)];
 
+/// Creates interfaces only in the network namespace of the program that opens it. The copy has it if the node does.
+const TUN_DEVICE: (&str, u32, u32) = ("net/tun", 10, 200);
+
 const DEVICE_LINKS: [(&str, &str); 5] = [
     ("ptmx", "pts/ptmx"),
     ("fd", "/proc/self/fd"),
@@ -34,14 +37,17 @@ pub(super) fn mount_dev() -> Result<(), DrillError> {
     mount_new("tmpfs", dev, MountFlags::NOSUID, "mode=755,size=1m")?;
     let populate = || -> io::Result<()> {
         copy_label(Path::new("/dev"), dev);
-        for (name, major, minor) in DEVICES {
+        [dev.join("net"), dev.join("pts"), dev.join("shm"), "shm".into()]
+            .iter()
+            .try_for_each(fs::create_dir)?;
+        let tun = optional_fs::is_present(Path::new("/dev").join(TUN_DEVICE.0))?.then_some(TUN_DEVICE);
+        for (name, major, minor) in DEVICES.into_iter().chain(tun) {
             let number = rustix::fs::makedev(major, minor);
             rustix::fs::mknodat(CWD, dev.join(name), FileType::CharacterDevice, Mode::empty(), number)?;
             fs::set_permissions(dev.join(name), fs::Permissions::from_mode(0o666))?;
             copy_label(&Path::new("/dev").join(name), &dev.join(name));
         }
         DEVICE_LINKS.iter().try_for_each(|(name, target)| symlink(target, dev.join(name)))?;
-        [dev.join("pts"), dev.join("shm"), "shm".into()].iter().try_for_each(fs::create_dir)?;
         fs::set_permissions("shm", fs::Permissions::from_mode(0o1777))?;
         copy_label(Path::new("/dev/shm"), Path::new("shm"));
         mount_bind("shm", dev.join("shm"))?;

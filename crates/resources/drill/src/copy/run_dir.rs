@@ -14,8 +14,11 @@ use std::path::Path;
 
 /// The directories in `/run` whose files are configuration. All others are copied empty, because PID files and sockets
 /// describe the processes of the node.
-const RUN_CONFIGURATION: [&str; 6] = [
+const RUN_CONFIGURATION: [&str; 9] = [
     "/run/systemd/system",
+    "/run/systemd/system.attached",
+    "/run/systemd/system.control",
+    "/run/systemd/generator.early",
     "/run/systemd/generator",
     "/run/systemd/generator.late",
     "/run/systemd/resolve",

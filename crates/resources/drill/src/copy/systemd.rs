@@ -1,6 +1,7 @@
-//! A systemd of its own for the copy, which gives a unit its exact meaning and starts no other service of the node.
+//! A systemd of its own for the copy, which gives a unit its exact meaning and starts only the units that it depends on.
 
 use crate::error::{Context as _, DrillError};
+use crate::messages::RUN_DIR;
 use resource_api::drill::{DrillPlan, DrillStep};
 use std::fs;
 use std::io;
@@ -13,10 +14,13 @@ const UNIT_DIR: &str = "/run/steadfast-drill/units";
 
 /// The search path of systemd, if `SYSTEMD_UNIT_PATH` does not replace it. The copy runs no generators, so the output
 /// of the node's is included.
-const DEFAULT_UNIT_PATH: &str = "/etc/systemd/system.control:/etc/systemd/system:/run/systemd/system:\
-    /run/steadfast-drill/generated:/usr/local/lib/systemd/system:/lib/systemd/system:/usr/lib/systemd/system";
+const DEFAULT_UNIT_PATH: &str = "/etc/systemd/system.control:/run/systemd/system.control:\
+    /run/steadfast-drill/generator.early:/etc/systemd/system:/etc/systemd/system.attached:/run/systemd/system:\
+    /run/systemd/system.attached:/run/steadfast-drill/generator:/usr/local/lib/systemd/system:/lib/systemd/system:\
+    /usr/lib/systemd/system:/run/steadfast-drill/generator.late";
 
-const GENERATED_DIR: &str = "/run/steadfast-drill/generated";
+/// The output directories of generators, in `/run/systemd`. The copy's systemd would empty them.
+const GENERATOR_DIRS: [&str; 3] = ["generator.early", "generator", "generator.late"];
 
 /// The targets that the node has already reached. They are empty in the copy.
 const TARGETS: [&str; 13] = [
@@ -74,13 +78,16 @@ pub(super) fn prepare(unit_path: &str) -> Result<(), DrillError> {
     write_units().context("write the units of the copy")
 }
 
-/// The other generated units mount file systems and activate devices.
+/// Keeps the generated services, and their drop-ins and dependencies. The other generated units mount file systems and
+/// activate devices.
 fn keep_generated_services() -> io::Result<()> {
-    fs::create_dir_all(GENERATED_DIR)?;
-    for dir in ["/run/systemd/generator.late", "/run/systemd/generator"] {
-        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-            if entry.path().extension().is_some_and(|kind| kind == "service") {
-                fs::rename(entry.path(), Path::new(GENERATED_DIR).join(entry.file_name()))?;
+    for dir in GENERATOR_DIRS {
+        let kept = Path::new(RUN_DIR).join(dir);
+        fs::create_dir_all(&kept)?;
+        for entry in optional_fs::list_dir(Path::new("/run/systemd").join(dir))? {
+            let name = entry.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            if ["", ".d", ".wants", ".requires"].iter().any(|end| name.ends_with(&format!(".service{end}"))) {
+                fs::rename(&entry, kept.join(name))?;
             }
         }
     }

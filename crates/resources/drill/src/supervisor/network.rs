@@ -43,20 +43,28 @@ struct NodeNetwork {
 /// Configures the network namespace of a process, and relays its name lookups.
 pub(super) fn configure(proc_dir: &Path, virtual_ips: &BTreeSet<IpAddr>) -> Result<(), DrillError> {
     let node = NodeNetwork::read().context("list the node's addresses")?;
-    let namespace = File::open(proc_dir.join("ns/net")).context("open the network namespace")?;
     let servers = resolver::name_servers();
     let inside = || {
-        setns(&namespace, CloneFlags::CLONE_NEWNET).context("enter the network namespace")?;
-        node.recreate(virtual_ips.iter().chain(&servers)).context("configure the network of the copy")?;
+        node.recreate(virtual_ips.iter().chain(&servers))?;
         Ok(servers.iter().filter_map(|server| resolver::listen(*server).ok()).collect::<Vec<_>>())
     };
-    let listeners = std::thread::scope(|scope| scope.spawn(inside).join());
-    let listeners =
-        listeners.map_err(|_| "the thread panicked").context("configure the network of the copy")??;
+    let listeners = run_inside(proc_dir, inside).context("configure the network of the copy")?;
     for listener in listeners {
         std::thread::spawn(move || resolver::relay(&listener));
     }
     Ok(())
+}
+
+/// Runs `work` on a thread in the network namespace of a process.
+pub(super) fn run_inside<T: Send>(
+    proc_dir: &Path,
+    work: impl FnOnce() -> io::Result<T> + Send,
+) -> io::Result<T> {
+    let namespace = File::open(proc_dir.join("ns/net"))?;
+    let inside =
+        || setns(&namespace, CloneFlags::CLONE_NEWNET).map_err(io::Error::from).and_then(|()| work());
+    std::thread::scope(|scope| scope.spawn(inside).join())
+        .map_err(|_| io::Error::other("the thread panicked"))?
 }
 
 /// The path and value of each setting.

@@ -130,6 +130,17 @@ fn read_new_lines(path: &Path, upper: &DirEntry) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
+/// Python opens a module's cached bytecode instead of its source, and writes that cache only if it can.
+fn replace_bytecode_with_source(path: PathBuf) -> Option<PathBuf> {
+    match path.ancestors().find(|dir| dir.ends_with("__pycache__")) {
+        Some(cache) => {
+            let (module, _) = path.file_name()?.to_str()?.split_once('.')?;
+            Some(cache.with_file_name(format!("{module}.py")))
+        }
+        None => Some(path),
+    }
+}
+
 fn container_volumes(plan: &DrillPlan) -> Vec<Volume> {
     let lists = plan.steps.iter().filter_map(|step| match step {
         DrillStep::Resource { instance, .. } if instance.kind.has(Feature::Container) => {
@@ -152,8 +163,7 @@ impl UsedPaths {
                 used.add_sockets(&upper, &mount.point);
             }
         }
-        // Python writes these files only if it can.
-        for path in opened.into_iter().filter(|path| path.iter().all(|part| part != "__pycache__")) {
+        for path in opened.into_iter().filter_map(replace_bytecode_with_source) {
             // The upper layer of a single file is a mount point.
             let find = |upper: PathBuf| {
                 scratch.descend(upper.parent()?).ok()?.entry_or_mount(upper.file_name()?).ok()

@@ -3,7 +3,7 @@
 //! * [`mod@unit`] validates unit names and maps unit states to resource states.
 //! * [`bus`] is the client for systemd's private socket, which works without a message bus.
 //! * [`journal`] reads the output of a unit that has failed.
-//! * [`service`] turns verbs into jobs and waits for their completion.
+//! * [`service`] turns verbs into jobs and waits for their completion. [`watch`] follows its unit.
 //! * [`shutdown_order`] keeps systemd from stopping a unit before the cluster has moved it.
 //!
 //! [`permission`] ensures that only the cluster can start a unit that it manages. `validate` reports a socket-activated
@@ -19,6 +19,7 @@ mod permission;
 mod service;
 mod shutdown_order;
 mod unit;
+mod watch;
 
 use super::params;
 use crate::kind::{Future, MonitorContext, Resource, ResourceType, TypeFamily};

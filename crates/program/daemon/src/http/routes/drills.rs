@@ -109,6 +109,14 @@ async fn drill_on(
     DrillOutcome { group: group.name.to_string(), node: Some(node.members.name(id)), verdict, reason, output }
 }
 
+/// Lists the footprints of this node's services, for a standby that compares itself with them.
+pub(super) async fn handle_footprints(
+    State(running): State<Arc<node_runtime::running::LocalResources>>,
+    _: Peer,
+) -> ApiResult<Vec<(resource_api::ResourceId, execution::observation::ServiceFootprint)>> {
+    Ok(Json(node_runtime::running::footprints::list_own_footprints(&running)?))
+}
+
 /// Looks up a user for a node that compares it with its own.
 pub(super) async fn handle_user_id(_: Peer, Body(name): Body<String>) -> Json<Option<u32>> {
     Json(node_runtime::drills::checks::user_id(&name).await)

@@ -7,20 +7,20 @@
 //!
 //! A lost connection implies nothing about the unit. A call reconnects until its deadline, and a watch resumes.
 
-use super::bus::{Arg, Bus, BusError, Connection, Property, Signal};
+use super::bus::{Arg, Bus, BusError, Connection, Signal};
 use super::journal::{wait_for_output, with_unit_output};
 use super::permission::StartPermission;
 use super::shutdown_order;
 use super::unit::{self, UnitState};
+use super::watch::{UnitError, UnitWatch};
 use crate::kind::{Future, Request, Resource, unimplemented};
 use crate::types::process::workers::Workers;
 use nonpoison::Mutex;
-use resource_api::{Failure, Outcome, Verb};
+use resource_api::{CallVerdict, Failure, Outcome, Verb};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::OwnedMutexGuard;
-use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const UNIT: &str = "org.freedesktop.systemd1.Unit";
@@ -47,14 +47,8 @@ pub(super) struct Service {
     permission: Option<StartPermission>,
     /// Whether the installation of the drop-in has been completed or attempted.
     is_required: AtomicBool,
-}
-
-/// An open connection, the unit's primary name and object path, and a subscription to its signals.
-struct UnitWatch {
-    connection: Connection,
-    id: String,
-    path: String,
-    signals: UnboundedReceiver<Signal>,
+    /// The problem, if the unit was a wrapper when it was last probed, started or checked thoroughly.
+    wrapper_problem: Mutex<Option<String>>,
 }
 
 /// Returns the arguments of a job. The mode `replace` cancels any conflicting job.
@@ -62,17 +56,19 @@ fn job_args(unit: &str) -> [Arg<'_>; 2] {
     [Arg::Text(unit), Arg::Text("replace")]
 }
 
-/// The reason why an operation cannot continue: systemd rejected it, or the connection was lost.
-enum UnitError {
-    Refused(Outcome),
-    Disconnected(BusError),
-}
-
 impl Service {
     pub(super) fn new(unit: String, bus: Arc<Bus>, permission: Option<StartPermission>) -> Self {
         let (transition_lock, cached, is_required) =
             (Arc::default(), Mutex::default(), AtomicBool::new(false));
-        Self { unit, bus, transition_lock, cached_state: cached, permission, is_required }
+        Self {
+            unit,
+            bus,
+            transition_lock,
+            cached_state: cached,
+            permission,
+            is_required,
+            wrapper_problem: Mutex::default(),
+        }
     }
 
     /// Installs the drop-in that lets only the cluster start the unit. If that fails, the unit is managed without it.
@@ -217,7 +213,7 @@ impl Service {
         if matches!(verb, Verb::Validate | Verb::Probe | Verb::Online) {
             self.require_permission(verb).await?;
         }
-        match verb {
+        let outcome = match verb {
             Verb::Validate => self.validate().await,
             Verb::Probe => self.probe().await,
             Verb::Online => self.online().await,
@@ -226,7 +222,30 @@ impl Service {
             Verb::LooksAlive | Verb::IsAlive => self.check_health(verb).await,
             Verb::Reload => self.reload().await,
             other => Ok(unimplemented(other)),
+        }?;
+        let is_running = match verb {
+            Verb::Online => outcome.is_success(),
+            _ => matches!(outcome.verdict, CallVerdict::Running { .. }),
+        };
+        if is_running && verb != Verb::LooksAlive {
+            let problem = self.find_wrapper_problem().await?;
+            *self.wrapper_problem.lock() = problem;
         }
+        Ok(match self.wrapper_problem.lock().as_deref().filter(|_| is_running) {
+            Some(problem) => outcome.with_degradation(problem),
+            None => outcome,
+        })
+    }
+
+    /// The state of a wrapper says nothing about its servers, and they start at boot on every node.
+    async fn find_wrapper_problem(&self) -> Result<Option<String>, UnitError> {
+        let (watch, to_error) = (self.watch_unit().await?, |error| self.classify_error(error));
+        let kind: String = watch.optional_property(SERVICE, "Type").await.map_err(to_error)?;
+        if kind != "oneshot" {
+            return Ok(None);
+        }
+        let parts: Vec<String> = watch.optional_property(UNIT, "ConsistsOf").await.map_err(to_error)?;
+        Ok(unit::describe_wrapper(&watch.id, &parts))
     }
 
     /// Runs the verb, and reconnects whenever the connection is lost.
@@ -294,6 +313,9 @@ impl Service {
                 let why = format!("{unit} does not stay active; Type=oneshot requires RemainAfterExit=yes");
                 return Ok(Outcome::failed(Failure::Arguments, why));
             }
+        }
+        if let Some(text) = self.find_wrapper_problem().await? {
+            return Ok(Outcome { text, ..Outcome::done() });
         }
         let file: String =
             watch.connection.get_property(&watch.path, UNIT, "UnitFileState").await.map_err(to_error)?;
@@ -490,27 +512,6 @@ impl Service {
                 Ok(with_unit_output(state.health_outcome(), &watch.id, &state, UNIX_EPOCH).await)
             }
         }
-    }
-}
-
-impl UnitWatch {
-    /// Reads a property that only some unit types have. Returns the default value if systemd rejects the request.
-    async fn optional_property<T: Property + Default>(
-        &self,
-        interface: &str,
-        property: &str,
-    ) -> Result<T, BusError> {
-        match self.connection.get_property(&self.path, interface, property).await {
-            Err(BusError::Refused(..)) => Ok(T::default()),
-            result => result,
-        }
-    }
-
-    async fn next_signal(&mut self) -> Result<Signal, UnitError> {
-        let closed = || {
-            UnitError::Disconnected(BusError::Disconnected("the connection to systemd was closed".to_owned()))
-        };
-        self.signals.recv().await.ok_or_else(closed)
     }
 }
 

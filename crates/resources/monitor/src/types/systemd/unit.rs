@@ -143,6 +143,18 @@ impl UnitState {
     }
 }
 
+/// Describes the problem of a oneshot unit that only groups instances of the template of its own name, as Debian's
+/// `postfix.service` does. `parts` is its `ConsistsOf` property.
+pub(super) fn describe_wrapper(unit: &str, parts: &[String]) -> Option<String> {
+    let template = format!("{}@", unit.strip_suffix(".service")?);
+    let instance =
+        parts.iter().filter(|part| part.starts_with(&template) && part.ends_with(".service")).min()?;
+    Some(format!(
+        "{unit} is only a wrapper, so the cluster neither checks its server nor keeps it on one node; use \
+         `type = \"systemd:{instance}\"`"
+    ))
+}
+
 /// Describes what else can start the unit besides the cluster, and how to disable that. Empty if nothing can.
 ///
 /// `file_state` is the `UnitFileState` property, `triggers` are the sockets, timers and paths that activate the unit,
@@ -201,6 +213,16 @@ mod tests {
         let parts =
             ["started with y.service", "started by x.socket x.timer", "disable --now x.socket x.timer"];
         assert!(parts.iter().all(|part| pulled.contains(part)), "{pulled}");
+    }
+
+    #[test]
+    fn only_instances_of_its_own_template_make_a_unit_a_wrapper() {
+        let describe = |unit, part: &str| describe_wrapper(unit, &[part.to_owned()]);
+        assert!(
+            describe("postfix.service", "postfix@-.service").unwrap().contains("systemd:postfix@-.service")
+        );
+        assert_eq!(describe("nfs-server.service", "rpc-svcgssd.service"), None);
+        assert_eq!(describe("postgresql.service", "postgresql@15-main.timer"), None);
     }
 
     /// A stop that ignored the job would report success, and systemd would then start the unit.

@@ -1,0 +1,160 @@
+//! Asks systemd and the kernel what a running service does.
+
+use crate::failure::CliError;
+use observation::{ProcessScan, ServiceCgroups, sockets};
+use resource_api::listener::Listener;
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
+
+const PROPERTIES: &str = "Id,LoadState,ActiveState,ControlGroup,ConsistsOf,TriggeredBy,ExecStart,Environment,\
+                          EnvironmentFiles";
+
+/// The directories in `/etc` that many services share. Only single files in them belong to a service.
+const SHARED_CONFIG_DIRS: [&str; 7] =
+    ["default", "init.d", "pki", "ssl", "sysconfig", "systemd", "alternatives"];
+
+/// A running service.
+#[derive(Debug, Default)]
+pub(super) struct Service {
+    pub(super) unit: String,
+    /// The unit that the administrator has named, if it only groups this one and others.
+    pub(super) wrapper: Option<String>,
+    /// The socket units that start it.
+    pub(super) socket_units: Vec<String>,
+    pub(super) listeners: BTreeSet<Listener>,
+    pub(super) has_packet_socket: bool,
+    pub(super) config_paths: BTreeSet<PathBuf>,
+    pub(super) state_dirs: BTreeSet<PathBuf>,
+}
+
+/// The output of `systemctl show`.
+struct UnitProperties(String);
+
+impl UnitProperties {
+    fn read(unit: &str) -> Result<Self, CliError> {
+        let failed = || CliError::new(format!("cannot ask systemd about {unit}"));
+        let mut command = Command::new("systemctl");
+        command.args(["show", "--property", PROPERTIES, "--", unit]).stdin(Stdio::null());
+        let output = command.output().map_err(|error| failed().because(format!("systemctl: {error}")))?;
+        match output.status.success() {
+            true => Ok(Self(String::from_utf8_lossy(&output.stdout).into_owned())),
+            false => Err(failed()
+                .because(String::from_utf8_lossy(&output.stderr).trim())
+                .next("systemctl list-units")),
+        }
+    }
+
+    /// A property such as `ExecStart` may have several lines.
+    fn list_values(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.0.lines().filter_map(move |line| line.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    fn value(&self, name: &str) -> &str {
+        self.list_values(name).next().unwrap_or_default()
+    }
+}
+
+/// Inspects a unit, or the running instances behind it if it is a wrapper.
+pub(super) fn inspect_unit(name: &str) -> Result<Vec<Service>, CliError> {
+    let properties = UnitProperties::read(name)?;
+    let (unit, refuse) =
+        (properties.value("Id"), |why: &str| CliError::new(format!("cannot adopt {name}")).because(why));
+    if properties.list_values("Id").count() != 1 || properties.value("LoadState") == "not-found" {
+        return Err(refuse("there is no unit of that name").next("systemctl list-units --type service"));
+    }
+    if !unit.ends_with(".service") {
+        return Err(refuse("it is not a service").next("systemctl list-units --type service"));
+    }
+    let mut services = Vec::from_iter(inspect_running(&properties)?);
+    if services.is_empty() {
+        for part in properties.value("ConsistsOf").split_whitespace().filter(|it| it.ends_with(".service")) {
+            let found = inspect_running(&UnitProperties::read(part)?)?;
+            services.extend(found.map(|service| Service { wrapper: Some(unit.to_owned()), ..service }));
+        }
+    }
+    match properties.value("ActiveState") {
+        _ if !services.is_empty() => Ok(services),
+        "active" => Err(refuse("it has no running process").next(format!("systemctl status {unit}"))),
+        _ => Err(refuse("it is not running").next(format!("systemctl start {unit}"))),
+    }
+}
+
+/// Returns `None` if the unit has no process.
+fn inspect_running(properties: &UnitProperties) -> Result<Option<Service>, CliError> {
+    let (unit, cgroup) = (properties.value("Id"), properties.value("ControlGroup").trim_start_matches('/'));
+    if cgroup.is_empty() {
+        return Ok(None);
+    }
+    let observed = observe_cgroup(Path::new(CGROUP_ROOT).join(cgroup), properties);
+    observed.map_err(|error| {
+        let failure = CliError::new(format!("cannot inspect the processes of {unit}")).because(&error);
+        match error.kind() {
+            io::ErrorKind::PermissionDenied => failure.next("run the command as root"),
+            _ => failure.next(format!("systemctl status {unit}")),
+        }
+    })
+}
+
+fn observe_cgroup(cgroup: PathBuf, properties: &UnitProperties) -> io::Result<Option<Service>> {
+    let cgroups = ServiceCgroups::read(vec![cgroup])?;
+    let pids = cgroups.list_pids()?;
+    let Some(first_pid) = pids.first() else { return Ok(None) };
+    let (scan, unit) = (ProcessScan::read(&pids)?, properties.value("Id"));
+    let arguments = optional_fs::kernel::read_text(format!("/proc/{first_pid}/cmdline"))?.unwrap_or_default();
+    let settings = ["ExecStart", "Environment", "EnvironmentFiles"].map(|name| properties.list_values(name));
+    let mut config_paths = BTreeSet::new();
+    for path in guess_config_paths(unit, settings.into_iter().flatten().chain([arguments.as_str()])) {
+        config_paths.extend(optional_fs::is_present(&path)?.then_some(path));
+    }
+    let held = sockets::list_bound()?.into_iter().filter(|socket| scan.sockets.contains(&socket.inode));
+    let triggers = properties.value("TriggeredBy").split_whitespace();
+    Ok(Some(Service {
+        unit: unit.to_owned(),
+        wrapper: None,
+        socket_units: triggers.filter(|it| it.ends_with(".socket")).map(str::to_owned).collect(),
+        listeners: held.map(|socket| socket.listener).collect(),
+        has_packet_socket: !scan.sockets.is_disjoint(&sockets::list_packet_sockets()?),
+        config_paths,
+        state_dirs: scan.find_state_dirs()?,
+    }))
+}
+
+/// The entries of `/etc` that the settings name, or that are named after the unit. They need not exist.
+fn guess_config_paths<'t>(unit: &str, settings: impl Iterator<Item = &'t str>) -> BTreeSet<PathBuf> {
+    let is_separator = |c: char| c.is_whitespace() || "\0=;:,\"'".contains(c);
+    let named = settings.flat_map(|text| text.split(is_separator)).filter_map(|word| {
+        let below = word
+            .strip_prefix("/etc/")
+            .filter(|below| !below.contains(['$', '*']) && !below.contains(".."))?;
+        let entry = below.split('/').next().filter(|entry| !entry.is_empty())?;
+        match SHARED_CONFIG_DIRS.contains(&entry) {
+            true => Some(below).filter(|below| below.trim_end_matches('/') != entry),
+            false => Some(entry),
+        }
+    });
+    let stem = unit.split(['@', '.']).next().unwrap_or(unit);
+    let usual = [stem.to_owned(), format!("{stem}.conf"), format!("{stem}.d")];
+    let usual = usual.into_iter().filter(|entry| !SHARED_CONFIG_DIRS.contains(&entry.as_str()));
+    named.map(str::to_owned).chain(usual).map(|entry| Path::new("/etc").join(entry)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn configuration_is_the_directory_of_the_service_but_no_shared_one() {
+        let settings = [
+            "{ path=/usr/sbin/kea-dhcp4 ; argv[]=/usr/sbin/kea-dhcp4 -c /etc/kea/kea-dhcp4.conf }",
+            "/etc/default/kea (ignore_errors=yes)",
+            "kea\0--key=/etc/ssl/private/kea.key\0/etc/ssl/\0/etc/\0/etc/../root\0/etc/$NAME\0",
+        ];
+        let found = guess_config_paths("dhcp@a.service", settings.into_iter());
+        let expected = ["default/kea", "dhcp", "dhcp.conf", "dhcp.d", "kea", "ssl/private/kea.key"];
+        assert_eq!(found, BTreeSet::from(expected.map(|entry| Path::new("/etc").join(entry))));
+    }
+}

@@ -1,0 +1,169 @@
+//! Observes the services that run on this node, and passes the findings to the runner and the gate's capabilities.
+//!
+//! Each round lists the node's listeners once. The processes of a service are scanned less often, the longer it runs.
+//! All of that runs at normal priority and without a lock.
+
+mod service;
+
+use super::{LocalResources, footprints, with_runner};
+use crate::tasks::off_thread;
+use execution::observation::{OBSERVATION_PROTOCOL, ServiceKind, Unavailability, footprint_version};
+use model::Revision;
+use model::stored::ClusterState;
+use node_data::clock;
+use observation::sockets;
+use resource_api::ResourceId;
+use service::{NodeSample, ObservedService};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval between rounds.
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The shortest interval, after a change and while a service is starting. It is the resolution of the outage history.
+const ROUND_INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+/// Extends the shortest interval, because a round visits every service.
+const ROUND_TIME_PER_SERVICE: Duration = Duration::from_millis(1);
+
+/// The services whose processes are scanned in one round.
+const SCANS_PER_ROUND_MAX: usize = 50;
+
+#[derive(Default)]
+struct Observer {
+    services: BTreeMap<ResourceId, ObservedService>,
+    /// The database revision and the number of the runner's report that `services` follows.
+    followed: Option<(Revision, u64)>,
+    /// The packet sockets of the latest round, each with the number of rounds in which it has existed.
+    packet_sockets: BTreeMap<u32, u8>,
+    last_error: Option<String>,
+}
+
+/// Never returns.
+pub(crate) async fn observe_services(running: Arc<LocalResources>) {
+    let (mut observer, mut changes) = (Observer::default(), running.changes.subscribe());
+    loop {
+        let report_number = *changes.borrow_and_update();
+        if let Ok(state) = running.node.last_known_runtime_state()
+            && state.supports_protocol(OBSERVATION_PROTOCOL)
+        {
+            observer.follow_runner(&running, &state, report_number);
+            observer = observer.run_round(&running, state).await;
+        }
+        let count = u32::try_from(observer.services.len()).unwrap_or(u32::MAX);
+        tokio::time::sleep(ROUND_INTERVAL_MIN + ROUND_TIME_PER_SERVICE * count).await;
+        if !observer.services.values().any(ObservedService::has_just_started) {
+            tokio::select! { () = clock::next_tick(ROUND_INTERVAL) => {}, _ = changes.changed() => {} }
+        }
+    }
+}
+
+impl Observer {
+    /// Adds and removes services, if the database or the runner has changed.
+    fn follow_runner(&mut self, running: &Arc<LocalResources>, state: &ClusterState, report_number: u64) {
+        let previous = self.followed.replace((state.revision, report_number));
+        if previous == self.followed {
+            return;
+        }
+        let has_new_revision = previous.is_none_or(|(revision, _)| revision != state.revision);
+        if has_new_revision {
+            footprints::discard_outdated(running, state);
+        }
+        let (now, mut known) = (clock::moment(), std::mem::take(&mut self.services));
+        for current in with_runner(running, |runner| runner.list_running_services()).unwrap_or_default() {
+            let id = current.id.clone();
+            let service = match known.remove(&id).filter(|service| service.run.origin == current.origin) {
+                Some(mut service) => {
+                    service.run = current;
+                    if has_new_revision {
+                        service.set_version(now, footprint_version(state, &id));
+                    }
+                    service
+                }
+                None => {
+                    let usual = running.footprints.find_listener(&id);
+                    ObservedService::new(now, current, footprint_version(state, &id), usual)
+                }
+            };
+            self.services.insert(id, service);
+        }
+        if let Some(me) = running.node.id() {
+            running.lock().gates.holes.forget_ended(state, me, |id| self.services.contains_key(id));
+        }
+    }
+
+    async fn run_round(mut self, running: &Arc<LocalResources>, state: Arc<ClusterState>) -> Self {
+        if self.services.is_empty() {
+            return self;
+        }
+        self.select_scans(running);
+        let (mut observer, result) = off_thread(move || {
+            let result = self.sample_services(&state);
+            (self, result)
+        })
+        .await;
+        let error = result.err().map(|error| error.to_string());
+        if let Some(error) = error.as_ref().filter(|_| error != observer.last_error) {
+            tracing::warn!(error, "cannot observe the services of this node");
+        }
+        observer.last_error = error;
+        observer.publish_findings(running);
+        observer
+    }
+
+    /// Selects the scans that are most overdue, and finds the cgroups of their services.
+    fn select_scans(&mut self, running: &LocalResources) {
+        let now = clock::moment();
+        let mut due: Vec<&mut ObservedService> =
+            self.services.values_mut().filter(|service| service.is_scan_due(now)).collect();
+        due.sort_by_key(|service| service.next_scan);
+        let gates = &running.lock().gates;
+        for service in due.into_iter().take(SCANS_PER_ROUND_MAX) {
+            let roots = gates.find_service_cgroups(&service.run.id, service.run.kind == ServiceKind::Unit);
+            service.request_scan(roots, gates.holes.find_hole(&service.run.id));
+        }
+    }
+
+    /// Returns the first error. A service that cannot be sampled does not keep the others from being sampled.
+    fn sample_services(&mut self, state: &ClusterState) -> io::Result<()> {
+        let (now, packet_sockets) = (clock::moment(), sockets::list_packet_sockets());
+        let has_new_packet_socket =
+            packet_sockets.as_ref().is_ok_and(|inodes| self.follow_packet_sockets(inodes));
+        let (sample, mut result) = NodeSample::read(now, self.packet_sockets.keys().copied().collect());
+        result = result.and(packet_sockets.map(drop));
+        for service in self.services.values_mut().filter(|service| service.run.state.is_serving()) {
+            result = result.and(service.take_sample(&sample, state));
+            if has_new_packet_socket {
+                service.next_scan = now;
+            }
+        }
+        result
+    }
+
+    /// Returns whether a socket has now lasted for a second round. Those of address announcements do not.
+    fn follow_packet_sockets(&mut self, inodes: &BTreeSet<u32>) -> bool {
+        let rounds =
+            |inode: &u32| self.packet_sockets.get(inode).map_or(1, |rounds| rounds.saturating_add(1));
+        self.packet_sockets = inodes.iter().map(|inode| (*inode, rounds(inode))).collect();
+        self.packet_sockets.values().any(|rounds| *rounds == 2)
+    }
+
+    fn publish_findings(&mut self, running: &Arc<LocalResources>) {
+        let (now, mut learned) = (clock::moment(), Vec::new());
+        for (id, service) in self.services.iter_mut().filter(|(_, service)| service.run.state.is_serving()) {
+            if let Some(hole) = service.take_scanned_hole() {
+                running.lock().gates.holes.set_hole(id, hole);
+            }
+            learned.extend(service.take_new_footprint().map(|footprint| (id.clone(), footprint)));
+            if let Some(observation) = service.take_new_observation(now) {
+                if let Some(Unavailability::Degraded(reason)) = &observation.unavailability {
+                    tracing::warn!(%id, reason, "a service is degraded");
+                }
+                with_runner(running, |runner| runner.set_observation(id, service.run.origin, observation));
+            }
+        }
+        footprints::record_footprints(running, learned);
+    }
+}

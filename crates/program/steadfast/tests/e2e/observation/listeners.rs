@@ -1,0 +1,98 @@
+//! Online means that a service listens and accepts, and a standby needs the ports that the service has on its owner.
+
+use super::{SETTINGS, start_app};
+use crate::e2e::cluster::{Node, eventually, wait_for};
+use crate::e2e::history::wait_for_incident;
+use api::IncidentCause;
+use events::{GroupDegraded, ResourceFailed, StandbyCheckFailed};
+
+/// Listens on a TCP and a UDP port unless `/run/closed` exists.
+const SERVER: &str = "while True:
+    while os.path.exists('/run/closed'): time.sleep(0.05)
+    with create_server(('', 8080)), socket(AF_INET, SOCK_DGRAM) as udp:
+        udp.bind(('', 5300))
+        while not os.path.exists('/run/closed'): time.sleep(0.05)
+";
+
+fn wait_for_alarm(node: Node<'_>, entry: &events::Entry, words: &str) {
+    node.until(words, |status| {
+        status.alarms.iter().any(|it| it.event == entry.id && it.text.contains(words))
+    });
+}
+
+fn degradation(node: Node<'_>) -> Option<String> {
+    node.try_group("web")?.degraded
+}
+
+/// Runs Python code, which keeps its sockets open, outside the cluster.
+fn start_other_program(node: Node<'_>, name: &str, code: &str) -> lab::Daemon {
+    let code = format!("import signal\nfrom socket import *\n{code}\nsignal.pause()");
+    node.host().command("/usr/bin/python3").args(["-c", &code]).start_daemon(name).unwrap()
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn service_is_starting_or_degraded_without_its_listeners_and_its_standbys_need_them_too() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = start_app(&cluster, SERVER, "drill = \"off\"");
+    let dual_stack =
+        start_other_program(n2, "tcp", "s = create_server(('', 8080), family=AF_INET6, dualstack_ipv6=True)");
+    start_other_program(n3, "udp", "s = socket(AF_INET, SOCK_DGRAM); s.bind(('127.0.0.1', 5300))");
+    wait_for_alarm(n1, StandbyCheckFailed::ENTRY, "another program listens on TCP port 8080");
+    wait_for_alarm(n1, StandbyCheckFailed::ENTRY, "another program listens on UDP port 5300");
+    dual_stack.kill().unwrap();
+
+    n2.sh("touch /run/closed");
+    n1.ok("group move web --to n2");
+    assert!(n1.group("web").is_starting());
+    assert!(n1.ok("group list").contains("starting"));
+    n2.sh("rm /run/closed");
+    eventually("the service to listen", || !n1.group("web").is_starting());
+
+    n2.sh("touch /run/closed");
+    let reason = wait_for("the loss of the listeners", || degradation(n1));
+    assert!(reason.contains("no longer listens on TCP port 8080"), "{reason}");
+    n2.sh("rm /run/closed");
+    eventually("the recovery", || degradation(n1).is_none());
+    let incident = wait_for_incident(n1, IncidentCause::Failure);
+    assert!(incident.reason.contains("no longer listens"), "{incident:?}");
+    assert_eq!(n2.events_with_id(ResourceFailed::ENTRY.id), []);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn service_that_is_meant_to_have_no_listener_any_more_is_learned_again_after_it_was_offline() {
+    let cluster = formed!(3);
+    let [n1, n2, _] = start_app(&cluster, SERVER, "drill = \"off\"");
+    // The alarm shows that the listeners have been learned, on both nodes.
+    let other = start_other_program(n2, "tcp", "s = create_server(('', 8080))");
+    wait_for_alarm(n1, StandbyCheckFailed::ENTRY, "TCP port 8080");
+    other.kill().unwrap();
+    n1.sh("touch /run/closed");
+    wait_for_alarm(n1, GroupDegraded::ENTRY, "take the group offline and online again");
+    n1.ok("group offline web");
+    n1.ok("group online web");
+    n1.until("no alarm", |status| status.alarms.is_empty() && !status.groups[0].is_starting());
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn server_at_its_connection_limit_is_healthy_and_one_that_accepts_nothing_hangs() {
+    let cluster = formed!(3);
+    // It serves one client at a time, and blocks forever after the first.
+    let [n1, n2, n3] = start_app(&cluster, "", "drill = \"off\"");
+    n1.write_file(SETTINGS, "s = create_server(('', 8080))\nwith s.accept()[0] as c: c.recv(1)");
+    n1.ok("resource restart web/app");
+    eventually("the listener", || n1.sh("ss -Hltn sport 8080").contains("8080"));
+    let served = start_other_program(n2, "first", "c = create_connection(('10.99.0.1', 8080))");
+    eventually("the first client", || n1.sh("ss -Htnp sport 8080").contains("users:"));
+    start_other_program(n3, "second", "c = create_connection(('10.99.0.1', 8080))");
+    // No state marks the absence of an alarm. A hang is reported after 30 s.
+    for _ in 0..40 {
+        assert_eq!(degradation(n2), None);
+        std::thread::sleep(std::time::Duration::from_secs(1));
+    }
+    served.kill().unwrap();
+    wait_for_alarm(n2, GroupDegraded::ENTRY, "it hangs: connections wait on TCP port 8080");
+    assert_eq!(n1.events_with_id(ResourceFailed::ENTRY.id), []);
+}
