@@ -9,7 +9,6 @@
 pub mod holes;
 pub mod listeners;
 
-use crate::files::published_files;
 use crate::protection::{GateScope, needs_confirmation};
 use model::catalogue::Confinement;
 use model::desired::{GroupSpec, ResourceSpec};
@@ -133,7 +132,9 @@ pub struct ServiceFootprint {
     pub listeners: BTreeSet<Listener>,
 }
 
-/// A hash of the resource's definition and the group's published files. A footprint holds only under the same version.
+/// A hash of the resource's definition. A footprint holds only under the same version, but outlasts a publication:
+/// files with which the service no longer listens are an outage.
+///
 /// `None` if the resource is not configured, or if its group is offline, which is how an administrator discards one.
 pub fn footprint_version(state: &ClusterState, id: &ResourceId) -> Option<u64> {
     let group = state.spec.group(&id.group).filter(|group| !state.is_wanted_offline(&group.name))?;
@@ -143,9 +144,7 @@ pub fn footprint_version(state: &ClusterState, id: &ResourceId) -> Option<u64> {
     for (name, value) in &resource.parameters {
         hasher.update(format!("{name}={value}\n").as_bytes());
     }
-    if let Some(files) = published_files(state, group) {
-        hasher.update(files.archive.to_string().as_bytes());
-    }
+
     let mut prefix = [0; 8];
     hasher.finalize_xof().fill(&mut prefix);
     Some(u64::from_le_bytes(prefix))

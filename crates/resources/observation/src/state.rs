@@ -30,7 +30,9 @@ impl ProcessScan {
             // A chroot belongs to the service's user although the service writes nothing there.
             let candidates =
                 optional_fs::list_dir(parent)?.into_iter().filter(|dir| !self.root_dirs.contains(dir));
-            dirs.extend(candidates.filter(|dir| find_dir_owner(dir).is_some_and(|id| users.contains(&id))));
+            dirs.extend(candidates.filter(|dir| {
+                find_dir_owner(dir).is_some_and(|id| users.contains(&id) && is_named_after_user(dir, id))
+            }));
         }
         Ok(dirs)
     }
@@ -65,6 +67,14 @@ fn find_service_dir(path: &Path) -> Option<&Path> {
     path.ancestors().find(|dir| STATE_PARENTS.iter().any(|parent| dir.parent() == Some(Path::new(parent))))
 }
 
+/// A user such as `www-data` also owns the directories of other services. System users may have a leading underscore.
+fn is_named_after_user(dir: &Path, user_id: u32) -> bool {
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    let is_user =
+        |name: String| process::local_account(&name).is_some_and(|account| account.ids.uid == user_id);
+    [name.to_string(), format!("_{name}")].into_iter().any(is_user)
+}
+
 /// Uses cached attributes, so that the mount point of an unreachable server does not block.
 fn find_dir_owner(path: &Path) -> Option<u32> {
     let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT | AtFlags::STATX_DONT_SYNC;
@@ -96,6 +106,15 @@ mod tests {
         let scan =
             ProcessScan { written_files, working_dirs: paths(&["/", "/opt/app"]), ..Default::default() };
         assert_eq!(scan.used_state_dirs(), paths(&[]));
+    }
+
+    #[test]
+    fn directory_belongs_to_a_service_only_if_it_has_the_name_of_its_user() {
+        assert!(is_named_after_user(Path::new("/var/lib/root"), 0));
+        assert!(
+            !is_named_after_user(Path::new("/var/lib/root"), 33)
+                && !is_named_after_user(Path::new("/var/lib/shop"), 0)
+        );
     }
 
     #[test]

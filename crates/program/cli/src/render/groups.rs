@@ -9,6 +9,8 @@ use api::{GroupState, GroupStatus, ResourceStatus};
 /// The maximum number of failures that are listed.
 const FAILURES_LISTED_MAX: usize = 5;
 
+const NO_LISTENER_YET: &str = "the service runs, but does not listen yet";
+
 /// Renders the groups, one per row.
 pub(crate) fn list(groups: &[GroupStatus], width: Option<u16>) -> String {
     if groups.is_empty() {
@@ -19,6 +21,7 @@ pub(crate) fn list(groups: &[GroupStatus], width: Option<u16>) -> String {
         let owner = or_dash(owners_with_roles(group).as_deref());
         let reason =
             group.degraded.as_ref().filter(|_| !group.state.is_failed_or_partial()).unwrap_or(&group.reason);
+        let reason = if group.is_starting() && group.degraded.is_none() { NO_LISTENER_YET } else { reason };
         vec![sanitize(&group.name), group_state(group), owner, resources, sanitize(reason)]
     };
     table(&["GROUP", "STATE", "OWNER", "RESOURCES", "REASON"], groups.iter().map(row).collect(), width)

@@ -1,7 +1,8 @@
 //! The footprints of services. A node records those of its own, and copies the others from their owners, so that it has
-//! them when an owner is lost. They are kept in memory: writing them would cause flushes, and they are quickly learned.
+//! them when an owner is lost. A file in the runtime directory keeps them across a restart of the daemon.
 
 use super::{LocalResources, with_runner};
+use crate::tasks::off_thread;
 use api::endpoint::PeerEndpoint;
 use api::endpoint::caller::Peer;
 use execution::observation::{OBSERVATION_PROTOCOL, ServiceFootprint, ServiceKind, footprint_version};
@@ -12,6 +13,7 @@ use nonpoison::Mutex;
 use resource_api::ResourceId;
 use resource_api::listener::Listener;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,12 +26,16 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 pub const FOOTPRINTS: PeerEndpoint<Peer, (), Vec<(ResourceId, ServiceFootprint)>> =
     PeerEndpoint::new("/peer/v1/footprints");
 
+const FILE_NAME: &str = "footprints.json";
+
+pub(crate) type Snapshot = Arc<BTreeMap<ResourceId, ServiceFootprint>>;
+
 /// The known footprints, by runtime name. A reader of normal priority uses a snapshot, and so holds no lock.
 #[derive(Default)]
-pub(crate) struct Footprints(Mutex<Arc<BTreeMap<ResourceId, ServiceFootprint>>>);
+pub(crate) struct Footprints(Mutex<Snapshot>);
 
 impl Footprints {
-    pub(crate) fn snapshot(&self) -> Arc<BTreeMap<ResourceId, ServiceFootprint>> {
+    pub(crate) fn snapshot(&self) -> Snapshot {
         self.0.lock().clone()
     }
 
@@ -67,6 +73,37 @@ pub(super) fn discard_outdated(running: &Arc<LocalResources>, state: &ClusterSta
     if !running.footprints.snapshot().iter().all(|(id, footprint)| is_current(id, footprint)) {
         update_footprints(running, |footprints| footprints.retain(|id, footprint| is_current(id, footprint)));
     }
+}
+
+/// Adds the footprints that the previous daemon has saved. Without them, a service that has lost its listeners would
+/// count as one that never had any.
+pub(super) async fn restore_footprints(running: &Arc<LocalResources>) {
+    let path = running.node.run_dir().join(FILE_NAME);
+    let read = off_thread(move || -> io::Result<Vec<(ResourceId, ServiceFootprint)>> {
+        let Some(bytes) = optional_fs::read_bytes(path)? else { return Ok(Vec::new()) };
+        Ok(serde_json::from_slice(&bytes)?)
+    });
+    let saved = read.await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "could not read the footprints of the services; they are learned again");
+        Vec::new()
+    });
+    update_footprints(running, |footprints| {
+        *footprints = saved.into_iter().chain(std::mem::take(footprints)).collect();
+    });
+}
+
+/// Saves the footprints unless they are still those in `saved`, and returns them.
+pub(super) async fn save_footprints(running: &LocalResources, saved: &Snapshot) -> Snapshot {
+    let current = running.footprints.snapshot();
+    if !Arc::ptr_eq(saved, &current) {
+        let (path, footprints) = (running.node.run_dir().join(FILE_NAME), current.clone());
+        let write =
+            move || file_store::write_unsynced(&path, serde_json::to_vec(&Vec::from_iter(&*footprints))?);
+        if let Err(error) = off_thread(write).await {
+            tracing::warn!(%error, "could not save the footprints of the services");
+        }
+    }
+    current
 }
 
 /// Serves [`FOOTPRINTS`].

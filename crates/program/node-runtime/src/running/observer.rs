@@ -44,6 +44,11 @@ struct Observer {
 /// Never returns.
 pub(crate) async fn observe_services(running: Arc<LocalResources>) {
     let (mut observer, mut changes) = (Observer::default(), running.changes.subscribe());
+    while running.lock().runner.is_none() {
+        tokio::select! { () = clock::next_tick(ROUND_INTERVAL) => {}, _ = changes.changed() => {} }
+    }
+    footprints::restore_footprints(&running).await;
+    let mut saved = running.footprints.snapshot();
     loop {
         let report_number = *changes.borrow_and_update();
         if let Ok(state) = running.node.last_known_runtime_state()
@@ -51,12 +56,13 @@ pub(crate) async fn observe_services(running: Arc<LocalResources>) {
         {
             observer.follow_runner(&running, &state, report_number);
             observer = observer.run_round(&running, state).await;
+            saved = footprints::save_footprints(&running, &saved).await;
+        }
+        if !observer.services.values().any(ObservedService::has_just_started) {
+            tokio::select! { () = clock::next_tick(ROUND_INTERVAL) => continue, _ = changes.changed() => {} }
         }
         let count = u32::try_from(observer.services.len()).unwrap_or(u32::MAX);
         tokio::time::sleep(ROUND_INTERVAL_MIN + ROUND_TIME_PER_SERVICE * count).await;
-        if !observer.services.values().any(ObservedService::has_just_started) {
-            tokio::select! { () = clock::next_tick(ROUND_INTERVAL) => {}, _ = changes.changed() => {} }
-        }
     }
 }
 

@@ -137,7 +137,7 @@ fn guess_config_paths<'t>(unit: &str, settings: impl Iterator<Item = &'t str>) -
         }
     });
     let stem = unit.split(['@', '.']).next().unwrap_or(unit);
-    let usual = [stem.to_owned(), format!("{stem}.conf"), format!("{stem}.d")];
+    let usual = [stem.to_owned(), format!("{stem}.conf"), format!("{stem}.d"), format!("default/{stem}")];
     let usual = usual.into_iter().filter(|entry| !SHARED_CONFIG_DIRS.contains(&entry.as_str()));
     named.map(str::to_owned).chain(usual).map(|entry| Path::new("/etc").join(entry)).collect()
 }
@@ -154,7 +154,8 @@ mod tests {
             "kea\0--key=/etc/ssl/private/kea.key\0/etc/ssl/\0/etc/\0/etc/../root\0/etc/$NAME\0",
         ];
         let found = guess_config_paths("dhcp@a.service", settings.into_iter());
-        let expected = ["default/kea", "dhcp", "dhcp.conf", "dhcp.d", "kea", "ssl/private/kea.key"];
+        let expected =
+            ["default/dhcp", "default/kea", "dhcp", "dhcp.conf", "dhcp.d", "kea", "ssl/private/kea.key"];
         assert_eq!(found, BTreeSet::from(expected.map(|entry| Path::new("/etc").join(entry))));
     }
 }

@@ -81,12 +81,14 @@ fn render_state(services: &[Service]) -> String {
     if dirs.is_empty() {
         return String::new();
     }
-    let consequence = match services.iter().any(|service| ProgramName(&service.unit).is_database()) {
-        true => "A database without a disk stays on its node, and does not fail over.",
-        false => "A move or a takeover leaves it behind.",
-    };
     let list = dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", ");
-    to_comment(&format!("There is state in {list}. {consequence} Choose one:"))
+    if services.iter().any(|service| ProgramName(&service.unit).is_database()) {
+        return to_comment(&format!(
+            "There is state in {list}. A database stays on the node with its data. For a failover, put the data on a \
+             shared disk or on DRBD and add that resource to this group, or run the database as a replicated clone."
+        ));
+    }
+    to_comment(&format!("There is state in {list}. A move or a takeover leaves it behind. Choose one:"))
         + "#  * Put it on a shared disk or on DRBD, and add that resource to this group.\n\
            #  * Keep the group on this node: possible_owners = [\"NODE\"]\n"
         + &to_comment(&format!(" * Accept its loss: disposable = {}", quote_paths(dirs)))
@@ -156,7 +158,7 @@ fn render_health_check(service: &Service, name: &str, virtual_ip: IpAddr) -> Str
     let tcp = service.listeners.iter().filter(|listener| listener.transport == Transport::Tcp);
     let Some((_, port, ip)) = tcp.filter_map(to_target).min() else {
         return to_comment(
-            "It has no TCP port to check. Add a `health-check` with a `command` that uses the service.",
+            "It has no TCP port on an address that every owner has. Add a `health-check` with a `command` that uses the service.",
         );
     };
     let advice = "The kernel accepts connections for a hung program too. To restart one, check a `url` or a `command`.";
@@ -217,6 +219,15 @@ mod tests {
         let services =
             ["postfix@-.service", "Postfix.service", "ip.service", "389.service"].map(|it| service(it, &[]));
         assert_eq!(list_values(&services, "name"), ["ip", "postfix", "postfix-2", "ip-2", "service389"]);
+    }
+
+    #[test]
+    fn disposable_is_not_offered_for_a_database_which_stays_with_its_data_anyway() {
+        let offers_key = |unit| {
+            let service = Service { state_dirs: ["/var/lib/a".into()].into(), ..service(unit, &[]) };
+            render_group(None, ADDRESS, &[service]).contains("disposable")
+        };
+        assert!(offers_key("mosquitto.service") && !offers_key("redis-server.service"));
     }
 
     #[test]

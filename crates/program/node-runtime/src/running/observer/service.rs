@@ -125,7 +125,7 @@ impl ObservedService {
         }
     }
 
-    /// Learns the listeners again after an edit or a publication.
+    /// Learns the listeners again after an edit.
     pub(super) fn set_version(&mut self, now: Moment, version: Option<u64>) {
         if std::mem::replace(&mut self.version, version) != version {
             (self.usual, self.listeners, self.learned) = (None, None, Default::default());

@@ -121,7 +121,7 @@ const NGINX: Service = Service {
     units: &["nginx.service"],
     setup: "true",
     client: HTTP_CLIENT,
-    proposal: &["files = [\"/etc/nginx\"]", "tcp = \"127.0.0.1:80\"", "[group.clones]"],
+    proposal: &["\"/etc/nginx\"]", "tcp = \"127.0.0.1:80\"", "[group.clones]"],
     state: &[],
 };
 

@@ -61,15 +61,24 @@ fn service_is_starting_or_degraded_without_its_listeners_and_its_standbys_need_t
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn service_that_is_meant_to_have_no_listener_any_more_is_learned_again_after_it_was_offline() {
+fn missing_listeners_outlast_a_publication_and_a_daemon_restart_until_the_group_is_taken_offline() {
     let cluster = formed!(3);
-    let [n1, n2, _] = start_app(&cluster, SERVER, "drill = \"off\"");
+    let [n1, n2, _] = start_app(&cluster, SERVER, &format!("drill = \"off\"\nfiles = [\"{SETTINGS}\"]"));
     // The alarm shows that the listeners have been learned, on both nodes.
     let other = start_other_program(n2, "tcp", "s = create_server(('', 8080))");
     wait_for_alarm(n1, StandbyCheckFailed::ENTRY, "TCP port 8080");
     other.kill().unwrap();
-    n1.sh("touch /run/closed");
-    wait_for_alarm(n1, GroupDegraded::ENTRY, "take the group offline and online again");
+    n1.write_file(SETTINGS, "");
+    n1.ok("files publish web");
+    eventually("the service to be starting", || n1.group("web").is_starting());
+    n1.ok("maintenance on");
+    n1.stop();
+    n1.start();
+    n1.until("the next daemon to miss the listeners", |status| {
+        status.quorum.has && status.groups[0].is_starting()
+    });
+    n1.ok("maintenance off");
+    eventually("the service to be starting still", || n2.group("web").is_starting());
     n1.ok("group offline web");
     n1.ok("group online web");
     n1.until("no alarm", |status| status.alarms.is_empty() && !status.groups[0].is_starting());
