@@ -91,7 +91,7 @@ fn render_state(services: &[Service]) -> String {
     to_comment(&format!("There is state in {list}. A move or a takeover leaves it behind. Choose one:"))
         + "#  * Put it on a shared disk or on DRBD, and add that resource to this group.\n\
            #  * Keep the group on this node: possible_owners = [\"NODE\"]\n"
-        + &to_comment(&format!(" * Accept its loss: disposable = {}", quote_paths(dirs)))
+        + &format!("#  * Accept its loss: disposable = {}\n", sanitize(&quote_paths(dirs)))
 }
 
 fn render_clone_advice(services: &[Service]) -> String {
