@@ -157,7 +157,8 @@ fn clone_that_reaches_only_the_file_share_is_reported_until_the_tiebreaker_is_se
     copy.until("the clone to obtain the vote", |status| status.quorum.has);
     let has_alarm = |status: &api::Status, text| status.alarms.iter().any(|alarm| alarm.text.contains(text));
     leader.until("the alarm", |status| has_alarm(status, "probably on a clone of a node"));
-    leader.run("quorum show").refused(&["probably on a clone of a node"]);
+    let shown = leader.run("quorum show").exited(0);
+    assert!(shown.stderr.contains("probably on a clone of a node"), "{}", shown.stderr);
 
     copy.host().kill().unwrap();
     leader.ok("quorum set dir:/srv/shared");
