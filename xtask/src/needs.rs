@@ -28,6 +28,7 @@ const OWN_KERNEL_PACKAGES: [&str; 7] =
 const BENCHMARK_PACKAGES: [(&str, &[&str]); 6] = [
     ("console", &["chromium", "python3"]),
     ("drill", &["nginx-light"]),
+    ("observation", &["haproxy", "nginx-light", "wrk"]),
     ("pacemaker-components", &["corosync", "pacemaker", "pacemaker-cli-utils"]),
     ("postgresql", &["curl", "etcd-server", "patroni", "postgresql", "python3-etcd"]),
     ("routed", &["bird2", "frr"]),

@@ -23,7 +23,12 @@ pub fn find_certificates(archive: &Archive) -> Vec<CertificateValidity> {
     let is_superseded =
         |path: &Path| !targets.contains(path) && without_number(path).is_some_and(|it| series.contains(&it));
     let in_use = archive.entries.iter().filter(|(path, _)| !is_superseded(path.as_path()));
-    let mut found: Vec<_> = in_use.filter_map(|(path, entry)| read_validity(path, &entry.content)).collect();
+    let mut found: Vec<_> = in_use
+        .filter_map(|(path, entry)| match &entry.content {
+            Content::File(bytes) => read_validity(path, bytes),
+            _ => None,
+        })
+        .collect();
     found.sort_by_key(|certificate| (certificate.alarm_from(), certificate.not_after));
     found.dedup_by_key(|certificate| (certificate.not_before, certificate.not_after));
     found.truncate(CERTIFICATES_MAX);
@@ -38,8 +43,7 @@ fn without_number(path: &Path) -> Option<PathBuf> {
 }
 
 /// The validity of the first certificate of a PEM file, or of a DER file.
-fn read_validity(path: &AbsolutePath, content: &Content) -> Option<CertificateValidity> {
-    let Content::File(bytes) = content else { return None };
+pub fn read_validity(path: &AbsolutePath, bytes: &[u8]) -> Option<CertificateValidity> {
     let text = String::from_utf8_lossy(bytes);
     let pem = match text.find(PEM_HEADER) {
         Some(_) if text.matches(PEM_HEADER).count() > CHAIN_LENGTH_MAX => return None,

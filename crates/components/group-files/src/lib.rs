@@ -34,7 +34,7 @@ mod tree;
 
 pub use accounts::Accounts;
 pub use archive::{Archive, CONTENT_BYTES_MAX, ENTRIES_MAX};
-pub use certificates::find_certificates;
+pub use certificates::{find_certificates, read_validity};
 pub use diff::render_diff;
 pub use error::FilesError;
 pub use format::{ARCHIVE_BYTES_MAX, hash_bytes, load_archive, store_archive};

@@ -20,6 +20,7 @@ use model::stored::ClusterState;
 use model::{NodeId, Timestamp};
 use planner::{Degree, NotReady};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The protocol version from which nodes run drills.
 pub const DRILL_PROTOCOL: u32 = 4;
@@ -40,6 +41,9 @@ pub struct StandbyReport {
     /// When a start last failed on the node, unless one has succeeded since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_start: Option<Timestamp>,
+    /// The findings that do not prevent a takeover. An owner reports only these. Since protocol 5.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub notes: BTreeMap<faults::NoteKind, String>,
 }
 
 /// The judged result of a drill.
@@ -122,7 +126,7 @@ pub(crate) fn doubts<'a>(
 }
 
 #[cfg(test)]
-crate::golden::formats!("drill": StandbyReport, Finding, StandbyVerdict as "Verdict");
+crate::golden::formats!("drill": StandbyReport, Finding, StandbyVerdict as "Verdict", faults::NoteKind as "NoteKind");
 
 #[cfg(test)]
 mod tests;

@@ -28,12 +28,13 @@ pub use losses::{LossOutcome, NodeLoss};
 pub use terms::{TakeoverTerms, add_takeover_terms};
 
 use design::Design;
-use model::desired::{ClusterSpec, GroupSpec};
+use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
 use model::stored::ClusterState;
 use model::{GroupName, Timestamp};
 use planner::View;
 use planner::foresight::{assume_promotable, fully_settled};
 use planner::impact::Baseline;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use terms::Owners;
 
@@ -90,6 +91,7 @@ pub struct Inputs<'a> {
 /// Forecasts the loss of each node. Costs one plan for each node, and as many again if a group is not protected.
 pub fn forecast(inputs: Inputs<'_>) -> Forecast {
     let Inputs { state, view, were_protected } = inputs;
+    let view = &*assume_elections(&state.spec, view);
     let mut baseline = Baseline::new(&state.spec, view);
     let terms = terms::add_terms(state, &mut baseline.view, Owners::Current);
     let mut losses = losses::node_losses(state, &baseline, &terms);
@@ -115,6 +117,23 @@ pub fn forecast(inputs: Inputs<'_>) -> Forecast {
         (group.name.clone(), GroupForecast { health, instability, protection, losses, terms })
     };
     state.spec.groups.iter().map(of_group).collect()
+}
+
+/// Gives the lowest promotion score to the replicas whose agent will elect one of them after the loss of the primary.
+fn assume_elections<'v>(spec: &ClusterSpec, view: &'v View) -> Cow<'v, View> {
+    let elects =
+        |resource: &ResourceSpec| resource.kind.agent().is_some_and(|(_, agent)| agent.elects_after_loss());
+    let mut view = Cow::Borrowed(view);
+    for group in
+        spec.groups.iter().filter(|group| group.has_primaries() && group.resources.iter().any(elects))
+    {
+        let known = view.to_mut().groups.get_mut(&group.name);
+        let Some(known) = known.filter(|known| known.instances.iter().any(|it| it.primary)) else { continue };
+        for instance in known.instances.iter_mut().filter(|it| it.is_running(group)) {
+            instance.promotion.get_or_insert(0);
+        }
+    }
+    view
 }
 
 /// The forecast for a new configuration, once its groups run. `view` is the leader's view before the change. It is

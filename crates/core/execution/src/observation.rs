@@ -2,14 +2,18 @@
 //!
 //! * [`listeners`]: whether the service listens and accepts connections.
 //! * [`holes`]: whether its gate covers it.
+//! * [`files`], [`network`]: whether a standby has the files and the network access that the service has on its owner.
 //!
 //! The owner reports an [`Observation`] with the state of the group. The other nodes fetch a [`ServiceFootprint`], which
 //! therefore outlives the owner.
 
+pub mod files;
 pub mod holes;
 pub mod listeners;
+pub mod network;
 
 use crate::protection::{GateScope, needs_confirmation};
+use model::Timestamp;
 use model::catalogue::Confinement;
 use model::desired::{GroupSpec, ResourceSpec};
 use model::stored::ClusterState;
@@ -17,7 +21,8 @@ use planner::State;
 use resource_api::ResourceId;
 use resource_api::listener::Listener;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -32,13 +37,16 @@ pub enum ServiceKind {
     Agent,
     /// An agent that is known to run a database server, and whose monitor does not confirm where that runs.
     DatabaseAgent,
+    /// Only its sockets are observed, in its own network namespace.
+    Container,
 }
 
 impl ServiceKind {
-    /// Returns `None` for a container, which has its own network namespace, and for the types that check themselves.
+    /// Returns `None` for the types that check themselves.
     pub fn from_spec(spec: &ResourceSpec) -> Option<Self> {
         let facts = spec.kind.facts();
         match facts.gate {
+            _ if spec.is_container() => Some(Self::Container),
             GateScope::Unit => Some(Self::Unit),
             GateScope::Processes if facts.confinement == Confinement::DependsOnCommand => Some(Self::Process),
             GateScope::Processes
@@ -124,12 +132,25 @@ impl Observation {
 }
 
 /// The needs of a service that have been observed, on any node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ServiceFootprint {
     /// The [`footprint_version`] under which it was recorded.
     pub version: u64,
     /// The listeners that it does not share with another program.
     pub listeners: BTreeSet<Listener>,
+    /// When the cluster started the current run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Timestamp>,
+    /// The user of its processes, unless one of them runs as root.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The programs, modules and configuration that it has read from the node's own disks.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<PathBuf, files::UsedFile>,
+    /// The private addresses that it connects to, or that its configuration names.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub backends: BTreeSet<SocketAddr>,
 }
 
 /// A hash of the resource's definition. A footprint holds only under the same version, but outlasts a publication:

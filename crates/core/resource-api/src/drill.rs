@@ -92,6 +92,8 @@ pub enum DrillStep {
     },
     /// The command exits with code 0.
     Command(Vec<String>),
+    /// The services open the ports of these listeners, which they have on their owner.
+    Listeners(BTreeSet<Listener>),
 }
 
 /// The outcome of a drill that ran to its end.
@@ -135,6 +137,12 @@ pub struct Footprint {
     pub listeners: Vec<Listener>,
     /// A hash of the state of all these during the drill.
     pub stamp: u64,
+    /// The directories with the layers of the containers' images.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub image_layers: Vec<PathBuf>,
+    /// A hash of the state of all files in those layers; `None` if there are no layers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_stamp: Option<u64>,
 }
 
 #[cfg(test)]

@@ -38,6 +38,7 @@ pub mod message;
 pub mod metadata;
 pub mod notes;
 pub mod outcome;
+pub mod probe;
 pub mod replication;
 pub mod reservation;
 pub mod unit_note;

@@ -32,6 +32,11 @@ impl Listener {
         Self { transport: Transport::Tcp, address, is_dual_stack: false }
     }
 
+    /// Whether the two have the same protocol and port.
+    pub fn has_port_of(&self, other: &Self) -> bool {
+        self.transport == other.transport && self.address.port() == other.address.port()
+    }
+
     /// Whether binding one of the two fails while the other exists, unless both programs ask to share the port.
     pub fn conflicts_with(&self, other: &Self) -> bool {
         let (own_ip, other_ip) = (self.address.ip(), other.address.ip());
@@ -39,7 +44,7 @@ impl Listener {
             true => own_ip == other_ip || own_ip.is_unspecified() || other_ip.is_unspecified(),
             false => self.is_dual_stack || other.is_dual_stack,
         };
-        self.transport == other.transport && self.address.port() == other.address.port() && has_common_address
+        self.has_port_of(other) && has_common_address
     }
 }
 

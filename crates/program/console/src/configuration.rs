@@ -1,8 +1,9 @@
 //! The Configuration page: the cluster configuration as lists with edit forms, and the tiebreaker.
 //!
 //! * [`fields`]: the keys of each form. [`form`]: the forms. [`review`]: the diff and the resulting plan.
-//! * [`service`]: the forms that add a whole service. [`versions`]: the history.
+//! * [`service`], [`adoption`]: the forms that add a whole service. [`versions`]: the history.
 
+pub mod adoption;
 pub mod fields;
 pub mod form;
 pub mod review;

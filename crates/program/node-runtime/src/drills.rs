@@ -5,14 +5,17 @@
 //! * `examination`: repeats a failed drill, asks other nodes for `controls`, and records the verdict.
 //! * `changes`: drills before and after an edit or a rollout. `files`: before a publication.
 //! * `checks`: the static checks, which also cover the groups that cannot be drilled.
+//! * `comparison`, `probes`: compare the files and the network access of this node with those of the owners.
 //! * `evidence`: what `status` shows.
 
 pub mod changes;
 pub mod checks;
+mod comparison;
 pub mod controls;
 pub(crate) mod evidence;
 pub mod examination;
 pub(crate) mod files;
+pub mod probes;
 pub(crate) mod turns;
 
 use crate::drill_turns::{DrillTurns, Urgency};
@@ -38,6 +41,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The files that the drills used are scanned at every this many polls.
 const POLLS_PER_SCAN: u32 = 3;
+
+/// The files of their images, which are many, are included in every this many scans.
+const SCANS_PER_IMAGE_SCAN: u32 = 8;
 
 /// The drills of this node.
 pub struct Drills {
@@ -178,8 +184,32 @@ async fn is_being_changed(drills: &Drills) -> bool {
 /// Voids the results whose files have changed, also while a slow drill runs. Never returns.
 pub(crate) async fn watch_footprints(drills: Arc<Drills>) {
     loop {
-        clock::next_tick(POLL_INTERVAL * POLLS_PER_SCAN).await;
-        scan_footprints(&drills).await;
+        for _ in 0..SCANS_PER_IMAGE_SCAN {
+            clock::next_tick(POLL_INTERVAL * POLLS_PER_SCAN).await;
+            scan_footprints(&drills).await;
+        }
+        scan_images(&drills).await;
+    }
+}
+
+async fn scan_images(drills: &Arc<Drills>) {
+    let mut footprints = open_books(drills).await.ledger.footprints();
+    let damaged = off_thread(move || {
+        let mut stamps = BTreeMap::new();
+        footprints.retain(|(_, footprint)| {
+            let layers = &footprint.image_layers;
+            *stamps.entry(layers.clone()).or_insert_with(|| drill::stamp_layers(layers))
+                != footprint.image_stamp
+        });
+        footprints
+    })
+    .await;
+    if !damaged.is_empty() {
+        let mut books = open_books(drills).await;
+        for (group, footprint) in &damaged {
+            books.ledger.observe(clock::moment(), group, footprint, !footprint.stamp);
+        }
+        publish(drills, books).await;
     }
 }
 

@@ -87,6 +87,8 @@ fn start_machine_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("group files", &all.files, files::sync::run);
     tasks.keep_running("file archives", &all.local_files, crate::local_files::archives::maintain_archives);
     tasks.keep_running("service observation", running, running::observer::observe_services);
+    tasks.keep_running("service files", running, running::service_files::describe_files_periodically);
+    tasks.keep_running("network probes", &all.drills, drills::probes::probe_periodically);
     tasks.keep_running("service footprints", running, running::footprints::fetch_footprints);
     tasks.keep_running("container images", running, running::images::watch_images);
     tasks.keep_running("interfaces", running, running::interfaces::watch_interfaces);

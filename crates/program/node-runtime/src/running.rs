@@ -14,6 +14,7 @@
 //! * `gates`: the lease gate of this node. `keeper`: the process that holds it while no daemon is running.
 //! * `enforcement`: what the monitors and the kernel end on their own. `gate_deadlines`: gates that were renewed late.
 //! * `observer`: what the services do. `footprints`: what they need on any node. `gate_holes`: how they escape the gate.
+//! * `service_files`: adds the files that they use to their footprints, as `file_inspection` describes them.
 //! * `images`: the container images on this node. `interfaces`: the interfaces of its cluster addresses.
 //! * `probe_ports`: load balancer probes whose port is in use on a standby.
 //! * `replication`: the view and the messages of replicated groups.
@@ -40,6 +41,7 @@ pub(crate) mod dampening;
 pub(crate) mod disks;
 pub(crate) mod effects;
 mod enforcement;
+pub(crate) mod file_inspection;
 pub mod footprints;
 mod gate_deadlines;
 mod gate_holes;
@@ -60,6 +62,7 @@ mod replication;
 pub mod reporting;
 mod reservations;
 mod restarts;
+pub(crate) mod service_files;
 mod service_log;
 pub mod shutdown;
 pub mod sleep_inhibitor;

@@ -1,5 +1,6 @@
 //! Examines the parts of the real node that a drill used: whether they have changed, and whether the copy hid a problem.
 
+use model::Timestamp;
 use observation::sockets::BoundSocket;
 use resource_api::drill::Footprint;
 use resource_api::listener::Listener;
@@ -42,6 +43,13 @@ impl Scan {
         states.any(|(_, (_, seconds, nanos))| (period[0]..=period[1]).contains(&(seconds, nanos)))
     }
 
+    /// The latest change of a path that was read, or of a directory above it.
+    pub fn find_latest_change(&mut self, footprint: &Footprint) -> Option<Timestamp> {
+        let states = footprint.read.iter().filter_map(|path| self.file_state(path));
+        let seconds = states.map(|(_, (_, seconds, _))| seconds).max()?;
+        Some(Timestamp::from_unix_ms(u64::try_from(seconds).ok()?.saturating_mul(1_000)))
+    }
+
     fn file_state(&mut self, path: &Path) -> FileState {
         if let Some(known) = self.files.get(path) {
             return *known;
@@ -76,7 +84,7 @@ fn write_obstacle(dir: &Path) -> Option<String> {
     Some(format!("the service writes to {}, whose file system is {problem}", dir.display()))
 }
 
-/// The listeners of the node. If the kernel cannot list them, no port counts as taken.
+/// The listeners of the node. If the kernel cannot list them, no port counts as taken, and the evidence says so.
 fn list_node_sockets() -> Vec<BoundSocket> {
     observation::sockets::list_bound().unwrap_or_default()
 }

@@ -20,6 +20,7 @@ mod footprint;
 #[cfg(test)]
 #[path = "../../../core/model/tests/formats/mod.rs"]
 mod golden;
+mod image_layers;
 mod messages;
 mod mount_table;
 mod overlap;
@@ -31,9 +32,11 @@ mod supervisor;
 
 pub use error::DrillError;
 pub use footprint::{Scan, find_added_port_in_use};
+pub use image_layers::stamp_layers;
 pub use overlap::Overlap;
 pub use requirements::Inspection;
 pub use sandbox::Sandbox;
+pub use selinux::describe_unconfined_drill;
 
 use messages::Role;
 use std::process::ExitCode;

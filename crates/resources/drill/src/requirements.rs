@@ -6,7 +6,6 @@ use netlink::route::{self, Address, Link};
 use netlink::{Protocol, Socket};
 use resource_api::drill::Requirement;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
@@ -55,8 +54,7 @@ impl Inspection {
                 link.map_or_else(|| Some(format!("there is no interface {name}")), link_fault)
             }
             Requirement::Subnet(ip, prefix_len) => {
-                // The interface's own network may be larger than that of the virtual IP.
-                let is_near = |own: &Address| shares_prefix(own.ip, *ip, own.prefix_len.min(*prefix_len));
+                let is_near = |own: &Address| own.shares_network(*ip, *prefix_len);
                 let (links, addresses) = self.network.as_ref()?;
                 let is_in_network =
                     |link: &&Link| addresses.iter().any(|it| it.index == link.index && is_near(it));
@@ -72,6 +70,11 @@ impl Inspection {
     /// Whether a path is on one of this node's own disks, and not on a disk of the cluster or a network file system.
     pub fn is_on_local_disk(&self, path: &Path) -> bool {
         self.resolve(path).is_some()
+    }
+
+    /// The same for a path whose directory is on one, without following a link at its end.
+    pub fn has_local_name(&self, path: &Path) -> bool {
+        self.mounts.is_copied(path)
     }
 
     /// Follows the symbolic links of a path. Returns `None` as soon as it leaves the local file systems.
@@ -101,15 +104,6 @@ impl Inspection {
 
 fn link_fault(link: &Link) -> Option<String> {
     (!link.is_up || !link.has_carrier).then(|| format!("interface {} is down or has no carrier", link.name))
-}
-
-fn shares_prefix(left: IpAddr, right: IpAddr, prefix_len: u8) -> bool {
-    let common_bits = match (left, right) {
-        (IpAddr::V4(left), IpAddr::V4(right)) => (left.to_bits() ^ right.to_bits()).leading_zeros(),
-        (IpAddr::V6(left), IpAddr::V6(right)) => (left.to_bits() ^ right.to_bits()).leading_zeros(),
-        _ => return false,
-    };
-    common_bits >= u32::from(prefix_len)
 }
 
 #[cfg(test)]

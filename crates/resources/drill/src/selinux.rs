@@ -3,19 +3,30 @@
 //! Failures are ignored: most nodes have no SELinux, and a service that is denied something fails on every node, which
 //! is no verdict.
 
+use resource_api::drill::DrillPlan;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::path::Path;
 
 const ATTRIBUTE: &str = "security.selinux";
 const LABEL_BYTES_MAX: usize = 4 << 10;
+
+const ENFORCING_FLAG: &str = "/sys/fs/selinux/enforce";
 
 const CURRENT_CONTEXT: &str = "/proc/thread-self/attr/current";
 const SOCKET_CONTEXT: &str = "/proc/thread-self/attr/sockcreate";
 
 /// The daemon's domain in the reference policy, for which `packaging/steadfast.cil` has the rules of a drill.
 const DAEMON_TYPE: &str = "initrc_t";
+
+/// Says why a drill that passed is only partial: Podman must not find SELinux in the copy, so a wrong label goes unnoticed.
+pub fn describe_unconfined_drill(plan: &DrillPlan) -> Option<&'static str> {
+    plan.image_store.as_ref()?;
+    let mut mode = [0];
+    confined::open_file(Path::new(ENFORCING_FLAG)).and_then(|mut file| file.read_exact(&mut mode)).ok()?;
+    (mode == *b"1").then_some("the services start, but a drill runs containers without SELinux")
+}
 
 /// Labels `copy` like `original`. For a symbolic link, pass the path of a descriptor.
 pub(crate) fn copy_label(original: &Path, copy: &Path) {

@@ -12,9 +12,10 @@ use model::catalogue::Feature;
 use monitor_client::{EventReceiver, Monitor, MonitorEvent, Program};
 use process::{Cgroup, Job, ProcessStat, SEARCH_PATH, Termination};
 use resource_api::drill::{DrillFailure, DrillStep};
+use resource_api::listener::Listener;
 use resource_api::message::MonitorEnvironment;
 use resource_api::{CallVerdict, Cluster, Failure, Instance, Outcome, Verb};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -36,6 +37,10 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a health check may keep failing if the isolation has refused a connection. It probably needs a backend, and
 /// would occupy the node's only drill for its whole start timeout.
 const REFUSED_CHECK_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The time in which the services must open the owner's ports, and the same while they do no work.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(120);
+const IDLE_LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(3);
 
@@ -100,6 +105,7 @@ async fn run_steps(
         for (index, step) in steps.iter().enumerate() {
             let outcome = match step {
                 DrillStep::Command(command) => run_command(command).await,
+                DrillStep::Listeners(listeners) => wait_for_listeners(listeners).await,
                 DrillStep::Resource { instance, timeout_ms } => {
                     start_and_check(monitor, instance, Duration::from_millis(*timeout_ms)).await
                 }
@@ -171,11 +177,35 @@ async fn start_and_check(monitor: &Monitor, instance: &Instance, timeout: Durati
 async fn observe_initialization() {
     let began = Instant::now();
     while began.elapsed() < OBSERVATION_BOUNDS.1 {
-        let before = cpu_time(Path::new(CGROUP_ROOT));
-        sleep(IDLE_INTERVAL).await;
-        let is_idle = cpu_time(Path::new(CGROUP_ROOT)).saturating_sub(before) < IDLE_INTERVAL / 20;
-        if is_idle && began.elapsed() >= OBSERVATION_BOUNDS.0 && !is_any_process_delayed() {
+        if is_idle_for_an_interval().await && began.elapsed() >= OBSERVATION_BOUNDS.0 {
             return;
+        }
+    }
+}
+
+async fn is_idle_for_an_interval() -> bool {
+    let before = cpu_time(Path::new(CGROUP_ROOT));
+    sleep(IDLE_INTERVAL).await;
+    cpu_time(Path::new(CGROUP_ROOT)).saturating_sub(before) < IDLE_INTERVAL / 20 && !is_any_process_delayed()
+}
+
+async fn wait_for_listeners(needed: &BTreeSet<Listener>) -> Outcome {
+    let (began, mut last_work) = (Instant::now(), Instant::now());
+    loop {
+        let open = match observation::sockets::list_bound() {
+            Ok(open) => open,
+            Err(error) => {
+                return Outcome::failed(Failure::Generic, format!("cannot list the sockets: {error}"));
+            }
+        };
+        let is_missing = |needed: &&Listener| !open.iter().any(|socket| socket.listener.has_port_of(needed));
+        let Some(missing) = needed.iter().find(is_missing) else { return Outcome::done() };
+        let failure = if began.elapsed() >= LISTEN_TIMEOUT { Failure::TimedOut } else { Failure::Generic };
+        if failure == Failure::TimedOut || last_work.elapsed() >= IDLE_LISTEN_TIMEOUT {
+            return Outcome::failed(failure, format!("nothing listens on {missing}, unlike on the owner"));
+        }
+        if !is_idle_for_an_interval().await {
+            last_work = Instant::now();
         }
     }
 }

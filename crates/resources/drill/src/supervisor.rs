@@ -78,6 +78,7 @@ pub(crate) fn run() -> Result<DrillResult, DrillError> {
     if let Some(store) = &request.plan.image_store {
         result.footprint.read.push(store.image_index());
         result.footprint.written.push(store.root.clone());
+        result.footprint.image_layers = crate::image_layers::find_layer_dirs(store, &request.plan.steps);
     }
     if !request.plan.is_owner {
         result.footprint.listeners = listeners::list_own(&copy.proc_dir, &request);
@@ -91,6 +92,7 @@ pub(crate) fn run() -> Result<DrillResult, DrillError> {
 fn with_state_of_node(mut result: DrillResult, began: (i64, i64)) -> DrillResult {
     let mut scan = Scan::default();
     result.hidden_obstacle = scan.hidden_obstacle(&result.footprint);
+    result.footprint.image_stamp = crate::stamp_layers(&result.footprint.image_layers);
     let stamp = scan.stamp(&result.footprint);
     // A file that changed during the drill may have been read before the change, so the next scan must differ.
     let is_outdated = scan.has_changed_within(&result.footprint, [began, file_time()]);

@@ -131,6 +131,16 @@ pub struct Address {
 }
 
 impl Address {
+    /// Whether `ip` is in this address's network. That may be larger than the one of `prefix_len`.
+    pub fn shares_network(&self, ip: IpAddr, prefix_len: u8) -> bool {
+        let common_bits = match (self.ip, ip) {
+            (IpAddr::V4(left), IpAddr::V4(right)) => (left.to_bits() ^ right.to_bits()).leading_zeros(),
+            (IpAddr::V6(left), IpAddr::V6(right)) => (left.to_bits() ^ right.to_bits()).leading_zeros(),
+            _ => return false,
+        };
+        common_bits >= u32::from(self.prefix_len.min(prefix_len))
+    }
+
     /// Parses an `RTM_NEWADDR` or `RTM_DELADDR` message. Returns `None` if the message is malformed, of another type
     /// or for another address family.
     pub fn parse(reply: &Reply) -> Option<Self> {

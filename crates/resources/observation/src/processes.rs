@@ -1,6 +1,7 @@
 //! Reads from `/proc` what the processes of a service have open. It never accesses those files themselves, which may
 //! be on a network file system that hangs.
 
+use crate::FileUse;
 use optional_fs::kernel;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -13,6 +14,9 @@ use std::path::{Path, PathBuf};
 /// descriptors, and its workers resemble each other.
 const PROCESSES_MAX: usize = 64;
 const DESCRIPTORS_PER_PROCESS_MAX: usize = 512;
+
+/// The processes whose memory maps are read.
+const MAPPED_PROCESSES_MAX: usize = 4;
 
 /// The permission bit of a link in `/proc/PID/fd` whose file is open for writing.
 const OPEN_FOR_WRITING: u32 = 0o200;
@@ -45,6 +49,38 @@ impl ProcessScan {
             }
         }
         Ok(scan)
+    }
+
+    /// The user of the processes, if they all have the same and it is not root.
+    pub fn find_unprivileged_user(&self) -> Option<u32> {
+        self.user_ids.first().copied().filter(|id| *id != 0 && self.user_ids.len() == 1)
+    }
+
+    /// The files that are open for writing.
+    pub fn list_writes(&self) -> impl Iterator<Item = (PathBuf, FileUse)> {
+        self.written_files.iter().map(|path| (path.clone(), FileUse::Written))
+    }
+
+    /// The files that the first of these processes have mapped, or that their command lines name. They are all that is
+    /// known of a service whose start was not traced.
+    pub fn list_start_files(pids: &[i32]) -> io::Result<Vec<(PathBuf, FileUse)>> {
+        let mut files = Vec::new();
+        for pid in pids.iter().take(MAPPED_PROCESSES_MAX) {
+            let read = |name| match kernel::read_bytes(format!("/proc/{pid}/{name}")) {
+                Err(_) if has_exited(*pid)? => Ok(String::new()),
+                bytes => io::Result::Ok(String::from_utf8_lossy(&bytes?.unwrap_or_default()).into_owned()),
+            };
+            let (maps, arguments) = (read("maps")?, read("cmdline")?);
+            let mapped = maps.lines().filter_map(|line| line.get(line.find(" /")? + 1..));
+            files.extend(mapped.map(|path| (PathBuf::from(path), FileUse::Read)));
+            // The program and its script come first. Any later argument may also be data.
+            let words =
+                arguments.split(['\0', ' ', '=']).enumerate().filter(|(_, word)| word.starts_with('/'));
+            files.extend(words.map(|(index, word)| {
+                (word.into(), if index < 2 { FileUse::Started } else { FileUse::Read })
+            }));
+        }
+        Ok(files)
     }
 
     fn add_descriptors(&mut self, process_dir: &Path) -> io::Result<()> {

@@ -4,7 +4,7 @@ use netlink::{Message, Protocol, Reply, Socket, read_u32};
 use optional_fs::kernel;
 use resource_api::listener::{Listener, Transport};
 use rustix::io::Errno;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -27,7 +27,9 @@ const SOCKET_ID_BYTES: usize = 48;
 
 /// Offsets in `struct inet_diag_msg`, and its size. The attributes follow it.
 const PORT_OFFSET: usize = 4;
+const PEER_PORT_OFFSET: usize = 6;
 const ADDRESS_OFFSET: usize = 8;
+const PEER_ADDRESS_OFFSET: usize = 24;
 const RECEIVE_QUEUE_OFFSET: usize = 56;
 const INODE_OFFSET: usize = 68;
 const MESSAGE_BYTES: usize = 72;
@@ -45,8 +47,8 @@ pub struct BoundSocket {
     pub inode: u32,
     /// The cgroup in which the socket was created; `None` before Linux 5.8.
     pub cgroup_id: Option<u64>,
-    /// For TCP, the connections that the program has not accepted yet.
-    pub waiting_connections: u32,
+    /// The TCP connections that the program has not accepted yet, or the bytes of the datagrams that it has not read.
+    pub backlog: u32,
 }
 
 /// Lists the listeners. UDP sockets with an ephemeral port belong to clients, and are omitted.
@@ -71,6 +73,28 @@ pub fn has_served_connection(ports: &BTreeSet<u16>) -> io::Result<bool> {
             && read_u32(&reply.body, INODE_OFFSET).is_some_and(|inode| inode != 0)
             && read_u32(&reply.body, RECEIVE_QUEUE_OFFSET) == Some(0)
     }))
+}
+
+/// The peers of the TCP connections that were opened from an ephemeral port, by the ID of their cgroup. The cost grows
+/// with the number of the machine's connections.
+pub fn list_outgoing_peers() -> io::Result<BTreeMap<u64, BTreeSet<SocketAddr>>> {
+    let mut diag = Socket::open(Protocol::SockDiag)?;
+    let listeners = dump_sockets(&mut diag, IPPROTO_TCP, 1 << TCP_LISTEN)?;
+    let served: BTreeSet<u16> = listeners.iter().filter_map(parse_address).map(|it| it.port()).collect();
+    let (ephemeral, mut peers) = (read_ephemeral_ports()?, BTreeMap::<u64, BTreeSet<SocketAddr>>::new());
+    for reply in dump_sockets(&mut diag, IPPROTO_TCP, 1 << TCP_ESTABLISHED)? {
+        let port = parse_address(&reply).map(|address| address.port());
+        if port.is_some_and(|port| ephemeral.contains(&port) && !served.contains(&port))
+            && let Some(cgroup) = parse_cgroup_id(&reply)
+        {
+            peers.entry(cgroup).or_default().extend(read_address(
+                &reply,
+                PEER_ADDRESS_OFFSET,
+                PEER_PORT_OFFSET,
+            ));
+        }
+    }
+    Ok(peers)
 }
 
 /// The inodes of the packet sockets, whose frames bypass the IP layer.
@@ -102,29 +126,35 @@ fn dump_sockets(diag: &mut Socket, protocol: u8, states: u32) -> io::Result<Vec<
     Ok(replies)
 }
 
-/// The local address. An IPv4-mapped address becomes an IPv4 address.
+/// The local address.
 fn parse_address(reply: &Reply) -> Option<SocketAddr> {
-    let bytes = reply.body.get(ADDRESS_OFFSET..).filter(|_| reply.kind == SOCK_DIAG_BY_FAMILY)?;
+    read_address(reply, ADDRESS_OFFSET, PORT_OFFSET)
+}
+
+fn parse_cgroup_id(reply: &Reply) -> Option<u64> {
+    Some(u64::from_ne_bytes(*reply.find_attribute(MESSAGE_BYTES, INET_DIAG_CGROUP_ID)?.first_chunk()?))
+}
+
+/// An IPv4-mapped address becomes an IPv4 address.
+fn read_address(reply: &Reply, address_offset: usize, port_offset: usize) -> Option<SocketAddr> {
+    let bytes = reply.body.get(address_offset..).filter(|_| reply.kind == SOCK_DIAG_BY_FAMILY)?;
     let ip = match *reply.body.first()? {
         AF_INET => IpAddr::from(*bytes.first_chunk::<4>()?),
         _ => Ipv6Addr::from(*bytes.first_chunk::<16>()?).to_canonical(),
     };
-    Some(SocketAddr::new(ip, u16::from_be_bytes(*reply.body.get(PORT_OFFSET..)?.first_chunk()?)))
+    Some(SocketAddr::new(ip, u16::from_be_bytes(*reply.body.get(port_offset..)?.first_chunk()?)))
 }
 
 fn parse_socket(reply: &Reply, transport: Transport) -> Option<BoundSocket> {
     let address = parse_address(reply)?;
     let is_dual_stack = address.ip() == Ipv6Addr::UNSPECIFIED
         && reply.find_attribute(MESSAGE_BYTES, INET_DIAG_SKV6ONLY).and_then(<[u8]>::first) == Some(&0);
-    let cgroup = reply.find_attribute(MESSAGE_BYTES, INET_DIAG_CGROUP_ID);
+
     Some(BoundSocket {
         listener: Listener { transport, address, is_dual_stack },
         inode: read_u32(&reply.body, INODE_OFFSET)?,
-        cgroup_id: cgroup.and_then(|value| value.first_chunk().copied()).map(u64::from_ne_bytes),
-        waiting_connections: match transport {
-            Transport::Tcp => read_u32(&reply.body, RECEIVE_QUEUE_OFFSET)?,
-            Transport::Udp => 0,
-        },
+        cgroup_id: parse_cgroup_id(reply),
+        backlog: read_u32(&reply.body, RECEIVE_QUEUE_OFFSET)?,
     })
 }
 
@@ -143,7 +173,7 @@ mod tests {
     fn connection_waits_until_it_is_accepted_and_is_served_once_it_is_read() {
         let listener = TcpListener::bind("127.0.0.77:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let waiting = || find_socket(Transport::Tcp, address).unwrap().waiting_connections;
+        let waiting = || find_socket(Transport::Tcp, address).unwrap().backlog;
         let is_served = || has_served_connection(&[address.port()].into()).unwrap();
         assert_eq!(waiting(), 0);
         let mut client = TcpStream::connect(address).unwrap();

@@ -38,7 +38,7 @@ impl ProcessScan {
     }
 
     fn used_state_dirs(&self) -> BTreeSet<PathBuf> {
-        let written = self.written_files.iter().filter(|file| is_state_file(file)).map(|file| {
+        let written = self.written_files.iter().filter(|file| is_durable_file(file)).map(|file| {
             let parent = file.parent().filter(|dir| dir.parent().is_some());
             find_service_dir(file).or(parent).unwrap_or(file)
         });
@@ -53,7 +53,8 @@ impl ProcessScan {
     }
 }
 
-fn is_state_file(file: &Path) -> bool {
+/// Whether the file is neither the kernel's nor volatile.
+pub(crate) fn is_durable_file(file: &Path) -> bool {
     let is_volatile_dir =
         |name: &std::ffi::OsStr| VOLATILE_DIR_NAMES.iter().any(|volatile| name == *volatile);
     !KERNEL_DIRS.iter().any(|dir| file.starts_with(dir))
@@ -63,7 +64,7 @@ fn is_state_file(file: &Path) -> bool {
 }
 
 /// The entry of one of the [`STATE_PARENTS`] that contains the path.
-fn find_service_dir(path: &Path) -> Option<&Path> {
+pub(crate) fn find_service_dir(path: &Path) -> Option<&Path> {
     path.ancestors().find(|dir| STATE_PARENTS.iter().any(|parent| dir.parent() == Some(Path::new(parent))))
 }
 

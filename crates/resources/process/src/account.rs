@@ -44,6 +44,16 @@ pub fn local_account(name: &str) -> Option<Account> {
     find_passwd_entry(&std::fs::read_to_string("/etc/passwd").ok()?, name)
 }
 
+/// Looks up a user ID in `/etc/passwd` only.
+pub fn find_local_user_name(uid: u32) -> Option<String> {
+    let passwd = std::fs::read_to_string("/etc/passwd").ok()?;
+    passwd
+        .lines()
+        .filter_map(parse_passwd_line)
+        .find(|account| account.ids.uid == uid)
+        .map(|account| account.name)
+}
+
 fn find_passwd_entry(passwd: &str, name: &str) -> Option<Account> {
     passwd.lines().filter_map(parse_passwd_line).find(|account| account.name == name)
 }

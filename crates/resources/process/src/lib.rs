@@ -32,7 +32,7 @@ mod stat;
 mod tree;
 mod watched;
 
-pub use account::{Account, UnknownUser, local_account, lookup_account};
+pub use account::{Account, UnknownUser, find_local_user_name, local_account, lookup_account};
 pub use cgroup::{Cgroup, CgroupError};
 pub use host::lookup_host;
 pub use job::{ChildProcess, Job, SpawnError, User};

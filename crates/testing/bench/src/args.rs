@@ -91,6 +91,8 @@ pub(crate) enum FigureGroup {
     Services,
     /// Drills: the time to detect a broken standby, their cost, and their effect on a takeover
     Drill,
+    /// Observation: the time to report 20 broken groups, and the cost for a saturated HAProxy
+    Observation,
     /// The time to publish the files of a group on three nodes
     Publish,
     /// Failover time of a container after a node failure; requires Podman
@@ -165,6 +167,7 @@ impl FigureGroup {
             Self::History => "Outage history",
             Self::Services => "Web server failover",
             Self::Drill => "Drills",
+            Self::Observation => "Observation",
             Self::Publish => "Publishing files",
             Self::Container => "Container failover",
             Self::Reservation => "Failover with a reserved disk",
@@ -208,6 +211,7 @@ impl FigureGroup {
                     | Self::Guard
                     | Self::Container
                     | Self::Drill
+                    | Self::Observation
                     | Self::Publish
                     | Self::Reservation
                     | Self::Switch

@@ -160,6 +160,7 @@ async fn collect_figures(
         FigureGroup::Services => services::measure(place).await,
         FigureGroup::Publish => figures::failover::publish::measure(place).await,
         FigureGroup::Drill => figures::failover::drill::measure(place).await,
+        FigureGroup::Observation => figures::failover::observation::measure(place).await,
         FigureGroup::Container => failover::container::measure(place).await,
         FigureGroup::SharedStorage => stored::measure(place).await,
         FigureGroup::Reservation => failover::reserved::measure(place).await,

@@ -21,6 +21,9 @@ pub struct Evidence {
     /// When a real start last failed on the node, unless one has succeeded since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_start: Option<String>,
+    /// How the node differs from the owner, and what could not be compared.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 word_enum! {
@@ -68,10 +71,11 @@ impl Evidence {
             (EvidenceBasis::Static, None) => "; no real start there is on record".to_owned(),
             _ => String::new(),
         };
-        match self.reason.as_str() {
+        let text = match self.reason.as_str() {
             "" => self.label(),
             reason => format!("{}: {reason}{start}", self.label()),
-        }
+        };
+        self.notes.iter().fold(text, |text, note| format!("{text}; {note}"))
     }
 }
 

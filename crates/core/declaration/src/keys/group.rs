@@ -200,6 +200,12 @@ pub static GROUP: Table<GroupSpec, GroupPolicy> = Table {
         .requires_protocol(5)
         .diff_after("failback_delay")
         .diff_with(|group, key| key.list_entry(&group.policy.disposable)),
+        Key::new("network_probes", FLAG, "If false, standbys do not probe the group's ports and backends.")
+            .details("See [Firewalls and routes](comparison.md#firewalls-and-routes).")
+            .defaults_to("`true`")
+            .requires_protocol(5)
+            .diff_after("failback_delay")
+            .bind(field!(policy.network_probes)),
         Key::new("clones", Subsection(&CLONES), "Runs the group on several nodes.")
             .details("See [Clones](clones.md).")
             .diff_with(|group, key| {

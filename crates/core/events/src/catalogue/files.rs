@@ -81,7 +81,8 @@ catalogue! {
     } => "In the files of group {group}, {certificate}."
     cause: "Less than a sixth of the certificate's lifetime remains, and less than 60 days. It was not renewed, or the \
             renewal was not published.",
-    remedy: "Renew or remove the certificate, and run `steadfast files publish GROUP`.";
+    remedy: "Renew or remove the certificate. If the group lists it in `files`, run `steadfast files publish GROUP`. \
+             Otherwise copy it to each node, and reload the service.";
 
     21087 LocalEditsRestored "LOCAL_EDITS_RESTORED" Information {
         /// the group

@@ -42,7 +42,8 @@ catalogue! {
             hangs, has lost its listeners, or is only a wrapper unit. Or a resource \
             is unstable: it has failed three times within 15 minutes, and has not run for long enough since.",
     remedy: "`steadfast group show GROUP` shows the failures, and `steadfast explain GROUP` the obstacle on each node. \
-             After a repair, `steadfast resource clear GROUP/RESOURCE` retries at once.";
+             After a repair, `steadfast resource clear GROUP/RESOURCE` retries at once. For a service that hangs or has \
+             lost its listeners, read `steadfast logs GROUP`, and run `steadfast resource restart GROUP/RESOURCE`.";
 
     20952 GroupUnprotected "GROUP_UNPROTECTED" Warning {
         /// the group
@@ -89,8 +90,8 @@ catalogue! {
         /// the resource, and what it lacks
         reason: String,
     } => "A static check of group {group} failed on this node: {reason}."
-    cause: "This standby lacks something that the group needs, or one of its components has become older. A takeover \
-            would probably fail. The node is now the last choice for the group.",
+    cause: "This standby lacks something that the group needs or uses on its owner, or one of its components has become \
+            older. A takeover would probably fail. The node is now the last choice for the group.",
     remedy: "Repair what the message names. If the group can start nevertheless, run `steadfast drill GROUP --node NODE \
              --accept`.";
 
@@ -104,6 +105,17 @@ catalogue! {
     } => "{by} accepted a failed static check of group {group} on this node: {reason}."
     cause: "An administrator ran `steadfast drill --accept`.",
     remedy: "No action is needed. To verify the decision, move the group to this node.";
+
+    20958 StandbyDiffers "STANDBY_DIFFERS" Warning {
+        /// the group
+        group: GroupName,
+        /// the resource, and the file that differs
+        reason: String,
+    } => "The configuration of group {group} on this node has differed from the owner's for an hour: {reason}."
+    cause: "A file that the service reads was edited on only some nodes. After a takeover, the service would run with \
+            this node's version.",
+    remedy: "Copy the file, or list it in the group's `files` and run `steadfast files publish GROUP`. If the nodes are \
+             meant to differ, run `steadfast drill GROUP --node NODE --accept`.";
 
     20901 GroupOwned "GROUP_OWNED" Information {
         /// the group

@@ -45,6 +45,16 @@ catalogue! {
     remedy: "A PostgreSQL instance that has the lost writes sets its data directory aside when it returns. \
              `steadfast events --id 20964` on that node names the directory, from which they can be recovered.";
 
+    20970 UntrackedPrimaryLost "UNTRACKED_PRIMARY_LOST" Warning {
+        /// the group
+        group: GroupName,
+        /// the lost node
+        node: NodeName,
+    } => "The primary of group {group} on {node} is lost, and it is unknown whether its replicas have all its writes."
+    cause: "The group's agent chooses the next primary. The cluster cannot see that replication, so a replica that was \
+            stopped or lagging may be promoted.",
+    remedy: "Before the lost node rejoins, copy its data directory, and compare its log position with the new primary's.";
+
     20964 ReplicaDataKept "REPLICA_DATA_KEPT" Warning {
         /// the group
         group: GroupName,

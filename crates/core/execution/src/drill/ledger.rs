@@ -1,6 +1,6 @@
 //! A node's results of drills and static checks, and when each group is due again. Groups have their runtime names.
 
-use super::faults::{Fault, Faults};
+use super::faults::{Fault, FaultKind, Faults, NoteKind, summarize_faults};
 use super::plan::{check_drillable, definition_hash};
 use super::verdict::{Comparison, Progress};
 use super::{Finding, StandbyReport, StandbyVerdict};
@@ -8,6 +8,7 @@ use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::ClusterState;
 use model::{GroupName, Moment, NodeId, Timestamp};
 use resource_api::drill::Footprint;
+use resource_api::listener::{Listener, Transport};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,9 +41,12 @@ const BUSY_STREAK: (u32, Duration) = (8, Duration::from_secs(60));
 /// The interval of such a group.
 const BUSY_INTERVAL: Duration = Duration::from_secs(900);
 
-/// Drills use at most one part in this many of one CPU, after a burst of this much CPU time. The same amount
-/// again is reserved for groups whose files have changed, so that routine drills do not delay an alarm.
+/// Drills use at most one part in this many of one CPU, after a burst of this much CPU time.
 const CPU_BUDGET: (u32, Duration) = (33, Duration::from_secs(20));
+
+/// The additional CPU time for groups whose files have changed, so that routine drills do not delay an alarm. It covers
+/// 20 groups that break at once, each with two drills and a control.
+const CHANGE_RESERVE: Duration = Duration::from_secs(60);
 
 /// Each result also costs CPU time outside the drill, for each configured group: the node updates and saves this ledger,
 /// and the leader plans again. With 1,000 groups, that is as much as the drill of a small program.
@@ -57,6 +61,9 @@ pub struct GroupHistory {
     /// The furthest that a drill has come.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub best: Option<Progress>,
+    /// When a drill last came that far.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub best_at: Option<Timestamp>,
     /// How far the drill came before a rollout changed this node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_change: Option<Progress>,
@@ -75,6 +82,10 @@ pub struct GroupHistory {
     /// The faults of the static checks that a drill, a real start or an administrator has accepted.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted: BTreeSet<String>,
+    /// The accepted findings of the comparison with the owner. They are kept while a finding is absent, because the
+    /// owner's footprint is incomplete after each boot and move.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub accepted_differences: BTreeSet<String>,
 }
 
 /// A drill that ran to its end.
@@ -94,6 +105,8 @@ struct Entry {
     /// A start has exceeded its whole timeout, and neither the result nor the input has changed since.
     is_hung: bool,
     faults: Faults,
+    /// The listeners that a drill must open.
+    owner_listeners: BTreeSet<Listener>,
     /// The group has started here since the last static check, which disproves whatever the next one finds.
     has_just_started: bool,
     finding: Option<Finding>,
@@ -162,8 +175,10 @@ impl Ledger {
                 entry.history = GroupHistory {
                     definition,
                     best: None,
+                    best_at: None,
                     before_change: None,
                     is_slow: false,
+                    accepted_differences: BTreeSet::new(),
                     ..entry.history
                 };
                 entry = entry.without_drills();
@@ -171,7 +186,7 @@ impl Ledger {
             if let Some(own) = own.filter(|_| is_online(group)) {
                 // A real start replaces the verdict.
                 if entry.history.last_start.replace(own.since) != Some(own.since) {
-                    entry.accept(|_| true);
+                    entry.accept(|fault| fault.kind == FaultKind::Requirement);
                     entry.has_just_started = true;
                 }
                 entry = entry.without_drills();
@@ -197,13 +212,18 @@ impl Ledger {
         self.groups.iter().map(|(name, entry)| {
             let (finding, GroupHistory { last_start, failed_start, .. }) =
                 (entry.finding.clone(), &entry.history);
-            let report = StandbyReport {
-                finding,
-                fault: entry.fault(),
-                last_start: *last_start,
-                failed_start: *failed_start,
+            let notes = entry.faults.notes();
+            let report = match entry.is_owner {
+                true => StandbyReport { notes, ..StandbyReport::default() },
+                false => StandbyReport {
+                    finding,
+                    fault: entry.fault(),
+                    last_start: *last_start,
+                    failed_start: *failed_start,
+                    notes,
+                },
             };
-            (name, Some(report).filter(|report| !entry.is_owner && *report != StandbyReport::default()))
+            (name, Some(report).filter(|report| *report != StandbyReport::default()))
         })
     }
 
@@ -212,7 +232,7 @@ impl Ledger {
         let (divisor, burst) = CPU_BUDGET;
         let debt = self.paid_until.since(now);
         let due = self.groups.iter().filter_map(|(name, entry)| {
-            let is_affordable = debt < burst * divisor * if entry.changed.is_some() { 2 } else { 1 };
+            let is_affordable = debt < entry.changed.map_or(burst, |_| burst + CHANGE_RESERVE) * divisor;
             Some((entry.changed.is_none(), entry.due.filter(|due| *due <= now && is_affordable)?, name))
         });
         due.min().map(|(.., name)| name)
@@ -277,6 +297,9 @@ impl Ledger {
         // Of equal results the later is kept, because its refusals are the current ones.
         entry.history.best = entry.history.best.into_iter().chain(progress).max_by_key(|it| it.steps);
         let passed_steps = progress.map_or(0, |progress| progress.steps);
+        if passed_steps > 0 && entry.history.best == progress && finding.verdict != StandbyVerdict::Failed {
+            entry.history.best_at = Some(finding.at);
+        }
         entry.accept(|fault| fault.step.is_some_and(|step| step < passed_steps));
         entry.faults.report_now();
         let is_unproven = matches!(finding.verdict, StandbyVerdict::Inconclusive | StandbyVerdict::Partial);
@@ -315,12 +338,15 @@ impl Ledger {
         if is_complete {
             entry.history.accepted.retain(|text| found.iter().any(|fault| fault.text == *text));
         }
-        if entry.faults.update(now, found, &entry.history.accepted) {
+        let GroupHistory { accepted, accepted_differences, .. } = &entry.history;
+        let is_open =
+            |fault: &Fault| !accepted.contains(&fault.text) && !accepted_differences.contains(&fault.text);
+        if entry.faults.update(now, found.into_iter().filter(is_open)) {
             entry.void_pass(now.plus(CHANGE_DELAY));
         }
         // A fault that appears together with the loss of the group may be its cause.
         if std::mem::take(&mut entry.has_just_started) && entry.is_owner {
-            entry.accept(|_| true);
+            entry.accept(|fault| fault.kind == FaultKind::Requirement);
         }
     }
 
@@ -329,13 +355,53 @@ impl Ledger {
         self.groups.get(group)?.fault()
     }
 
+    /// The findings about a group that do not prevent a takeover.
+    pub fn notes(&self, group: &GroupName) -> BTreeMap<NoteKind, String> {
+        self.groups.get(group).map(|entry| entry.faults.notes()).unwrap_or_default()
+    }
+
+    /// Sets the listeners that a group has on its owner. Returns whether that voids the latest drill.
+    pub fn set_owner_listeners(
+        &mut self,
+        now: Moment,
+        group: &GroupName,
+        listeners: BTreeSet<Listener>,
+    ) -> bool {
+        let Some(entry) = self.groups.get_mut(group).filter(|it| it.owner_listeners != listeners) else {
+            return false;
+        };
+        // A drill records only its TCP listeners.
+        let lacks_port = |drill: &Completed| {
+            let mut needed = listeners.iter().filter(|it| it.transport == Transport::Tcp);
+            needed.any(|needed| !drill.footprint.listeners.iter().any(|it| it.has_port_of(needed)))
+        };
+        let is_void = match entry.finding.as_ref().map(|finding| finding.verdict) {
+            Some(StandbyVerdict::Passed) => entry.current.as_ref().is_some_and(lacks_port),
+            Some(StandbyVerdict::Partial) => !entry.owner_listeners.is_subset(&listeners),
+            _ => false,
+        };
+        entry.owner_listeners = listeners;
+        if is_void {
+            self.invalidate(now, group);
+        }
+        is_void
+    }
+
+    /// The listeners that a drill of a group must open.
+    pub fn owner_listeners(&self, group: &GroupName) -> BTreeSet<Listener> {
+        self.groups.get(group).map(|entry| entry.owner_listeners.clone()).unwrap_or_default()
+    }
+
     /// Ends the delay of a group's faults, and accepts them if asked. Returns them.
     pub fn settle_faults(&mut self, group: &GroupName, accept: bool) -> Option<String> {
         let entry = self.groups.get_mut(group)?;
         entry.faults.report_now();
-        let fault = entry.fault()?;
-        entry.accept(|_| accept);
-        Some(fault)
+        let is_standby = entry.is_standby;
+        let is_acceptable = |fault: &Fault| match fault.kind {
+            FaultKind::Note(kind) => kind != NoteKind::Unknown,
+            _ => is_standby,
+        };
+        if accept { entry.accept(is_acceptable) } else { entry.fault() }
     }
 
     /// The faults that are accepted for every group that has them.
@@ -394,12 +460,21 @@ impl Entry {
         if at > self.history.known_failure {
             (self.history.failed_start, self.history.known_failure) = (at, at);
             self.history.accepted.clear();
+            self.history.accepted_differences.clear();
             self.void_pass(now);
         }
     }
 
-    fn accept(&mut self, is_disproved: impl Fn(&Fault) -> bool) {
-        self.history.accepted.extend(self.faults.accept(is_disproved));
+    /// Returns a summary of the faults that it has accepted.
+    fn accept(&mut self, is_disproved: impl Fn(&Fault) -> bool) -> Option<String> {
+        let faults = self.faults.accept(is_disproved);
+        for Fault { kind, text, .. } in &faults {
+            match kind {
+                FaultKind::Requirement => self.history.accepted.insert(text.clone()),
+                _ => self.history.accepted_differences.insert(text.clone()),
+            };
+        }
+        summarize_faults(faults.iter())
     }
 
     fn fault(&self) -> Option<String> {

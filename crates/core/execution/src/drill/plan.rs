@@ -7,6 +7,7 @@ use model::desired::{ClusterSpec, DrillPolicy, ExclusiveClaim, GroupSpec, Resour
 use model::{ResourceName, TypeName};
 use resource_api::Instance;
 use resource_api::drill::{DrillPlan, DrillStep};
+use resource_api::listener::Listener;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -100,6 +101,17 @@ pub fn with_timeout_limit(mut plan: DrillPlan, limit_ms: u64) -> DrillPlan {
     plan
 }
 
+/// The same drill, which passes only if the services open these listeners.
+pub fn with_listeners(mut plan: DrillPlan, listeners: BTreeSet<Listener>) -> DrillPlan {
+    plan.steps.extend((!listeners.is_empty()).then_some(DrillStep::Listeners(listeners)));
+    plan
+}
+
+/// The number of steps without the wait for listeners, which not every drill of a group has.
+pub fn count_start_steps(plan: &DrillPlan) -> usize {
+    plan.steps.iter().filter(|step| !matches!(step, DrillStep::Listeners(_))).count()
+}
+
 /// The resources of a drill's steps, in order, unless a command replaces them.
 pub(super) fn started_resources(group: &GroupSpec) -> impl Iterator<Item = &ResourceSpec> {
     start_order(group).into_iter().filter(|resource| treatment(resource) == Treatment::Started)
@@ -121,7 +133,7 @@ fn start_order(group: &GroupSpec) -> Vec<&ResourceSpec> {
 }
 
 /// The addresses of the group, and of the groups that it runs with, directly or indirectly.
-fn virtual_ips(cluster: &ClusterSpec, group: &GroupSpec) -> BTreeSet<IpAddr> {
+pub(super) fn virtual_ips(cluster: &ClusterSpec, group: &GroupSpec) -> BTreeSet<IpAddr> {
     let (mut pending, mut visited, mut addresses) = (vec![group], BTreeSet::new(), BTreeSet::new());
     while let Some(next) = pending.pop() {
         addresses.extend(next.resources.iter().filter_map(|resource| match resource.exclusive_claim()? {

@@ -1,15 +1,15 @@
 //! Derives the static checks of a standby from a group's definition.
 
-use super::plan::{check_drillable, started_resources};
+use super::plan::{check_drillable, started_resources, virtual_ips};
 use model::ResourceName;
 use model::catalogue::Feature;
 use model::catalogue::Prerequisite;
 use model::desired::{
-    ClusterSpec, DrillPolicy, GroupSpec, PublishedPort, ResourceSpec, StorageAccess, Value,
+    ClusterSpec, DrillPolicy, FileScope, GroupSpec, PublishedPort, ResourceSpec, StorageAccess, Value,
 };
 use resource_api::drill::Requirement;
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 /// The directories that no resource is expected to provide.
@@ -24,6 +24,12 @@ pub struct GroupChecks {
     pub has_disk: bool,
     /// Whether a resource may provide files anywhere outside the system's directories.
     has_unknown_mounts: bool,
+    /// The paths that a takeover installs.
+    pub published: FileScope,
+    /// The addresses that the node has when it runs the group.
+    pub virtual_ips: BTreeSet<IpAddr>,
+    /// Whether probes are enabled, and no hook or resource of the group may change routes or firewall rules.
+    pub allows_probes: bool,
 }
 
 /// The checks of one resource.
@@ -36,6 +42,8 @@ pub struct ResourceChecks {
     pub step: Option<usize>,
     /// Whether its environment changes the search for libraries.
     pub has_own_libraries: bool,
+    /// Whether its listeners are in a network namespace of its own.
+    pub is_container: bool,
 }
 
 impl GroupChecks {
@@ -59,6 +67,7 @@ impl GroupChecks {
             step: steps.get(&resource.name).copied(),
             has_own_libraries: (resource.parameters.get("environment"))
                 .is_some_and(|variables| variables.to_string().contains("LD_LIBRARY_PATH")),
+            is_container: resource.is_container(),
         };
         let required = group.resources.iter().filter(|it| !it.policy.optional && !it.policy.unmanaged);
         let mut resources: Vec<ResourceChecks> = required.map(checks).collect();
@@ -70,18 +79,26 @@ impl GroupChecks {
             resources,
             has_disk: group.resources.iter().any(|resource| resource.mounted_directory().is_some()),
             has_unknown_mounts: providers().any(provides_unknown_files),
+            published: group.file_scope(),
+            virtual_ips: virtual_ips(cluster, group),
+            allows_probes: policy.network_probes != Some(false)
+                && policy.hooks.is_empty()
+                && !providers().any(may_change_network),
         }
     }
 
     /// Whether the requirement must hold before the group's resources have started.
     pub fn applies(&self, requirement: &Requirement) -> bool {
         match requirement {
-            Requirement::Program(path) | Requirement::Path(path) => {
-                path.is_absolute()
-                    && (!self.has_unknown_mounts || SYSTEM_DIRS.iter().any(|dir| path.starts_with(dir)))
-            }
+            Requirement::Program(path) | Requirement::Path(path) => self.is_node_path(path),
             _ => true,
         }
+    }
+
+    /// Whether no resource may provide the path.
+    pub fn is_node_path(&self, path: &Path) -> bool {
+        path.is_absolute()
+            && (!self.has_unknown_mounts || SYSTEM_DIRS.iter().any(|dir| path.starts_with(dir)))
     }
 }
 
@@ -89,6 +106,17 @@ fn provides_unknown_files(resource: &ResourceSpec) -> bool {
     let is_storage = resource.storage_access() == Some(StorageAccess::Storage);
     resource.mounted_directory().is_none()
         && resource.kind.agent().map_or(is_storage, |(_, agent)| agent.provides_files())
+}
+
+/// An agent that runs no service and provides no storage may be a route, a port filter or an interface.
+fn may_change_network(resource: &ResourceSpec) -> bool {
+    let is_known = resource.is_address()
+        || resource.is_database()
+        || resource.storage_access().is_some()
+        || crate::protection::is_confined_agent(resource);
+    let has_routes =
+        matches!(resource.parameters.get("routes"), Some(Value::List(routes)) if !routes.is_empty());
+    has_routes || resource.kind.is_agent() && !is_known
 }
 
 fn requirements(resource: &ResourceSpec, has_own_interfaces: bool) -> Vec<Requirement> {

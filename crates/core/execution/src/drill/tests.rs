@@ -1,11 +1,11 @@
 //! Tests of the plan, the verdict and the schedule of drills.
 
-use super::faults::Fault;
+use super::faults::{Fault, FaultKind, NoteKind};
 use super::ledger::{Completed, Ledger};
 use super::plan::{Undrillable, check_drillable, definition_hash, plan_drill};
 use super::requirements::GroupChecks;
 use super::verdict::{Control, FailedDrill, Progress, quote_error};
-use super::{Finding, StandbyVerdict};
+use super::{Finding, StandbyReport, StandbyVerdict};
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::{ClusterState, OwnershipRecord, OwnershipStage};
 use model::{Generation, Moment, NodeId, Timestamp};
@@ -25,6 +25,10 @@ fn group(name: &str, resources: &[(&str, &str)]) -> GroupSpec {
     serde_json::from_value(json!({ "name": name, "resources": resources })).unwrap()
 }
 
+fn control(steps: usize) -> Control {
+    Control { node: "n1".into(), steps, digests: BTreeMap::new(), error: None, real_start: None }
+}
+
 fn progress(steps: usize, has_refusals: bool) -> Progress {
     Progress { steps, has_refusals }
 }
@@ -37,7 +41,7 @@ fn health_checks_follow_the_services_and_addresses_are_provided() {
     let plan = plan_drill(&ClusterSpec::default(), &web).unwrap();
     let name = |step: &DrillStep| match step {
         DrillStep::Resource { instance, .. } => instance.id.resource.to_string(),
-        DrillStep::Command(_) => unreachable!(),
+        _ => unreachable!(),
     };
     assert_eq!(plan.steps.iter().map(name).collect::<Vec<_>>(), ["proxy", "check"]);
     assert_eq!(plan.addresses, ["10.0.0.9".parse().unwrap()].into());
@@ -65,7 +69,7 @@ fn failure_on_both_nodes_counts_if_only_this_one_complains_of_a_file_that_it_lac
     let judge = |error, missing: &'static str| {
         let read = ["/usr/lib/python3/psycopg2/__init__.py", "/usr/lib/libpq.so.5.15"];
         let digests = read.map(|path| (path.into(), String::new())).into();
-        let control = Control { node: "n1".into(), steps: 0, digests, error: Some("libpq: no route".into()) };
+        let control = Control { digests, error: Some("libpq: no route".into()), ..control(0) };
         FailedDrill {
             progress: progress(0, false),
             error,
@@ -85,12 +89,7 @@ fn failure_on_both_nodes_counts_if_only_this_one_complains_of_a_file_that_it_lac
 #[test]
 fn failure_counts_only_if_a_control_or_an_earlier_drill_came_further() {
     let judge = |own, control_steps: Option<usize>, best| {
-        let control = control_steps.map(|steps| Control {
-            node: "n1".into(),
-            steps,
-            digests: BTreeMap::new(),
-            error: None,
-        });
+        let control = control_steps.map(control);
         FailedDrill { progress: own, error: "", digests: &BTreeMap::new(), control: control.as_ref(), best }
             .judge(|_| true)
             .verdict
@@ -153,10 +152,21 @@ impl Standby {
 
     /// Runs the static checks, which find these faults, and returns the report.
     fn check(&mut self, second: u64, texts: &[&str], step: Option<usize>) -> Option<String> {
-        let fault = |text: &&str| Fault { resource: "app".parse().unwrap(), text: (*text).to_owned(), step };
+        self.check_kind(second, texts, FaultKind::Requirement, step).fault
+    }
+
+    fn check_kind(
+        &mut self,
+        second: u64,
+        texts: &[&str],
+        kind: FaultKind,
+        step: Option<usize>,
+    ) -> StandbyReport {
+        let fault =
+            |text: &&str| Fault { resource: "app".parse().unwrap(), kind, text: (*text).to_owned(), step };
         let is_standby = self.ledger.is_standby(&self.web.name);
         self.ledger.record_faults(at(second), &self.web.name, texts.iter().map(fault).collect(), is_standby);
-        self.ledger.reports().next()?.1?.fault
+        self.ledger.reports().next().unwrap().1.unwrap_or_default()
     }
 
     fn due_second(&self) -> Option<u64> {
@@ -333,4 +343,57 @@ fn start_that_hung_gets_its_whole_timeout_again_after_a_change() {
     assert!(standby.ledger.is_hung(&standby.web));
     standby.ledger.observe(at(210), &standby.web.name, &footprint, 1);
     assert!(!standby.ledger.is_hung(&standby.web));
+}
+
+#[test]
+fn difference_is_named_at_once_and_is_an_alarm_after_an_hour_unless_it_is_accepted() {
+    let mut standby = Standby::new();
+    let check = |standby: &mut Standby, second, texts: &[&str]| {
+        let report = standby.check_kind(second, texts, FaultKind::Note(NoteKind::Difference), None);
+        assert_eq!(report.fault, None);
+        report.notes.into_keys().collect::<Vec<_>>()
+    };
+    assert_eq!(check(&mut standby, 6, &["a"]), [NoteKind::Difference]);
+    standby.record(10, StandbyVerdict::Passed);
+    assert_eq!(standby.ledger.settle_faults(&standby.web.name, false), None);
+    assert_eq!(check(&mut standby, 3_605, &["a"]), [NoteKind::Difference]);
+    assert_eq!(check(&mut standby, 3_606, &["a"]), [NoteKind::LastingDifference]);
+    assert_eq!(standby.ledger.settle_faults(&standby.web.name, true).unwrap(), "app: a");
+    // After a boot or a move, the owner's files are unknown for a while.
+    assert_eq!(check(&mut standby, 3_612, &[]), []);
+    assert_eq!(check(&mut standby, 3_618, &["a"]), []);
+}
+
+#[test]
+fn real_start_does_not_disprove_a_mismatch_with_the_owner() {
+    let mut standby = Standby::new();
+    standby.check_kind(6, &["filtered"], FaultKind::Mismatch, None);
+    standby.set_owner(7, STANDBY);
+    standby.check_kind(12, &["filtered"], FaultKind::Mismatch, None);
+    standby.set_owner(13, OWNER);
+    assert_eq!(
+        standby.check_kind(18, &["filtered"], FaultKind::Mismatch, None).fault.unwrap(),
+        "app: filtered"
+    );
+}
+
+#[test]
+fn only_a_real_start_after_the_last_good_drill_refutes_a_regression() {
+    let refutes = |start: Option<u64>| {
+        let control = Control { real_start: start.map(Timestamp::from_unix_ms), ..control(0) };
+        control.refutes_regression(Some(Timestamp::from_unix_ms(5)))
+    };
+    assert_eq!([None, Some(4), Some(6)].map(refutes), [false, false, true]);
+}
+
+#[test]
+fn new_port_of_the_owner_voids_a_pass_that_did_not_open_it() {
+    let mut standby = Standby::new();
+    standby.record(10, StandbyVerdict::Passed);
+    let listener = resource_api::listener::Listener::from_tcp_address(([0; 4], 80).into());
+    standby.ledger.set_owner_listeners(at(20), &standby.web.name, [listener].into());
+    assert_eq!((standby.verdict(), standby.due_second()), (Some(StandbyVerdict::Outdated), Some(20)));
+    standby.record(21, StandbyVerdict::Passed);
+    standby.ledger.set_owner_listeners(at(26), &standby.web.name, [listener].into());
+    assert_eq!(standby.verdict(), Some(StandbyVerdict::Passed));
 }

@@ -1,6 +1,7 @@
 //! Decides what a failed drill means. The isolation itself can cause a failure, so a result is compared with a control.
 
 use super::StandbyVerdict;
+use model::Timestamp;
 use resource_api::drill::{DrillPlan, DrillResult};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -46,6 +47,18 @@ pub struct Control {
     /// The failure and the output of the step that failed. Absent if all passed, and before protocol 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// When the node started the group's services, if they are online, and the files that the drill has read are not
+    /// newer. Since protocol 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub real_start: Option<Timestamp>,
+}
+
+impl Control {
+    /// Whether the service has really started since this node's last good drill, although its own drill fails. A
+    /// release then needs something that the isolation hides, such as a local cache server.
+    pub fn refutes_regression(&self, last_good_drill: Option<Timestamp>) -> bool {
+        self.real_start > last_good_drill
+    }
 }
 
 /// The verdict on a failed step, and the clause that justifies it.

@@ -4,7 +4,7 @@
 
 use super::Unavailability;
 use model::{HumanDuration, Moment};
-use resource_api::listener::Listener;
+use resource_api::listener::{Listener, Transport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const IDLE_CPU_DIVISOR: u32 = 100;
 /// The listeners that are tracked for one service.
 const LISTENERS_MAX: usize = 32;
 
-/// Connections that a service has not accepted yet.
+/// Connections that a service has not accepted yet, or datagrams that it has not read.
 #[derive(Debug, Clone, Copy)]
 pub struct WaitingConnections {
     pub listener: Listener,
@@ -122,7 +122,9 @@ impl ListenerWatch {
                 format!("it no longer listens on {last} or on any other; {ADVICE}")
             }
             (_, Some((since, waiting))) if now.since(since) >= HANG_DELAY => {
-                format!("it hangs: connections wait on {}, and it does no work", waiting.listener)
+                let requests =
+                    if waiting.listener.transport == Transport::Tcp { "connections" } else { "datagrams" };
+                format!("it hangs: {requests} wait on {}, and it does no work", waiting.listener)
             }
             _ => return None,
         };

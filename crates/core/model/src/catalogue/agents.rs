@@ -190,6 +190,11 @@ impl AgentName<'_> {
         DATABASE_AGENTS.contains(&self.0)
     }
 
+    /// Whether the agent gives a replica its promotion score only after the primary is gone.
+    pub fn elects_after_loss(self) -> bool {
+        self.0 == "mariadb"
+    }
+
     /// Whether the agent makes files appear at paths that its parameters do not show.
     pub fn provides_files(self) -> bool {
         FILE_PROVIDING_AGENTS.contains(&self.0)

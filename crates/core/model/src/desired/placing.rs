@@ -175,6 +175,9 @@ pub struct GroupPolicy {
     /// The directories whose contents a move or a takeover may leave behind. Since protocol 5.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub disposable: Vec<crate::AbsolutePath>,
+    /// Whether standbys probe the ports and the backends of the group's services; by default, they do. Since protocol 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub network_probes: Option<bool>,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

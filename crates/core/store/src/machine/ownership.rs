@@ -186,7 +186,7 @@ pub(super) fn revoke(
         };
         if let Some(copy) = copy.filter(held) {
             copy.stage = OwnershipStage::Revoked;
-            revoked.push(group.to_string());
+            revoked.push(group);
             let revision = state.revision.next();
             reservation_rules::record_revocation(
                 &mut state.reservations,
@@ -204,11 +204,30 @@ pub(super) fn revoke(
     let member = state.nodes.get(&node).map(|member| member.name.clone());
     let former = || state.evicted.get(&node).map(|evicted| evicted.name.clone());
     Ok(match member.or_else(former) {
-        Some(name) => {
-            Accepted::changed(OwnershipRevoked { node: name, groups: revoked.join(", ") }).affects_ownership()
-        }
+        Some(name) => report_revocation(state, (node, name), &revoked),
         None => Accepted::without_event().affects_ownership(),
     })
+}
+
+fn report_revocation(
+    state: &ClusterState,
+    (id, name): (NodeId, NodeName),
+    groups: &[&GroupName],
+) -> Accepted {
+    let list = groups.iter().map(|group| group.as_str()).collect::<Vec<_>>().join(", ");
+    let mut accepted = Accepted::changed(OwnershipRevoked { node: name.clone(), groups: list });
+    for group in groups.iter().filter(|_| state.supports_protocol(5)) {
+        let copy = state.groups.get(*group).and_then(|record| record.ownerships.get(&id));
+        let spec = state.spec.group(group).filter(|_| copy.is_some_and(|copy| copy.primary));
+        if spec.is_some_and(|it| {
+            it.replicated_resource().is_none() && it.resources.iter().any(|it| it.is_database())
+        }) {
+            accepted
+                .notices
+                .push(events::UntrackedPrimaryLost { group: (*group).clone(), node: name.clone() }.into());
+        }
+    }
+    accepted.affects_ownership()
 }
 
 pub(super) fn set_primary(

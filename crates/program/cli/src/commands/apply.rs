@@ -104,6 +104,8 @@ pub(super) async fn report_and_wait(
     };
     if options.format.json {
         out.json(&Output { response: &response, wait: result.as_ref() })?;
+    } else if response.changed {
+        print_state_left_behind(&client, out, &response).await;
     }
     match result {
         Some(result) if result.state != ChangeState::Done => return Err(change_error(&result)),
@@ -132,6 +134,13 @@ fn print_changes(out: &mut Out, options: &ApplyOptions, response: &ApplyResponse
     }
     out.message_block(&summary(options, response));
     Ok(())
+}
+
+/// The configuration has been applied, so a status that cannot be read is no error of this command.
+async fn print_state_left_behind(client: &Client, out: &mut Out, response: &ApplyResponse) {
+    let Ok(mut status) = client.status().await else { return };
+    status.groups.retain(|group| response.protection.contains_key(&group.name));
+    out.message_block(&crate::render::groups::state_left_behind(&status.groups, out.width()));
 }
 
 async fn wait_for_change(

@@ -7,9 +7,17 @@ use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::paint::sanitize;
 use api::client::{Client, ClientError};
+use api::{GroupStatus, ProtectionMechanism};
 use api::{NodeProgram, ProblemKind, RestartRequest};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+
+/// The protocol version from which nodes observe their services.
+const OBSERVATION_PROTOCOL: u32 = 5;
+
+/// The time in which the owners observe their services, and report the result.
+const FIRST_OBSERVATION_DELAY: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The time allowed for the cluster to settle, and again for a node to stop its groups and restart.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
@@ -92,6 +100,7 @@ async fn upgrade(
             .print_if_json(&serde_json::json!({ "restarted": restarted.collect::<Vec<_>>() }), context.out)?;
         return Ok(Exit::Done);
     }
+    let before = client.status().await?.groups;
     let upgraded = client.upgrade().await?;
     if format.json {
         context.out.json(&upgraded)?;
@@ -100,8 +109,35 @@ async fn upgrade(
         for line in protocol_features::describe(upgraded.before, upgraded.version) {
             context.out.message(&line);
         }
+        if (upgraded.before + 1..=upgraded.version).contains(&OBSERVATION_PROTOCOL) {
+            report_waiting_groups(&client, &before, context).await?;
+        }
     }
     Ok(Exit::Done)
+}
+
+/// Lists the groups whose gate the first observation of their services has disproved.
+async fn report_waiting_groups(
+    client: &Client,
+    before: &[GroupStatus],
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let gated = before.iter().filter(|group| group.protected_by == Some(ProtectionMechanism::Gate));
+    let gated: BTreeSet<&str> = gated.map(|group| group.name.as_str()).collect();
+    if gated.is_empty() {
+        return Ok(());
+    }
+    tokio::time::sleep(FIRST_OBSERVATION_DELAY).await;
+    for group in client.status().await?.groups {
+        if gated.contains(group.name.as_str()) && group.protected_by != Some(ProtectionMechanism::Gate) {
+            let name = sanitize(&group.name);
+            context.out.message(&format!(
+                "a takeover of {name} now waits for a watchdog, a fence device or a confirmation, because a service \
+                 escapes its gate; see `steadfast explain {name}`"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Reports the nodes that were not checked. Otherwise "nothing to upgrade" would seem to cover all nodes.

@@ -32,7 +32,8 @@ const FEATURES: [(u32, &[&str]); 4] = [
             "the fence devices and the tiebreaker's address are compared across nodes",
             "a publication is compared with the owner's files again just before it is installed",
             "a resource that has run for 10 s clears its failed starts on that node",
-            "services are observed: one that escapes its gate now needs a watchdog or a fence device (see `steadfast status`)",
+            "services are observed: one that escapes its gate now needs a watchdog or a fence device",
+            "standbys are compared with the owner, also by probes (`network_probes = false` disables those)",
         ],
     ),
 ];

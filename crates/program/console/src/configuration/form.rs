@@ -127,7 +127,7 @@ pub fn conflict_form(frame: &Frame, merged: &Merged, revision: u64) -> Markup {
     text_editor(frame, &merged.text, revision, &notices)
 }
 
-fn text_editor(frame: &Frame, text: &str, revision: u64, notices: &Markup) -> Markup {
+pub(super) fn text_editor(frame: &Frame, text: &str, revision: u64, notices: &Markup) -> Markup {
     let main = html! {
         h1 { label for="text" { "Cluster configuration" } }
         p .lead { "This is the text that " code { "steadfast export" } " prints." }

@@ -230,6 +230,7 @@ pub fn choice_page(frame: &Frame) -> Markup {
     let main = html! {
         h1 { "New service" }
         p .lead { "Each form adds all groups and resources of a service in one change." }
+        p .verbs { a .button.primary href=(super::adoption::PATH) { "Adopt a running service…" } }
         (card("Services", &table(&["Service", "Contents"], SERVICES.iter().map(row))))
     };
     frame.static_page(Some(Section::Configuration), "New service", &main)

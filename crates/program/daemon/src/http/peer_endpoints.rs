@@ -17,6 +17,7 @@ use resource_api::message::TypeAvailability;
 
 pub(super) use component_manager::peer_endpoints::*;
 pub(super) use node_runtime::drills::controls::DRILL_CONTROL;
+pub(super) use node_runtime::drills::probes::PROBES;
 pub(super) use node_runtime::files::ARCHIVE_CHUNK;
 pub(super) use node_runtime::files::requests::FILE_STEP;
 pub(super) use node_runtime::force::diverged::HAS_DIVERGED;

@@ -197,6 +197,7 @@ fn drill_peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::DRILL, drills::handle_drill)
         .serve(peer_endpoints::DRILL_CONTROL, drills::handle_control)
         .serve(peer_endpoints::FOOTPRINTS, drills::handle_footprints)
+        .serve(peer_endpoints::PROBES, drills::handle_probes)
         .serve(peer_endpoints::USER_ID, drills::handle_user_id)
         .serve(peer_endpoints::DRILL_EDITS, apply::drills::handle_edits)
 }

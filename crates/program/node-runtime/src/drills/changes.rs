@@ -58,7 +58,7 @@ pub async fn drill_edits(drills: &Arc<Drills>, groups: &[EditedGroup]) -> Vec<Ed
 fn resource_of(step: &DrillStep) -> Option<&ResourceName> {
     match step {
         DrillStep::Resource { instance, .. } => Some(&instance.id.resource),
-        DrillStep::Command(_) => None,
+        DrillStep::Command(_) | DrillStep::Listeners(_) => None,
     }
 }
 

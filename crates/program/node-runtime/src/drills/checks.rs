@@ -1,12 +1,15 @@
 //! Runs the static checks of the groups that this node may own, and records their faults.
 
+use super::comparison::FileComparison;
+use super::probes::Probes;
 use super::{Drills, is_being_changed, off_thread, open_books, publish};
+use crate::drill_turns::Urgency;
 use crate::member::LocalMember;
 use crate::peer_endpoints;
 use baselines::last_ready::ComponentChecks;
 use execution::drill::DRILL_PROTOCOL;
-use execution::drill::faults::Fault;
-use execution::drill::ledger::is_possible_owner;
+use execution::drill::faults::{Fault, FaultKind, NoteKind};
+use execution::drill::ledger::{Ledger, is_possible_owner};
 use execution::drill::requirements::{GroupChecks, ResourceChecks};
 use execution::observation::ServiceFootprint;
 use model::desired::{ClusterSpec, DrillPolicy};
@@ -15,6 +18,7 @@ use model::{GroupName, Moment, NodeId};
 use node_data::clock;
 use resource_api::ResourceId;
 use resource_api::drill::Requirement;
+use resource_api::listener::Listener;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -36,17 +40,20 @@ type ComponentResults = BTreeMap<String, Arc<ComponentChecks>>;
 pub(super) struct Checks {
     components: watch::Sender<ComponentResults>,
     cache: Mutex<Cache>,
+    pub(super) probes: Probes,
 }
 
 #[derive(Default)]
 struct Cache {
     plan: Option<(Arc<ClusterSpec>, Arc<Plan>)>,
     owner_users: BTreeMap<(NodeId, String), (Moment, Option<u32>)>,
+    files: FileComparison,
 }
 
 /// The checks that follow from the cluster configuration, under the configured names.
-struct Plan {
-    groups: Vec<(GroupName, GroupChecks, bool)>,
+pub(super) struct Plan {
+    /// Each with whether its drill is a command.
+    pub(super) groups: Vec<(GroupName, GroupChecks, bool)>,
     cluster_mounts: BTreeSet<PathBuf>,
 }
 
@@ -57,6 +64,8 @@ struct Round {
     faults: Vec<Fault>,
     /// The requirements, each with the fault that it becomes if it is not met.
     requirements: Vec<(Requirement, Fault)>,
+    /// The listeners that its drill must open.
+    listeners: BTreeSet<Listener>,
     /// The node that has the group's disk mounted.
     disk_owner: Option<NodeId>,
 }
@@ -78,20 +87,26 @@ pub(crate) async fn check_periodically(drills: Arc<Drills>) {
         if drills.node.state().is_ok_and(|state| !state.spec.groups.is_empty())
             && !is_being_changed(&drills).await
         {
-            check_groups(&drills).await;
+            check_groups(&drills, Urgency::Background).await;
         }
     }
 }
 
-/// Checks all groups now.
-pub(super) async fn check_groups(drills: &Arc<Drills>) {
+/// The checks of the groups that this node may own.
+pub(super) async fn current_plan(drills: &Drills, state: &Arc<ClusterState>, me: NodeId) -> Arc<Plan> {
+    drills.checks.cache.lock().await.plan(state, me).await
+}
+
+/// Checks all groups now. In the background, the files are compared with the owner's only if that is due.
+pub(super) async fn check_groups(drills: &Arc<Drills>, urgency: Urgency) {
     let Ok(state) = drills.node.state() else { return };
     let Some(me) = drills.node.id().filter(|_| state.supports_protocol(DRILL_PROTOCOL)) else { return };
     let mut cache = drills.checks.cache.lock().await;
-    let plan = cache.plan(&state, me).await;
+    let (plan, mut files) = (cache.plan(&state, me).await, std::mem::take(&mut cache.files));
     let (books, here, of_state) = (open_books(drills).await, drills.clone(), state.clone());
-    let footprints = drills.running.footprints.snapshot();
-    let mut rounds = off_thread(move || {
+    let (footprints, probed) = (drills.running.footprints.snapshot(), drills.checks.probes.list_faults());
+    let mut rounds;
+    (rounds, cache.files) = off_thread(move || {
         let components = here.checks.components.borrow().clone();
         let round = |(group, checks, has_command): &(GroupName, GroupChecks, bool)| {
             let is_standby = books.ledger.is_standby(of_state.runtime_names.runtime_group(group));
@@ -109,26 +124,53 @@ pub(super) async fn check_groups(drills: &Arc<Drills>) {
         // A file system may block, and the drills must go on meanwhile.
         drop(books);
         inspect(&mut rounds, &plan.cluster_mounts);
-        rounds
+        let standbys =
+            rounds.iter().filter(|round| round.is_standby).map(|round| round.group.clone()).collect();
+        files.refresh(urgency, (&of_state, me), &plan, &footprints, standbys);
+        for round in &mut rounds {
+            round.faults.extend(files.list_faults(&round.group).cloned());
+            round
+                .faults
+                .extend(probed.get(&round.group).into_iter().flatten().filter(|_| round.is_standby).cloned());
+        }
+        (rounds, files)
     })
     .await;
     cache.check_users(&drills.node, &mut rounds).await;
     let (mut books, mut has_changed) = (open_books(drills).await, false);
-    for Round { group, is_standby, faults, .. } in rounds {
-        let runtime_name = state.runtime_names.runtime_group(&group);
-        let previous = books.ledger.fault(runtime_name);
-        has_changed |= previous.is_some() || !faults.is_empty();
-        books.ledger.record_faults(clock::moment(), runtime_name, faults, is_standby);
-        if let Some(reason) = books.ledger.fault(runtime_name).filter(|_| previous.is_none()) {
-            drills.node.log.raise(events::StandbyCheckFailed { group, reason });
-        }
+    for round in rounds {
+        has_changed |= record_round(&drills.node, &state, &mut books.ledger, round);
     }
     if has_changed {
         publish(drills, books).await;
     }
 }
 
-fn runtime_id(state: &ClusterState, group: &GroupName, resource: &ResourceChecks) -> ResourceId {
+/// Logs the new alarms, and returns whether the node's report may have changed.
+fn record_round(node: &LocalMember, state: &ClusterState, ledger: &mut Ledger, round: Round) -> bool {
+    let Round { group, is_standby, faults, listeners, .. } = round;
+    let (now, name) = (clock::moment(), state.runtime_names.runtime_group(&group).clone());
+    let (previous, previous_notes) = (ledger.fault(&name), ledger.notes(&name));
+    let has_changed = previous.is_some() || !previous_notes.is_empty() || !faults.is_empty();
+    ledger.record_faults(now, &name, faults, is_standby);
+    if let Some(reason) = ledger.fault(&name).filter(|_| previous.is_none()) {
+        node.log.raise(events::StandbyCheckFailed { group: group.clone(), reason });
+    }
+    for (kind, text) in ledger.notes(&name).into_iter().filter(|(kind, _)| !previous_notes.contains_key(kind))
+    {
+        let group = group.clone();
+        match kind {
+            NoteKind::LastingDifference => node.log.raise(events::StandbyDiffers { group, reason: text }),
+            NoteKind::Expiry => {
+                node.log.raise(events::PublishedCertificateExpiring { group, certificate: text });
+            }
+            NoteKind::Difference | NoteKind::Unknown => {}
+        }
+    }
+    ledger.set_owner_listeners(now, &name, listeners) || has_changed
+}
+
+pub(super) fn runtime_id(state: &ClusterState, group: &GroupName, resource: &ResourceChecks) -> ResourceId {
     let names = &state.runtime_names;
     ResourceId {
         group: names.runtime_group(group).clone(),
@@ -154,14 +196,28 @@ fn inspect(rounds: &mut [Round], cluster_mounts: &BTreeSet<PathBuf>) {
 
 impl Round {
     fn new(group: &GroupName, is_standby: bool, disk_owner: Option<NodeId>) -> Self {
-        Self { group: group.clone(), is_standby, faults: Vec::new(), requirements: Vec::new(), disk_owner }
+        Self {
+            group: group.clone(),
+            is_standby,
+            faults: Vec::new(),
+            requirements: Vec::new(),
+            listeners: BTreeSet::new(),
+            disk_owner,
+        }
     }
 
     /// The ports that the service has on its owner must be free here. A drill cannot disprove that.
-    fn add_listeners(&mut self, resource: &ResourceChecks, footprint: Option<&ServiceFootprint>) {
-        let fault = Fault { resource: resource.name.clone(), text: String::new(), step: None };
-        let listeners = footprint.filter(|_| self.is_standby).into_iter().flat_map(|it| &it.listeners);
-        self.requirements.extend(listeners.map(|listener| (Requirement::Port(*listener), fault.clone())));
+    fn add_listeners(&mut self, resource: &ResourceChecks, footprint: Option<&Arc<ServiceFootprint>>) {
+        let Some(footprint) = footprint.filter(|_| self.is_standby && !resource.is_container) else { return };
+        let fault = Fault {
+            resource: resource.name.clone(),
+            kind: FaultKind::Requirement,
+            text: String::new(),
+            step: None,
+        };
+        self.requirements
+            .extend(footprint.listeners.iter().map(|it| (Requirement::Port(*it), fault.clone())));
+        self.listeners.extend(footprint.listeners.iter().filter(|_| resource.step.is_some()));
     }
 
     /// A drill `command` that passes disproves only that an older file does harm.
@@ -172,7 +228,12 @@ impl Round {
         components: Option<&ComponentChecks>,
         has_command: bool,
     ) {
-        let fault = |text: &String, step| Fault { resource: resource.name.clone(), text: text.clone(), step };
+        let fault = |text: &String, step| Fault {
+            resource: resource.name.clone(),
+            kind: FaultKind::Requirement,
+            text: text.clone(),
+            step,
+        };
         let mut requirements = resource.requirements.clone();
         if let Some(found) = components {
             let problems = found.problems.iter().filter(|_| !resource.has_own_libraries);

@@ -1,18 +1,22 @@
 //! Controls: other nodes repeat a drill that has failed on one.
 
-use super::Drills;
 use super::examination::{is_owner, local_plan, run_uninterrupted, with_published_files};
+use super::{Drills, off_thread};
 use crate::drill_turns::Urgency;
 use crate::member::LocalMember;
+use crate::running::with_runner;
 use api::endpoint::PeerEndpoint;
 use api::endpoint::caller::Peer;
 use execution::drill::ledger::is_possible_owner;
-use execution::drill::plan::{definition_hash, with_timeout_limit};
+use execution::drill::plan::{definition_hash, with_listeners, with_timeout_limit};
 use execution::drill::verdict::{Control, Progress, error_text};
 use model::desired::GroupSpec;
-use model::{GroupName, NodeId};
-use resource_api::drill::DrillPlan;
+use model::{GroupName, NodeId, Timestamp};
+use node_data::clock;
+use resource_api::drill::{DrillPlan, Footprint};
+use resource_api::listener::Listener;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +25,9 @@ const STANDBY_CONTROLS_MAX: usize = 2;
 
 /// The time for a control, including its wait for other drills.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// A service may create files for this long after its start, and has really started if it still runs then.
+const START_SETTLING_TIME: Duration = Duration::from_secs(5);
 
 /// Asks a node to repeat the first steps of a drill that has failed elsewhere.
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,6 +39,9 @@ pub struct ControlRequest {
     pub(super) is_requested: bool,
     /// Limits the time for each start.
     pub(super) timeout_ms: u64,
+    /// The listeners for which the last step waits. Since protocol 5.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) listeners: BTreeSet<Listener>,
 }
 
 /// Asks other standbys and then an owner, until one passes the step that failed here.
@@ -62,6 +72,7 @@ pub async fn run_control(drills: &Arc<Drills>, request: &ControlRequest) -> Opti
     let group =
         state.spec.group(&request.group).filter(|group| definition_hash(group) == request.definition)?;
     let plan = with_timeout_limit(local_plan(drills, &state, group).ok()?, request.timeout_ms);
+    let plan = with_listeners(plan, request.listeners.clone());
     let mut plan = DrillPlan { is_control: true, ..with_published_files(drills, group, plan).await };
     plan.steps.truncate(request.steps);
     let urgency = if request.is_requested { Urgency::Requested } else { Urgency::Background };
@@ -70,8 +81,24 @@ pub async fn run_control(drills: &Arc<Drills>, request: &ControlRequest) -> Opti
         node: drills.node.name().to_string(),
         steps: Progress::of(&plan, &result).steps,
         error: error_text(&result),
+        real_start: find_real_start(drills, group, result.footprint).await,
         digests: result.digests,
     })
+}
+
+/// The latest start of the group's services, if they have been online since then with the files that a drill has read.
+async fn find_real_start(drills: &Drills, group: &GroupSpec, drilled: Footprint) -> Option<Timestamp> {
+    with_runner(&drills.running, |runner| runner.online_groups().contains(&group.name))
+        .filter(|is_online| *is_online)?;
+    let footprints = drills.running.footprints.snapshot();
+    let start = footprints
+        .iter()
+        .filter(|(id, _)| id.group == group.name)
+        .filter_map(|(_, it)| it.started_at)
+        .max()?;
+    let changed = off_thread(move || drill::Scan::default().find_latest_change(&drilled)).await?;
+    let settled = start.plus(START_SETTLING_TIME);
+    (changed <= settled && settled <= clock::wall()).then_some(start)
 }
 
 /// Repeats a failed drill on the peer. Since protocol 4.

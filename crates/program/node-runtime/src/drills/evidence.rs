@@ -2,6 +2,7 @@
 
 use api::{Alarm, Evidence, EvidenceBasis};
 use execution::Report;
+use execution::drill::faults::NoteKind;
 use execution::drill::ledger::is_possible_owner;
 use execution::drill::plan::check_drillable;
 use execution::drill::{DRILL_PROTOCOL, Doubt, StandbyReport, StandbyVerdict, doubted_groups};
@@ -79,10 +80,11 @@ fn evidence_of(state: &ClusterState, report: &Report, group: &GroupSpec) -> Opti
             .map(|it| u64::try_from(clock::wall().since(it.at).as_millis()).unwrap_or(u64::MAX)),
         last_start: standby.and_then(|standby| standby.last_start).map(|at| at.to_string()),
         failed_start: standby.and_then(|standby| standby.failed_start).map(|at| at.to_string()),
+        notes: standby.iter().flat_map(|standby| standby.notes.values()).cloned().collect(),
     })
 }
 
-/// One alarm for each group whose drill or static check has failed on a node.
+/// The alarms about a node's failed drills and static checks, its lasting differences and its certificates.
 pub(crate) fn drill_alarms(state: &ClusterState, report: &Report) -> Vec<Alarm> {
     let Some(member) = state.nodes.get(&report.node) else { return Vec::new() };
     let alarm = |(GroupSpec { name, .. }, doubt): (&GroupSpec, Doubt<'_>)| {
@@ -97,5 +99,24 @@ pub(crate) fn drill_alarms(state: &ClusterState, report: &Report) -> Vec<Alarm> 
         };
         Alarm { event: event.id, node: member.name.to_string(), text }
     };
-    doubted_groups(state, report).map(alarm).collect()
+    let notes = report.groups.iter().flat_map(|(name, copy)| {
+        copy.standby.iter().flat_map(|standby| &standby.notes).map(move |(kind, text)| (name, kind, text))
+    });
+    let node = &member.name;
+    let note_alarms = notes.filter_map(|(name, kind, text)| {
+        let (event, text) = match kind {
+            NoteKind::LastingDifference => (
+                events::StandbyDiffers::ENTRY,
+                format!(
+                    "in group {name}, {text}; copy it, or run `steadfast drill {name} --node {node} --accept`"
+                ),
+            ),
+            NoteKind::Expiry => {
+                (events::PublishedCertificateExpiring::ENTRY, format!("in group {name}, {text}; renew it"))
+            }
+            NoteKind::Difference | NoteKind::Unknown => return None,
+        };
+        Some(Alarm { event: event.id, node: node.to_string(), text })
+    });
+    doubted_groups(state, report).map(alarm).chain(note_alarms).collect()
 }

@@ -7,8 +7,10 @@ use crate::drill_turns::Urgency;
 use crate::member::LocalMember;
 use drill::DrillError;
 use execution::drill::ledger::Completed;
-use execution::drill::plan::{Undrillable, definition_hash, plan_drill, with_timeout_limit};
-use execution::drill::verdict::{Comparison, FailedDrill, Progress, error_text, quote_error};
+use execution::drill::plan::{
+    Undrillable, count_start_steps, definition_hash, plan_drill, with_listeners, with_timeout_limit,
+};
+use execution::drill::verdict::{Comparison, Control, FailedDrill, Progress, error_text, quote_error};
 use execution::drill::{Finding, StandbyVerdict};
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
@@ -136,6 +138,7 @@ pub(super) fn describe_failure(
             .map_or_else(|| instance.id.clone(), |names| instance.id.to_configured(names))
             .resource
             .to_string(),
+        Some(DrillStep::Listeners(_)) => return quote_error(&failure.reason, &result.output),
         _ => "the drill command".to_owned(),
     };
     format!("{subject}: {}", quote_error(&failure.reason, &result.output))
@@ -145,8 +148,14 @@ pub(super) fn describe_failure(
 pub async fn examine_now(drills: &Arc<Drills>, request: ExaminationRequest) -> Option<Examination> {
     let node = &drills.node;
     let group = node.runtime_state().ok()?.spec.group(&request.group)?.clone();
-    super::checks::check_groups(drills).await;
+    super::probes::probe_group(drills, &group.name).await;
+    super::checks::check_groups(drills, Urgency::Requested).await;
     let mut examination = examine(drills, &group, Urgency::Requested).await;
+    if let Some(by) =
+        request.accepted_by.as_ref().filter(|_| examination.finding.verdict == StandbyVerdict::Failed)
+    {
+        examination = accept_regression(drills, &group, examination, by).await;
+    }
     let mut books = open_books(drills).await;
     let (was_reported, name) = (books.ledger.fault(&group.name).is_some(), &group.name);
     let fault = books.ledger.settle_faults(name, request.accepted_by.is_some());
@@ -175,6 +184,30 @@ pub async fn examine_now(drills: &Arc<Drills>, request: ExaminationRequest) -> O
     Some(examination)
 }
 
+/// Forgets that earlier drills came further, and drills again. A failure then counts only if another node passes.
+async fn accept_regression(
+    drills: &Arc<Drills>,
+    group: &GroupSpec,
+    failed: Examination,
+    by: &str,
+) -> Examination {
+    let Some(best) = open_books(drills).await.ledger.history_of(group).and_then(|it| it.best.take()) else {
+        return failed;
+    };
+    let examination = examine(drills, group, Urgency::Requested).await;
+    if examination.finding.verdict != StandbyVerdict::Failed {
+        let (group, by) = (drills.node.runtime_names().configured_group(&group.name).clone(), by.to_owned());
+        drills.node.log.raise(events::StandbyCheckAccepted {
+            group,
+            reason: without_middle(&failed.finding.reason),
+            by,
+        });
+    } else if let Some(history) = open_books(drills).await.ledger.history_of(group) {
+        history.best = Some(best);
+    }
+    examination
+}
+
 /// A drill may pass with an image that the node must not run.
 fn find_wrong_image(node: &LocalMember, group: &GroupName) -> Option<String> {
     let state = node.state().ok()?;
@@ -192,6 +225,7 @@ pub(super) async fn examine(drills: &Arc<Drills>, group: &GroupSpec, urgency: Ur
             return Examination::new(StandbyVerdict::Inconclusive, refusal.to_string(), String::new());
         }
     };
+    let plan = with_listeners(plan, open_books(drills).await.ledger.owner_listeners(&group.name));
     let is_slow = open_books(drills).await.ledger.history_of(group).is_some_and(|history| history.is_slow);
     let short = with_timeout_limit(plan.clone(), if is_slow { u64::MAX } else { FIRST_ATTEMPT_MS });
     let (drill, first) =
@@ -260,13 +294,17 @@ impl Drill<'_> {
         let progress = Progress::of(self.plan, &result);
         let (verdict, reason) = match (&result.hidden_obstacle, &result.failure) {
             (Some(obstacle), _) => (StandbyVerdict::Failed, obstacle.clone()),
-            (None, None) => (StandbyVerdict::Passed, String::new()),
+            (None, None) => match drill::describe_unconfined_drill(self.plan) {
+                Some(limit) => (StandbyVerdict::Partial, limit.to_owned()),
+                None => (StandbyVerdict::Passed, String::new()),
+            },
             (None, Some(_)) => {
                 let comparison = self.compare(progress, &result, control_ms).await;
                 let error = describe_failure(Some(&self.drills.node.runtime_names()), self.plan, &result);
                 (comparison.verdict, format!("{error} ({})", comparison.clause))
             }
         };
+        let progress = Progress { steps: progress.steps.min(count_start_steps(self.plan)), ..progress };
         let completed = Completed { progress, footprint: result.footprint.into() };
         Some((Examination::new(verdict, reason, result.output), Some(completed)))
     }
@@ -302,14 +340,7 @@ impl Drill<'_> {
 
     async fn compare(self, progress: Progress, result: &DrillResult, control_ms: u64) -> Comparison {
         let Self { drills, group, urgency, .. } = self;
-        let (recent, best) = {
-            let ledger = &mut open_books(drills).await.ledger;
-            (
-                ledger.recent_comparison(clock::moment(), group, progress),
-                // An earlier drill may have had more time than a first attempt.
-                ledger.history_of(group).and_then(|it| it.best).filter(|_| control_ms == u64::MAX),
-            )
-        };
+        let recent = open_books(drills).await.ledger.recent_comparison(clock::moment(), group, progress);
         if let Some(recent) = recent.filter(|_| urgency == Urgency::Background) {
             return recent;
         }
@@ -319,8 +350,18 @@ impl Drill<'_> {
             steps: progress.steps + 1,
             is_requested: urgency == Urgency::Requested,
             timeout_ms: control_ms,
+            listeners: match self.plan.steps.last() {
+                Some(DrillStep::Listeners(listeners)) => listeners.clone(),
+                _ => Default::default(),
+            },
         };
         let (control, digests) = (find_control(&drills.node, group, &request).await, result.digests.clone());
+        let best = open_books(drills).await.ledger.history_of(group).and_then(|history| {
+            let refutes = |it: &Control| it.steps <= progress.steps && it.refutes_regression(history.best_at);
+            history.best = history.best.filter(|_| !control.as_ref().is_some_and(refutes));
+            // An earlier drill may have had more time than a first attempt.
+            history.best.filter(|_| control_ms == u64::MAX)
+        });
         let error = error_text(result).unwrap_or_default();
         let comparison = off_thread(move || {
             FailedDrill { progress, error: &error, digests: &digests, control: control.as_ref(), best }

@@ -32,6 +32,7 @@ pub(super) async fn run_drill(
                 *instance = drills.monitors.resolve_secrets(instance.clone());
             }
             DrillStep::Command(command) => mask = mask.with_arguments(command),
+            DrillStep::Listeners(_) => {}
         }
     }
     let (sender, receiver) = oneshot::channel();

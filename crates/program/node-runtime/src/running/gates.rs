@@ -359,7 +359,10 @@ impl Gates {
         match &self.units {
             Some(units) if is_unit => units.find_cgroups(id),
             _ if is_unit => Vec::new(),
-            _ => Vec::from_iter(self.cgroup_path(&Target::Processes(id.clone()))),
+            _ => [Target::Processes, Target::LimitedProcesses]
+                .iter()
+                .filter_map(|it| self.cgroup_path(&it(id.clone())))
+                .collect(),
         }
     }
 

@@ -3,7 +3,9 @@
 //! Each round lists the node's listeners once. The processes of a service are scanned less often, the longer it runs.
 //! All of that runs at normal priority and without a lock.
 
+mod node_sample;
 mod service;
+mod usage;
 
 use super::{LocalResources, footprints, with_runner};
 use crate::tasks::off_thread;
@@ -11,11 +13,13 @@ use execution::observation::{OBSERVATION_PROTOCOL, ServiceKind, Unavailability, 
 use model::Revision;
 use model::stored::ClusterState;
 use node_data::clock;
-use observation::sockets;
+use node_sample::NodeSample;
+use observation::{FileTrace, sockets};
 use resource_api::ResourceId;
-use service::{NodeSample, ObservedService};
+use service::ObservedService;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,8 +35,13 @@ const ROUND_TIME_PER_SERVICE: Duration = Duration::from_millis(1);
 /// The services whose processes are scanned in one round.
 const SCANS_PER_ROUND_MAX: usize = 50;
 
+/// The directories whose file systems are traced. A group may mount and unmount others, such as `/srv`.
+const TRACED_DIRS: [&str; 5] = ["/", "/etc", "/opt", "/usr", "/var"];
+
 #[derive(Default)]
 struct Observer {
+    /// `None` if the node cannot trace its files.
+    trace: Option<FileTrace>,
     services: BTreeMap<ResourceId, ObservedService>,
     /// The database revision and the number of the runner's report that `services` follows.
     followed: Option<(Revision, u64)>,
@@ -43,7 +52,8 @@ struct Observer {
 
 /// Never returns.
 pub(crate) async fn observe_services(running: Arc<LocalResources>) {
-    let (mut observer, mut changes) = (Observer::default(), running.changes.subscribe());
+    let mut observer = Observer { trace: off_thread(start_file_trace).await, ..Observer::default() };
+    let mut changes = running.changes.subscribe();
     while running.lock().runner.is_none() {
         tokio::select! { () = clock::next_tick(ROUND_INTERVAL) => {}, _ = changes.changed() => {} }
     }
@@ -66,6 +76,14 @@ pub(crate) async fn observe_services(running: Arc<LocalResources>) {
     }
 }
 
+/// The trace must precede the first start of a service.
+fn start_file_trace() -> Option<FileTrace> {
+    let inspection = drill::Inspection::new(&BTreeSet::new());
+    let dirs = TRACED_DIRS.iter().map(PathBuf::from).filter(|dir| inspection.is_on_local_disk(dir));
+    let started = FileTrace::start(dirs.collect());
+    started.inspect_err(|error| tracing::info!(%error, "cannot trace the files that services read")).ok()
+}
+
 impl Observer {
     /// Adds and removes services, if the database or the runner has changed.
     fn follow_runner(&mut self, running: &Arc<LocalResources>, state: &ClusterState, report_number: u64) {
@@ -78,6 +96,7 @@ impl Observer {
             footprints::discard_outdated(running, state);
         }
         let (now, mut known) = (clock::moment(), std::mem::take(&mut self.services));
+        let footprints = running.footprints.snapshot();
         for current in with_runner(running, |runner| runner.list_running_services()).unwrap_or_default() {
             let id = current.id.clone();
             let service = match known.remove(&id).filter(|service| service.run.origin == current.origin) {
@@ -89,11 +108,16 @@ impl Observer {
                     service
                 }
                 None => {
-                    let usual = running.footprints.find_listener(&id);
-                    ObservedService::new(now, current, footprint_version(state, &id), usual)
+                    self.trace.iter().for_each(FileTrace::resume);
+                    let earlier = footprints.get(&id).map(Arc::as_ref);
+                    ObservedService::new(now, current, footprint_version(state, &id), earlier)
                 }
             };
             self.services.insert(id, service);
+        }
+        if known.keys().any(|id| !self.services.contains_key(id)) {
+            Arc::make_mut(&mut running.footprints.usage.lock())
+                .retain(|id, _| self.services.contains_key(id));
         }
         if let Some(me) = running.node.id() {
             running.lock().gates.holes.forget_ended(state, me, |id| self.services.contains_key(id));
@@ -141,6 +165,7 @@ impl Observer {
         result = result.and(packet_sockets.map(drop));
         for service in self.services.values_mut().filter(|service| service.run.state.is_serving()) {
             result = result.and(service.take_sample(&sample, state));
+            service.follow_trace(self.trace.as_ref().filter(|trace| !trace.has_failed()));
             if has_new_packet_socket {
                 service.next_scan = now;
             }
@@ -162,7 +187,12 @@ impl Observer {
             if let Some(hole) = service.take_scanned_hole() {
                 running.lock().gates.holes.set_hole(id, hole);
             }
-            learned.extend(service.take_new_footprint().map(|footprint| (id.clone(), footprint)));
+            learned.extend(
+                service.take_new_listeners().map(|(version, listeners)| (id.clone(), version, listeners)),
+            );
+            if let Some(usage) = service.take_new_usage() {
+                Arc::make_mut(&mut running.footprints.usage.lock()).insert(id.clone(), usage);
+            }
             if let Some(observation) = service.take_new_observation(now) {
                 if let Some(Unavailability::Degraded(reason)) = &observation.unavailability {
                     tracing::warn!(%id, reason, "a service is degraded");
@@ -170,6 +200,8 @@ impl Observer {
                 with_runner(running, |runner| runner.set_observation(id, service.run.origin, observation));
             }
         }
-        footprints::record_footprints(running, learned);
+        footprints::amend_footprints(running, learned, |footprint, listeners| {
+            footprint.listeners = listeners;
+        });
     }
 }

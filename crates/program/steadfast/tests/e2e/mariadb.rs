@@ -94,10 +94,14 @@ fn agents_mariadb_replicates_and_promotes_a_replica_after_the_loss_of_the_primar
         nodes.iter().all(|node| rows(*node).as_deref() == Some("20"))
     });
 
+    let evidence = wait_for("the evidence", || first.try_group("db")?.protection?.evidence.pop());
+    assert!(evidence.description().contains("it is unknown whether it replicates"), "{evidence:?}");
+
     first.host().kill().unwrap();
     let rest: Vec<Node<'_>> = nodes.into_iter().filter(|node| node.name() != first.name()).collect();
     let second = wait_for("a replica is promoted and the other replicates from it", || primary(&rest));
     assert_eq!(rows(second).as_deref(), Some("20"));
+    second.wait_for_event(events::UntrackedPrimaryLost::ENTRY);
     query(second, "insert into shop.paid values (20)").expect("the new primary accepts writes");
     eventually("the remaining replica has the new row", || {
         rest.iter().all(|node| rows(*node).as_deref() == Some("21"))

@@ -3,6 +3,7 @@
 // needs-packages: python3
 
 mod catalogue;
+mod comparison;
 mod drills;
 mod gate;
 mod listeners;

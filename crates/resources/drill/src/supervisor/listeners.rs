@@ -1,6 +1,5 @@
 //! Finds the ports that the drilled services need.
 
-use super::network;
 use crate::messages::Request;
 use observation::{ServiceCgroups, sockets};
 use resource_api::drill::DrillStep;
@@ -13,7 +12,7 @@ use std::path::{Path, PathBuf};
 pub(super) fn list_own(proc_dir: &Path, request: &Request) -> Vec<Listener> {
     let list = || -> io::Result<Vec<Listener>> {
         let dependencies = ServiceCgroups::read(find_other_units(request)?)?;
-        let mut bound = network::run_inside(proc_dir, sockets::list_bound)?;
+        let mut bound = observation::run_in_network(proc_dir, sockets::list_bound)?;
         bound.retain(|socket| {
             socket.listener.transport == Transport::Tcp && !dependencies.owns_socket(socket)
         });

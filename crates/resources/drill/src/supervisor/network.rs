@@ -6,9 +6,8 @@ use netlink::route::{
     self, Address, IFA_ADDRESS, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, IFA_FLAGS, IFA_LOCAL, Link,
 };
 use netlink::{AttributeList, Message, NLM_F_CREATE, Protocol, Socket};
-use nix::sched::{CloneFlags, setns};
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::net::IpAddr;
 use std::path::Path;
@@ -48,23 +47,12 @@ pub(super) fn configure(proc_dir: &Path, virtual_ips: &BTreeSet<IpAddr>) -> Resu
         node.recreate(virtual_ips.iter().chain(&servers))?;
         Ok(servers.iter().filter_map(|server| resolver::listen(*server).ok()).collect::<Vec<_>>())
     };
-    let listeners = run_inside(proc_dir, inside).context("configure the network of the copy")?;
+    let listeners =
+        observation::run_in_network(proc_dir, inside).context("configure the network of the copy")?;
     for listener in listeners {
         std::thread::spawn(move || resolver::relay(&listener));
     }
     Ok(())
-}
-
-/// Runs `work` on a thread in the network namespace of a process.
-pub(super) fn run_inside<T: Send>(
-    proc_dir: &Path,
-    work: impl FnOnce() -> io::Result<T> + Send,
-) -> io::Result<T> {
-    let namespace = File::open(proc_dir.join("ns/net"))?;
-    let inside =
-        || setns(&namespace, CloneFlags::CLONE_NEWNET).map_err(io::Error::from).and_then(|()| work());
-    std::thread::scope(|scope| scope.spawn(inside).join())
-        .map_err(|_| io::Error::other("the thread panicked"))?
 }
 
 /// The path and value of each setting.

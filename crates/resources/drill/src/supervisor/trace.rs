@@ -8,6 +8,7 @@ use confined::{Dir, DirEntry, descriptor_path};
 use model::catalogue::Feature;
 use model::desired::{Value, Volume};
 use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
+use observation::replace_bytecode_with_source;
 use resource_api::drill::{DrillPlan, DrillStep, Footprint};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -128,17 +129,6 @@ fn read_new_lines(path: &Path, upper: &DirEntry) -> Option<String> {
     let mut bytes = Vec::new();
     file.take(LOG_BYTES_MAX).read_to_end(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
-}
-
-/// Python opens a module's cached bytecode instead of its source, and writes that cache only if it can.
-fn replace_bytecode_with_source(path: PathBuf) -> Option<PathBuf> {
-    match path.ancestors().find(|dir| dir.ends_with("__pycache__")) {
-        Some(cache) => {
-            let (module, _) = path.file_name()?.to_str()?.split_once('.')?;
-            Some(cache.with_file_name(format!("{module}.py")))
-        }
-        None => Some(path),
-    }
 }
 
 fn container_volumes(plan: &DrillPlan) -> Vec<Volume> {

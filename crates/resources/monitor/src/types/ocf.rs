@@ -21,6 +21,7 @@ mod agent;
 mod catalogue;
 mod clones;
 mod code;
+mod conntrackd;
 pub(crate) mod drbd;
 mod environment;
 mod filesystem;

@@ -12,6 +12,7 @@
 //! * `tickle`: clients that wait on open TCP connections. It uses no referee.
 //! * `routed`: a routed address beside one on a single segment. It probes with TCP instead of ARP.
 //! * `drill`: a broken standby, and a takeover while drills run. `publish`: the files of a group.
+//! * `observation`: many broken groups, and the cost for a saturated proxy.
 //! * `cold`: all nodes lose power.
 //! * `peers`: a takeover and a planned move beside keepalived and Pacemaker.
 //! * `switch`: migration from Pacemaker or keepalived, and rollback.
@@ -25,6 +26,7 @@ pub(crate) mod fenced;
 pub(crate) mod history;
 pub(crate) mod lost;
 pub(crate) mod moved;
+pub(crate) mod observation;
 pub(crate) mod owners;
 pub(crate) mod peers;
 pub(crate) mod publish;

@@ -19,6 +19,7 @@ use node_runtime::drills::controls::{ControlRequest, run_control};
 use node_runtime::drills::examination::{self, Examination, ExaminationRequest};
 use node_runtime::member::LocalMember;
 use node_runtime::problems::rejected;
+use node_runtime::running::footprints;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -113,8 +114,18 @@ async fn drill_on(
 pub(super) async fn handle_footprints(
     State(running): State<Arc<node_runtime::running::LocalResources>>,
     _: Peer,
-) -> ApiResult<Vec<(resource_api::ResourceId, execution::observation::ServiceFootprint)>> {
-    Ok(Json(node_runtime::running::footprints::list_own_footprints(&running)?))
+    Body(known_tag): Body<Option<u64>>,
+) -> ApiResult<Option<footprints::OwnFootprints>> {
+    Ok(Json(footprints::list_own_footprints(&running, known_tag)?))
+}
+
+/// Probes ports for a standby that compares its network access with this node's.
+pub(super) async fn handle_probes(
+    State(drills): State<Arc<Drills>>,
+    _: Peer,
+    Body(targets): Body<Vec<std::net::SocketAddr>>,
+) -> ApiResult<Vec<resource_api::probe::ProbeResult>> {
+    Ok(Json(node_runtime::drills::probes::probe_for_standby(&drills, targets).await?))
 }
 
 /// Looks up a user for a node that compares it with its own.

@@ -1,18 +1,23 @@
 //! Samples one run of one service, and feeds the decisions of `execution::observation`.
 
+use super::node_sample::{NodeSample, NodeSockets};
+use super::usage::UsageWatch;
+use crate::running::service_files::ServiceUsage;
 use execution::observation::holes::{CgroupContent, HoleWatch};
 use execution::observation::listeners::{ListenerWatch, WaitingConnections};
-use execution::observation::{Observation, Origin, RunningService, ServiceFootprint, Unavailability};
+use execution::observation::{
+    Observation, Origin, RunningService, ServiceFootprint, ServiceKind, Unavailability,
+};
 use model::Moment;
 use model::stored::{ClusterState, GateHole};
 use node_data::clock;
 use observation::sockets::{self, BoundSocket};
-use observation::{ProcessScan, ServiceCgroups};
-use resource_api::listener::Listener;
+use observation::{FileTrace, ProcessScan, ServiceCgroups};
+use resource_api::listener::{Listener, Transport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The bounds of the interval between the scans of a service. Within them, it is half of the service's age.
@@ -24,52 +29,6 @@ const QUICK_START_PERIOD: Duration = Duration::from_secs(5);
 
 /// The directories that are examined for one service.
 const STATE_DIRS_MAX: usize = 8;
-
-/// The sockets of the node in one round.
-pub(super) struct NodeSample {
-    now: Moment,
-    /// `None` if the kernel does not tell which service a socket belongs to.
-    sockets: Option<NodeSockets>,
-    packet_sockets: BTreeSet<u32>,
-}
-
-struct NodeSockets {
-    by_cgroup: BTreeMap<u64, Vec<BoundSocket>>,
-    ephemeral_ports: RangeInclusive<u16>,
-}
-
-impl NodeSample {
-    /// Also returns the error that has left the sample without sockets.
-    pub(super) fn read(now: Moment, packet_sockets: BTreeSet<u32>) -> (Self, io::Result<()>) {
-        match NodeSockets::read() {
-            Ok(sockets) => (Self { now, sockets: Some(sockets), packet_sockets }, Ok(())),
-            Err(error) => (Self { now, sockets: None, packet_sockets }, Err(error)),
-        }
-    }
-}
-
-impl NodeSockets {
-    fn read() -> io::Result<Self> {
-        let mut by_cgroup: BTreeMap<u64, Vec<BoundSocket>> = BTreeMap::new();
-        for socket in sockets::list_bound()? {
-            let unsupported = || io::Error::other("the cgroup of a socket is known only since Linux 5.8");
-            by_cgroup.entry(socket.cgroup_id.ok_or_else(unsupported)?).or_default().push(socket);
-        }
-        Ok(Self { by_cgroup, ephemeral_ports: sockets::read_ephemeral_ports()? })
-    }
-
-    fn select_owned(&self, cgroups: &ServiceCgroups) -> Vec<BoundSocket> {
-        cgroups.ids().iter().filter_map(|id| self.by_cgroup.get(id)).flatten().copied().collect()
-    }
-
-    /// Whether the service could not start while another program has this listener. It would choose another ephemeral
-    /// port, and can share a port that it shares here.
-    fn is_needed_exclusively(&self, listener: &Listener, cgroups: &ServiceCgroups) -> bool {
-        let mut foreign = self.by_cgroup.values().flatten().filter(|socket| !cgroups.owns_socket(socket));
-        !self.ephemeral_ports.contains(&listener.address.port())
-            && !foreign.any(|socket| socket.listener.conflicts_with(listener))
-    }
-}
 
 /// The progress of the scan of a service's processes within a round.
 enum ScanStage {
@@ -93,8 +52,9 @@ pub(super) struct ObservedService {
     holes: HoleWatch,
     /// `None` until the first sample, and while the listeners cannot be observed.
     listeners: Option<ListenerWatch>,
-    /// The usual listeners from which the latest footprint was made, and that footprint until it is taken.
-    learned: (BTreeSet<Listener>, Option<ServiceFootprint>),
+    /// The usual listeners, and those of them that belong in the footprint until they are taken.
+    learned: (BTreeSet<Listener>, Option<BTreeSet<Listener>>),
+    usage: UsageWatch,
     /// The directories with state, and whether each is on a disk of this node.
     state_dirs: BTreeMap<PathBuf, bool>,
     reported: Option<Observation>,
@@ -105,9 +65,11 @@ impl ObservedService {
         now: Moment,
         run: RunningService,
         version: Option<u64>,
-        usual: Option<Listener>,
+        earlier: Option<&ServiceFootprint>,
     ) -> Self {
+        let usual = earlier.and_then(|footprint| footprint.listeners.first().copied());
         Self {
+            usage: UsageWatch::new(run.origin, earlier),
             next_scan: now,
             serving_since: None,
             version,
@@ -130,6 +92,7 @@ impl ObservedService {
         if std::mem::replace(&mut self.version, version) != version {
             (self.usual, self.listeners, self.learned) = (None, None, Default::default());
             self.next_scan = now;
+            self.usage.mark_changed();
         }
     }
 
@@ -149,6 +112,28 @@ impl ObservedService {
     }
 
     pub(super) fn take_sample(&mut self, sample: &NodeSample, state: &ClusterState) -> io::Result<()> {
+        if self.run.kind != ServiceKind::Container {
+            return self.take_sample_in(sample, state);
+        }
+        let (now, pids) = (sample.now, ServiceCgroups::read(self.roots.clone())?.list_pids()?);
+        let Some(process_dir) = observation::find_private_network(&pids)? else {
+            return self.take_sample_in(sample, state);
+        };
+        observation::run_in_network(&process_dir, || {
+            let (sample, result) = NodeSample::read(now, sockets::list_packet_sockets()?);
+            result.and(self.take_sample_in(&sample, state))
+        })
+    }
+
+    /// Takes the files that the service has opened since the last round.
+    pub(super) fn follow_trace(&mut self, trace: Option<&FileTrace>) {
+        if self.run.kind != ServiceKind::Container && self.serving_since.is_some() {
+            self.usage.follow_trace(trace, &self.roots);
+        }
+    }
+
+    /// `sample` is that of the calling thread's network namespace.
+    fn take_sample_in(&mut self, sample: &NodeSample, state: &ClusterState) -> io::Result<()> {
         let scanned = match std::mem::replace(&mut self.scan, ScanStage::Idle) {
             ScanStage::Requested(known_hole) => self.scan_processes(sample, known_hole, state),
             _ if self.serving_since.is_none() => return Ok(()),
@@ -188,7 +173,14 @@ impl ObservedService {
             // Its listeners, if any, are outside the cgroups that are observed.
             (self.usual, self.listeners) = (None, None);
         }
-        self.add_state_dirs(scan.find_state_dirs()?, state);
+        let peers =
+            if scan.sockets.is_empty() { BTreeSet::new() } else { sample.list_peers(&self.cgroups)? };
+        self.usage.record_peers(&peers);
+        // The paths of a container are not those of the node.
+        if self.run.kind != ServiceKind::Container {
+            self.add_state_dirs(scan.find_state_dirs()?, state);
+            self.usage.record_processes(&pids, &scan)?;
+        }
         Ok(())
     }
 
@@ -226,7 +218,7 @@ impl ObservedService {
         }
         let watch = self.listeners.get_or_insert_with(|| ListenerWatch::new(now, self.usual.take(), timeout));
         watch.record_listeners(now, &owned.iter().map(|socket| socket.listener).collect());
-        let waiting = match owned.iter().find(|socket| socket.waiting_connections > 0) {
+        let waiting = match find_backlog(&owned) {
             Some(socket) => Some(WaitingConnections {
                 listener: socket.listener,
                 cpu_time: self.cgroups.read_cpu_time()?,
@@ -242,11 +234,10 @@ impl ObservedService {
         });
         let usual: BTreeSet<Listener> = watch.usual_listeners(now).collect();
         // A service that awaits its restart still has the listeners of its previous definition.
-        let version = self.version.filter(|_| self.run.state == planner::State::Online);
-        if let Some(version) = version.filter(|_| !usual.is_empty() && usual != self.learned.0) {
+        if self.run.state == planner::State::Online && !usual.is_empty() && usual != self.learned.0 {
             let is_needed = |listener: &Listener| sockets.is_needed_exclusively(listener, &self.cgroups);
             let listeners = usual.iter().copied().filter(is_needed).collect();
-            self.learned = (usual, Some(ServiceFootprint { version, listeners }));
+            self.learned = (usual, Some(listeners));
         }
         result
     }
@@ -259,8 +250,15 @@ impl ObservedService {
         }
     }
 
-    pub(super) fn take_new_footprint(&mut self) -> Option<ServiceFootprint> {
-        self.learned.1.take()
+    /// The version of the footprint and its listeners, if those have changed.
+    pub(super) fn take_new_listeners(&mut self) -> Option<(u64, BTreeSet<Listener>)> {
+        self.version.zip(self.learned.1.take())
+    }
+
+    /// The files and the backends, if they have changed.
+    pub(super) fn take_new_usage(&mut self) -> Option<Arc<ServiceUsage>> {
+        let is_current = self.run.state == planner::State::Online && self.serving_since.is_some();
+        self.usage.take_changes(self.version.filter(|_| is_current)?).map(Arc::new)
     }
 
     /// The findings, if the service has been sampled and they differ from the last ones.
@@ -274,6 +272,16 @@ impl ObservedService {
         let previous = self.reported.replace(observation.clone());
         (previous != self.reported).then_some(observation)
     }
+}
+
+/// A listener on which clients wait. Many programs never read one of their UDP sockets, so those count only if the
+/// service has no TCP listener, and no port without a backlog.
+fn find_backlog(owned: &[BoundSocket]) -> Option<&BoundSocket> {
+    let mut waiting = owned.iter().filter(|socket| socket.backlog > 0);
+    let has_backlog =
+        |socket: &BoundSocket| waiting.clone().any(|it| it.listener.has_port_of(&socket.listener));
+    let is_blocked = owned.iter().all(has_backlog);
+    waiting.find(|socket| socket.listener.transport == Transport::Tcp || is_blocked)
 }
 
 /// Whether the service accepts no more connections because it serves others.

@@ -101,3 +101,37 @@ fn new_service_takes_one_form_and_one_apply() {
     assert!(result.contains("version 2 failed; version 1 was restored and is in effect"), "{result}");
     assert_eq!(n1.ok("export"), before);
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn running_service_is_adopted_through_a_form() {
+    let cluster = hosts!(1);
+    let [n1] = cluster.all();
+    let Some(()) = cluster.form_under_systemd(&[n1]) else { return };
+    n1.write_file(&format!("{}/shop.service", lab::Init::UNITS), "[Service]\nExecStart=/bin/sleep 1000\n");
+    n1.sh("systemctl start shop");
+    let browser = signed_in(n1);
+    assert!(browser.get("/console/configuration/service").contains("/console/configuration/adopt"));
+    let submit = |units, address, name| {
+        post(&browser, "adopt", &[("units", units), ("address", address), ("name", name)])
+    };
+    for (units, address, name, words) in [
+        (" , ", "10.99.0.200/24", "", "must name 1 to 32 services"),
+        ("<b>none", "10.99.0.200/24", "", "&lt;b&gt;none"),
+        ("shop", "10.99.0.200", "", "prefix length"),
+        ("shop", "10.99.0.200/24", "a/b", "a/b"),
+    ] {
+        let refused = submit(units, address, name);
+        assert!(refused.status == 400 && refused.body.contains(words), "{refused:?}");
+    }
+    let page = submit("shop", "10.99.0.200/24", "").body;
+    let text =
+        page.split("spellcheck=\"false\">\n").nth(1).and_then(|it| it.split("</textarea>").next()).unwrap();
+    let review = post(
+        &browser,
+        "text",
+        &[("revision", field(&page, "revision")), ("text", &text.replace("&quot;", "\""))],
+    );
+    let result = confirm(&browser, &review.body, "wait").body;
+    assert!(result.contains("shop: online on n1"), "{result}");
+}

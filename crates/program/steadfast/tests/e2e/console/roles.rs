@@ -100,6 +100,8 @@ fn every_route_checks_role_origin_host_and_revision() {
             ("GET", "configuration/versions/1", 2),
             ("GET", "configuration/versions/1/rollback", 2),
             ("POST", "configuration/service/redis", 2),
+            ("GET", "configuration/adopt", 2),
+            ("POST", "configuration/adopt", 2),
             ("GET", "configuration/edit?section=resource&group=web&name=app", 2),
             ("POST", "configuration/text", 2),
             ("POST", "configuration/apply", 2),

@@ -58,3 +58,28 @@ fn broken_image_under_the_same_tag_on_all_nodes_removes_the_protection() {
     n3.ok("resource restart web/app");
     n3.until("no alarm", |status| status.alarms.is_empty() && is_in(ProtectionState::Protected)(status));
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn damaged_layer_on_a_standby_and_a_hang_on_the_owner_are_noticed() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    sh(n1, OVERLAY_STORAGE);
+    install(&[n1, n2]);
+    n1.apply(&configuration("ports = [\"8080:8080\"]\nvolumes = [\"/srv/data:/data:ro\"]")).ok();
+    wait_until_group_on(n1, "web", "n2");
+    let wait_for_alarm = |words: &str| {
+        let find_alarm = || n3.status().alarms.into_iter().find(|alarm| alarm.text.contains(words));
+        crate::e2e::cluster::wait_for_within(std::time::Duration::from_secs(90), words, find_alarm);
+    };
+    n3.until("the drill", |status| {
+        let mut evidence = status.groups[0].protection.iter().flat_map(|it| &it.evidence);
+        evidence.any(|it| it.basis == api::EvidenceBasis::Drill)
+    });
+    sh(n1, "find /var/lib/lab-containers -path '*/diff/*' -name busybox -type f | xargs truncate -s 1000");
+    wait_for_alarm("the drill of group web failed");
+
+    sh(n2, &format!("podman kill --signal STOP {}", super::CONTAINER));
+    assert_eq!(super::request(n3, ""), None);
+    wait_for_alarm("it hangs: connections wait on TCP port 8080");
+}

@@ -1,29 +1,52 @@
-//! Debian's services with their own units, from `adopt` through a move, a hang, a power cut, a boot and a stall.
+//! The recipes of the manual: Debian's services with their own units, from `adopt` through a move, a hang, a power cut, a
+//! boot and a stall.
 
-// needs-packages: curl, nginx-light, procps
-// needs-packages-full: bind9-dnsutils, busybox-static, haproxy, kea-dhcp4-server, mosquitto, mosquitto-clients, postfix, unbound
+// needs-packages: bind9-dnsutils, curl, dnsmasq, haproxy, mosquitto, mosquitto-clients, nginx-light, procps, python3, unbound
+// needs-packages-full: apache2, bind9, busybox-static, conntrackd, gunicorn, kea-dhcp4-server, mariadb-server, memcached
+// needs-packages-full: nftables, openssl, openvpn, pgbouncer, php-fpm, postfix, postgresql, python3-psycopg2, redis-server
+// needs-packages-full: resource-agents, rsyslog, samba, smbclient, squid, tomcat10
 
-use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
-use crate::e2e::failover::{online_on, wait_until_group_on};
+mod recipe;
+
+use crate::e2e::cluster::{Cluster, Node, eventually, wait_for, wait_for_within};
+use crate::e2e::failover::online_on;
 use crate::e2e::reconfiguration::{takeover_ms, wait_until_gated};
 use crate::e2e::watchdog::signal;
-use api::{ProtectionState, Status};
+use api::{EvidenceBasis, ProtectionState, Status};
 use lab::Init;
+use recipe::Recipe;
+use std::time::Duration;
+
+const HOSTS_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/observation/catalogue/hosts.sh");
+
+/// For the waits that include a drill, a hang or the start of a large server.
+const SLOW_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The groups of a recipe. The group `web` always has the virtual IP.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Layout {
+    /// `web` also has the service, and the standbys pass their drills.
+    Drilled,
+    /// The same, but the service needs a backend.
+    Compared,
+    /// The same as `Drilled`, but the gate does not cover the service.
+    Ungated,
+    /// The service is the clone `server`.
+    Clone,
+    /// It is that clone, and has a primary.
+    Primary,
+}
 
 struct Service {
-    /// The unit that the administrator names comes first.
+    heading: &'static str,
+    /// The packaged units.
     units: &'static [&'static str],
-    /// Configures the service on each node.
-    setup: &'static str,
-    /// Succeeds on the client if the service serves it, at 10.99.0.100.
-    client: &'static str,
+    layout: Layout,
     /// The parts of the group that `adopt` proposes.
     proposal: &'static [&'static str],
     /// The directories with state.
     state: &'static [&'static str],
 }
-
-const HTTP_CLIENT: &str = "curl -sf -m 2 --noproxy '*' http://10.99.0.100/";
 
 /// The hosts load no units of the machine, and have neither `/dev/log` nor a journal.
 pub(super) fn install_units(node: Node<'_>, units: &[&str]) {
@@ -37,229 +60,379 @@ pub(super) fn install_units(node: Node<'_>, units: &[&str]) {
     node.sh("systemctl daemon-reload");
 }
 
-pub(super) fn start_unit(node: Node<'_>, unit: &str) {
-    node.sh(&format!("systemctl start {unit} || {{ systemctl status {unit}; cat /run/units.log; false; }}"));
+pub(super) fn run_or_show_log(node: Node<'_>, script: &str) {
+    let output = node.try_sh(&format!("set -e\n{script}"));
+    let log = || node.try_sh("systemctl status --failed; tail -n 40 /run/units.log").stdout;
+    assert_eq!(output.code, Some(0), "{script}\n{}\n{}", output.stderr, log());
 }
 
-fn is_protected_without_alarms(status: &Status) -> bool {
-    let protection = status.groups.first().and_then(|group| group.protection.as_ref());
-    let has_evidence =
-        |it: &api::Protection| it.evidence.iter().all(|it| it.basis == api::EvidenceBasis::Drill);
-    status.alarms.is_empty()
-        && protection.is_some_and(|it| it.state == ProtectionState::Protected && has_evidence(it))
+/// A service on three nodes, and its client.
+struct Deployment<'c> {
+    service: &'static Service,
+    recipe: Recipe,
+    nodes: [Node<'c>; 3],
+    client: Node<'c>,
 }
 
-impl Service {
-    /// Starts the service on n1, and applies what `adopt` prints. Returns `None` if the test is skipped.
-    fn adopt<'c>(&self, test: &str, cluster: &'c Cluster) -> Option<[Node<'c>; 4]> {
-        let [n1, n2, n3, client] = cluster.all();
-        if !std::path::Path::new("/lib/systemd/system").join(self.units[0]).exists() {
-            lab::skip(test, &format!("{} is not installed", self.units[0]));
+impl<'c> Deployment<'c> {
+    /// Follows the recipe. Returns `None` if the test is skipped.
+    fn install(service: &'static Service, test: &str, cluster: &'c Cluster) -> Option<Self> {
+        let ([n1, n2, n3, client], recipe) = (cluster.all(), Recipe::read(service.heading));
+        let has_units =
+            service.units.iter().all(|it| std::path::Path::new("/lib/systemd/system").join(it).exists());
+        if !has_units
+            || client.try_sh(&format!("dpkg --status {}", recipe.packages.join(" "))).code != Some(0)
+        {
+            lab::skip(test, &format!("Debian 12's {} is not installed", recipe.packages.join(" or ")));
             return None;
         }
         cluster.form_under_systemd(&[n1, n2, n3])?;
-        for node in [n1, n2, n3] {
-            node.sh(self.setup);
-            install_units(node, self.units);
+        let it = Self { service, recipe, nodes: [n1, n2, n3], client };
+        it.run_stage(client, "backend");
+        for node in it.nodes {
+            ["boot", "prepare"].into_iter().for_each(|stage| it.run_stage(node, stage));
+            install_units(node, service.units);
+            run_or_show_log(node, &it.recipe.each_node);
         }
-        let adopt = format!("adopt {} --address 10.99.0.100/24 --name web", self.units[0]);
-        n1.run(&adopt).refused(&["it is not running"]);
-        start_unit(n1, self.units[0]);
-        // A unit is active before its server has opened everything.
-        let group = wait_for(&format!("a proposal with {:?}", self.proposal), || {
-            let group = n1.ok(&adopt);
-            self.proposal.iter().all(|part| group.contains(part)).then_some(group)
+        run_or_show_log(n1, &it.recipe.first_node);
+        it.run_stage(n1, "share");
+        let groups = it
+            .recipe
+            .adopt
+            .as_ref()
+            .map_or_else(|| it.recipe.groups.clone(), |adopt| it.propose_group(adopt));
+        n1.apply(&(n1.ok("export") + &groups)).ok();
+        it.wait_for_owner(n1, "");
+        if groups.contains("\nfiles = ") {
+            n1.ok("files publish web");
+        }
+        it.run_stage(client, "connect");
+        it.wait_until_served();
+        Some(it)
+    }
+
+    /// A unit is active before its server has opened everything.
+    fn propose_group(&self, adopt: &str) -> String {
+        let mut group = String::new();
+        let deadline = std::time::Instant::now() + SLOW_TIMEOUT;
+        while !self.service.proposal.iter().all(|part| group.contains(part)) {
+            assert!(std::time::Instant::now() < deadline, "expected {:?} in {group}", self.service.proposal);
+            std::thread::sleep(Duration::from_millis(200));
+            group = self.nodes[0].ok(adopt);
+        }
+        group
+    }
+
+    fn stage_command(&self, stage: &str) -> String {
+        format!("sh '{HOSTS_SCRIPT}' {stage} '{}'", self.service.heading)
+    }
+
+    fn run_stage(&self, node: Node<'_>, stage: &str) {
+        run_or_show_log(node, &self.stage_command(stage));
+    }
+
+    fn wait_until_served(&self) {
+        let request = format!(
+            "set -e; unset http_proxy no_proxy NO_PROXY\n{}{}",
+            self.recipe.client,
+            self.stage_command("served")
+        );
+        wait_for_within(SLOW_TIMEOUT, "the client to be served", || {
+            self.client.try_sh(&request).code.filter(|it| *it == 0)
         });
-        n1.apply(&(n1.ok("export") + &group)).ok();
-        wait_until_group_on(n1, "web", "n1");
-        n1.ok("files publish web");
-        self.wait_until_served(client);
-        eventually(&format!("the state {:?}", self.state), || {
-            n1.group("web").resources.iter().flat_map(|it| &it.state_left_behind).eq(self.state)
+    }
+
+    /// Waits until the virtual IP is on another node than `previous`, and returns that node.
+    fn wait_for_owner(&self, observer: Node<'_>, previous: &str) -> Node<'c> {
+        let name = wait_for_within(SLOW_TIMEOUT, "an owner", || {
+            online_on(observer, "web").filter(|it| it != previous)
         });
-        Some([n1, n2, n3, client])
+        self.nodes.into_iter().find(|node| node.name() == name).unwrap()
     }
 
-    fn wait_until_served(&self, client: Node<'_>) {
-        eventually("the client to be served", || client.try_sh(self.client).code == Some(0));
+    fn other_than(&self, node: Node<'_>) -> Node<'c> {
+        self.nodes.into_iter().find(|other| other.name() != node.name()).unwrap()
     }
 
-    fn check_move(&self, [n1, _, _, client]: [Node<'_>; 4]) {
-        n1.until("protection", is_protected_without_alarms);
-        n1.ok("group move web --to n2");
-        self.wait_until_served(client);
+    fn is_settled(&self, status: &Status) -> bool {
+        let has_evidence = |evidence: &api::Evidence| match self.service.layout {
+            _ if !evidence.notes.is_empty() => false,
+            Layout::Drilled | Layout::Ungated => evidence.basis == EvidenceBasis::Drill,
+            Layout::Compared => evidence.drill_age_ms.is_some(),
+            Layout::Clone | Layout::Primary => true,
+        };
+        let expected = if self.service.layout == Layout::Ungated {
+            ProtectionState::ByDesign
+        } else {
+            ProtectionState::Protected
+        };
+        let is_protected = |group: &api::GroupStatus| {
+            let protection =
+                group.protection.as_ref().filter(|_| group.degraded.is_none() && !group.is_starting());
+            protection.is_some_and(|it| it.state == expected && it.evidence.iter().all(has_evidence))
+        };
+        status.alarms.is_empty() && status.groups.iter().all(is_protected)
     }
 
-    /// Continues after [`Self::check_move`].
-    fn check_faults(&self, [n1, n2, n3, client]: [Node<'_>; 4]) {
-        n2.sh("kill -STOP $(find /sys/fs/cgroup -path '*steadfast-web*' -name cgroup.procs | xargs cat)");
-        // The health check connects, and so provides the waiting connection.
-        let has_alarm =
-            || n1.status().alarms.iter().any(|alarm| alarm.text.contains("it hangs")).then_some(());
-        crate::e2e::cluster::wait_for_within(std::time::Duration::from_secs(120), "the hang", has_alarm);
-        n2.host().kill().unwrap();
-        let owner = wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n2"));
-        self.wait_until_served(client);
-
-        n2.complete_reboot();
-        n1.until("protection after the boot", is_protected_without_alarms);
-        wait_until_gated(n1);
-        signal(if owner == "n1" { n1 } else { n3 }, "STOP", &["monitor", "run"]);
-        wait_for("the takeover from the stalled node", || online_on(n2, "web").filter(|next| *next != owner));
-        self.wait_until_served(client);
+    fn wait_until_settled(&self) {
+        wait_for_within(SLOW_TIMEOUT, "protection", || {
+            self.nodes[0].try_status().filter(|it| self.is_settled(it))
+        });
+        for event in [events::DrillFailed::ENTRY, events::StandbyCheckFailed::ENTRY] {
+            self.nodes.iter().for_each(|node| assert_eq!(node.events_with_id(event.id), [], "a false alarm"));
+        }
     }
 
-    fn check_all(&self, test: &str) {
-        let Some(cluster) = Cluster::prepare_or_skip(test, 4) else { return };
-        let Some(nodes) = self.adopt(test, &cluster) else { return };
-        self.check_move(nodes);
-        self.check_faults(nodes);
+    /// Follows the remedy that `status` prints for the state.
+    fn accept_state(&self) {
+        let n1 = self.nodes[0];
+        let list_state =
+            || Vec::from_iter(n1.group("web").resources.into_iter().flat_map(|it| it.state_left_behind));
+        eventually(&format!("the state {:?}", self.service.state), || list_state() == self.service.state);
+        let Some(note) = n1.group("web").describe_state_left_behind() else { return };
+        let key = note.rsplit('`').nth(1).unwrap();
+        n1.apply(&n1.ok("export").replace("name = \"web\"\n", &format!("name = \"web\"\n{key}\n"))).ok();
+        eventually("the remedy to work", || list_state().is_empty());
+    }
+
+    /// Returns the new owner.
+    fn check_move(&self) -> Node<'c> {
+        self.wait_until_settled();
+        let owner = self.wait_for_owner(self.nodes[0], "");
+        let group = if self.service.layout == Layout::Primary { "server" } else { "web" };
+        owner.ok(&format!("group move {group} --to {}", self.other_than(owner).name()));
+        let next = self.wait_for_owner(owner, owner.name());
+        self.wait_until_served();
+        next
+    }
+
+    /// Returns the owner afterwards. An agent's check notices the hang, and the cluster then recovers the instance.
+    fn check_hang(&self, owner: Node<'c>) -> Node<'c> {
+        let group =
+            if matches!(self.service.layout, Layout::Clone | Layout::Primary) { "server" } else { "web" };
+        let pids = format!(
+            "find /sys/fs/cgroup -name cgroup.procs \\( -path '*-{group}*' -o -path '*/{group}.*' -o -path '*/rsyslog*' \\) | xargs cat"
+        );
+        owner.sh(&format!("kill -STOP $({pids})"));
+        let observer = self.other_than(owner);
+        if self.service.layout == Layout::Primary {
+            wait_for_within(SLOW_TIMEOUT, "the failure", || {
+                owner.events_with_id(events::ResourceFailed::ENTRY.id).pop()
+            });
+            self.wait_until_served();
+            self.wait_until_settled();
+            return self.wait_for_owner(observer, "");
+        }
+        self.run_stage(self.client, "request");
+        let find_alarm =
+            || observer.status().alarms.into_iter().find(|alarm| alarm.text.contains("it hangs"));
+        wait_for_within(SLOW_TIMEOUT, "the hang", find_alarm);
+        owner
+    }
+
+    /// Returns the new owner. Without the gate, the takeover waits for the remedy that the alarm names.
+    fn check_takeover(&self, owner: Node<'c>) -> Node<'c> {
+        let observer = self.other_than(owner);
+        if self.service.layout == Layout::Ungated {
+            let remedy = format!("node confirm-down {}", owner.name());
+            observer.until("the takeover to wait", |status| {
+                status.alarms.iter().any(|it| it.text.contains(&remedy))
+            });
+            assert_eq!(observer.try_sh("pgrep -x kea-dhcp4").code, Some(1));
+            owner.host().kill().unwrap();
+            observer.ok(&remedy);
+        }
+        let next = self.wait_for_owner(observer, owner.name());
+        self.wait_until_served();
+        next
+    }
+
+    fn check_faults(&self) {
+        self.accept_state();
+        let owner = self.check_move();
+        self.wait_until_settled();
+        let lost = self.check_hang(owner);
+        lost.host().kill().unwrap();
+        self.check_takeover(lost);
+
+        lost.complete_reboot();
+        self.run_stage(lost, "boot");
+        self.wait_until_settled();
+        let owner = self.wait_for_owner(lost, "");
+        match self.service.layout {
+            Layout::Ungated => assert_eq!(takeover_ms(lost), None),
+            _ => wait_until_gated(lost),
+        }
+        signal(owner, "STOP", &["monitor", "run"]);
+        self.check_takeover(owner);
     }
 }
 
-const NGINX: Service = Service {
-    units: &["nginx.service"],
-    setup: "true",
-    client: HTTP_CLIENT,
-    proposal: &["\"/etc/nginx\"]", "tcp = \"127.0.0.1:80\"", "[group.clones]"],
-    state: &[],
-};
+/// Declares a test for each recipe.
+macro_rules! catalogue {
+    ($($(#[$tier:meta])? $test:ident: $constant:ident = $service:expr;)+) => {
+        $(
+            const $constant: Service = $service;
 
-const HAPROXY: Service = Service {
-    units: &["haproxy.service"],
-    setup:
-        "printf 'frontend web\\n bind :80\\n http-request return status 200\\n' >> /etc/haproxy/haproxy.cfg
-            sed -i '/stats socket/d' /etc/haproxy/haproxy.cfg",
-    client: HTTP_CLIENT,
-    proposal: &["files = [\"/etc/default/haproxy\", \"/etc/haproxy\"]", "tcp = \"127.0.0.1:80\""],
-    state: &[],
-};
+            #[test]
+            $(#[$tier])?
+            fn $test() {
+                let cluster = hosts!(4);
+                Deployment::install(&$constant, test_name!(), &cluster).inspect(Deployment::check_faults);
+            }
+        )+
 
-const MOSQUITTO: Service = Service {
-    units: &["mosquitto.service"],
-    setup: "printf 'listener 1883\\nallow_anonymous true\\n' > /etc/mosquitto/conf.d/open.conf",
-    client: "timeout 2 mosquitto_pub -h 10.99.0.100 -q 1 -t test -m hello",
-    proposal: &["disposable = [\"/var/lib/mosquitto\"]", "tcp = \"127.0.0.1:1883\""],
-    state: &["/var/lib/mosquitto"],
-};
+        #[test]
+        fn every_recipe_is_tested() {
+            assert_eq!(recipe::list_headings(), [$($constant.heading),+]);
+        }
+    };
+}
 
-const UNBOUND: Service = Service {
-    units: &["unbound.service"],
-    setup: "printf 'server:\\n interface: 0.0.0.0\\n interface-automatic: yes\\n access-control: 10.99.0.0/24 allow\\n \
-            local-data: \"shop.test. A 10.99.0.7\"\\n' > /etc/unbound/unbound.conf.d/open.conf
-            rm /etc/unbound/unbound.conf.d/root-auto-trust-anchor-file.conf",
-    client: "dig +short +time=1 +tries=1 @10.99.0.100 shop.test | grep -x 10.99.0.7",
-    proposal: &["\"/etc/unbound\"", "tcp = \"127.0.0.1:53\""],
-    state: &["/var/lib/unbound"],
-};
+const fn drilled(
+    heading: &'static str,
+    units: &'static [&'static str],
+    proposal: &'static [&'static str],
+) -> Service {
+    Service { heading, units, layout: Layout::Drilled, proposal, state: &[] }
+}
 
-/// The link is what Postfix's generator creates.
-const POSTFIX: Service = Service {
-    units: &["postfix.service", "postfix@.service"],
-    setup: "postconf -e inet_interfaces=all myhostname=mail.test smtpd_peername_lookup=no
-            mkdir /etc/systemd/lab/postfix.service.wants
-            ln -s ../postfix@.service /etc/systemd/lab/postfix.service.wants/postfix@-.service",
-    client: "curl -s -m 2 --noproxy '*' -X NOOP smtp://10.99.0.100/ | grep ^250",
-    proposal: &[
-        "type = \"systemd:postfix@-.service\"",
-        "files = [\"/etc/postfix\"]",
-        "tcp = \"127.0.0.1:25\"",
-    ],
-    state: &["/var/lib/postfix", "/var/spool/postfix"],
-};
-
-const KEA: Service = Service {
-    units: &["kea-dhcp4-server.service"],
-    setup: r#"echo '{"Dhcp4": {"interfaces-config": {"interfaces": ["*"]}, "lease-database": {"type": "memfile"},
-              "subnet4": [{"id": 1, "subnet": "10.99.0.0/24", "pools": [{"pool": "10.99.0.150-10.99.0.160"}]}]}}' \
-              > /etc/kea/kea-dhcp4.conf"#,
-    client: "busybox udhcpc -i eth0 -f -q -n -t 2 -T 1 -s /bin/true",
-    proposal: &["It has a packet socket", "files = [\"/etc/kea\"]", "disposable = [\"/var/lib/kea\"]"],
-    state: &["/var/lib/kea"],
-};
+catalogue! {
+    #[ignore = "cargo xtask test"]
+    nginx_survives_the_faults: NGINX =
+        drilled("nginx", &["nginx.service"], &["\"/etc/nginx\"]", "tcp = \"127.0.0.1:80\"", "[group.clones]"]);
+    #[ignore = "cargo xtask test"]
+    haproxy_survives_the_faults: HAPROXY =
+        drilled("HAProxy", &["haproxy.service"], &["[\"/etc/default/haproxy\", \"/etc/haproxy\"]", "127.0.0.1:80"]);
+    #[ignore = "cargo xtask test --full"]
+    apache_survives_the_faults: APACHE = drilled(
+        "Apache with PHP-FPM",
+        &["php8.2-fpm.service", "apache2.service"],
+        &["\"/etc/apache2\"", "\"/etc/php\"", "127.0.0.1:80"],
+    );
+    #[ignore = "cargo xtask test --full"]
+    tomcat_survives_the_faults: TOMCAT = Service {
+        state: &["/var/lib/tomcat10"],
+        ..drilled("Tomcat", &["tomcat10.service"], &["\"/etc/tomcat10\"", "127.0.0.1:8080"])
+    };
+    #[ignore = "cargo xtask test --full"]
+    squid_survives_the_faults: SQUID = Service {
+        state: &["/var/spool/squid"],
+        ..drilled("Squid", &["squid.service"], &["\"/etc/squid\"", "127.0.0.1:3128"])
+    };
+    #[ignore = "cargo xtask test"]
+    unbound_survives_the_faults: UNBOUND = Service {
+        state: &["/var/lib/unbound"],
+        ..drilled("Unbound", &["unbound.service"], &["\"/etc/unbound\"", "127.0.0.1:53"])
+    };
+    #[ignore = "cargo xtask test --full"]
+    bind_survives_the_faults: BIND = drilled("BIND", &["named.service"], &["\"/etc/bind\"", "127.0.0.1:53"]);
+    #[ignore = "cargo xtask test"]
+    dnsmasq_survives_the_faults: DNSMASQ = drilled("dnsmasq", &["dnsmasq.service"], &["\"/etc/dnsmasq.d\"", "127.0.0.1:53"]);
+    #[ignore = "cargo xtask test --full"]
+    kea_survives_the_faults: KEA = Service {
+        layout: Layout::Ungated,
+        state: &["/var/lib/kea"],
+        ..drilled("Kea", &["kea-dhcp4-server.service"], &["It has a packet socket", "files = [\"/etc/kea\"]"])
+    };
+    #[ignore = "cargo xtask test --full"]
+    postfix_survives_the_faults: POSTFIX = Service {
+        state: &["/var/lib/postfix", "/var/spool/postfix"],
+        ..drilled(
+            "Postfix",
+            &["postfix.service", "postfix@.service"],
+            &["type = \"systemd:postfix@-.service\"", "files = [\"/etc/postfix\"]", "127.0.0.1:25"],
+        )
+    };
+    #[ignore = "cargo xtask test"]
+    mosquitto_survives_the_faults: MOSQUITTO = Service {
+        state: &["/var/lib/mosquitto"],
+        ..drilled("Mosquitto", &["mosquitto.service"], &["disposable = [\"/var/lib/mosquitto\"]", "127.0.0.1:1883"])
+    };
+    #[ignore = "cargo xtask test --full"]
+    samba_survives_the_faults: SAMBA = Service {
+        state: &["/var/lib/samba"],
+        ..drilled("Samba", &["smbd.service"], &["\"/etc/samba\"", "tcp = "])
+    };
+    #[ignore = "cargo xtask test --full"]
+    memcached_survives_the_faults: MEMCACHED =
+        drilled("Memcached", &["memcached.service"], &["\"/etc/memcached.conf\"", "127.0.0.1:11211"]);
+    #[ignore = "cargo xtask test --full"]
+    openvpn_survives_the_faults: OPENVPN = drilled("OpenVPN", &["openvpn-server@.service"], &["\"/etc/openvpn\"", "no TCP port"]);
+    #[ignore = "cargo xtask test --full"]
+    pgbouncer_survives_the_faults: PGBOUNCER =
+        drilled("PgBouncer", &["pgbouncer.service"], &["\"/etc/pgbouncer\"", "127.0.0.1:6432"]);
+    #[ignore = "cargo xtask test --full"]
+    application_with_a_database_survives_the_faults: SHOP =
+        Service { layout: Layout::Compared, ..drilled("An application with a database", &[], &["127.0.0.1:8080"]) };
+    #[ignore = "cargo xtask test --full"]
+    application_with_a_local_redis_survives_the_faults: COUNTER =
+        drilled("An application with a local Redis", &["redis-server.service"], &["127.0.0.1:8080"]);
+    #[ignore = "cargo xtask test --full"]
+    rsyslog_survives_the_faults: RSYSLOG = Service { layout: Layout::Clone, ..drilled("rsyslog", &["rsyslog.service"], &[]) };
+    #[ignore = "cargo xtask test --full"]
+    mariadb_survives_the_faults: MARIADB = Service { layout: Layout::Primary, ..drilled("MariaDB", &["mariadb.service"], &[]) };
+    #[ignore = "cargo xtask test --full"]
+    nat_firewall_keeps_its_connections_through_the_faults: FIREWALL =
+        Service { layout: Layout::Primary, ..drilled("A NAT firewall", &[], &[]) };
+}
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn nginx_is_adopted_without_a_restart_and_moves() {
+fn adoption_restarts_nothing_and_refuses_bad_input() {
     let cluster = hosts!(4);
-    let Some(nodes) = NGINX.adopt(test_name!(), &cluster) else { return };
-    assert!(nodes[0].sh("systemctl show -P ControlGroup nginx").contains("system.slice"));
+    let Some(Deployment { nodes: [n1, n2, _], .. }) = Deployment::install(&NGINX, test_name!(), &cluster)
+    else {
+        return;
+    };
+    assert!(n1.sh("systemctl show -P ControlGroup nginx").contains("system.slice"));
+    n2.run("adopt nginx --address 10.99.0.100/24").refused(&["it is not running"]);
     for (arguments, words) in [
         ("none --address 10.99.0.100/24", "there is no unit of that name"),
         ("basic.target --address 10.99.0.100/24", "it is not a service"),
         ("nginx --address 10.99.0.100", "prefix length"),
+        ("nginx --address 10.99.0.255/24", "broadcast address"),
+        ("nginx --address 10.98.0.100/24", "no interface of this node has an address in that network"),
         ("nginx --address 10.99.0.100/24 --name a/b", "--name"),
     ] {
-        let refused = nodes[0].run(&format!("adopt {arguments}"));
+        let refused = n1.run(&format!("adopt {arguments}"));
         assert!(refused.code != Some(0) && refused.stderr.contains(words), "{}", refused.stderr);
     }
-    NGINX.check_move(nodes);
-}
-
-#[test]
-#[ignore = "cargo xtask test --full"]
-fn nginx_survives_the_faults() {
-    NGINX.check_all(test_name!());
-}
-
-#[test]
-#[ignore = "cargo xtask test --full"]
-fn haproxy_survives_the_faults() {
-    HAPROXY.check_all(test_name!());
-}
-
-#[test]
-#[ignore = "cargo xtask test --full"]
-fn mosquitto_survives_the_faults() {
-    MOSQUITTO.check_all(test_name!());
-}
-
-#[test]
-#[ignore = "cargo xtask test --full"]
-fn unbound_survives_the_faults() {
-    UNBOUND.check_all(test_name!());
-}
-
-#[test]
-#[ignore = "cargo xtask test --full"]
-fn postfix_survives_the_faults() {
-    POSTFIX.check_all(test_name!());
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn wrapper_unit_is_degraded_until_its_instance_is_configured() {
     let cluster = hosts!(4);
-    let Some([n1, _, _, client]) = POSTFIX.adopt(test_name!(), &cluster) else { return };
+    let Some(postfix) = Deployment::install(&POSTFIX, test_name!(), &cluster) else { return };
+    let n1 = postfix.nodes[0];
     let file = n1.ok("export");
     let (without_check, _) = file.rsplit_once("[[group.resource]]").unwrap();
     n1.apply(&without_check.replace("systemd:postfix@-.service", "systemd:postfix")).ok();
     let reason = wait_for("the degradation", || n1.try_group("web")?.degraded);
     assert!(reason.contains("use `type = \"systemd:postfix@-.service\"`"), "{reason}");
     n1.apply(&file).ok();
-    n1.until("protection", is_protected_without_alarms);
-    POSTFIX.wait_until_served(client);
+    n1.until("protection", |status| postfix.is_settled(status));
+    postfix.wait_until_served();
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn kea_is_not_taken_over_from_a_stalled_node_that_still_serves() {
+fn conntrackd_recovers_from_an_outage_of_the_switch_and_is_removed_without_an_alarm() {
     let cluster = hosts!(4);
-    let Some([n1, n2, n3, client]) = KEA.adopt(test_name!(), &cluster) else { return };
-    n1.ok("group move web --to n2");
-    KEA.wait_until_served(client);
-    wait_for("the packet socket", || n1.try_group("web")?.takeover.filter(|it| it.contains("packet socket")));
-    assert_eq!(takeover_ms(n1), None);
-    signal(n2, "STOP", &["monitor", "run"]);
-    n1.until("the takeover to wait", |status| {
-        status.alarms.iter().any(|alarm| alarm.event == events::TakeoverNotSafe::ENTRY.id)
+    let Some(firewall) = Deployment::install(&FIREWALL, test_name!(), &cluster) else { return };
+    let [n1, ..] = firewall.nodes;
+    firewall.wait_until_settled();
+    firewall.nodes.iter().for_each(|node| drop(node.sh("ip link set eth0 down; ip link set eth1 down")));
+    eventually("the servers to end", || {
+        firewall.nodes.iter().all(|node| node.try_sh("pgrep -x conntrackd").code == Some(1))
     });
-    KEA.wait_until_served(client);
-    for standby in [n1, n3] {
-        assert_eq!(standby.try_sh("pgrep -x kea-dhcp4").code, Some(1));
-    }
-    n2.host().kill().unwrap();
-    n1.ok("node confirm-down n2 ");
-    wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n2"));
-    KEA.wait_until_served(client);
+    firewall.nodes.iter().for_each(|node| drop(node.sh("ip link set eth0 up; ip link set eth1 up")));
+    firewall.wait_for_owner(n1, "");
+    n1.until("protection", |status| firewall.is_settled(status));
+    n1.apply(n1.ok("export").split("[[group]]").next().unwrap()).ok();
+    eventually("the servers to stop", || {
+        firewall.nodes.iter().all(|node| node.try_sh("pgrep -x conntrackd").code == Some(1))
+    });
+    n1.until("no alarm", |status| status.alarms.is_empty() && status.groups.is_empty());
 }

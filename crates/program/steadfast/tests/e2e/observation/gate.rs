@@ -126,7 +126,7 @@ fn mariadb_that_runs_as_debians_unit_is_behind_the_gate_only_after_a_restart() {
     let Some(()) = cluster.form_under_systemd(&nodes) else { return };
     super::catalogue::install_units(nodes[0], &["mariadb.service"]);
     nodes[0].sh("install -d -o mysql /run/mysqld");
-    super::catalogue::start_unit(nodes[0], "mariadb");
+    super::catalogue::run_or_show_log(nodes[0], "systemctl start mariadb");
     check_adopted_server(
         nodes[0],
         "type = \"ocf:heartbeat:mysql\"\n[group.resource.parameters]\nbinary = \"/usr/sbin/mariadbd\"\n\

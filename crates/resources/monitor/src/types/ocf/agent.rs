@@ -64,6 +64,7 @@ impl ResourceType for Agent {
             instance: instance.clone(),
             context: context.clone(),
             working_level_index: Mutex::new(None),
+            last_clone_attributes: Mutex::default(),
             redis: Redis::for_instance(instance, context),
             drbd: Drbd::for_instance(instance, context),
             log: ActionLog::new(instance.id.log_file(&context.place.run_dir)),
@@ -78,6 +79,8 @@ struct AgentResource {
     context: Arc<MonitorContext>,
     /// Index into the agent's check levels (deepest first) of the level that has succeeded.
     working_level_index: Mutex<Option<usize>>,
+    /// The clone meta attributes of the latest action.
+    last_clone_attributes: Mutex<Vec<(&'static str, String)>>,
     redis: Option<Arc<Redis>>,
     drbd: Option<Drbd>,
     log: ActionLog,
@@ -143,6 +146,18 @@ impl AgentResource {
     fn agent_instance(&self) -> AgentInstance<'_> {
         let place = &self.context.place;
         AgentInstance { instance: &self.instance, node: &place.node, run_dir: &place.run_dir, clone: &[] }
+    }
+
+    /// An instance keeps its attributes until its next start. Its agent needs them for the stop that follows the removal
+    /// of the group, or of its primaries.
+    fn clone_attributes(&self, verb: Verb) -> Vec<(&'static str, String)> {
+        let (context, id) = (&self.context, &self.instance.id);
+        let current = clones::meta_attributes(&context.cluster_facts().cluster, id, &context.place.node);
+        let mut last = self.last_clone_attributes.lock();
+        if verb == Verb::Online || current.len() >= last.len() {
+            *last = current;
+        }
+        last.clone()
     }
 
     /// Returns the cgroup for all processes of the resource, or `None` if cgroups are unavailable.
@@ -246,8 +261,11 @@ impl AgentResource {
             Err(why) => return why,
         };
         let deadline = request.deadline;
-        let (context, id) = (&self.context, &self.instance.id);
-        let clone = clones::meta_attributes(&context.cluster_facts().cluster, id, &context.place.node);
+        let id = &self.instance.id;
+        let clone = self.clone_attributes(request.verb);
+        if let Err(error) = super::conntrackd::remove_leftovers(&self.instance, cgroup.as_ref()) {
+            tracing::warn!(%id, %error, "could not remove the files of a server that has exited");
+        }
         let call = ActionCall {
             action,
             level,

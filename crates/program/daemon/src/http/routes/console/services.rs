@@ -1,4 +1,4 @@
-//! The "New service" pages, which add the groups of an example to the cluster configuration.
+//! The "New service" pages, which add the groups of an example, or a running service, to the cluster configuration.
 
 use super::configuration::{Draft, PAGE, bad_request, review_page};
 use super::{Page, Visitor, html, not_found, status_of};
@@ -8,8 +8,12 @@ use api::Problem;
 use api_server::problem::ApiError;
 use axum::extract::{Form, Path};
 use axum::http::StatusCode;
+use console::configuration::adoption::{AdoptionForm, form_page, proposal_page};
 use console::configuration::service::{self, Service};
 use std::collections::BTreeMap;
+
+/// The units of one form. Each costs a call of `systemctl`.
+const UNITS_MAX: usize = 32;
 
 async fn find_service(visitor: &Visitor, name: &str) -> Result<&'static Service, Problem> {
     visitor.as_administrator(PAGE).await?;
@@ -43,4 +47,39 @@ pub(super) async fn review_form(
     reviewed.await.or_else(|ApiError(problem)| {
         Ok(html(status_of(&problem), service.form_page(&visitor.frame(), &sent, Some(&problem))))
     })
+}
+
+pub(super) async fn show_adoption_form(visitor: Visitor) -> Page {
+    visitor.as_administrator(PAGE).await?;
+    let node = visitor.api.node.name().as_str();
+    Ok(html(StatusCode::OK, form_page(&visitor.frame(), node, &AdoptionForm::default(), None)))
+}
+
+pub(super) async fn propose_group(visitor: Visitor, Form(sent): Form<AdoptionForm>) -> Page {
+    visitor.as_administrator(PAGE).await?;
+    let (node, frame, values) = (&visitor.api.node, visitor.frame(), sent.clone());
+    let inspected = scheduling::run_at_normal_priority(move || inspect_services(&values)).await;
+    Ok(match inspected.unwrap_or_else(|error| Err(bad_request(error.to_string()))) {
+        Ok(group) => {
+            let state = node.state()?;
+            html(StatusCode::OK, proposal_page(&frame, &current_text(&state), &group, state.revision.0))
+        }
+        Err(problem) => {
+            html(status_of(&problem), form_page(&frame, node.name().as_str(), &sent, Some(&problem)))
+        }
+    })
+}
+
+fn inspect_services(form: &AdoptionForm) -> Result<String, Problem> {
+    let units: Vec<String> =
+        form.units.split([',', ' ']).filter(|it| !it.is_empty()).map(str::to_owned).collect();
+    if !(1..=UNITS_MAX).contains(&units.len()) {
+        return Err(bad_request(format!("`units` must name 1 to {UNITS_MAX} services")));
+    }
+    let address =
+        form.address.trim().parse().map_err(|why| bad_request(format!("`address` is invalid: {why}")))?;
+    let name = Some(form.name.trim()).filter(|name| !name.is_empty()).map(str::parse::<model::GroupName>);
+    let name = name.transpose().map_err(|error| bad_request(error.to_string()))?;
+    adoption::propose_group(&units, address, name.as_ref())
+        .map_err(|error| bad_request(error.to_string()).next(error.next))
 }

@@ -2,7 +2,7 @@
 
 use super::VirtualIp;
 use super::inspection::Service;
-use crate::paint::sanitize;
+
 use model::GroupName;
 use model::catalogue::ProgramName;
 use resource_api::listener::{Listener, Transport};
@@ -10,12 +10,11 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
-const COMMENT_WIDTH: u16 = 98;
+const COMMENT_WIDTH: usize = 98;
 
 /// Leaves room for a suffix within the length limit of a name.
 const NAME_CHARS_MAX: usize = 40;
 
-/// The group, with a leading empty line, so that it can be appended to a cluster configuration.
 pub(super) fn render_group(name: Option<&GroupName>, address: VirtualIp, services: &[Service]) -> String {
     let names = select_resource_names(services);
     let group = name.map(ToString::to_string).or_else(|| names.last().cloned()).unwrap_or_default();
@@ -91,7 +90,7 @@ fn render_state(services: &[Service]) -> String {
     to_comment(&format!("There is state in {list}. A move or a takeover leaves it behind. Choose one:"))
         + "#  * Put it on a shared disk or on DRBD, and add that resource to this group.\n\
            #  * Keep the group on this node: possible_owners = [\"NODE\"]\n"
-        + &format!("#  * Accept its loss: disposable = {}\n", sanitize(&quote_paths(dirs)))
+        + &format!("#  * Accept its loss: disposable = {}\n", escape_invisible(&quote_paths(dirs)))
 }
 
 fn render_clone_advice(services: &[Service]) -> String {
@@ -171,8 +170,21 @@ fn render_health_check(service: &Service, name: &str, virtual_ip: IpAddr) -> Str
 
 /// Comment lines. The text may contain names that a service has chosen, and stays a comment whatever they are.
 fn to_comment(text: &str) -> String {
-    let wrapped = crate::render::wrap(&sanitize(text), Some(COMMENT_WIDTH), 0);
-    wrapped.lines().map(|line| format!("# {line}\n")).collect()
+    let mut lines: Vec<String> = Vec::new();
+    for word in escape_invisible(text).split(' ') {
+        match lines.last_mut().filter(|line| line.len() + 1 + word.len() <= COMMENT_WIDTH) {
+            Some(line) => *line += &format!(" {word}"),
+            None => lines.push(word.to_owned()),
+        }
+    }
+    lines.iter().map(|line| format!("# {line}\n")).collect()
+}
+
+/// Escapes line breaks, and the characters that would change how a terminal shows the text.
+fn escape_invisible(text: &str) -> String {
+    text.chars()
+        .map(|c| if c.is_ascii_graphic() { c.to_string() } else { c.escape_debug().to_string() })
+        .collect()
 }
 
 fn quote_text(text: &str) -> String {

@@ -1,6 +1,6 @@
 //! Asks systemd and the kernel what a running service does.
 
-use crate::failure::CliError;
+use crate::AdoptionError;
 use observation::{ProcessScan, ServiceCgroups, sockets};
 use resource_api::listener::Listener;
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
 const PROPERTIES: &str = "Id,LoadState,ActiveState,ControlGroup,ConsistsOf,TriggeredBy,ExecStart,Environment,\
-                          EnvironmentFiles";
+                          EnvironmentFiles,WorkingDirectory,FragmentPath,DropInPaths";
 
 /// The directories in `/etc` that many services share. Only single files in them belong to a service.
 const SHARED_CONFIG_DIRS: [&str; 7] =
@@ -35,16 +35,16 @@ pub(super) struct Service {
 struct UnitProperties(String);
 
 impl UnitProperties {
-    fn read(unit: &str) -> Result<Self, CliError> {
-        let failed = || CliError::new(format!("cannot ask systemd about {unit}"));
+    fn read(unit: &str) -> Result<Self, AdoptionError> {
+        let failed = |why: String| {
+            AdoptionError::new(format!("cannot ask systemd about {unit}"), why, "systemctl is-system-running")
+        };
         let mut command = Command::new("systemctl");
         command.args(["show", "--property", PROPERTIES, "--", unit]).stdin(Stdio::null());
-        let output = command.output().map_err(|error| failed().because(format!("systemctl: {error}")))?;
+        let output = command.output().map_err(|error| failed(format!("systemctl: {error}")))?;
         match output.status.success() {
             true => Ok(Self(String::from_utf8_lossy(&output.stdout).into_owned())),
-            false => Err(failed()
-                .because(String::from_utf8_lossy(&output.stderr).trim())
-                .next("systemctl list-units")),
+            false => Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned())),
         }
     }
 
@@ -59,15 +59,15 @@ impl UnitProperties {
 }
 
 /// Inspects a unit, or the running instances behind it if it is a wrapper.
-pub(super) fn inspect_unit(name: &str) -> Result<Vec<Service>, CliError> {
+pub(super) fn inspect_unit(name: &str) -> Result<Vec<Service>, AdoptionError> {
     let properties = UnitProperties::read(name)?;
-    let (unit, refuse) =
-        (properties.value("Id"), |why: &str| CliError::new(format!("cannot adopt {name}")).because(why));
+    let unit = properties.value("Id");
+    let refuse = |why: &str, next: &str| AdoptionError::new(format!("cannot adopt {name}"), why, next);
     if properties.list_values("Id").count() != 1 || properties.value("LoadState") == "not-found" {
-        return Err(refuse("there is no unit of that name").next("systemctl list-units --type service"));
+        return Err(refuse("there is no unit of that name", "systemctl list-units --type service"));
     }
     if !unit.ends_with(".service") {
-        return Err(refuse("it is not a service").next("systemctl list-units --type service"));
+        return Err(refuse("it is not a service", "systemctl list-units --type service"));
     }
     let mut services = Vec::from_iter(inspect_running(&properties)?);
     if services.is_empty() {
@@ -78,24 +78,24 @@ pub(super) fn inspect_unit(name: &str) -> Result<Vec<Service>, CliError> {
     }
     match properties.value("ActiveState") {
         _ if !services.is_empty() => Ok(services),
-        "active" => Err(refuse("it has no running process").next(format!("systemctl status {unit}"))),
-        _ => Err(refuse("it is not running").next(format!("systemctl start {unit}"))),
+        "active" => Err(refuse("it has no running process", &format!("systemctl status {unit}"))),
+        _ => Err(refuse("it is not running", &format!("systemctl start {unit}"))),
     }
 }
 
 /// Returns `None` if the unit has no process.
-fn inspect_running(properties: &UnitProperties) -> Result<Option<Service>, CliError> {
+fn inspect_running(properties: &UnitProperties) -> Result<Option<Service>, AdoptionError> {
     let (unit, cgroup) = (properties.value("Id"), properties.value("ControlGroup").trim_start_matches('/'));
     if cgroup.is_empty() {
         return Ok(None);
     }
     let observed = observe_cgroup(Path::new(CGROUP_ROOT).join(cgroup), properties);
     observed.map_err(|error| {
-        let failure = CliError::new(format!("cannot inspect the processes of {unit}")).because(&error);
-        match error.kind() {
-            io::ErrorKind::PermissionDenied => failure.next("run the command as root"),
-            _ => failure.next(format!("systemctl status {unit}")),
-        }
+        let next = match error.kind() {
+            io::ErrorKind::PermissionDenied => "run the command as root".to_owned(),
+            _ => format!("systemctl status {unit}"),
+        };
+        AdoptionError::new(format!("cannot inspect the processes of {unit}"), error, next)
     })
 }
 
@@ -105,11 +105,21 @@ fn observe_cgroup(cgroup: PathBuf, properties: &UnitProperties) -> io::Result<Op
     let Some(first_pid) = pids.first() else { return Ok(None) };
     let (scan, unit) = (ProcessScan::read(&pids)?, properties.value("Id"));
     let arguments = optional_fs::kernel::read_text(format!("/proc/{first_pid}/cmdline"))?.unwrap_or_default();
-    let settings = ["ExecStart", "Environment", "EnvironmentFiles"].map(|name| properties.list_values(name));
+    let settings = ["ExecStart", "Environment", "EnvironmentFiles", "WorkingDirectory"]
+        .map(|name| properties.list_values(name));
     let mut config_paths = BTreeSet::new();
-    for path in guess_config_paths(unit, settings.into_iter().flatten().chain([arguments.as_str()])) {
+    let state_dirs = scan.find_state_dirs()?;
+    let user = scan.find_unprivileged_user().and_then(process::find_local_user_name);
+    let dir_names = state_dirs.iter().filter_map(|dir| dir.strip_prefix("/var/lib").ok()?.to_str());
+    let names = Vec::from_iter(unit.split(['@', '.']).take(1).chain(dir_names).chain(user.as_deref()));
+    for path in guess_config_paths(&names, settings.into_iter().flatten().chain([arguments.as_str()])) {
         config_paths.extend(optional_fs::is_present(&path)?.then_some(path));
     }
+    // The unit and the drop-ins that an administrator has written exist only on this node.
+    let unit_files =
+        ["FragmentPath", "DropInPaths"].into_iter().flat_map(|name| properties.value(name).split(' '));
+    config_paths
+        .extend(unit_files.filter(|path| path.starts_with("/etc/systemd/system/")).map(PathBuf::from));
     let held = sockets::list_bound()?.into_iter().filter(|socket| scan.sockets.contains(&socket.inode));
     let triggers = properties.value("TriggeredBy").split_whitespace();
     Ok(Some(Service {
@@ -119,12 +129,12 @@ fn observe_cgroup(cgroup: PathBuf, properties: &UnitProperties) -> io::Result<Op
         listeners: held.map(|socket| socket.listener).collect(),
         has_packet_socket: !scan.sockets.is_disjoint(&sockets::list_packet_sockets()?),
         config_paths,
-        state_dirs: scan.find_state_dirs()?,
+        state_dirs,
     }))
 }
 
-/// The entries of `/etc` that the settings name, or that are named after the unit. They need not exist.
-fn guess_config_paths<'t>(unit: &str, settings: impl Iterator<Item = &'t str>) -> BTreeSet<PathBuf> {
+/// The entries of `/etc` that the settings name, or that have one of the service's names. They need not exist.
+fn guess_config_paths<'t>(names: &[&str], settings: impl Iterator<Item = &'t str>) -> BTreeSet<PathBuf> {
     let is_separator = |c: char| c.is_whitespace() || "\0=;:,\"'".contains(c);
     let named = settings.flat_map(|text| text.split(is_separator)).filter_map(|word| {
         let below = word
@@ -136,9 +146,10 @@ fn guess_config_paths<'t>(unit: &str, settings: impl Iterator<Item = &'t str>) -
             false => Some(entry),
         }
     });
-    let stem = unit.split(['@', '.']).next().unwrap_or(unit);
-    let usual = [stem.to_owned(), format!("{stem}.conf"), format!("{stem}.d"), format!("default/{stem}")];
-    let usual = usual.into_iter().filter(|entry| !SHARED_CONFIG_DIRS.contains(&entry.as_str()));
+    let usual = names.iter().filter(|name| !name.is_empty()).flat_map(|name| {
+        [(*name).to_owned(), format!("{name}.conf"), format!("{name}.d"), format!("default/{name}")]
+    });
+    let usual = usual.filter(|entry| !SHARED_CONFIG_DIRS.contains(&entry.as_str()));
     named.map(str::to_owned).chain(usual).map(|entry| Path::new("/etc").join(entry)).collect()
 }
 
@@ -153,7 +164,7 @@ mod tests {
             "/etc/default/kea (ignore_errors=yes)",
             "kea\0--key=/etc/ssl/private/kea.key\0/etc/ssl/\0/etc/\0/etc/../root\0/etc/$NAME\0",
         ];
-        let found = guess_config_paths("dhcp@a.service", settings.into_iter());
+        let found = guess_config_paths(&["dhcp", ""], settings.into_iter());
         let expected =
             ["default/dhcp", "default/kea", "dhcp", "dhcp.conf", "dhcp.d", "kea", "ssl/private/kea.key"];
         assert_eq!(found, BTreeSet::from(expected.map(|entry| Path::new("/etc").join(entry))));

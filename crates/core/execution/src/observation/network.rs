@@ -1,0 +1,160 @@
+//! Selects the backends of a service, and compares what its owner and a standby can reach.
+
+use resource_api::probe::ProbeResult;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+/// The backends that are kept from the connections of a service, and again from its configuration.
+const BACKENDS_MAX: usize = 8;
+
+/// The addresses whose connections are counted. A proxy connects to thousands.
+const CANDIDATES_MAX: usize = 64;
+
+/// A backend is forgotten after at most this many samples without a connection.
+const SIGHTINGS_MAX: u8 = 30;
+
+/// An address counts once it has been seen in two samples in a row.
+const SIGHTINGS_MIN: u8 = 3;
+
+/// The addresses to which one run of a service connects.
+#[derive(Debug, Default)]
+pub struct BackendWatch {
+    /// Each sighting adds two, and each sample without one subtracts one.
+    sightings: BTreeMap<SocketAddr, u8>,
+}
+
+impl BackendWatch {
+    /// Records the peers of the connections that the service has opened.
+    pub fn record_sample(&mut self, peers: &BTreeSet<SocketAddr>) {
+        self.sightings.retain(|address, count| {
+            *count -= u8::from(!peers.contains(address));
+            *count > 0
+        });
+        for peer in peers.iter().filter(|peer| is_private(peer.ip())) {
+            if self.sightings.len() < CANDIDATES_MAX || self.sightings.contains_key(peer) {
+                let count = self.sightings.entry(*peer).or_default();
+                *count = (*count + 2).min(SIGHTINGS_MAX);
+            }
+        }
+    }
+
+    /// The addresses that recur most.
+    pub fn list_backends(&self) -> BTreeSet<SocketAddr> {
+        let mut recurring =
+            Vec::from_iter(self.sightings.iter().filter(|(_, count)| **count >= SIGHTINGS_MIN));
+        recurring.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+        recurring.into_iter().take(BACKENDS_MAX).map(|(address, _)| *address).collect()
+    }
+}
+
+/// The first private addresses with a port in a configuration file, outside comments. Samples miss a backend whose
+/// connections are brief.
+pub fn find_named_backends(text: &str) -> BTreeSet<SocketAddr> {
+    let lines =
+        text.lines().map(str::trim_start).filter(|line| !line.starts_with(';') && !line.starts_with("//"));
+    let settings = lines.filter_map(|line| line.split('#').next());
+    let words =
+        settings.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && !".:[]".contains(c)));
+    let addresses = words.filter_map(|word| word.parse::<SocketAddr>().ok());
+    select_backends(addresses.filter(|address| is_private(address.ip()) && address.port() != 0))
+}
+
+/// As many of the addresses as a service may have from its configuration.
+pub fn select_backends(addresses: impl Iterator<Item = SocketAddr>) -> BTreeSet<SocketAddr> {
+    addresses.take(BACKENDS_MAX).collect()
+}
+
+/// Whether the address is reserved for private networks (RFC 1918 and RFC 4193).
+pub fn is_private(ip: IpAddr) -> bool {
+    match ip {
+        IpAddr::V4(ip) => ip.is_private(),
+        IpAddr::V6(ip) => ip.is_unique_local(),
+    }
+}
+
+/// Describes a backend that only the owner reaches.
+pub fn compare_backend(
+    backend: SocketAddr,
+    from_owner: ProbeResult,
+    from_here: ProbeResult,
+) -> Option<String> {
+    let problem = match from_here {
+        ProbeResult::NoRoute => "there is no route to",
+        ProbeResult::Filtered => "there is no response from",
+        ProbeResult::Closed => "connections are refused by",
+        ProbeResult::Open | ProbeResult::Unknown => return None,
+    };
+    (from_owner == ProbeResult::Open)
+        .then(|| format!("{problem} the backend {backend}, which the owner reaches"))
+}
+
+/// Describes a port whose packets reach the owner, but not this node. A reset shows that they do.
+pub fn compare_port(port: u16, on_owner: ProbeResult, on_this_node: ProbeResult) -> Option<String> {
+    (matches!(on_owner, ProbeResult::Open | ProbeResult::Closed) && on_this_node == ProbeResult::Filtered)
+        .then(|| format!("a firewall blocks TCP port {port}, which is open on the owner"))
+}
+
+/// The index of the node's address that is probably on the network of the clients.
+pub fn select_client_network(own: &[IpAddr], virtual_ip: Option<IpAddr>) -> usize {
+    let common_bits = |own: IpAddr| match (own, virtual_ip?) {
+        (IpAddr::V4(left), IpAddr::V4(right)) => Some((left.to_bits() ^ right.to_bits()).leading_zeros()),
+        (IpAddr::V6(left), IpAddr::V6(right)) => Some((left.to_bits() ^ right.to_bits()).leading_zeros()),
+        _ => None,
+    };
+    own.iter()
+        .enumerate()
+        .min_by_key(|(_, ip)| std::cmp::Reverse(common_bits(**ip)))
+        .map_or(0, |(index, _)| index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ProbeResult::{Closed, Filtered, NoRoute, Open, Unknown};
+
+    fn addresses(texts: &[&str]) -> BTreeSet<SocketAddr> {
+        texts.iter().map(|text| text.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn backend_is_a_private_address_that_recurs_and_is_forgotten_when_it_no_longer_does() {
+        let mut watch = BackendWatch::default();
+        watch.record_sample(&addresses(&["10.0.0.5:5432", "10.0.0.6:80", "192.0.2.1:25", "127.0.0.1:6379"]));
+        watch.record_sample(&addresses(&["10.0.0.5:5432", "10.0.0.7:80", "192.0.2.1:25", "127.0.0.1:6379"]));
+        assert_eq!(watch.list_backends(), addresses(&["10.0.0.5:5432"]));
+        (0..SIGHTINGS_MAX).for_each(|_| watch.record_sample(&BTreeSet::new()));
+        assert!(watch.sightings.is_empty());
+        let many = (1..=5_000).map(|port| ([10, 0, 0, 1], port).into()).collect();
+        (0..200).for_each(|_| watch.record_sample(&many));
+        assert_eq!((watch.sightings.len(), watch.list_backends().len()), (CANDIDATES_MAX, BACKENDS_MAX));
+    }
+
+    #[test]
+    fn configuration_names_backends_outside_comments() {
+        let text = "server a 10.0.0.5:80 check # was 10.0.0.4:80\n; 10.0.0.3:80\n  // 10.0.0.2:80\n\
+                    url = 'postgres://shop:secret@[fd00::5]:5432/shop'\nproxy_pass http://192.0.2.1:80;\n\
+                    version 10.0.0.9\nbind 10.0.0.8:0\n/usr/bin/proxy --to=10.0.0.7:81";
+        assert_eq!(find_named_backends(text), addresses(&["10.0.0.5:80", "[fd00::5]:5432", "10.0.0.7:81"]));
+    }
+
+    #[test]
+    fn only_what_works_for_the_owner_is_required_of_a_standby() {
+        let backend = "10.0.0.5:80".parse().unwrap();
+        let is_fault = |(owner, here)| compare_backend(backend, owner, here).is_some();
+        assert_eq!([(Open, NoRoute), (Open, Filtered), (Open, Closed)].map(is_fault), [true; 3]);
+        assert_eq!(
+            [(Open, Open), (Open, Unknown), (Closed, Filtered), (Unknown, NoRoute)].map(is_fault),
+            [false; 4]
+        );
+        let is_fault = |(owner, here)| compare_port(80, owner, here).is_some();
+        assert_eq!([(Open, Filtered), (Closed, Filtered)].map(is_fault), [true; 2]);
+        assert_eq!([(Open, Closed), (Filtered, Filtered), (Open, Unknown)].map(is_fault), [false; 3]);
+    }
+
+    #[test]
+    fn ports_are_probed_on_the_network_of_the_virtual_ip() {
+        let own = ["192.168.7.1", "10.0.0.1"].map(|it| it.parse().unwrap());
+        let select = |ip: Option<&str>| select_client_network(&own, ip.map(|it| it.parse().unwrap()));
+        assert_eq!([Some("10.0.0.100"), Some("fd00::100"), None].map(select), [1, 0, 0]);
+    }
+}
