@@ -25,7 +25,7 @@ const OWN_KERNEL_PACKAGES: [&str; 7] =
     ["dbus", "e2fsprogs", "kmod", "multipath-tools", "open-iscsi", "udev", "user-mode-linux"];
 
 /// Benchmarks that need other programs. These are installed only if the benchmark is selected by name.
-const BENCHMARK_PACKAGES: [(&str, &[&str]); 6] = [
+const BENCHMARK_PACKAGES: [(&str, &[&str]); 7] = [
     ("console", &["chromium", "python3"]),
     ("drill", &["nginx-light"]),
     ("observation", &["haproxy", "nginx-light", "wrk"]),

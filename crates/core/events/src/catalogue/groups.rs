@@ -117,6 +117,16 @@ catalogue! {
     remedy: "Copy the file, or list it in the group's `files` and run `steadfast files publish GROUP`. If the nodes are \
              meant to differ, run `steadfast drill GROUP --node NODE --accept`.";
 
+    20959 OwnerBlocked "OWNER_BLOCKED" Warning {
+        /// the group
+        group: GroupName,
+        /// the resource, and the port or the backend
+        reason: String,
+    } => "The owner of group {group} may not serve its clients: {reason}."
+    cause: "A probe succeeds for this standby, but not for the owner. A firewall rule or a route differs between them.",
+    remedy: "Repair the owner's firewall or routes, or run `steadfast group move GROUP --to NODE`. If the service works \
+             nevertheless, run `steadfast drill GROUP --node NODE --accept` for each standby.";
+
     20901 GroupOwned "GROUP_OWNED" Information {
         /// the group
         group: GroupName,

@@ -50,6 +50,8 @@ pub enum NoteKind {
     LastingDifference,
     /// A certificate has expired or soon will, which is an alarm.
     Expiry,
+    /// The owner lacks network access that this node has, which is an alarm.
+    OwnerBlocked,
     /// Something could not be compared.
     Unknown,
 }

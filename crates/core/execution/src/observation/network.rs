@@ -1,8 +1,11 @@
 //! Selects the backends of a service, and compares what its owner and a standby can reach.
 
+use crate::drill::faults::{FaultKind, NoteKind};
 use resource_api::probe::ProbeResult;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+
+const OWNER_BLOCKED: FaultKind = FaultKind::Note(NoteKind::OwnerBlocked);
 
 /// The backends that are kept from the connections of a service, and again from its configuration.
 const BACKENDS_MAX: usize = 8;
@@ -72,26 +75,48 @@ pub fn is_private(ip: IpAddr) -> bool {
     }
 }
 
-/// Describes a backend that only the owner reaches.
+/// Describes a backend that only one of the owner and this node reaches.
 pub fn compare_backend(
     backend: SocketAddr,
     from_owner: ProbeResult,
     from_here: ProbeResult,
-) -> Option<String> {
-    let problem = match from_here {
-        ProbeResult::NoRoute => "there is no route to",
-        ProbeResult::Filtered => "there is no response from",
-        ProbeResult::Closed => "connections are refused by",
-        ProbeResult::Open | ProbeResult::Unknown => return None,
+) -> Option<(FaultKind, String)> {
+    let describe_problem = |result| match result {
+        ProbeResult::NoRoute => Some("has no route to"),
+        ProbeResult::Filtered => Some("gets no response from"),
+        ProbeResult::Closed => Some("is refused by"),
+        ProbeResult::Open | ProbeResult::Unknown => None,
     };
-    (from_owner == ProbeResult::Open)
-        .then(|| format!("{problem} the backend {backend}, which the owner reaches"))
+    Some(match (from_owner, from_here) {
+        (ProbeResult::Open, here) => (
+            FaultKind::Mismatch,
+            format!("the node {} the backend {backend}, unlike the owner", describe_problem(here)?),
+        ),
+        (owner, ProbeResult::Open) => (
+            OWNER_BLOCKED,
+            format!("the owner {} the backend {backend}, unlike this node", describe_problem(owner)?),
+        ),
+        _ => return None,
+    })
 }
 
-/// Describes a port whose packets reach the owner, but not this node. A reset shows that they do.
-pub fn compare_port(port: u16, on_owner: ProbeResult, on_this_node: ProbeResult) -> Option<String> {
-    (matches!(on_owner, ProbeResult::Open | ProbeResult::Closed) && on_this_node == ProbeResult::Filtered)
-        .then(|| format!("a firewall blocks TCP port {port}, which is open on the owner"))
+/// Describes a port whose packets reach only one of the owner and this node. A reset shows that they do.
+pub fn compare_port(
+    port: u16,
+    on_owner: ProbeResult,
+    on_this_node: ProbeResult,
+) -> Option<(FaultKind, String)> {
+    match (on_owner, on_this_node) {
+        (ProbeResult::Open | ProbeResult::Closed, ProbeResult::Filtered) => Some((
+            FaultKind::Mismatch,
+            format!("a firewall blocks TCP port {port}, which is open on the owner"),
+        )),
+        (ProbeResult::Filtered, ProbeResult::Open | ProbeResult::Closed) => Some((
+            OWNER_BLOCKED,
+            format!("a firewall blocks TCP port {port} on the owner, but not on this node"),
+        )),
+        _ => None,
+    }
 }
 
 /// The index of the node's address that is probably on the network of the clients.
@@ -138,17 +163,19 @@ mod tests {
     }
 
     #[test]
-    fn only_what_works_for_the_owner_is_required_of_a_standby() {
-        let backend = "10.0.0.5:80".parse().unwrap();
-        let is_fault = |(owner, here)| compare_backend(backend, owner, here).is_some();
-        assert_eq!([(Open, NoRoute), (Open, Filtered), (Open, Closed)].map(is_fault), [true; 3]);
+    fn probe_counts_only_if_it_succeeds_for_exactly_one_of_the_nodes() {
+        let (backend, mismatch) = ("10.0.0.5:80".parse().unwrap(), Some(FaultKind::Mismatch));
+        let judge = |(owner, here)| compare_backend(backend, owner, here).map(|(kind, _)| kind);
+        assert_eq!([(Open, NoRoute), (Open, Filtered), (Open, Closed)].map(judge), [mismatch; 3]);
+        assert_eq!(judge((NoRoute, Open)), Some(OWNER_BLOCKED));
         assert_eq!(
-            [(Open, Open), (Open, Unknown), (Closed, Filtered), (Unknown, NoRoute)].map(is_fault),
-            [false; 4]
+            [(Open, Open), (Open, Unknown), (Closed, Filtered), (Unknown, Open)].map(judge),
+            [None; 4]
         );
-        let is_fault = |(owner, here)| compare_port(80, owner, here).is_some();
-        assert_eq!([(Open, Filtered), (Closed, Filtered)].map(is_fault), [true; 2]);
-        assert_eq!([(Open, Closed), (Filtered, Filtered), (Open, Unknown)].map(is_fault), [false; 3]);
+        let judge = |(owner, here)| compare_port(80, owner, here).map(|(kind, _)| kind);
+        assert_eq!([(Open, Filtered), (Closed, Filtered)].map(judge), [mismatch; 2]);
+        assert_eq!(judge((Filtered, Closed)), Some(OWNER_BLOCKED));
+        assert_eq!([(Open, Closed), (Filtered, Filtered), (Open, Unknown)].map(judge), [None; 3]);
     }
 
     #[test]

@@ -164,6 +164,7 @@ fn record_round(node: &LocalMember, state: &ClusterState, ledger: &mut Ledger, r
             NoteKind::Expiry => {
                 node.log.raise(events::PublishedCertificateExpiring { group, certificate: text });
             }
+            NoteKind::OwnerBlocked => node.log.raise(events::OwnerBlocked { group, reason: text }),
             NoteKind::Difference | NoteKind::Unknown => {}
         }
     }

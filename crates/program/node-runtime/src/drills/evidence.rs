@@ -114,6 +114,9 @@ pub(crate) fn drill_alarms(state: &ClusterState, report: &Report) -> Vec<Alarm> 
             NoteKind::Expiry => {
                 (events::PublishedCertificateExpiring::ENTRY, format!("in group {name}, {text}; renew it"))
             }
+            NoteKind::OwnerBlocked => {
+                (events::OwnerBlocked::ENTRY, format!("group {name} may not serve its clients: {text}"))
+            }
             NoteKind::Difference | NoteKind::Unknown => return None,
         };
         Some(Alarm { event: event.id, node: node.to_string(), text })

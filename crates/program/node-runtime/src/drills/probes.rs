@@ -1,7 +1,7 @@
 //! Compares this node's firewall and routes with those of the owners, by half-open probes.
 //!
-//! A standby probes the owner's ports and the backends. The owner probes the same ports on the standby, and the backends
-//! that the standby has not reached.
+//! A standby probes the owner's ports and the backends. The owner probes the same ports on the standby, and the same
+//! backends.
 
 use super::checks::{current_plan, runtime_id};
 use super::{Drills, off_thread, open_books};
@@ -87,7 +87,7 @@ pub(crate) async fn probe_periodically(drills: Arc<Drills>) {
     loop {
         clock::next_tick(POLL_INTERVAL).await;
         let Some(checks) = list_checks(&drills, None).await else { continue };
-        let has_faults = drills.checks.probes.faults.lock().values().flatten().any(Fault::prevents_takeover);
+        let has_faults = !drills.checks.probes.faults.lock().is_empty();
         if checks != known
             || clock::moment().since(probed_at) >= if has_faults { FAULT_INTERVAL } else { PROBE_INTERVAL }
         {
@@ -222,19 +222,18 @@ async fn compare_with_owner(
         }
     };
     let owners_target = |check: &Check| match check.target {
-        Target::Backend(address) => (from_here(check) != ProbeResult::Open).then_some(address),
-        Target::Port { on_this_node, .. } => Some(on_this_node),
+        Target::Backend(address) | Target::Port { on_this_node: address, .. } => address,
     };
-    let targets = Vec::from_iter(checks.iter().filter_map(owners_target).collect::<BTreeSet<_>>());
+    let targets = Vec::from_iter(checks.iter().map(owners_target).collect::<BTreeSet<_>>());
     let results = node.call(owner, PROBES, &targets, PEER_TIMEOUT).await.ok()?;
     let from_owner = BTreeMap::from_iter(targets.into_iter().zip(results));
     let compare = |check: &Check| {
-        let owners = *from_owner.get(&owners_target(check)?)?;
-        let text = match check.target {
+        let owners = *from_owner.get(&owners_target(check))?;
+        let (kind, text) = match check.target {
             Target::Backend(backend) => compare_backend(backend, owners, from_here(check)),
             Target::Port { on_owner, .. } => compare_port(on_owner.port(), from_here(check), owners),
-        };
-        Some(to_fault(check, FaultKind::Mismatch, text?))
+        }?;
+        Some(to_fault(check, kind, text))
     };
     Some(checks.iter().filter_map(compare).collect())
 }
@@ -255,7 +254,7 @@ pub async fn probe_for_standby(
         let probes = BTreeMap::from_iter(allowed.iter().zip(probe_all(&allowed)?));
         let result_of = |target: &SocketAddr| {
             let is_comparable = |source: IpAddr| source != target.ip() && !movable.contains(&source);
-            let probe = probes.get(target).filter(|probe| probe.source.is_some_and(is_comparable));
+            let probe = probes.get(target).filter(|probe| probe.source.is_none_or(is_comparable));
             probe.map_or(ProbeResult::Unknown, |probe| probe.result)
         };
         io::Result::Ok(targets.iter().map(result_of).collect())

@@ -89,8 +89,15 @@ fn standby_needs_the_firewall_rules_and_the_routes_of_the_owner() {
     let connections = Vec::from_iter(backend.incoming().map_while(Result::ok));
     assert_eq!(connections.len(), 1, "a probe is no connection");
 
+    n1.ok("group move web --to n2");
+    n1.until("the alarm about the owner", |status| {
+        status
+            .alarms
+            .iter()
+            .any(|it| it.event == events::OwnerBlocked::ENTRY.id && it.text.contains("8080 on the owner"))
+    });
     n1.apply(&configuration(&format!("{NO_DRILL}\nnetwork_probes = false"), "")).ok();
-    wait_until_equal(n1, "n2");
+    n1.until("no alarm", |status| status.alarms.is_empty());
     n1.apply(&configuration("network_probes = \"off\"", "")).refused(&["network_probes"]);
 }
 
