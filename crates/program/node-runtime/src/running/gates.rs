@@ -355,11 +355,14 @@ impl Gates {
     }
 
     /// The cgroups in which the processes of a service may be.
-    pub(super) fn find_service_cgroups(&self, id: &resource_api::ResourceId, is_unit: bool) -> Vec<PathBuf> {
-        match &self.units {
-            Some(units) if is_unit => units.find_cgroups(id),
-            _ if is_unit => Vec::new(),
-            _ => [Target::Processes, Target::LimitedProcesses]
+    pub(super) fn find_service_cgroups(
+        &self,
+        id: &resource_api::ResourceId,
+        unit: Option<&str>,
+    ) -> Vec<PathBuf> {
+        match unit {
+            Some(unit) => self.units.iter().flat_map(|units| units.find_cgroups(id, unit)).collect(),
+            None => [Target::Processes, Target::LimitedProcesses]
                 .iter()
                 .filter_map(|it| self.cgroup_path(&it(id.clone())))
                 .collect(),

@@ -128,7 +128,7 @@ impl Observer {
         if self.services.is_empty() {
             return self;
         }
-        self.select_scans(running);
+        self.select_scans(running, &state);
         let (mut observer, result) = off_thread(move || {
             let result = self.sample_services(&state);
             (self, result)
@@ -144,15 +144,20 @@ impl Observer {
     }
 
     /// Selects the scans that are most overdue, and finds the cgroups of their services.
-    fn select_scans(&mut self, running: &LocalResources) {
+    fn select_scans(&mut self, running: &LocalResources, state: &ClusterState) {
         let now = clock::moment();
         let mut due: Vec<&mut ObservedService> =
             self.services.values_mut().filter(|service| service.is_scan_due(now)).collect();
         due.sort_by_key(|service| service.next_scan);
         let gates = &running.lock().gates;
         for service in due.into_iter().take(SCANS_PER_ROUND_MAX) {
-            let roots = gates.find_service_cgroups(&service.run.id, service.run.kind == ServiceKind::Unit);
-            service.request_scan(roots, gates.holes.find_hole(&service.run.id));
+            let id = &service.run.id;
+            let find_unit = || {
+                state.spec.group(&id.group)?.resources.iter().find(|it| it.name == id.resource)?.kind.unit()
+            };
+            let unit = (service.run.kind == ServiceKind::Unit).then(|| find_unit().unwrap_or_default());
+            let (roots, hole) = (gates.find_service_cgroups(id, unit), gates.holes.find_hole(id));
+            service.request_scan(roots, hole);
         }
     }
 

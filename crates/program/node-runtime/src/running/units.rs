@@ -68,10 +68,15 @@ impl Units {
         self.slices.join(id.slice_dir())
     }
 
-    /// The slice of a service, and the cgroup in which it was adopted.
-    pub(super) fn find_cgroups(&self, id: &ResourceId) -> Vec<PathBuf> {
+    /// The slice of a service, and the cgroup in which it runs otherwise: where it was adopted, or where systemd puts a
+    /// unit that is not gated.
+    pub(super) fn find_cgroups(&self, id: &ResourceId, unit: &str) -> Vec<PathBuf> {
+        let name = unit.strip_suffix(".service").unwrap_or(unit);
+        let template_slice =
+            name.split_once('@').map(|(prefix, _)| format!("system-{}.slice", prefix.replace('-', "\\x2d")));
+        let slice = self.slices.join("system.slice").join(template_slice.unwrap_or_default());
         let adopted = self.adopted.get(id).map(|adopted| adopted.cgroup.clone());
-        adopted.into_iter().chain([self.slice(id)]).collect()
+        vec![adopted.unwrap_or_else(|| slice.join(format!("{name}.service"))), self.slice(id)]
     }
 
     pub(super) fn adopted(&mut self, id: &ResourceId) -> Option<&mut Adopted> {

@@ -59,8 +59,27 @@ impl NodeSockets {
         Ok(Self { by_cgroup, ephemeral_ports: sockets::read_ephemeral_ports()? })
     }
 
-    pub(super) fn select_owned(&self, cgroups: &ServiceCgroups) -> Vec<BoundSocket> {
-        cgroups.ids().iter().filter_map(|id| self.by_cgroup.get(id)).flatten().copied().collect()
+    /// The sockets that a service has created, and those that it has `inherited`.
+    pub(super) fn select_owned(
+        &self,
+        cgroups: &ServiceCgroups,
+        inherited: &[BoundSocket],
+    ) -> Vec<BoundSocket> {
+        let created = cgroups.ids().iter().filter_map(|id| self.by_cgroup.get(id)).flatten();
+        let find_again = |known: &BoundSocket| {
+            self.by_cgroup.get(&known.cgroup_id?)?.iter().find(|it| it.inode == known.inode)
+        };
+        created.chain(inherited.iter().filter_map(find_again)).copied().collect()
+    }
+
+    /// The sockets among these inodes that another cgroup has created, as systemd does for a socket unit.
+    pub(super) fn select_inherited(
+        &self,
+        cgroups: &ServiceCgroups,
+        inodes: &BTreeSet<u32>,
+    ) -> Vec<BoundSocket> {
+        let all = self.by_cgroup.values().flatten();
+        all.filter(|socket| inodes.contains(&socket.inode) && !cgroups.owns_socket(socket)).copied().collect()
     }
 
     /// Whether the service could not start while another program has this listener. It would choose another ephemeral

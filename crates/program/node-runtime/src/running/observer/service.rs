@@ -48,6 +48,7 @@ pub(super) struct ObservedService {
     usual: Option<Listener>,
     roots: Vec<PathBuf>,
     cgroups: ServiceCgroups,
+    inherited_sockets: Vec<BoundSocket>,
     scan: ScanStage,
     holes: HoleWatch,
     /// `None` until the first sample, and while the listeners cannot be observed.
@@ -77,6 +78,7 @@ impl ObservedService {
             usual: usual.filter(|_| run.origin != Origin::Adopted),
             roots: Vec::new(),
             cgroups: ServiceCgroups::default(),
+            inherited_sockets: Vec::new(),
             scan: ScanStage::Idle,
             holes: HoleWatch::new(run.kind, run.origin),
             listeners: None,
@@ -176,6 +178,8 @@ impl ObservedService {
         let peers =
             if scan.sockets.is_empty() { BTreeSet::new() } else { sample.list_peers(&self.cgroups)? };
         self.usage.record_peers(&peers);
+        self.inherited_sockets =
+            sample.sockets.iter().flat_map(|it| it.select_inherited(&self.cgroups, &scan.sockets)).collect();
         // The paths of a container are not those of the node.
         if self.run.kind != ServiceKind::Container {
             self.add_state_dirs(scan.find_state_dirs()?, state);
@@ -211,10 +215,10 @@ impl ObservedService {
     }
 
     fn sample_listeners(&mut self, now: Moment, sockets: &NodeSockets, timeout: Duration) -> io::Result<()> {
-        let mut owned = sockets.select_owned(&self.cgroups);
+        let mut owned = sockets.select_owned(&self.cgroups, &self.inherited_sockets);
         if owned.is_empty() && self.listeners.as_ref().is_some_and(ListenerWatch::expects_listeners) {
             self.reread_cgroups(now)?;
-            owned = sockets.select_owned(&self.cgroups);
+            owned = sockets.select_owned(&self.cgroups, &self.inherited_sockets);
         }
         let watch = self.listeners.get_or_insert_with(|| ListenerWatch::new(now, self.usual.take(), timeout));
         watch.record_listeners(now, &owned.iter().map(|socket| socket.listener).collect());

@@ -35,6 +35,14 @@ enum Layout {
     Clone,
     /// It is that clone, and has a primary.
     Primary,
+    /// The same, and only its agent chooses the next primary.
+    ElectedPrimary,
+}
+
+impl Layout {
+    fn has_primary(self) -> bool {
+        matches!(self, Self::Primary | Self::ElectedPrimary)
+    }
 }
 
 struct Service {
@@ -159,7 +167,7 @@ impl<'c> Deployment<'c> {
             _ if !evidence.notes.is_empty() => false,
             Layout::Drilled | Layout::Ungated => evidence.basis == EvidenceBasis::Drill,
             Layout::Compared => evidence.drill_age_ms.is_some(),
-            Layout::Clone | Layout::Primary => true,
+            Layout::Clone | Layout::Primary | Layout::ElectedPrimary => true,
         };
         let expected = if self.service.layout == Layout::Ungated {
             ProtectionState::ByDesign
@@ -191,7 +199,7 @@ impl<'c> Deployment<'c> {
         eventually(&format!("the state {:?}", self.service.state), || list_state() == self.service.state);
         let Some(note) = n1.group("web").describe_state_left_behind() else { return };
         let key = note.rsplit('`').nth(1).unwrap();
-        n1.apply(&n1.ok("export").replace("name = \"web\"\n", &format!("name = \"web\"\n{key}\n"))).ok();
+        n1.apply(&n1.ok("export").replace("\n[[group]]\n", &format!("\n[[group]]\n{key}\n"))).ok();
         eventually("the remedy to work", || list_state().is_empty());
     }
 
@@ -199,23 +207,28 @@ impl<'c> Deployment<'c> {
     fn check_move(&self) -> Node<'c> {
         self.wait_until_settled();
         let owner = self.wait_for_owner(self.nodes[0], "");
-        let group = if self.service.layout == Layout::Primary { "server" } else { "web" };
-        owner.ok(&format!("group move {group} --to {}", self.other_than(owner).name()));
+        owner.ok(&match self.service.layout {
+            Layout::ElectedPrimary => format!("node drain {}", owner.name()),
+            Layout::Primary => format!("group move server --to {}", self.other_than(owner).name()),
+            _ => format!("group move web --to {}", self.other_than(owner).name()),
+        });
         let next = self.wait_for_owner(owner, owner.name());
+        if self.service.layout == Layout::ElectedPrimary {
+            owner.ok(&format!("node resume {}", owner.name()));
+        }
         self.wait_until_served();
         next
     }
 
     /// Returns the owner afterwards. An agent's check notices the hang, and the cluster then recovers the instance.
     fn check_hang(&self, owner: Node<'c>) -> Node<'c> {
-        let group =
-            if matches!(self.service.layout, Layout::Clone | Layout::Primary) { "server" } else { "web" };
+        let group = if self.recipe.adopt.is_none() { "server" } else { "web" };
         let pids = format!(
-            "find /sys/fs/cgroup -name cgroup.procs \\( -path '*-{group}*' -o -path '*/{group}.*' -o -path '*/rsyslog*' \\) | xargs cat"
+            "find /sys/fs/cgroup -name cgroup.procs \\( -path '*-{group}*' -o -path '*/{group}.*' -o -path '*/rsyslog*' \\) -exec cat {{}} +"
         );
         owner.sh(&format!("kill -STOP $({pids})"));
         let observer = self.other_than(owner);
-        if self.service.layout == Layout::Primary {
+        if self.service.layout.has_primary() {
             wait_for_within(SLOW_TIMEOUT, "the failure", || {
                 owner.events_with_id(events::ResourceFailed::ENTRY.id).pop()
             });
@@ -371,7 +384,7 @@ catalogue! {
     #[ignore = "cargo xtask test --full"]
     rsyslog_survives_the_faults: RSYSLOG = Service { layout: Layout::Clone, ..drilled("rsyslog", &["rsyslog.service"], &[]) };
     #[ignore = "cargo xtask test --full"]
-    mariadb_survives_the_faults: MARIADB = Service { layout: Layout::Primary, ..drilled("MariaDB", &["mariadb.service"], &[]) };
+    mariadb_survives_the_faults: MARIADB = Service { layout: Layout::ElectedPrimary, ..drilled("MariaDB", &["mariadb.service"], &[]) };
     #[ignore = "cargo xtask test --full"]
     nat_firewall_keeps_its_connections_through_the_faults: FIREWALL =
         Service { layout: Layout::Primary, ..drilled("A NAT firewall", &[], &[]) };
